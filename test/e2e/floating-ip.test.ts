@@ -7,6 +7,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { copyFile, mkdir, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { switchAddress4, switchAddress6 } from "../../src/lab/switch.ts";
+import { defined } from "../../src/model/assert.ts";
 import { canRun } from "../integration/machine-needs.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
@@ -155,6 +156,23 @@ describe.if(canRun("a floating IP in a lab", ["curl", "skopeo", "haproxy"]))("a 
     );
     await fleet.lab("start-agent", holder);
     await untilSettled();
+  });
+
+  test.if(isLong)("leads a client that reaches both sides of a partition to the majority", async () => {
+    const isolated = await untilSettled();
+    const mac = (await ipOn(fleet, isolated, "-brief", "link", "show", "eth0")).split(/ +/)[2];
+    await fleet.lab("cut", isolated);
+    await waitFor("both sides have the address", async () => (await holdersOf(fleet, ipv4)).length === 2);
+    await waitFor(
+      "the client's neighbour cache avoids the isolated machine for three announcements",
+      async () => {
+        const { out } = await run(onSwitch(fleet, "sh", "-c", "ip neigh; timeout 3 ip monitor neigh"));
+        const entries = out.split("\n").filter((line) => line.startsWith(`${ipv4} `));
+        return (entries.length > 0 && !entries.join().includes(defined(mac, "a MAC address"))) || notYet(out);
+      },
+    );
+    await fleet.lab("heal");
+    await fleet.untilAllAlive();
   });
 
   test.if(isLong)("is on one machine after a partition has healed", async () => {

@@ -4,6 +4,7 @@
  * announcement gives the address up.
  */
 import { plannedRestartMs } from "../../model/fleet/member.ts";
+import type { StatusView } from "../../model/views.ts";
 
 /** A new replica ignores announcements for this long, which gives its predecessor time to yield. */
 const takeoverMs = 2_500;
@@ -33,4 +34,25 @@ export function shouldHold(state: HolderState): boolean {
   if (state.sinceAnnouncementMs < silenceMs) return false;
   // Without its agent, a replica cannot know whether the add-on has been removed.
   return state.isHeld || state.sinceAgentMs < agentFreshMs;
+}
+
+export interface AnnouncerState {
+  readonly sinceStartMs: number;
+  readonly isIsolated: boolean;
+  /** Whether the replica has given up the address during this isolation. */
+  readonly hasYielded: boolean;
+}
+
+/** Returns whether a node reaches no other node, while enough others exist to form a majority. */
+export function isIsolated({ alive, suspect, dead }: StatusView["members"]): boolean {
+  return alive + suspect < 2 && dead >= 2;
+}
+
+/**
+ * Returns whether a replica that holds the address announces it. An isolated replica is silent after its takeover,
+ * so that a client which reaches both sides of a partition uses the majority. A replica that has yielded and
+ * taken the address back keeps announcing, because two isolated replicas would otherwise alternate.
+ */
+export function shouldAnnounce(state: AnnouncerState): boolean {
+  return !state.isIsolated || state.hasYielded || state.sinceStartMs < takeoverMs;
 }

@@ -9,7 +9,7 @@ import { ProblemError } from "../../model/problems/problem.ts";
 import type { HostAddress, RunContext } from "../addon.ts";
 import { hookOf, keepAssigned } from "./assign.ts";
 import { hasServed, readHistory } from "./history.ts";
-import { shouldHold } from "./holder.ts";
+import { isIsolated, shouldAnnounce, shouldHold } from "./holder.ts";
 import { floatingIpOf, readyFile } from "./parameters.ts";
 
 const renewalMs = 1_000;
@@ -41,6 +41,8 @@ class Replica {
   readonly #reporter: ProblemReporter;
   readonly #problems = new Map<string, ProgramProblem | undefined>();
   #isHeld = false;
+  #isIsolated = false;
+  #hasYieldedInIsolation = false;
   /** Undefined until the probe has passed. */
   #startedAt: number | undefined;
   #heldAt = performance.now();
@@ -79,12 +81,21 @@ class Replica {
     else this.#host.remove();
     if (isWanted !== this.#isHeld) this.#logChange(isWanted);
     this.#isHeld = isWanted;
+    this.#hasYieldedInIsolation = this.#isIsolated && (this.#hasYieldedInIsolation || !isWanted);
     if (isWanted) {
-      this.#host.announce();
+      this.#announce();
       this.#heldAt = performance.now();
     }
     const { mac, at } = this.#announcement;
     return at - this.#heldAt > yieldedMsMax ? this.#conflict(mac) : undefined;
+  }
+
+  #announce(): void {
+    const sinceStartMs = performance.now() - defined(this.#startedAt, "the time of the first decision");
+    if (
+      shouldAnnounce({ sinceStartMs, isIsolated: this.#isIsolated, hasYielded: this.#hasYieldedInIsolation })
+    )
+      this.#host.announce();
   }
 
   #decide(): boolean {
@@ -148,7 +159,10 @@ class Replica {
     const { client, signal } = this.#running;
     while (!signal.aborted) {
       await sleep(renewalMs, signal);
-      if ((await client.self().catch(() => undefined)) !== undefined) this.#agentAt = performance.now();
+      const status = await client.status().catch(() => undefined);
+      if (status === undefined) continue;
+      this.#agentAt = performance.now();
+      this.#isIsolated = isIsolated(status.members);
     }
   }
 
