@@ -91,7 +91,7 @@ export function readCompose(
   );
   const withJobs = withGuests(specs.map((spec) => awaitedJobOf(spec, specs) ?? spec));
   const { holders = [], names = [] } =
-    project === undefined ? {} : declaredVolumesOf(project, namespace, report);
+    project === undefined ? {} : declaredVolumesOf(project, namespace, withJobs, report);
   if (project !== undefined) checkReplicatedVolumes(withJobs, holders, project, report);
   return report.faults.length === 0
     ? ok({

@@ -12,6 +12,7 @@ import { setPlainKeys } from "../services/plain-keys.ts";
 import { boundFolderOf } from "./bound-volumes.ts";
 import { volumeNameOf } from "./mount-lists.ts";
 import { remoteSourceOf } from "./remote-volumes.ts";
+import { replicatingServiceOf } from "./replicated-volumes.ts";
 
 interface DeclaredVolumes {
   /** One holder for each volume that has one of the keys. */
@@ -20,7 +21,12 @@ interface DeclaredVolumes {
   readonly names: readonly string[];
 }
 
-export function declaredVolumesOf(project: Project, namespace: string, report: Report): DeclaredVolumes {
+export function declaredVolumesOf(
+  project: Project,
+  namespace: string,
+  specs: readonly DeploymentSpec[],
+  report: Report,
+): DeclaredVolumes {
   const section = memberOf(project.tree, "volumes");
   const entries = section?.kind === "map" ? [...section.entries] : [];
   const byName = Map.groupBy(
@@ -31,6 +37,14 @@ export function declaredVolumesOf(project: Project, namespace: string, report: R
   for (const [written, { key, value }] of entries) {
     if (value.kind !== "map" || !volumeKeys.some((one) => value.entries.has(one))) continue;
     const name = volumeNameOf(written);
+    const owner = replicatingServiceOf(name, specs);
+    if (owner !== undefined) {
+      report.note(
+        key,
+        `the x-muster keys of ${written} are ignored, because ${owner.name} has x-muster-copies, and its settings apply`,
+      );
+      continue;
+    }
     const other = byName.get(name)?.find((one) => one !== written);
     if (other !== undefined)
       report.refuse(key, `${written} and ${other} both map to the volume name ${name}: rename one of them`);

@@ -29,11 +29,17 @@ export function hasCopies(service: Tree): boolean {
   return textOf(memberOf(service, "x-muster-copies")) === "2";
 }
 
+export function replicatingServiceOf(
+  volume: string,
+  specs: readonly DeploymentSpec[],
+): DeploymentSpec | undefined {
+  return specs.find((spec) => spec.template.copies !== undefined && namedVolumesOf(spec).has(volume));
+}
+
 /** Makes each job a guest of the service whose replicated volumes it mounts. */
 export function withGuests(specs: readonly DeploymentSpec[]): readonly DeploymentSpec[] {
-  const replicated = specs.filter(({ template }) => template.copies !== undefined);
   const ownerOf = ({ volume, shared }: VolumeMount): string | undefined =>
-    shared && replicated.find((one) => namedVolumesOf(one).has(volume))?.name;
+    shared && replicatingServiceOf(volume, specs)?.name;
   return specs.map((spec) =>
     spec.job === undefined ? spec : { ...spec, template: asGuest(spec.template, ownerOf) },
   );
@@ -65,7 +71,6 @@ export function checkReplicatedVolumes(
   project: Project,
   report: Report,
 ): void {
-  const replicated = specs.filter(({ template }) => template.copies !== undefined);
   const held = new Set(holders.flatMap((spec) => (spec.template.copies && heldVolumeOf(spec)) ?? []));
   for (const [service, { key, value }] of project.services) {
     const spec = specs.find(({ name }) => name === labelOf(service));
@@ -73,13 +78,8 @@ export function checkReplicatedVolumes(
     const conflict = spec && (mountConflict(withHeldVolumes(spec, held)) ?? deadlockOf(spec, specs));
     if (conflict !== undefined) report.refuse(at, `${service} ${conflict}`);
     for (const volume of spec === undefined ? [] : namedVolumesOf(spec)) {
-      const owner = replicated.find((one) => namedVolumesOf(one).has(volume));
-      if (owner === spec && held.has(volume))
-        report.refuse(
-          at,
-          `both ${service} and its volume ${volume} have x-muster-copies: remove the key from ${service}, and set it on each of its volumes`,
-        );
-      else if (owner !== undefined && owner !== spec && !held.has(volume))
+      const owner = replicatingServiceOf(volume, specs);
+      if (owner !== undefined && owner !== spec)
         report.refuse(
           at,
           `${service} cannot mount the volume ${volume}: ${owner.name} has x-muster-copies, and shares its volumes only with jobs; give ${service} its own volume, or ${moveKey}`,
