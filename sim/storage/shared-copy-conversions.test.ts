@@ -14,11 +14,13 @@ import {
   users,
   usersRun,
   volume,
+  group,
 } from "./shared-copies-harness.ts";
 import { mainContainer, singleContainer } from "../../src/model/deployment/template.ts";
 import { waitingProgram } from "../../src/adapters/runtimes/memory-machine.ts";
 import { defined } from "../../src/model/assert.ts";
 import { undeclaredVersion } from "../../src/model/deployment/update-order.ts";
+import { copyOn } from "./copy-commands.ts";
 
 const replicated = [volume(), ...users(held())];
 const exported = [exportingHolderSpec("data", { namespace: key.namespace }), ...users(plain)];
@@ -152,6 +154,7 @@ test.each([
 test.each([
   ["replicated", users(plain), replicated],
   ["plain", replicated, exported],
+  ["plain, beside one that the update drops", group(), [volume("logs"), ...exported]],
 ])("a user whose update is held runs on the volume that has become %s", async (_, before, after) => {
   await using fleet = await startShared(before);
   const web = { ...defined(after.at(-1), "web"), after: { "default/migrate": "ended" } } as const;
@@ -161,4 +164,12 @@ test.each([
   );
   await convert(fleet, after.slice(0, -1));
   expect((await fleet.view(web))?.heldUpdate).toBeDefined();
+});
+
+test("a volume keeps its size while its export waits", async () => {
+  const storageBytes = 64 * 2 ** 20;
+  await using fleet = await startShared([volume("data", { storageBytes }), ...users(held())]);
+  await fleet.declare(defined(exported[0], "the holder"));
+  await fleet.world.run(20_000);
+  expect(copyOn(fleet.primary).sizeBytes).toBe(storageBytes);
 });

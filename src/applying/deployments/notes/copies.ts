@@ -48,6 +48,7 @@ function changeNotes(spec: DeploymentSpec, before: DeploymentSpec): readonly Not
     return [
       template.copies === undefined ? { kind: "copies-removed" } : { kind: "copies-added", storageBytes },
     ];
+  if (template.copies === undefined) return [];
   return storageBytes > (before.storageBytes ?? storageBytesDefault) ? [{ kind: "storage-grows" }] : [];
 }
 

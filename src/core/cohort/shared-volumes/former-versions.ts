@@ -4,7 +4,7 @@
  */
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import { baseHash } from "../../../model/deployment/spec-version.ts";
-import { heldVolumesOf, guestConflict } from "../../../model/storage/guest.ts";
+import { heldVolumesOf } from "../../../model/storage/guest.ts";
 import { sharedVolumeNamesOf, withHeldVolumes } from "../../../model/storage/held-mounts.ts";
 import type { Draft } from "../log/draft.ts";
 import { addPins } from "../versions/pins.ts";
@@ -36,12 +36,12 @@ function hasMounted({ containers }: InstanceReport): boolean {
 /** Returns the running version with the mounts of a held update, because the volume converts without that update. */
 export function runningVersionFor(draft: Draft, held: DeploymentSpec): Version | undefined {
   const running = { template: draft.spec.template, templateHash: draft.templateHash };
-  // A job or a completed replica would run again.
-  if (draft.job !== undefined || draft.promises.values().some(({ phase }) => phase === "completed"))
-    return undefined;
+  const phases = new Set(draft.promises.values().map(({ phase }) => phase));
+  // A job or a completed deployment would run again.
+  if (draft.job !== undefined || (phases.has("completed") && !phases.has("running"))) return undefined;
+  // Until the update, this version may mix plain and replicated volumes, which are on one node.
   const version = converted(draft, running, held);
-  const isValid = version !== running && guestConflict({ ...draft.spec, ...version }) === undefined;
-  return isValid ? version : undefined;
+  return version === running ? undefined : version;
 }
 
 /** Returns the version with the shared volumes mounted as in `spec`. */

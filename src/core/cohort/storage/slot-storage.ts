@@ -28,11 +28,14 @@ export function needsEntry(state: CohortState, change: StorageChange): boolean {
 
 export function storageResponse(state: CohortState, change: StorageChange): StorageResponse {
   const slot = state.promises.get(change.promise)?.replica ?? -1;
-  const { syncEveryMs, verifyEveryMs } = state.spec;
+  const { spec, rollout } = state;
+  // After `copies` is removed, the primary keeps its settings until the export.
+  const settings = spec.template.copies === undefined ? rollout?.aroundCopies : spec;
+  const { syncEveryMs, verifyEveryMs, storageBytes = storageBytesDefault } = settings ?? {};
   return {
     isHolder: holderOf(state, change) !== undefined,
     ...omitUndefined({ copies: state.copies.get(slot), syncEveryMs, verifyEveryMs }),
-    storageBytes: state.spec.storageBytes ?? storageBytesDefault,
+    storageBytes,
   };
 }
 
