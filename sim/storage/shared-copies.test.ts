@@ -239,3 +239,11 @@ test("a volume starts and stays on the only machine with its users' host path, a
   expect(await usersRun(fleet, only)).toBe(0);
   expect(fleet.resyncs).toEqual(["full"]);
 });
+
+test("the users follow a group whose disk hangs, also while they mount one of its volumes again", async () => {
+  await using fleet = await startShared(group());
+  const [primary, secondary] = rolesOf(fleet);
+  primary.disks.isDiskHung = true;
+  await usersRun(fleet, secondary, 30_000);
+  expect(fleet.files()).toEqual(["first"]);
+});

@@ -210,7 +210,8 @@ export class Replication implements VolumeMounter {
       [volume, `${volume}.${slot.replica}`].includes(one),
     );
     if (name === undefined) return undefined;
-    const directory = await this.#ports.disks.directory(copyIdOf(slot), name);
+    const id = copyIdOf(slot);
+    const directory = await this.#copies.checks.unlessHung(id, this.#ports.disks.directory(id, name));
     return primary.isUsable ? directory : undefined;
   }
 
