@@ -9,7 +9,7 @@ import { sharedVolumeNamesOf } from "../../model/storage/held-mounts.ts";
 import type { VolumeView } from "../../model/views.ts";
 import type { Key } from "../declared.ts";
 
-/** One namespace, as the files and the fleet have it. */
+/** The state of a namespace in the files and in the fleet. */
 export interface NamespaceState {
   readonly namespace: string;
   readonly declared: readonly DeploymentSpec[];

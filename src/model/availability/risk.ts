@@ -42,7 +42,7 @@ export interface Edit {
   readonly unshares?: true;
 }
 
-/** One reason why the loss of a single machine stops a deployment. */
+/** A reason why the loss of a single machine stops a deployment. */
 export interface Risk {
   readonly cause: RiskCause;
   /** The names of the machines, any of which is enough. Empty if the machine has not been chosen yet. */

@@ -15,7 +15,7 @@ import { remoteSourceOf } from "./remote-volumes.ts";
 import { replicatingServiceOf } from "./replicated-volumes.ts";
 
 interface DeclaredVolumes {
-  /** One holder for each volume that has one of the keys. */
+  /** The holders of the volumes that have one of the keys. */
   readonly holders: readonly DeploymentSpec[];
   /** Muster's names for all top-level volumes. */
   readonly names: readonly string[];
