@@ -1,0 +1,147 @@
+/** Types for snapshots of volumes (docs/internals/protocols/snapshots.md). */
+import type { NodeId } from "../ids.ts";
+import type { OpenEnum } from "../open-enum.ts";
+import type { Problem } from "../problems/problem.ts";
+
+/** Names data: with `name`, all volumes of one replica, and with `volume`, one shared volume. */
+export interface DataRef {
+  readonly namespace: string;
+  readonly name?: string;
+  /** A request needs this only if the deployment's replicas have different data. */
+  readonly replica?: number;
+  readonly volume?: string;
+}
+
+export const snapshotIdPattern = /^[0-9a-f]{16}$/;
+export const snapshotNamePattern = /^[a-z0-9][a-z0-9._-]{0,62}$/;
+/** The maximum number of snapshots that one namespace has on one node. */
+export const snapshotsMax = 1_000;
+export const defaultPauseLimitMs = 5_000;
+export const pauseLimitMaxMs = 300_000;
+
+/** The description that is stored with a snapshot's files. */
+export interface SnapshotRecord {
+  readonly id: string;
+  readonly of: DataRef;
+  readonly name: string;
+  /** The wall-clock time at which the volumes had this content. */
+  readonly atMs: number;
+  /** The names in the mounts, without a replica's suffix. Each is one directory of the snapshot. */
+  readonly volumes: readonly string[];
+  /** The data comes from a deployment that only operators may change. */
+  readonly isOperatorOnly?: true;
+  /** The caller's name. */
+  readonly by?: string;
+}
+
+export interface Snapshot extends SnapshotRecord {
+  /** Disk usage, in which extents that are shared with a volume count in full. */
+  readonly bytes: number;
+}
+
+export interface SnapshotView extends Snapshot {
+  readonly node: NodeId;
+  readonly nodeName: string;
+}
+
+/** Identifies a snapshot or an operation. */
+export interface SnapshotKey {
+  readonly namespace: string;
+  readonly node: NodeId;
+  readonly id: string;
+}
+
+export interface SnapshotRequest {
+  readonly of: DataRef;
+  /** Defaults to the time in UTC. */
+  readonly name?: string;
+  /** The snapshot fails rather than freeze the containers for longer. */
+  readonly withinMs?: number;
+}
+
+/** Asks for an empty directory that a job fills, for example from a backup. */
+export interface ImportRequest extends Pick<SnapshotRecord, "of" | "name" | "atMs" | "volumes"> {
+  /** The expected size. */
+  readonly bytes: number;
+}
+
+/** A restore or, with other data as `into`, a clone. */
+export interface RestoreRequest {
+  readonly snapshot: SnapshotKey;
+  readonly into: DataRef;
+  /** Without this, the request is refused if `into` has data. */
+  readonly replace?: boolean;
+  /** Gives up the present data if it is on machines that are down, or unusable. No snapshot can keep that data. */
+  readonly forgetLost?: boolean;
+  /** Uses up the snapshot, which saves a copy. The snapshot may be gone even if the restore fails. */
+  readonly consume?: boolean;
+}
+
+/**
+ * `importing` lasts until the caller finishes the import. Containers are paused during `frozen`, and down during
+ * `stopping` and `swapping`. `saving` keeps the replaced data. `done` and `failed` are final.
+ */
+export const snapshotStages = [
+  "preparing",
+  "importing",
+  "copying",
+  "frozen",
+  "extracting",
+  "syncing",
+  "staging",
+  "stopping",
+  "swapping",
+  "saving",
+  "done",
+  "failed",
+] as const;
+export type SnapshotStage = (typeof snapshotStages)[number];
+
+/** An operation as its node reports it. The node forgets its operations when its agent restarts. */
+export interface SnapshotOperation extends SnapshotKey {
+  readonly kind: OpenEnum<"snapshot" | "import" | "restore">;
+  readonly nodeName: string;
+  readonly of: DataRef;
+  /** The name of the snapshot that results, with the operation's ID. For a restore, that is the replaced data, if any. */
+  readonly name?: string;
+  readonly stage: OpenEnum<SnapshotStage>;
+  /** The expected size of the data. */
+  readonly bytes?: number;
+  /** The progress of the present stage. */
+  readonly copiedBytes: number;
+  /** How long the containers could not write. */
+  readonly pauseMs?: number;
+  /** Facts that the user should read, also after a success. */
+  readonly notes?: readonly string[];
+  /** Why the operation failed. */
+  readonly problem?: Problem;
+}
+
+export interface SnapshotsView {
+  /** Oldest first. */
+  readonly snapshots: readonly SnapshotView[];
+  /** The active and the recently finished operations. */
+  readonly operations: readonly SnapshotOperation[];
+  /** Names of the nodes that did not respond. */
+  readonly unreachable: readonly string[];
+}
+
+export function isFinished({ stage }: Pick<SnapshotOperation, "stage">): boolean {
+  return stage === "done" || stage === "failed";
+}
+
+/** Returns whether `data` is what `wanted` names. Without a replica, `wanted` matches every replica. */
+export function matchesData(wanted: DataRef, data: DataRef): boolean {
+  const isOwner =
+    wanted.namespace === data.namespace && wanted.name === data.name && wanted.volume === data.volume;
+  return isOwner && (wanted.replica === undefined || wanted.replica === (data.replica ?? 0));
+}
+
+/** Returns `shop/db` for replica 0, `shop/db/1` or `shop/volume:uploads`. */
+export function formatData({ namespace, name, replica = 0, volume }: DataRef): string {
+  return `${namespace}/${name ?? `volume:${volume}`}${replica === 0 ? "" : `/${replica}`}`;
+}
+
+export function formatSnapshot({ of, name }: Pick<SnapshotRecord, "of" | "name">): string {
+  return `${formatData(of)}@${name}`;
+}

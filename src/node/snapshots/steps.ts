@@ -1,0 +1,34 @@
+/** The interface between an operation on snapshots and its steps, which differ for each kind of volume. */
+import type { NodeId } from "../../model/ids.ts";
+import type { DataRef, SnapshotStage } from "../../model/storage/snapshot.ts";
+import type { CopyControl } from "../../ports/snapshot-store.ts";
+import type { VolumePlace } from "../promises/spec/volume-locations.ts";
+import type { Slot } from "../replication/local-copies.ts";
+import type { DeploymentView } from "../../model/views.ts";
+
+/** The volumes that a request names. */
+export interface Data {
+  readonly ref: DataRef;
+  /** By the name in the snapshot. For replicated volumes, the plain volumes that a first start would import. */
+  readonly volumes: ReadonlyMap<string, VolumePlace>;
+  /** Set if the volumes are in the image of this replica, under the names in `VolumePlace.volume`. */
+  readonly slot?: Slot;
+  /** The deployments that own, hold or mount one of the volumes. */
+  readonly users: readonly DeploymentView[];
+  /** The live node that has the data. */
+  readonly node?: NodeId;
+  /** Without `node`: the nodes for which the users wait, because they are down or their copy is unusable. */
+  readonly lost: readonly NodeId[];
+}
+
+/** A running operation. Its draft exists, and is removed if a step rejects. `signal` also aborts on a full disk. */
+export interface Work extends CopyControl {
+  /** The ID of the operation and of its draft. */
+  readonly id: string;
+  readonly directory: string;
+  readonly scratch: string;
+  /** Starts a stage, whose progress begins at 0. */
+  readonly enter: (stage: SnapshotStage) => void;
+  readonly paused: (durationMs: number) => void;
+  readonly note: (text: string) => void;
+}
