@@ -1,0 +1,106 @@
+/** The status that the backup add-on keeps in its store, and the functions that read it. */
+import * as v from "valibot";
+import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
+import { ignoreRefusal } from "../../model/problems/problem.ts";
+import type { DataRef } from "../../model/storage/snapshot.ts";
+import type { StoreKey } from "../../model/storage/store.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import type { MusterClient } from "../muster-client.ts";
+
+export const backupStatusKey = "muster.status";
+
+const dataStatusSchema = v.object({
+  of: v.object({
+    namespace: v.string(),
+    name: v.exactOptional(v.string()),
+    replica: v.exactOptional(v.number()),
+    volume: v.exactOptional(v.string()),
+  }),
+  /** All replicas that use this data. Empty for a shared volume. */
+  replicas: v.array(v.number()),
+  /** The shared volumes that the backup contains. */
+  sharedVolumes: v.array(v.string()),
+  /** The last good backup. `atMs` is the time of its content. */
+  last: v.optional(v.object({ id: v.string(), atMs: v.number(), bytes: v.number() })),
+  /** The last attempt, if it failed. `count` is the number of failures in a row. */
+  failure: v.optional(v.object({ atMs: v.number(), message: v.string(), count: v.number() })),
+  /** Readers compare this time with their clock, so that a stopped add-on's backups become overdue too. */
+  overdueAtMs: v.number(),
+});
+
+const statusSchema = v.object({
+  /** False if the add-on keeps only local snapshots, which are lost with their machine. */
+  hasRepository: v.boolean(),
+  data: v.array(dataStatusSchema),
+});
+
+export type DataBackupStatus = v.InferOutput<typeof dataStatusSchema>;
+export type BackupStatus = v.InferOutput<typeof statusSchema>;
+
+export interface InstalledBackup {
+  readonly addOn: StoreKey;
+  /** Undefined before the first write, if the store does not respond, or if the caller may not read it. */
+  readonly status: BackupStatus | undefined;
+}
+
+export type DataBackup = DataBackupStatus &
+  Pick<BackupStatus, "hasRepository"> & { readonly addOn: StoreKey };
+
+/** Any editor can set the label, but only an operator can set `api`. */
+export function isBackupAddOn({ status, spec: { template } }: DeploymentView): boolean {
+  return status === "active" && template.api !== undefined && template.labels["muster.program"] === "backup";
+}
+
+/** Returns undefined for a missing or invalid value. */
+export function parseBackupStatus(bytes: Uint8Array | undefined): BackupStatus | undefined {
+  const read = v.safeParse(v.pipe(v.string(), v.parseJson(), statusSchema), new TextDecoder().decode(bytes));
+  return read.success ? read.output : undefined;
+}
+
+export async function readBackupStatus(
+  client: Pick<MusterClient, "stores">,
+  addOn: StoreKey,
+): Promise<BackupStatus | undefined> {
+  const stored = await client.stores.get(addOn, backupStatusKey, { stale: true }).catch(ignoreRefusal);
+  return parseBackupStatus(stored?.bytes);
+}
+
+/** Reads the status of each backup add-on among `deployments`. */
+export function readBackups(
+  client: Pick<MusterClient, "stores">,
+  deployments: readonly ListedDeployment[],
+): Promise<readonly InstalledBackup[]> {
+  const addOns = deployments.filter(isKnown).filter(isBackupAddOn);
+  return Promise.all(
+    addOns.map(async ({ namespace, name }) => ({
+      addOn: { namespace, name },
+      status: await readBackupStatus(client, { namespace, name }),
+    })),
+  );
+}
+
+/** Returns the entries that cover `data`, with the newest backup first. Without `replica`, all replicas match. */
+export function backupsOf(installed: readonly InstalledBackup[], data: DataRef): readonly DataBackup[] {
+  const covers = ({ of, replicas, sharedVolumes }: DataBackupStatus): boolean =>
+    data.name === undefined
+      ? sharedVolumes.includes(data.volume ?? "")
+      : of.name === data.name && (data.replica === undefined || replicas.includes(data.replica));
+  return installed
+    .filter(({ addOn }) => addOn.namespace === data.namespace)
+    .flatMap(
+      ({ addOn, status }) =>
+        status?.data.filter(covers).map((one) => ({ ...one, addOn, hasRepository: status.hasRepository })) ??
+        [],
+    )
+    .toSorted((a, b) => (b.last?.atMs ?? 0) - (a.last?.atMs ?? 0));
+}
+
+/** `pending` means that the first backup has not finished yet. */
+export function backupState(
+  { last, failure, overdueAtMs }: DataBackupStatus,
+  nowMs: number,
+): "ok" | "pending" | "failed" | "overdue" {
+  if (failure !== undefined) return "failed";
+  if (nowMs >= overdueAtMs) return "overdue";
+  return last === undefined ? "pending" : "ok";
+}
