@@ -114,26 +114,39 @@ unpack_cloud_init() {
   ) || fail "cloud-init could not be fetched from Debian"
 }
 
-# Installs the Kubernetes clients and the reference API server. Without them their tests are skipped, or fail in CI.
-# After a change of the Kubernetes version, run scripts/generate-kubernetes-types.ts.
-install_kubernetes_tools() {
-  local packages=(kubernetes-client=1.34.3 kubernetes-server=1.34.3 kubernetes-helm=4.2.0 k9s=0.50.18 etcd=3.4.16)
-  local stamp=$tools/kubernetes-versions work=$tools/conda.new
-  [ "$(cat "$stamp" 2>/dev/null)" != "${packages[*]}" ] || return 0
+# Installs programs from conda-forge. Without them their tests are skipped, or fail in CI.
+# The arguments are a name for the set, its programs as one word, and its packages.
+install_from_conda() {
+  local stamp=$tools/$1-versions programs=$2 work=$tools/conda.new
+  shift 2
+  [ "$(cat "$stamp" 2>/dev/null)" != "$*" ] || return 0
   if ! has micromamba; then
-    say "micromamba is missing; install it to run the tests that need kubectl, Helm, k9s or kube-apiserver"
+    say "micromamba is missing; install it to run the tests that need these programs: $programs"
     return 0
   fi
-  say "installing from conda-forge into .tools: ${packages[*]}"
+  say "installing from conda-forge into .tools: $*"
   (
     trap 'rm -rf "$work"' EXIT
     # The programs need only the C library. A private HOME keeps root-owned files out of the user's.
     rm -rf "$work" && mkdir -p "$work" "$tools/bin" &&
       HOME=$work micromamba create --yes --quiet --no-deps --root-prefix "$work/root" --prefix "$work/env" \
-        --override-channels --channel conda-forge "${packages[@]}" >/dev/null &&
-      mv -f "$work"/env/bin/{kubectl,helm,k9s,kube-apiserver,etcd} "$tools/bin/" &&
-      echo "${packages[*]}" >"$stamp"
+        --override-channels --channel conda-forge "$@" >/dev/null &&
+      for program in $programs; do mv -f "$work/env/bin/$program" "$tools/bin/" || exit; done &&
+      echo "$*" >"$stamp"
   ) || say "micromamba could not install them, so the tests that need them cannot run"
+}
+
+# Installs the Kubernetes clients and the reference API server.
+# After a change of the Kubernetes version, run scripts/generate-kubernetes-types.ts.
+install_kubernetes_tools() {
+  install_from_conda kubernetes "kubectl helm k9s kube-apiserver etcd" \
+    kubernetes-client=1.34.3 kubernetes-server=1.34.3 kubernetes-helm=4.2.0 k9s=0.50.18 etcd=3.4.16
+}
+
+# Installs restic and an S3 server, which only the long run needs. Debian's rclone 1.60 has no `serve s3`.
+install_backup_tools() {
+  has restic || unpack_program restic restic
+  install_from_conda rclone rclone rclone=1.73.3
 }
 
 missing=()
@@ -244,6 +257,7 @@ has docker-registry || unpack_program docker-registry docker-registry
 [ "${with_tests:-no}" = no ] || unpack_databases
 [ "${with_tests:-no}" = no ] || [ -d "$tools/cloud-init" ] || unpack_cloud_init
 [ "${with_tests:-no}" = no ] || install_kubernetes_tools
+[ "${with_tests:-no}" = no ] || [ "${LONG:-0}" = 0 ] || install_backup_tools
 if [ "${with_tests:-no}" = yes ] && ! has promtool; then
   # From Debian 13, promtool is a separate package.
   if is_available promtool; then unpack_program promtool promtool; else unpack_program prometheus promtool; fi
