@@ -181,6 +181,8 @@ function addContainer(
 function formatMount(mount: Mount): string {
   if (mount.kind === "tmpfs")
     return mount.sizeBytes === 0 ? "tmpfs" : `tmpfs of ${exactBytes(mount.sizeBytes)}`;
+  const access = mount.readOnly ? ", read-only" : "";
+  if (mount.kind === "volume" && mount.snapshot !== undefined) return `snapshot ${mount.snapshot}${access}`;
   const source =
     mount.kind === "bind"
       ? mount.source
@@ -188,7 +190,7 @@ function formatMount(mount: Mount): string {
   const propagation =
     mount.kind === "bind" && mount.propagation !== undefined ? `, ${mount.propagation}` : "";
   const replicated = mount.kind === "volume" && isHeld(mount) ? ", replicated" : "";
-  return `${source}${replicated}${mount.readOnly ? ", read-only" : ""}${propagation}`;
+  return `${source}${replicated}${access}${propagation}`;
 }
 
 /**

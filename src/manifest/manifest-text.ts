@@ -181,6 +181,7 @@ function shortMount(mount: Mount): Written {
           mount.shared ??
           mount.subpath ??
           mount.from ??
+          mount.snapshot ??
           mount.remote) !== undefined
       : mount.kind === "bind" && mount.propagation !== undefined;
   if (isLong || target.includes(":") || (mount.kind === "bind" && mount.source.includes(":")))

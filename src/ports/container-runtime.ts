@@ -38,6 +38,8 @@ export type ContainerMount =
       readonly isVolume?: true;
       /** Marks a volume that gets nothing from the image. A new file system is made writable for every user. */
       readonly isBare?: true;
+      /** Mounts with `nosuid` and `nodev`, because a less privileged user may have written the files. */
+      readonly isUntrusted?: true;
       /**
        * Marks a scratch directory on disk, which counts towards `ephemeralBytes`. The container is also killed
        * if `source` alone exceeds this size, unless the size is 0.

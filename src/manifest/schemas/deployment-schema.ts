@@ -37,6 +37,7 @@ import { failoverConflict, fastBesideExclusive } from "../../model/storage/fast-
 import { guestConflict } from "../../model/storage/guest.ts";
 import { csiConflict } from "../../model/storage/csi-conflicts.ts";
 import type { Conflict } from "../validation/conflict.ts";
+import { snapshotMountConflict } from "../../model/storage/snapshot-mount.ts";
 
 /** The top-level fields of every manifest. */
 export const topEntries = entriesOf([...deploymentRows, ...replicaRows]);
@@ -282,8 +283,8 @@ export const deploymentSchema = (namespace: string, wording?: CopiesWording) =>
           "cannot be combined with place.everywhere, which runs one replica on each node: leave it out";
         addIssue({ message, ...omitUndefined({ path }) });
       }
-      const asGuest = guestConflict(dataset.value);
-      if (asGuest !== undefined) addIssue({ message: asGuest });
+      const unmountable = guestConflict(dataset.value) ?? snapshotMountConflict(dataset.value);
+      if (unmountable !== undefined) addIssue({ message: unmountable });
       const unplaceable = place === undefined ? undefined : placeConflict(place, { namespace: own, name });
       if (unplaceable !== undefined) {
         const path = issuePath(dataset.value, ["place", "on"]);

@@ -28,11 +28,21 @@ import { configName } from "./variable-schema.ts";
 import { remoteSchema, writtenRemote } from "./remote-schema.ts";
 import { canonicalCsiSource, csiSourceSchema, writtenCsiSource } from "./csi-schema.ts";
 import { volumeOwnerPattern, volumeOwnerRule } from "../../model/storage/guest-volume.ts";
+import { snapshotIdPattern } from "../../model/storage/snapshot.ts";
+import { snapshotMount } from "../../model/storage/snapshot-mount.ts";
 
 function parseVolumeOwner(text: string): Outcome<string, string> {
   return volumeOwnerPattern.test(text)
     ? ok(text.replace(/\/0$/, ""))
     : refused(`expected ${volumeOwnerRule}`);
+}
+
+function parseSnapshotId(text: string): Outcome<string, string> {
+  return snapshotIdPattern.test(text)
+    ? ok(text)
+    : refused(
+        "is not the ID of a snapshot: use the 16 hexadecimal digits from muster volume ls --snapshots --json",
+      );
 }
 
 const longMount = v.pipe(
@@ -75,6 +85,14 @@ const longMount = v.pipe(
         meaning:
           "Keeps `volume` in a storage system, from which a CSI driver mounts it on the replica's node.",
         example: "{driver: disks, size: 20Gi}",
+      }),
+    ),
+    snapshot: v.optional(
+      field(parsedText("the ID of a snapshot", parseSnapshotId), {
+        type: "ID",
+        meaning:
+          "For an operator's job: a snapshot of the same namespace, with one directory for each volume. Use `place` to run the job on the snapshot's node. Needs `readOnly`, except during the snapshot's import. Device files and setuid bits have no effect.",
+        example: "3f9c1a7be2d04c58",
       }),
     ),
     bind: v.optional(
@@ -174,12 +192,14 @@ const longMount = v.pipe(
   v.rawTransform(({ dataset, addIssue, NEVER }): Mount => {
     const { target, volume, subpath, bind, tmpfs, readOnly, propagation, cache, perReplica, shared } =
       dataset.value;
-    const { remote, from, bare, scratch, memory, size } = dataset.value;
+    const { remote, from, bare, scratch, memory, size, snapshot } = dataset.value;
     if (remote !== undefined && volume === undefined) {
       addIssue({ message: "has remote, which applies only to volumes: set volume to a name" });
       return NEVER;
     }
-    const given = Object.entries({ volume, scratch, bind, tmpfs }).filter(([, value]) => value !== undefined);
+    const given = Object.entries({ volume, scratch, bind, tmpfs, snapshot }).filter(
+      ([, value]) => value !== undefined,
+    );
     if (given.length !== 1) {
       const names = given.map(([name]) => name).join(" and ");
       addIssue({
@@ -222,6 +242,7 @@ const longMount = v.pipe(
     ))
       addIssue({ message: `has ${name}, which applies only to volumes` });
     if (kinds.length > 0) addIssue({ message: `has ${kinds[0]}, which applies only to volumes` });
+    if (snapshot !== undefined) return snapshotMount(snapshot, target, readOnly);
     if (scratch !== undefined)
       return {
         kind: "scratch",
@@ -396,6 +417,7 @@ export function writtenMount(mount: Mount): { readonly [key: string]: Written } 
       readOnly,
       ...omitUndefined({ propagation: mount.propagation }),
     };
+  if (mount.snapshot !== undefined) return { target, snapshot: mount.snapshot, readOnly };
   return {
     target,
     volume: mount.volume,

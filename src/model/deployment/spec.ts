@@ -117,6 +117,8 @@ export type Mount =
       readonly remote?: RemoteSource;
       /** An empty volume gets mode 0777, instead of the image's files, owner and mode. */
       readonly bare?: true;
+      /** The ID of a snapshot on the replica's node (storage/snapshot-mount.ts). */
+      readonly snapshot?: string;
     }
   /** A directory that starts empty, is shared by the replica's containers, and is removed with the instance. */
   | {
@@ -467,7 +469,17 @@ export const fileSince: Since<FileSpec> = { content: 2, owner: 2, secret: 2, fro
 export const mountSince: {
   readonly [Kind in Mount["kind"]]: Since<Extract<Mount, { readonly kind: Kind }>>;
 } = {
-  volume: { cache: 2, perReplica: 2, shared: 2, subpath: 3, from: 4, remote: 4, csi: 4, bare: 4 },
+  volume: {
+    cache: 2,
+    perReplica: 2,
+    shared: 2,
+    subpath: 3,
+    from: 4,
+    remote: 4,
+    csi: 4,
+    bare: 4,
+    snapshot: 5,
+  },
   scratch: { subpath: 4, memory: 4, sizeBytes: 4 },
   bind: { propagation: 2 },
   tmpfs: {},

@@ -212,8 +212,8 @@ export function allVolumeMountsOf({ initContainers, containers }: ReplicaTemplat
 }
 
 /** Returns whether the replica's node stores the volume. Other volumes have no local directory or data node. */
-export function isLocalVolume({ remote, csi, from }: VolumeMount): boolean {
-  return (remote ?? csi ?? from) === undefined;
+export function isLocalVolume({ remote, csi, from, snapshot }: VolumeMount): boolean {
+  return (remote ?? csi ?? from ?? snapshot) === undefined;
 }
 
 export function localVolumeMountsOf(template: ReplicaTemplate): readonly VolumeMount[] {

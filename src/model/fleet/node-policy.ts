@@ -39,6 +39,7 @@ const accessRules: Readonly<Record<MachineAccess, readonly AccessKind[]>> = {
   paths: ["paths"],
   "network-volumes": ["paths"],
   api: ["api"],
+  snapshots: [],
 };
 
 interface Workload {

@@ -19,6 +19,7 @@ export const machineAccesses = [
   "csi",
   "api",
   "network-volumes",
+  "snapshots",
 ] as const;
 export type MachineAccess = (typeof machineAccesses)[number];
 
@@ -49,6 +50,10 @@ export function machineAccessOf(template: ReplicaTemplate): readonly MachineAcce
       csiMountsOf(template).some(
         ({ csi }) => (csi.id ?? csi.parameters ?? csi.secret ?? csi.fsType) !== undefined,
       ),
+    // A snapshot may have the data of a deployment that only operators may enter.
+    snapshots: all.some(({ mounts }) =>
+      mounts.some((one) => one.kind === "volume" && one.snapshot !== undefined),
+    ),
     api: template.api !== undefined,
   };
   return machineAccesses.filter((access) => isRequested[access]);

@@ -63,6 +63,7 @@ import { holderConflict } from "../../model/storage/volume-holder.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { runtimeKinds } from "../../model/runtimes/runtime-table.ts";
 import { parsePath } from "../../manifest/values/container.ts";
+import { snapshotMountConflict } from "../../model/storage/snapshot-mount.ts";
 
 /** Maximum body size, in bytes. */
 export const bodyBytesMax = 2 * specBytesMax;
@@ -179,8 +180,10 @@ export const storedSpecSchema = v.pipe(
     const conflict = dataset.typed ? scaleConflict(dataset.value) : undefined;
     if (conflict !== undefined) addIssue({ message: `scale ${conflict}` });
     for (const message of dataset.typed ? sleepValidationErrors(dataset.value) : []) addIssue({ message });
-    for (const message of dataset.typed ? [csiConflict(dataset.value), guestConflict(dataset.value)] : [])
+    for (const mountConflict of [csiConflict, guestConflict, snapshotMountConflict]) {
+      const message = dataset.typed ? mountConflict(dataset.value) : undefined;
       if (message !== undefined) addIssue({ message });
+    }
     const warm = dataset.typed ? warmConflict(dataset.value) : undefined;
     if (warm !== undefined) addIssue({ message: `template.warm ${warm}` });
     for (const message of dataset.typed ? copiesValidationErrors(dataset.value) : []) addIssue({ message });

@@ -34,6 +34,7 @@ import {
   type CsiDriverSpec,
   type CsiSource,
 } from "../../model/storage/sources.ts";
+import { snapshotIdPattern } from "../../model/storage/snapshot.ts";
 
 /** A schema that accepts unknown input and produces a `T`. */
 export type Checked<T> = v.GenericSchema<unknown, T>;
@@ -225,6 +226,7 @@ function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
       shared: optional(is.mark),
       bare: optional(is.mark),
       from: optional(volumeOwnerSchema),
+      snapshot: optional(v.pipe(v.string(), v.regex(snapshotIdPattern, "expected the ID of a snapshot"))),
       subpath: optional(is.subpath),
       remote: optional(
         is.object({ type: is.choice(remoteTypes), device: is.text, options: optional(is.text) }),

@@ -185,6 +185,10 @@ function bindProblem(
   if (destination === "/etc")
     return "Docker mounts its own files in /etc, so /etc cannot be a mount: mount a path below it, or use another runtime";
   if (
+    spec.mounts?.some((one) => one.kind === "bind" && one.isUntrusted === true && one.target === destination)
+  )
+    return `Docker cannot mount ${destination} with nosuid and nodev: use another runtime`;
+  if (
     apiVersion < recursiveReadOnlySince &&
     options.includes("rro") &&
     hasWritableSubmount(hangingTargetsOf(spec).includes(destination) ? source : realpathSync(source))

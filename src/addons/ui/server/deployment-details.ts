@@ -98,9 +98,10 @@ function authorOf(events: readonly HistoryEvent[], declaredMs: number): string |
 }
 
 function volumeKind(
-  { volume, remote, csi, from, cache, shared, perReplica }: VolumeMount,
+  { volume, remote, csi, from, snapshot, cache, shared, perReplica }: VolumeMount,
   { copies }: ReplicaTemplate,
 ): string {
+  if (snapshot !== undefined) return "snapshot";
   if (remote !== undefined) return `on a file server (${remote.type})`;
   if (csi !== undefined) return `CSI driver ${csi.driver}`;
   if (from === holderNameOf(volume)) return "replicated, shared in the namespace";

@@ -28,5 +28,6 @@ export const phrases = {
       "a CSI driver, or a CSI volume with its own id, parameters, secret or fsType",
     ],
     api: ["replica with api", "a replica with API access"],
+    snapshots: ["container that mounts a snapshot", "a container that mounts a snapshot"],
   },
 } as const;

@@ -66,6 +66,7 @@ export function containerSpecOf(terms: PromiseTerms, image: Image, start: Contai
       const mounted = start.mounted?.get(mount.target);
       const source = mounted ?? start.volumes.get(placeOfVolume(terms, mount).key) ?? "";
       const { target, readOnly, subpath } = mount;
+      if (mount.snapshot !== undefined) return { kind: "bind", source, target, readOnly, isUntrusted: true };
       return {
         kind: "bind",
         source,

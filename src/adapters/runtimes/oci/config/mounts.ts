@@ -100,6 +100,7 @@ function userMount(mount: ContainerMount, { canRecurseReadOnly, sharesKernel }: 
     options: [
       isFile ? "bind" : "rbind",
       `r${mount.propagation ?? "private"}`,
+      ...(mount.isUntrusted === true ? ["nosuid", "nodev"] : []),
       ...(mount.readOnly ? readOnly : []),
     ],
   };
