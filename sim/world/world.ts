@@ -23,6 +23,7 @@ import { MemoryProber } from "../../src/adapters/probers/memory-prober.ts";
 import { MemoryDiskHost } from "../../src/adapters/replicated-disks/memory-disk-host.ts";
 import { MemoryDisks } from "../../src/adapters/replicated-disks/memory-disks.ts";
 import { MemoryLinkNetwork } from "../../src/adapters/replicated-disks/memory-link.ts";
+import { MemorySnapshots } from "../../src/adapters/volumes/snapshots/memory-snapshots.ts";
 import { MemoryCopier } from "../../src/adapters/volumes/memory-copier.ts";
 import { MemoryVolumes } from "../../src/adapters/volumes/memory-volumes.ts";
 import { MemoryRuntime } from "../../src/adapters/runtimes/memory-runtime.ts";
@@ -394,6 +395,7 @@ export class World {
         scratch: node.scratch,
         remoteVolumes: node.remoteVolumes,
         copier: new MemoryCopier({ volumes: node.volumes, clock }),
+        snapshots: new MemorySnapshots({ volumes: node.volumes, clock }),
         disks: doubles?.disks?.(disks, node) ?? disks,
         csi: memoryCsiHost(
           doubles?.csi?.(node) ?? {

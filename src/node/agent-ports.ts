@@ -13,6 +13,7 @@ import type { NameServer } from "../ports/name-server.ts";
 import type { Overlay } from "../ports/overlay.ts";
 import type { Prober } from "../ports/prober.ts";
 import type { ReplicatedDisks } from "../ports/replicated-disks.ts";
+import type { SnapshotStore } from "../ports/snapshot-store.ts";
 import type { VolumeCopier } from "../ports/volume-copier.ts";
 import type { VolumeStore } from "../ports/volume-store.ts";
 import type { Logger } from "../ports/logger.ts";
@@ -42,6 +43,7 @@ export interface AgentPorts {
   readonly machineNetwork: MachineNetwork;
   readonly volumes: VolumeStore;
   readonly copier: VolumeCopier;
+  readonly snapshots: SnapshotStore;
   readonly scratch: ScratchStore;
   readonly remoteVolumes: RemoteVolumes;
   /** Undefined if this machine cannot keep copies of replicated volumes. */

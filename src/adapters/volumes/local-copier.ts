@@ -23,8 +23,7 @@ import type {
   VolumeCopier,
   VolumeSender,
 } from "../../ports/volume-copier.ts";
-import { VolumeError, type VolumeUser } from "../../ports/volume-store.ts";
-import { jsonLine } from "./json-lines.ts";
+import type { VolumeUser } from "../../ports/volume-store.ts";
 import {
   isAbandonedOwnerFile,
   ifExists,
@@ -33,9 +32,10 @@ import {
   namesIn,
   ownerOf,
 } from "./local-volumes.ts";
-import { receivePasses, SendingProcess } from "./passes/move-process.ts";
+import { acknowledge, receivePasses, SendingProcess } from "./passes/move-process.ts";
 import { treeName } from "./passes/records.ts";
-import { checkVolumePath, volumeFailure } from "./volume-name.ts";
+import { LocalSnapshots } from "./snapshots/local-snapshots.ts";
+import { checkVolumePath, volumeFailure, wrapErrors } from "./volume-name.ts";
 
 interface LocalCopierOptions {
   readonly root: string;
@@ -58,9 +58,13 @@ interface Found {
 const trashPrefix = ".dropped-";
 const copyName = /^\.(incoming|whole|old),([^,]+),([^,]+)(?:,(-?\d+),([^,]*))?$/;
 
-export function openVolumes(options: LocalCopierOptions): { volumes: LocalVolumes; copier: LocalCopier } {
+export function openVolumes(options: LocalCopierOptions): {
+  volumes: LocalVolumes;
+  copier: LocalCopier;
+  snapshots: LocalSnapshots;
+} {
   const volumes = new LocalVolumes(options);
-  return { volumes, copier: new LocalCopier({ volumes }, options) };
+  return { volumes, copier: new LocalCopier({ volumes }, options), snapshots: new LocalSnapshots(options) };
 }
 
 class LocalCopier implements VolumeCopier {
@@ -96,21 +100,13 @@ class LocalCopier implements VolumeCopier {
   async receive(copy: MovingVolume, stream: Duplex): Promise<void> {
     const received = this.#receive(copy, stream);
     this.#receiving.set(stream, { move: copy.move, ended: received.catch(() => {}) });
-    let response = {};
+    const result = wrapErrors(`volume ${copy.volume} cannot be received`, copy.volume, () => received);
     try {
-      await wrapErrors(`volume ${copy.volume} cannot be received`, copy.volume, () => received);
-    } catch (error) {
-      response = {
-        failure: error instanceof VolumeError && "detail" in error.info ? error.info.detail : String(error),
-      };
-      throw error;
-    } finally {
-      this.#receiving.delete(stream);
-      // The response is not needed if the sender has disconnected.
-      await stream.write(jsonLine(response)).then(
-        () => stream.finish(),
-        () => stream.abort(),
+      await acknowledge(
+        stream,
+        result.finally(() => this.#receiving.delete(stream)),
       );
+    } finally {
       void this.removeLeftovers().catch(() => {});
     }
   }
@@ -277,12 +273,4 @@ async function sizeAt(path: string): Promise<number | undefined> {
 /** Renames a copy to a trash name, so that it disappears immediately. Its files are deleted later. */
 async function discard(path: string): Promise<void> {
   await ifExists(renameDurably(path, join(dirname(path), `${trashPrefix}${Bun.randomUUIDv7()}`)));
-}
-
-async function wrapErrors<T>(what: string, volume: string, work: () => Promise<T>): Promise<T> {
-  try {
-    return await work();
-  } catch (error) {
-    throw error instanceof VolumeError ? error : volumeFailure(what, volume, error);
-  }
 }

@@ -21,14 +21,14 @@ const passSchema = v.object({
   removed: v.array(v.string()),
   isLast: v.boolean(),
 });
-const responseSchema = v.object({ failure: v.exactOptional(v.string()) });
+export const responseSchema = v.object({ failure: v.exactOptional(v.string()) });
 
 /**
  * Simulated duration of each operation, so that an agent can die between any two operations. For transfer
  * time, one character of a file counts as one byte.
  */
-const stepMs = 2;
-const sentBytesPerMs = 100;
+export const stepMs = 2;
+export const sentBytesPerMs = 100;
 
 /**
  * Fake volume copier for simulated machines. Each agent run has its own copier; durable state is in
@@ -182,6 +182,6 @@ function keyOf({ move, owner, volume }: MovingVolume): string {
   return `${owner.deployment}/${volume}/${move}`;
 }
 
-function bytesOf(files: Iterable<readonly [string, string]>): number {
+export function bytesOf(files: Iterable<readonly [string, string]>): number {
   return [...files].reduce((sum, [, text]) => sum + text.length, 0);
 }

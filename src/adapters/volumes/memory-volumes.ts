@@ -1,4 +1,5 @@
 import type { DeploymentId } from "../../model/ids.ts";
+import type { Snapshot } from "../../model/storage/snapshot.ts";
 import type {
   OwnedData,
   StoredVolume,
@@ -12,6 +13,14 @@ import { checkVolumePath } from "./volume-name.ts";
 /** File contents by name. */
 export type MemoryFiles = Map<string, string>;
 
+/** A snapshot or, without a record, a draft. */
+export interface MemorySnapshot {
+  readonly volumes: Map<string, MemoryFiles>;
+  record?: Snapshot;
+  /** The marker of a committed restore, which prevents removal. */
+  marker?: string;
+}
+
 /** Fake volume store for a simulated machine: volume paths, and the files that a test puts there. */
 export class MemoryVolumes implements VolumeStore {
   /** Host paths that do not exist. All others do. */
@@ -22,6 +31,8 @@ export class MemoryVolumes implements VolumeStore {
    */
   readonly incoming = new Map<string, IncomingCopy & { readonly files: MemoryFiles }>();
   readonly old = new Map<string, OldCopy & { readonly files: MemoryFiles }>();
+  /** The state of `MemorySnapshots`, by ID. */
+  readonly snapshots = new Map<string, MemorySnapshot>();
   /** Free disk space. */
   capacityBytes = 2 ** 40;
   readonly #files = new Map<string, MemoryFiles>();
@@ -65,6 +76,11 @@ export class MemoryVolumes implements VolumeStore {
     const files = this.#files.get(path) ?? new Map<string, string>();
     this.#files.set(path, files);
     return files;
+  }
+
+  /** Returns the snapshot or the draft at a path from `MemorySnapshots`. */
+  snapshotAt(directory: string): MemorySnapshot | undefined {
+    return this.snapshots.get(directory.replace("/snapshots/", ""));
   }
 
   /** Adds a volume received from another machine. */

@@ -23,3 +23,11 @@ export function volumeFailure(what: string, volume: string, cause: unknown): Vol
   const detail = errorMessage(cause);
   return new VolumeError(`${what}: ${detail}`, { code: "failed", volume, detail }, { cause });
 }
+
+export async function wrapErrors<T>(what: string, volume: string, work: () => Promise<T>): Promise<T> {
+  try {
+    return await work();
+  } catch (error) {
+    throw error instanceof VolumeError ? error : volumeFailure(what, volume, error);
+  }
+}

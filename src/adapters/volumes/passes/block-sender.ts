@@ -5,7 +5,7 @@
 import { createCipheriv, randomBytes } from "node:crypto";
 import { readSync } from "node:fs";
 import type { FileCalls, Status } from "./file-calls.ts";
-import { dataBytesMax, type RecordWriter } from "./records.ts";
+import { dataBytesMax, type RecordSink } from "./records.ts";
 
 const blockBytesMin = 16 * 1024;
 /**
@@ -28,7 +28,7 @@ export interface SentBlocks {
 
 export class BlockSender {
   readonly #calls: FileCalls;
-  readonly #out: RecordWriter;
+  readonly #out: RecordSink;
   readonly #buffer = Buffer.alloc(dataBytesMax);
   readonly #key = randomBytes(16);
   readonly #nonce = randomBytes(12);
@@ -36,7 +36,7 @@ export class BlockSender {
   #hashedBytes = 0;
   readBytes = 0;
 
-  constructor(ports: { readonly calls: FileCalls; readonly out: RecordWriter }) {
+  constructor(ports: { readonly calls: FileCalls; readonly out: RecordSink }) {
     this.#calls = ports.calls;
     this.#out = ports.out;
   }
@@ -48,10 +48,13 @@ export class BlockSender {
 
   /**
    * Sends the changes of the file `fd`, whose copy the receiver has already opened. `before` describes the
-   * receiver's copy. Returns the updated description, or undefined for a file that is too small to track and
-   * is always sent whole.
+   * receiver's copy. Returns the updated description, or undefined for a file that is always sent whole: a
+   * reflink, or a file that is too small to track.
    */
   send(fd: number, status: Status, before: SentBlocks | undefined): SentBlocks | undefined {
+    const hasHashes = before !== undefined && before.size > 0;
+    if (!hasHashes && status.size > blockBytesMin && this.#out.reflink?.(fd, status.allocatedBytes) === true)
+      return undefined;
     const sent = before ?? this.ofNewFile(status);
     const [{ size }, { blockBytes }] = [status, sent];
     if (before === undefined || size < sent.size) {

@@ -1,5 +1,5 @@
 /** System calls for volume copies that `FileSyscalls` lacks. Names are byte strings. */
-import { fdatasyncSync, openSync, statfsSync } from "node:fs";
+import { fdatasyncSync, fstatSync, ftruncateSync, openSync, statfsSync } from "node:fs";
 import { constants } from "node:os";
 import { openLibc, SystemCallError } from "../../../linux/libc.ts";
 import { openFlags } from "../../../linux/file-syscalls.ts";
@@ -14,12 +14,16 @@ const [seekData, seekHole] = [3, 4];
 const punchHoleKeepSize = 0x03;
 const waitBeforeAndWrite = 0x03;
 const attributeBytesMax = 65_536;
+const cloneRange = 0x4020940d;
 const tmpfs = 0x01021994;
 /**
  * The statfs(2) types of ext4, XFS and Btrfs, on which sync_file_range(2) works. The call does not work on
  * stacked filesystems such as overlayfs, whose page cache belongs to an underlying file.
  */
 const plainSystems = new Set([0xef53, 0x58465342, 0x9123683e]);
+
+/** FICLONERANGE blocks the file's writers and cannot be interrupted, so each call gets a small range. */
+const reflinkBytesMax = 32 * 1024 * 1024;
 
 /** This attribute is not copied, because the receiving node labels files by its own SELinux policy. */
 const ownAttribute = "security.selinux";
@@ -57,6 +61,7 @@ export class FileCalls {
     lseek: { args: ["i32", "i64", "i32"], returns: "i64" },
     fallocate: { args: ["i32", "i32", "i64", "i64"], returns: "i32" },
     sync_file_range: { args: ["i32", "i64", "i64", "u32"], returns: "i32" },
+    ioctl: { args: ["i32", "u64", "ptr"], returns: "i32" },
     syncfs: { args: ["i32"], returns: "i32" },
     listxattr: { args: ["ptr", "ptr", "u64"], returns: "i64" },
     getxattr: { args: ["ptr", "ptr", "ptr", "u64"], returns: "i64" },
@@ -68,6 +73,7 @@ export class FileCalls {
   readonly #attribute = Buffer.alloc(attributeBytesMax);
   readonly #ownFiles = openSync("/proc/self/fd", "r");
   readonly #system: number;
+  #hasReflinks = true;
 
   /** Must be called before the chroot into `root`. */
   constructor(root: string) {
@@ -118,6 +124,30 @@ export class FileCalls {
     const start = seek(at, seekData);
     const end = start === undefined ? undefined : seek(start, seekHole);
     return start === undefined || end === undefined ? undefined : { start, end: Math.max(end, start + 1) };
+  }
+
+  /**
+   * Replaces the content of `to` with the extents of `from`. Returns false, with `to` empty or unchanged, if
+   * the kernel refuses: for example on ext4, or if `from` shrinks meanwhile.
+   */
+  reflink(from: number, to: number): boolean {
+    if (!this.#hasReflinks) return false;
+    const { size } = fstatSync(from);
+    if (fstatSync(to).size > 0) ftruncateSync(to, 0);
+    for (let data = this.dataFrom(from, 0); data !== undefined && data.start < size;) {
+      const at = data.start - (data.start % reflinkBytesMax);
+      // A length of 0 extends to the end of the file, which need not be aligned.
+      const length = at + reflinkBytesMax < size ? reflinkBytesMax : 0;
+      const range = BigUint64Array.from([from, at, length, at], BigInt);
+      if (this.#libc.symbols.ioctl(to, cloneRange, range) < 0) {
+        this.#hasReflinks = this.#libc.errno() !== constants.errno.EOPNOTSUPP;
+        if (fstatSync(to).size > 0) ftruncateSync(to, 0);
+        return false;
+      }
+      data = this.dataFrom(from, at + reflinkBytesMax);
+    }
+    if (fstatSync(to).size !== size) ftruncateSync(to, size);
+    return true;
   }
 
   /** Returns false if the filesystem cannot punch holes. */

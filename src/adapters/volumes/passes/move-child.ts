@@ -6,6 +6,9 @@
  * A volume is copied in passes, each of which sends the changes since the previous pass. `send` runs one pass
  * for each byte on stdin (1 for the last pass, otherwise 0) and writes records (records.ts) to stdout.
  * `receive` reads records from stdin. Both write a line of JSON to stderr after each pass and on failure.
+ *
+ * `muster internal-move copy DIRECTORY TARGET` is both ends in one process, which allows reflinks. The process
+ * chroots into the source, and reaches the target through a file descriptor.
  */
 import { openSync, readSync, writeSync } from "node:fs";
 import { constants } from "node:os";
@@ -13,6 +16,7 @@ import { isErrno } from "../../../linux/files.ts";
 import { FileSyscalls } from "../../../linux/file-syscalls.ts";
 import { jsonLine } from "../json-lines.ts";
 import { errorMessage } from "../../../model/error-message.ts";
+import { DirectSink } from "./direct-sink.ts";
 import { FileCalls } from "./file-calls.ts";
 import { RecordReader, RecordWriter } from "./records.ts";
 import { TreeReceiver } from "./tree-receiver.ts";
@@ -24,15 +28,17 @@ interface Calls {
 }
 
 /** Entry point of the child process. Returns the exit status. */
-export function moveMain([direction, root]: readonly string[]): number {
+export function moveMain([direction = "", root, target = ""]: readonly string[]): number {
   try {
-    if (root === undefined || (direction !== "send" && direction !== "receive"))
+    if (root === undefined || !["send", "receive", "copy"].includes(direction))
       throw new Error("internal-move is an internal command that only the agent may run");
     const ports = { tree: new FileSyscalls(), calls: new FileCalls(root) };
     ports.tree.dieWithParent(constants.signals.SIGKILL);
+    const targetFd = direction === "copy" ? openSync(target, "r") : undefined;
     ports.tree.changeRoot(root);
     process.chdir("/");
-    (direction === "send" ? send : receive)(ports, openSync("/", "r"));
+    if (targetFd !== undefined) copy(ports, openSync("/", "r"), targetFd);
+    else (direction === "send" ? send : receive)(ports, openSync("/", "r"));
     return 0;
   } catch (error) {
     const reason = errorMessage(error);
@@ -46,9 +52,18 @@ export function moveMain([direction, root]: readonly string[]): number {
 
 function send(ports: Calls, root: number): void {
   const sender = new TreeSender({ ...ports, out: new RecordWriter(1) });
+  forEachPass((isLast) => writeSync(2, jsonLine(sender.pass(root, isLast))));
+}
+
+function copy(ports: Calls, root: number, target: number): void {
+  const out = new DirectSink(new TreeReceiver(ports, target), (report) => writeSync(2, jsonLine(report)));
+  const sender = new TreeSender({ ...ports, out });
+  forEachPass((isLast) => sender.pass(root, isLast));
+}
+
+function forEachPass(run: (isLast: boolean) => void): void {
   const order = new Uint8Array(1);
-  while (order[0] === 0 && readSync(0, order) === 1)
-    writeSync(2, jsonLine(sender.pass(root, order[0] !== 0)));
+  while (order[0] === 0 && readSync(0, order) === 1) run(order[0] !== 0);
 }
 
 function receive(ports: Calls, root: number): void {

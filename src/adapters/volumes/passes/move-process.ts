@@ -6,11 +6,12 @@
 import * as v from "valibot";
 import { TransportError, type Duplex } from "../../../ports/transport.ts";
 import type { PassCounts, VolumeSender } from "../../../ports/volume-copier.ts";
+import { VolumeError } from "../../../ports/volume-store.ts";
 import { countSchema } from "../../../wire/schemas/scalars.ts";
 import { jsonLine, JsonLines } from "../json-lines.ts";
 import { volumeFailure } from "../volume-name.ts";
 
-const failureSchema = v.object({ failure: v.string() });
+export const failureSchema = v.object({ failure: v.string() });
 const sentSchema = v.union([
   failureSchema,
   v.object({ readBytes: countSchema, sentBytes: countSchema, files: countSchema, bytes: countSchema }),
@@ -60,8 +61,7 @@ export class SendingProcess implements VolumeSender {
   }
 
   async #report(isLast: boolean): Promise<PassCounts> {
-    // Ignore a failed write. It means that the child has failed, and the child's report gives the reason.
-    await feed(this.#child.stdin, Uint8Array.of(Number(isLast))).catch(() => {});
+    await startPass(this.#child.stdin, isLast);
     const report = await this.#reports.next();
     if ("failure" in report) throw new Error(report.failure);
     return report;
@@ -78,7 +78,11 @@ export class SendingProcess implements VolumeSender {
  * has synced and verified the last pass, which the caller must acknowledge. The child has always exited by
  * the time this function resolves or rejects.
  */
-export async function receivePasses(args: readonly string[], stream: Duplex): Promise<void> {
+export async function receivePasses(
+  args: readonly string[],
+  stream: Duplex,
+  progress?: (bytes: number) => void,
+): Promise<void> {
   const child = Bun.spawn([...args], { stdio: ["pipe", "ignore", "pipe"], env: {} });
   const reports = new JsonLines(child.stderr, receivedSchema);
   const awaitResponse = async (): Promise<void> => {
@@ -91,8 +95,12 @@ export async function receivePasses(args: readonly string[], stream: Duplex): Pr
   };
   const forward = async (): Promise<never> => {
     let isTaking = true;
-    for await (const chunk of stream.incoming)
+    let bytes = 0;
+    for await (const chunk of stream.incoming) {
+      bytes += chunk.length;
+      progress?.(bytes);
       if (isTaking) await feed(child.stdin, chunk).catch(() => (isTaking = false));
+    }
     throw new Error("the source node aborted the volume copy");
   };
   try {
@@ -101,6 +109,27 @@ export async function receivePasses(args: readonly string[], stream: Duplex): Pr
     child.kill("SIGKILL");
     await child.exited;
   }
+}
+
+/** Sends the result of `received` to the sender, closes the stream, and settles like `received`. */
+export async function acknowledge(stream: Duplex, received: Promise<void>): Promise<void> {
+  const response = await received.then(
+    () => ({}),
+    (error: unknown) => ({
+      failure: error instanceof VolumeError && "detail" in error.info ? error.info.detail : String(error),
+    }),
+  );
+  // The response is not needed if the sender has disconnected.
+  await stream
+    .write(jsonLine(response))
+    .then(() => stream.finish())
+    .catch(() => stream.abort());
+  return received;
+}
+
+/** Ignores a failed write, which means that the child has failed. The child's report gives the reason. */
+export async function startPass(input: Bun.FileSink, isLast: boolean): Promise<void> {
+  await feed(input, Uint8Array.of(Number(isLast))).catch(() => {});
 }
 
 /** Writes to the child and waits until the bytes are flushed. */

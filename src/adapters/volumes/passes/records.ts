@@ -69,8 +69,19 @@ const recordSchema = v.variant("op", [
 export type PassRecord = v.InferOutput<typeof recordSchema>;
 export type Traits = v.InferOutput<typeof traitsSchema>;
 
+/** The destination of a sender's records. */
+export interface RecordSink {
+  sentBytes: number;
+  readonly records: number;
+  put(record: PassRecord, data?: Uint8Array): void;
+  /** Makes the open file a reflink of `fd`. After `false`, the open file is empty or unchanged. */
+  reflink?(fd: number, allocatedBytes: number): boolean;
+  /** The sender calls this at the end of each pass. */
+  flush(): void;
+}
+
 /** Buffers and writes records, blocking while the reader is behind. */
-export class RecordWriter {
+export class RecordWriter implements RecordSink {
   readonly #fd: number;
   readonly #buffer = Buffer.alloc(flushBytes + headerBytes + textBytesMax + dataBytesMax);
   #length = 0;

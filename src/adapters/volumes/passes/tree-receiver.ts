@@ -47,6 +47,10 @@ export class TreeReceiver {
     }
   }
 
+  reflink(from: number): boolean {
+    return this.#calls.reflink(from, this.#fd);
+  }
+
   #apply(record: PassRecord, data: Uint8Array): void {
     const [tree, directory] = [this.#tree, this.#directory];
     switch (record.op) {

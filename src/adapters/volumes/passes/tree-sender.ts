@@ -11,7 +11,7 @@ import type { PassCounts } from "../../../ports/volume-copier.ts";
 import { BlockSender, type SentBlocks } from "./block-sender.ts";
 import type { FileCalls, Status } from "./file-calls.ts";
 import { failureAt } from "./failure-at.ts";
-import { depthMax, type PassRecord, type RecordWriter } from "./records.ts";
+import { depthMax, type PassRecord, type RecordSink } from "./records.ts";
 
 /**
  * Timestamps are coarse, so a file that changed less than this long ago could change again without getting a
@@ -46,7 +46,7 @@ interface DirectoryEntry {
 interface SenderPorts {
   readonly tree: FileSyscalls;
   readonly calls: FileCalls;
-  readonly out: RecordWriter;
+  readonly out: RecordSink;
 }
 
 export class TreeSender {
