@@ -43,6 +43,7 @@ export class Agent implements NodeApi {
   readonly containers: Requests["containers"];
   readonly network: Requests["network"];
   readonly volumes: Requests["volumes"];
+  readonly snapshots: Modules["snapshots"]["requests"];
   readonly moves: Modules["volumeMoves"]["requests"];
   readonly quotas: Requests["quotas"];
   readonly configs: Modules["configs"]["requests"];
@@ -82,6 +83,7 @@ export class Agent implements NodeApi {
     this.containers = modules.requests.containers;
     this.network = modules.requests.network;
     this.volumes = modules.requests.volumes;
+    this.snapshots = modules.snapshots.requests;
     this.moves = modules.volumeMoves.requests;
     this.quotas = modules.requests.quotas;
     this.configs = modules.configs.requests;
@@ -134,6 +136,7 @@ export class Agent implements NodeApi {
     modules.recovery.start();
     modules.registeredVolumes.start();
     modules.volumeMoves.open();
+    modules.snapshots.open();
     this.containers.past.start();
     this.containers.outputSweep.start();
   }
@@ -155,6 +158,7 @@ export class Agent implements NodeApi {
       modules.recovery,
       modules.registeredVolumes,
       modules.volumeMoves,
+      modules.snapshots,
       modules.endpointsDriver,
     ])
       part.close();

@@ -66,6 +66,7 @@ import { LoadedImages } from "./images/loaded/loaded-images.ts";
 import { PendingWrites } from "./cohorts/routing/write-deadline.ts";
 import { DeploymentReads } from "./requests/deployments/deployment-reads.ts";
 import { listDeployments } from "./requests/deployments/list-records.ts";
+import { Snapshots } from "./snapshots/snapshots.ts";
 
 /** Callbacks from the modules to the agent. */
 export interface ModuleEvents {
@@ -106,6 +107,7 @@ export class Modules {
   readonly recovery: Recovery;
   readonly requests: Requests;
   readonly volumeMoves: VolumeMoves;
+  readonly snapshots: Snapshots;
   /** Undefined if this machine cannot keep copies of replicated volumes. */
   readonly replication: Replication | undefined;
   readonly writes: PendingWrites;
@@ -214,6 +216,8 @@ export class Modules {
     const { deployments } = this.requests;
     const change = deployments.change.bind(deployments);
     this.volumeMoves = new VolumeMoves({ ...parts, fleet, deployments, change });
+    const refuseMoving = this.volumeMoves.refuseMoving.bind(this.volumeMoves);
+    this.snapshots = new Snapshots({ ...parts, deployments, refuseMoving });
     this.configs = new Configs({ ...bootstrapPorts, deployments, repository });
     this.watchService = this.#createWatchService(view);
     this.#register();
@@ -250,6 +254,8 @@ export class Modules {
     this.directory.onDeposed(({ group }, winner) => recovery.deposed(group, winner));
     this.cloneDetector.onOriginal(() => promiseTable.renumberReports());
     this.requests.localVolumes.addRemovalCheck((volume) => volumeMoves.refuseMoving(volume));
+    this.requests.localVolumes.addRemovalCheck((volume) => this.snapshots.refuseBusy(volume));
+    volumeMoves.requests.addCheck((volume) => this.snapshots.refuseBusy(volume));
 
     const callPorts = {
       peers,

@@ -45,6 +45,7 @@ const wholes = {
   attachHeaderSchema: "attach-header",
   copyHeaderSchema: "copy-header",
   movingVolumeSchema: "volume-copy-header",
+  snapshotFetchSchema: "snapshots.fetch",
   blobRangeSchema: "image-blob-header",
   copyFrameSchema: "copy-frame",
   eventsHeaderSchema: "events-header",

@@ -46,6 +46,9 @@ export const maintenanceSince = 5;
 /** The protocol version that added lease durations, and the gossip field `isRestarting`. */
 export const longLeasesSince = 5;
 
+/** The protocol version that added the RPCs for snapshots of volumes. */
+export const snapshotsSince = 5;
+
 /**
  * Returns whether a node whose newest protocol version is `protocol` is too old to take part in the fleet at
  * all.

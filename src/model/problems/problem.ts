@@ -1,5 +1,6 @@
 /** The API's error type: what is wrong, where, and what to do next. */
 import type { Advice } from "./advice.ts";
+import { ok, refused, type Outcome } from "../outcome.ts";
 
 export const problemCodes = [
   "invalid-spec",
@@ -86,3 +87,13 @@ export const givenUpProblem: Problem = {
   code: "invalid-request",
   message: "the client cancelled the request or timed out; nothing was changed",
 };
+
+/** Turns a rejection with ProblemError into a refusal. */
+export async function outcomeOf<T>(work: Promise<T>): Promise<Outcome<T, Problem>> {
+  try {
+    return ok(await work);
+  } catch (error) {
+    if (error instanceof ProblemError) return refused(error.problem);
+    throw error;
+  }
+}

@@ -28,6 +28,8 @@ export interface SnapshotRecord {
   readonly atMs: number;
   /** The names in the mounts, without a replica's suffix. Each is one directory of the snapshot. */
   readonly volumes: readonly string[];
+  /** The volumes that had `perReplica`. */
+  readonly perReplica?: readonly string[];
   /** The data comes from a deployment that only operators may change. */
   readonly isOperatorOnly?: true;
   /** The caller's name. */

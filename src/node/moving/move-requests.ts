@@ -17,9 +17,10 @@ import {
   type MoveRequest,
   type MovesView,
   type MoveView,
+  type MoveSetVolume,
 } from "../../model/storage/volume-move.ts";
-import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { ProblemError, type Problem } from "../../model/problems/problem.ts";
+import { refused, type Outcome } from "../../model/outcome.ts";
+import { ProblemError, type Problem, outcomeOf } from "../../model/problems/problem.ts";
 import { unknownProblem } from "../../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { Entropy } from "../../ports/entropy.ts";
@@ -57,6 +58,7 @@ const candidatesMax = 32;
 export class MoveRequests implements MovesApi {
   readonly #ports: MoveRequestsPorts;
   readonly #primaries: PrimaryMoves;
+  readonly #checks: ((volume: MoveSetVolume) => void)[] = [];
 
   constructor(ports: MoveRequestsPorts) {
     this.#ports = ports;
@@ -71,6 +73,11 @@ export class MoveRequests implements MovesApi {
         ...(await this.#primaries.list()),
       ],
     }));
+  }
+
+  /** Adds a check that throws ProblemError if a plain volume must not move now. */
+  addCheck(check: (volume: MoveSetVolume) => void): void {
+    this.#checks.push(check);
   }
 
   async begin({ from, ...given }: MoveRequest, asker: MoveRequester): Promise<Outcome<MoveView, Problem>> {
@@ -185,6 +192,7 @@ export class MoveRequests implements MovesApi {
       { plan, bytes, wanted },
     );
     const { withinMs } = request;
+    for (const check of this.#checks) for (const volume of moveSet.volumes) check(volume);
     departures.contexts.set(id, { request, plan, bytes });
     await ledger.take({ kind: "depart", move, ...omitUndefined({ withinMs }) });
     const departure = ledger.machine.departures.get(id);
@@ -306,13 +314,4 @@ export class MoveRequests implements MovesApi {
 
 function noMove(id: string): Problem {
   return { code: "not-found", message: `there is no move ${id}` };
-}
-
-async function outcomeOf<T>(work: Promise<T>): Promise<Outcome<T, Problem>> {
-  try {
-    return ok(await work);
-  } catch (error) {
-    if (error instanceof ProblemError) return refused(error.problem);
-    throw error;
-  }
 }

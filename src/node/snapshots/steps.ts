@@ -1,10 +1,11 @@
 /** The interface between an operation on snapshots and its steps, which differ for each kind of volume. */
 import type { NodeId } from "../../model/ids.ts";
-import type { DataRef, SnapshotStage } from "../../model/storage/snapshot.ts";
+import type { DataRef, SnapshotStage, SnapshotRecord } from "../../model/storage/snapshot.ts";
 import type { CopyControl } from "../../ports/snapshot-store.ts";
 import type { VolumePlace } from "../promises/spec/volume-locations.ts";
 import type { Slot } from "../replication/local-copies.ts";
 import type { DeploymentView } from "../../model/views.ts";
+import type { SnapshotRequester } from "../../api/snapshots.ts";
 
 /** The volumes that a request names. */
 export interface Data {
@@ -31,4 +32,19 @@ export interface Work extends CopyControl {
   readonly enter: (stage: SnapshotStage) => void;
   readonly paused: (durationMs: number) => void;
   readonly note: (text: string) => void;
+}
+
+/** The methods throw or reject with ProblemError. */
+export interface Steps {
+  /** Returns the data's size, if measuring is quick, and the disk space that `copy` needs at its peak. */
+  measure(data: Data): Promise<{ readonly bytes: number | undefined; readonly neededBytes: number }>;
+  checkCopy(data: Data): void;
+  /** Fills the draft, and returns the wall-clock time of its content. */
+  copy(data: Data, work: Work, withinMs: number): Promise<number>;
+  /** Returns the disk space that `replace` needs besides the draft. */
+  checkReplace(data: Data, bytes: number): Promise<number>;
+  /** Makes the draft the data, and the former data the snapshot `replaced`. */
+  replace(data: Data, replaced: SnapshotRecord, work: Work): Promise<void>;
+  /** Makes the draft the data of a target that has none on a live node. */
+  install(data: Data, work: Work, requester: SnapshotRequester): Promise<void>;
 }

@@ -63,6 +63,7 @@ import { layerMethods } from "./image-blobs.ts";
 import { readDocuments } from "./documents.ts";
 import { loadedImageMethods } from "./loaded-images.ts";
 import { historyResponseSchema } from "./history.ts";
+import { snapshotMethods } from "./snapshots.ts";
 
 /** A request for offers. */
 const callRequestSchema = placementRequestSchema;
@@ -396,6 +397,7 @@ export const methods = {
     response: v.object({ refusal: v.exactOptional(v.string()) }),
   },
   ...movingMethods,
+  ...snapshotMethods,
   ...layerMethods,
   ...replicationMethods,
   ...storeMethods,

@@ -1,0 +1,321 @@
+/** Finds the volumes that a request names, their users, and the node that has them. */
+import { joined } from "../../format/counting.ts";
+import { isKnown, unknownProblem } from "../../model/deployment/listed-deployment.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import {
+  allVolumeMountsOf,
+  localVolumeMountsOf,
+  sharedVolumesOf,
+  volumeName,
+  type VolumeMount,
+} from "../../model/deployment/template.ts";
+import { isUp } from "../../model/fleet/member.ts";
+import type { NodeId } from "../../model/ids.ts";
+import { advise } from "../../model/problems/advice-text.ts";
+import { availableCopies } from "../../model/problems/copies-diagnosis.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { guestVolumesOf, holderNameOf } from "../../model/storage/guest-volume.ts";
+import { heldVolumesOf } from "../../model/storage/guest.ts";
+import { usesCopies } from "../../model/storage/replication.ts";
+import { formatData, type DataRef, type SnapshotRecord } from "../../model/storage/snapshot.ts";
+import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { deploymentIdOf } from "../../wire/encoding/digest.ts";
+import type { DataLocations } from "../fleet/directory/data-locations.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
+import type { PlanningPorts } from "../moving/planning.ts";
+import { sharedOwner, type VolumePlace } from "../promises/spec/volume-locations.ts";
+import type { Data } from "./steps.ts";
+
+export interface FindDataPorts extends Pick<PlanningPorts, "deployments" | "volumeLocations"> {
+  readonly dataPlaces: Pick<DataLocations, "of">;
+  readonly discovery: Discovery;
+}
+
+/** The snapshot whose volumes a deployment gets if it does not exist yet. */
+type Layout = Pick<SnapshotRecord, "of" | "volumes" | "perReplica">;
+type NamedMount = Pick<VolumeMount, "volume" | "perReplica" | "shared">;
+type Location = Pick<Data, "node" | "lost">;
+
+const consequence = "the location and the users of the data are unknown";
+
+/** Rejects with ProblemError. */
+export async function findData(ports: FindDataPorts, ref: DataRef, layout?: Layout): Promise<Data> {
+  const { namespace, name, volume = "" } = ref;
+  if (name === undefined) return sharedData(ports, namespace, volume);
+  const view = await activeView(ports, namespace, name);
+  if (view === undefined) return futureData(ports, { ...ref, name }, layout);
+  const held = heldVolumeOf(view.spec);
+  if (held !== undefined) return sharedData(ports, namespace, held);
+  const mounts = localVolumeMountsOf(view.spec.template).filter(({ cache }) => cache !== true);
+  if (mounts.length === 0) return sharedData(ports, namespace, onlyHeldVolume(view));
+  const replica = replicaOf(view, mounts, ref.replica);
+  const found = {
+    ref: { namespace, name, replica },
+    volumes: placesOf({ namespace, name, replica }, mounts),
+  };
+  if (usesCopies(view)) return { ...found, ...(await replicatedData(ports, view, found.ref)) };
+  const shared = mounts.flatMap((mount) => (mount.shared === true ? `${namespace}/${mount.volume}` : []));
+  const users = shared.length === 0 ? [view] : await sharersOf(ports, namespace, shared);
+  const own = mounts.length > shared.length ? await ownNodes(ports, view, replica) : [];
+  return {
+    ...found,
+    users,
+    ...(await locate(ports, found.ref, [...own, ...(await sharedNodes(ports, shared))])),
+  };
+}
+
+async function activeView(
+  { deployments }: FindDataPorts,
+  namespace: string,
+  name: string,
+): Promise<DeploymentView | undefined> {
+  const found = await deployments.inspect({ namespace, name });
+  if (!found.ok && found.error.code !== "not-found") throw new ProblemError(found.error);
+  if (!found.ok || found.value.status !== "active") return undefined;
+  if (found.value.freshness.source !== "steward")
+    throw new ProblemError(unknownProblem(found.value, consequence));
+  return found.value;
+}
+
+async function sharedData(ports: FindDataPorts, namespace: string, volume: string): Promise<Data> {
+  const ref = { namespace, volume };
+  const name = holderNameOf(volume);
+  const volumes = placesOf({ namespace, name, replica: 0 }, [{ volume, shared: true }]);
+  const holder = await activeView(ports, namespace, name);
+  if (holder?.spec.holder !== undefined)
+    return { ref, volumes, ...(await replicatedData(ports, holder, ref)) };
+  const shared = [`${namespace}/${volume}`];
+  const users = await sharersOf(ports, namespace, shared);
+  const owner = users.find(usesCopies);
+  if (owner !== undefined)
+    throw new ProblemError({
+      code: "invalid-request",
+      message: `the volume ${volume} is replicated together with the other volumes of ${deploymentName(owner)}`,
+      next: `name ${deploymentName(owner)} instead`,
+    });
+  if ((await ports.dataPlaces.of(deploymentIdOf(namespace, name))).some(({ isCopy }) => isCopy))
+    throw deleted(ref);
+  return { ref, volumes, users, ...(await locate(ports, ref, await sharedNodes(ports, shared))) };
+}
+
+async function futureData(
+  ports: FindDataPorts,
+  { namespace, name, replica = 0 }: DataRef & { readonly name: string },
+  layout: Layout | undefined,
+): Promise<Data> {
+  const ref = { namespace, name, replica };
+  if (layout === undefined)
+    throw new ProblemError({
+      code: "not-found",
+      message: `there is no deployment ${namespace}/${name}`,
+      ...advise`${{ kind: "list-volumes" }} lists the volumes of all nodes`,
+    });
+  const places = await ports.dataPlaces.of(deploymentIdOf(namespace, name));
+  // A deployment of the source's name probably has the source's spec, whose shared mounts would hide new volumes.
+  const shared = layout.of.name === name ? layout.volumes.map((volume) => `${namespace}/${volume}`) : [];
+  if (
+    places.some((place) => (place.replica ?? replica) === replica) ||
+    (await sharedNodes(ports, shared)).length > 0
+  )
+    throw deleted(ref);
+  const mounts = layout.volumes.map((volume): NamedMount =>
+    layout.perReplica?.includes(volume) === true ? { volume, perReplica: true } : { volume },
+  );
+  return { ref, volumes: placesOf(ref, mounts), users: [], lost: [] };
+}
+
+function deleted(ref: DataRef): ProblemError {
+  return new ProblemError({
+    code: "conflict",
+    message: `${formatData(ref)} is not declared, but already has data`,
+    next: "apply its manifest first, or remove its volumes",
+  });
+}
+
+async function replicatedData(
+  ports: FindDataPorts,
+  view: DeploymentView,
+  ref: DataRef,
+): Promise<Location & Pick<Data, "slot" | "users">> {
+  const { replica = 0 } = ref;
+  const isGuest = ({ namespace, spec }: DeploymentView): boolean =>
+    guestVolumesOf(namespace, allVolumeMountsOf(spec.template)).some(
+      (guest) => guest.name === view.name && guest.replica === replica,
+    );
+  const found = {
+    slot: { deployment: view.id, replica },
+    users: [view, ...(await usersOf(ports, view.namespace, isGuest))],
+  };
+  const converting = new ProblemError({
+    code: "conflict",
+    message: `the copies of ${formatData(ref)} are being created or removed`,
+    next: "try again when it runs",
+  });
+  if (view.spec.template.copies === undefined) throw converting;
+  const copies = view.copies?.find((one) => one.replica === replica);
+  if (copies !== undefined && copies.copies.length > 0) {
+    const available = availableCopies(copies);
+    const node = (available.find(({ isPrimary }) => isPrimary) ?? available[0])?.node;
+    return {
+      ...found,
+      ...(node === undefined ? { lost: copies.copies.map((copy) => copy.node) } : { node, lost: [] }),
+    };
+  }
+  const places = (await ports.dataPlaces.of(view.id)).filter(
+    (place) => (place.replica ?? replica) === replica,
+  );
+  const shared = ref.volume === undefined ? sharedVolumesOf(view.spec) : [`${ref.namespace}/${ref.volume}`];
+  const nodes = [...places.map(({ node }) => node), ...(await sharedNodes(ports, shared))];
+  const lost = await downAmong(ports, nodes);
+  if (lost.length === 0 && nodes.length > 0) throw converting;
+  return { ...found, lost };
+}
+
+/** Returns the shared replicated volume for which a deployment without local volumes stands. */
+function onlyHeldVolume(view: DeploymentView): string {
+  const deployment = deploymentName(view);
+  const held = heldVolumesOf(view.spec.template);
+  if (held.length > 1)
+    throw new ProblemError({
+      code: "invalid-request",
+      message: `${deployment} uses several replicated volumes, and each has its own snapshots`,
+      next: `name one of them: ${held.map((volume) => formatData({ namespace: view.namespace, volume })).join(", ")}`,
+    });
+  if (held[0] !== undefined) return held[0];
+  const [external] = externalVolumesOf(view);
+  throw new ProblemError(
+    external === undefined
+      ? {
+          code: "invalid-request",
+          message: `${deployment} has no volume with data of its own`,
+          next: "mount a volume that is not a cache",
+        }
+      : {
+          code: "unsupported",
+          message: `Muster cannot take or restore a snapshot of ${external} of ${deployment}`,
+          next: "use the snapshots of its storage system",
+        },
+  );
+}
+
+/** Describes the mounts whose data no snapshot contains. */
+export function externalVolumesOf({ spec }: DeploymentView): readonly string[] {
+  const names = allVolumeMountsOf(spec.template).flatMap(({ volume, remote, csi }) =>
+    (remote ?? csi) === undefined ? [] : `the ${csi === undefined ? "network" : "CSI"} volume ${volume}`,
+  );
+  return [...new Set(names)];
+}
+
+function replicaOf(view: DeploymentView, mounts: readonly NamedMount[], wanted: number | undefined): number {
+  const { homes = [], desired } = view;
+  const deployment = deploymentName(view);
+  const replicas = [...new Set([...homes, ...(view.copies ?? [])].map(({ replica }) => replica))];
+  if (wanted !== undefined && desired > 0 && wanted >= desired && !replicas.includes(wanted))
+    throw new ProblemError({ code: "not-found", message: `${deployment} has no replica ${wanted}` });
+  const isSeparate =
+    usesCopies(view) ||
+    mounts.some(({ perReplica }) => perReplica) ||
+    homes.some(({ node }) => node !== homes[0]?.node);
+  if (wanted === undefined && isSeparate && replicas.length > 1)
+    throw new ProblemError({
+      code: "invalid-request",
+      message: `the replicas of ${deployment} have separate data`,
+      next: `name one replica, such as ${deployment}/${replicas[0]}`,
+    });
+  return wanted ?? (replicas.length === 0 ? 0 : Math.min(...replicas));
+}
+
+function placesOf(
+  {
+    namespace,
+    name,
+    replica,
+  }: { readonly namespace: string; readonly name: string; readonly replica: number },
+  mounts: readonly NamedMount[],
+): Data["volumes"] {
+  const places = new Map<string, VolumePlace>();
+  for (const mount of mounts) {
+    const volume = volumeName(mount, replica);
+    const owner =
+      mount.shared === true
+        ? sharedOwner(namespace, volume)
+        : { deployment: deploymentIdOf(namespace, name), namespace, name };
+    const key = `${owner.deployment}/${volume}`;
+    if ((places.get(mount.volume)?.key ?? key) !== key)
+      throw new ProblemError({
+        code: "unsupported",
+        message: `${namespace}/${name} mounts two different volumes with the name ${mount.volume}`,
+        next: "rename one of them",
+      });
+    places.set(mount.volume, { owner, volume, key });
+  }
+  return places;
+}
+
+function sharersOf(
+  ports: FindDataPorts,
+  namespace: string,
+  shared: readonly string[],
+): Promise<readonly DeploymentView[]> {
+  return usersOf(ports, namespace, ({ spec }) =>
+    sharedVolumesOf(spec).some((volume) => shared.includes(volume)),
+  );
+}
+
+/** Omits deployments without a responding member. The node with the data still finds them in its promise table. */
+async function usersOf(
+  { deployments }: FindDataPorts,
+  namespace: string,
+  isUser: (view: DeploymentView) => boolean,
+): Promise<readonly DeploymentView[]> {
+  return (await deployments.listAwaitingLeaders(namespace))
+    .filter(isKnown)
+    .filter((view) => view.status === "active" && isUser(view));
+}
+
+async function ownNodes(
+  { dataPlaces }: FindDataPorts,
+  view: DeploymentView,
+  replica: number,
+): Promise<readonly NodeId[]> {
+  const isOwn = (place: { readonly replica?: number }): boolean => (place.replica ?? replica) === replica;
+  const place = view.homes?.find(isOwn) ?? (await dataPlaces.of(view.id)).find(isOwn);
+  return place === undefined ? [] : [place.node];
+}
+
+async function sharedNodes(
+  { volumeLocations }: FindDataPorts,
+  shared: readonly string[],
+): Promise<readonly NodeId[]> {
+  const locations = await Promise.all(shared.map((volume) => volumeLocations.of(volume)));
+  return locations.flatMap((location) => (location?.isMade === true ? location.node : []));
+}
+
+async function locate(ports: FindDataPorts, ref: DataRef, nodes: readonly NodeId[]): Promise<Location> {
+  const lost = await downAmong(ports, nodes);
+  const node = nodes.find((one) => !lost.includes(one));
+  if (node === undefined) return { lost };
+  if (nodes.every((one) => one === node)) return { node, lost };
+  const names = [...new Set(nodes)].map((one) => ports.discovery.known(one)?.name ?? "a lost node");
+  throw new ProblemError({
+    code: "conflict",
+    message: `the volumes of ${formatData(ref)} are on ${joined(names)}`,
+    next: "try again when they are on one node",
+  });
+}
+
+async function downAmong({ discovery }: FindDataPorts, nodes: readonly NodeId[]): Promise<readonly NodeId[]> {
+  const down: NodeId[] = [];
+  for (const node of new Set(nodes)) {
+    const located = await discovery.locate(node);
+    if (located.kind === "failed")
+      throw new ProblemError({
+        code: "unreachable",
+        message: `a part of the fleet did not respond, so ${consequence}`,
+        next: "try again",
+      });
+    if (located.kind !== "found" || !isUp(located.member)) down.push(node);
+  }
+  return down;
+}

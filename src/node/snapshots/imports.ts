@@ -1,0 +1,58 @@
+/** Imports: drafts that a job fills, and that become snapshots when the job's creator says so. */
+import { ProblemError } from "../../model/problems/problem.ts";
+import type { DataRef, SnapshotRecord } from "../../model/storage/snapshot.ts";
+import { pause, type Clock } from "../../ports/clock.ts";
+import type { SnapshotStore } from "../../ports/snapshot-store.ts";
+import type { Work } from "./steps.ts";
+
+export interface ImportsPorts {
+  readonly clock: Clock;
+  readonly snapshots: Pick<SnapshotStore, "finish">;
+  readonly isMounted: (id: string) => boolean;
+}
+
+const pollMs = 100;
+const idleMinutesMax = 30;
+
+export class Imports {
+  readonly #ports: ImportsPorts;
+  readonly #open = new Map<string, DataRef>();
+
+  constructor(ports: ImportsPorts) {
+    this.#ports = ports;
+  }
+
+  /** Returns the data of an import that a job may still write to. */
+  dataOf(id: string): DataRef | undefined {
+    return this.#open.get(id);
+  }
+
+  /** The import ends once no job has it mounted. */
+  finish(id: string): void {
+    this.#open.delete(id);
+  }
+
+  async run(record: SnapshotRecord, work: Work): Promise<void> {
+    const { clock, snapshots, isMounted } = this.#ports;
+    const { id, signal } = work;
+    this.#open.set(id, record.of);
+    work.enter("importing");
+    try {
+      let usedAt = clock.now();
+      while (this.#open.has(id) || isMounted(id)) {
+        if (isMounted(id)) usedAt = clock.now();
+        if (clock.now() > usedAt + idleMinutesMax * 60_000)
+          throw new ProblemError({
+            code: "conflict",
+            message: `no job has used the import for ${idleMinutesMax} minutes`,
+          });
+        await pause(clock, pollMs, signal);
+        signal.throwIfAborted();
+      }
+    } finally {
+      this.#open.delete(id);
+    }
+    work.enter("syncing");
+    await snapshots.finish(record);
+  }
+}

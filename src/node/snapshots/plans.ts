@@ -1,0 +1,220 @@
+/** Checks a request on the node that has or gets the data, and plans its operation. Methods reject with ProblemError. */
+import type { SnapshotRequester } from "../../api/snapshots.ts";
+import { byField } from "../../model/cohort/event.ts";
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { machineProblem, viewProblem } from "../../model/permissions/confinement.ts";
+import { machineAccessOf } from "../../model/permissions/machine-access.ts";
+import { ProblemError, ignoreRefusal } from "../../model/problems/problem.ts";
+import {
+  defaultPauseLimitMs,
+  formatData,
+  type DataRef,
+  type ImportRequest,
+  type RestoreRequest,
+  type SnapshotRecord,
+  type SnapshotRequest,
+} from "../../model/storage/snapshot.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { SnapshotStore } from "../../ports/snapshot-store.ts";
+import type { OwnedVolume } from "../../ports/volume-copier.ts";
+import { placesOf } from "../moving/fence.ts";
+import { checkReader, checkTarget, mappingOf, newName, nodeOf } from "./checks.ts";
+import { externalVolumesOf, findData } from "./find-data.ts";
+import type { Imports } from "./imports.ts";
+import type { Plan } from "./operations.ts";
+import type { SnapshotRequests, SnapshotRequestsPorts } from "./requests.ts";
+import type { Data, Steps, Work } from "./steps.ts";
+import type { Transfers } from "./transfers.ts";
+
+export type PlansPorts = SnapshotRequestsPorts & {
+  readonly clock: Clock;
+  readonly snapshots: Pick<SnapshotStore, "finish">;
+  readonly requests: SnapshotRequests;
+  readonly transfers: Transfers;
+  readonly imports: Imports;
+  readonly steps: Steps;
+  readonly activePromises: () => readonly PromiseTerms[];
+  readonly refuseMoving: (volume: OwnedVolume) => void;
+};
+
+export class Plans {
+  readonly #ports: PlansPorts;
+
+  constructor(ports: PlansPorts) {
+    this.#ports = ports;
+  }
+
+  async take(request: SnapshotRequest & SnapshotRequester): Promise<Plan> {
+    const { view, steps, snapshots } = this.#ports;
+    const data = await findData(this.#ports, request.of);
+    nodeOf(view, data);
+    const record = this.#authorize(data, request);
+    const name = await this.#newName(data.ref, { wanted: request.name });
+    steps.checkCopy(data);
+    return {
+      ...this.#planOf(data, request),
+      ...(await steps.measure(data)),
+      kind: "snapshot",
+      name,
+      async run(work) {
+        for (const volume of externalOf(data)) work.note(`the snapshot does not contain ${volume}`);
+        const atMs = await steps.copy(data, work, request.withinMs ?? defaultPauseLimitMs);
+        work.signal.throwIfAborted();
+        work.enter("syncing");
+        await snapshots.finish({ ...record, id: work.id, name, atMs });
+        return true;
+      },
+    };
+  }
+
+  async restore(request: RestoreRequest & SnapshotRequester): Promise<Plan> {
+    const { view, steps, requests, transfers, peers, clock } = this.#ports;
+    const { consume = false, isConfined, by } = request;
+    const requester = { ...byField(by), ...(isConfined && { isConfined }) };
+    const snapshot = await requests.find(request.snapshot);
+    checkReader(snapshot, request);
+    const whole = await findData(this.#ports, request.into, snapshot);
+    checkTarget(view, whole, request);
+    const mapping = mappingOf(snapshot, whole);
+    const data = { ...whole, volumes: new Map([...whole.volumes].filter(([volume]) => mapping.has(volume))) };
+    const record = this.#authorize(data, request);
+    const name =
+      data.node === undefined ? undefined : await this.#newName(data.ref, { prefix: "before-restore-" });
+    const extraBytes = name === undefined ? 0 : await steps.checkReplace(data, snapshot.bytes);
+    const isLocal = snapshot.node === peers.self;
+    const noteOmissions = (work: Work): void => {
+      const unchanged = [...whole.volumes.keys()]
+        .filter((volume) => !mapping.has(volume))
+        .map((volume) => `the volume ${volume}`);
+      for (const volume of [...unchanged, ...externalOf(data)])
+        work.note(`the snapshot does not contain ${volume}, which is not restored`);
+      for (const volume of new Set(snapshot.volumes).difference(new Set(mapping.values())))
+        work.note(
+          `${formatData(data.ref)} has no volume ${volume}, so that part of the snapshot is not restored`,
+        );
+    };
+    return {
+      ...this.#planOf(whole, request),
+      kind: "restore",
+      name,
+      bytes: snapshot.bytes,
+      neededBytes: extraBytes + (consume && isLocal ? 0 : snapshot.bytes),
+      run: async (work) => {
+        noteOmissions(work);
+        await transfers.fill(work, snapshot, mapping, consume);
+        const access = this.#recheck(whole, await findData(this.#ports, whole.ref, snapshot), request);
+        work.signal.throwIfAborted();
+        if (name === undefined) await steps.install(data, work, requester);
+        else
+          await steps.replace(data, { ...access, ...record, id: work.id, name, atMs: clock.wallMs() }, work);
+        if (consume && !isLocal) await requests.remove(request.snapshot, requester).catch(ignoreRefusal);
+        return name !== undefined;
+      },
+    };
+  }
+
+  async import({
+    of,
+    name: wanted,
+    atMs,
+    volumes,
+    bytes,
+    by,
+  }: ImportRequest & SnapshotRequester): Promise<Plan> {
+    const name = await this.#newName(of, { wanted });
+    // The origin of imported data is unknown, so editors cannot read it.
+    const record = { of, name, atMs, volumes, isOperatorOnly: true, ...byField(by) } as const;
+    return {
+      kind: "import",
+      of,
+      name,
+      bytes,
+      neededBytes: bytes,
+      volumes: [],
+      isOperatorOnly: true,
+      check() {},
+      run: (work) => this.#ports.imports.run({ ...record, id: work.id }, work).then(() => true),
+    };
+  }
+
+  /** A copy can take long, during which the target may get other volumes, another node, or host access. */
+  #recheck(before: Data, now: Data, requester: SnapshotRequester): Pick<SnapshotRecord, "isOperatorOnly"> {
+    const identityOf = ({ volumes, slot, node }: Data): string =>
+      JSON.stringify([[...volumes.values()].map(({ key }) => key), slot, node]);
+    if (identityOf(before) !== identityOf(now) || now.lost.some((node) => !before.lost.includes(node)))
+      throw changed(now.ref);
+    const { isOperatorOnly } = this.#authorize(now, requester);
+    return { ...(isOperatorOnly && { isOperatorOnly }) };
+  }
+
+  /** Checks the caller's access to the data, and describes a snapshot of it. */
+  #authorize(
+    data: Data,
+    { isConfined, by }: SnapshotRequester,
+  ): Omit<SnapshotRecord, "id" | "name" | "atMs"> {
+    const keys = keysOf(data);
+    // An earlier version of a user may still run.
+    const running = this.#ports
+      .activePromises()
+      .filter(
+        (terms) =>
+          data.users.some(({ id }) => id === terms.deployment) ||
+          placesOf(terms).some(({ key }) => keys.includes(key)),
+      );
+    const problem = [
+      ...data.users.map(viewProblem),
+      ...running.map((terms) => machineProblem(deploymentName(terms), machineAccessOf(terms.template))),
+    ].find((one) => one !== undefined);
+    if (problem !== undefined && isConfined === true) throw new ProblemError(problem);
+    const perReplica = [...data.volumes].flatMap(([name, { volume }]) => (name === volume ? [] : name));
+    return {
+      of: data.ref,
+      volumes: [...data.volumes.keys()],
+      ...(perReplica.length > 0 && { perReplica }),
+      ...(problem && { isOperatorOnly: true }),
+      ...byField(by),
+    };
+  }
+
+  #planOf(
+    data: Data,
+    { isConfined }: SnapshotRequester,
+  ): Pick<Plan, "of" | "volumes" | "isOperatorOnly" | "check"> {
+    const { peers, refuseMoving } = this.#ports;
+    if ((data.node ?? peers.self) !== peers.self) throw changed(data.ref);
+    return {
+      of: data.ref,
+      volumes: keysOf(data),
+      isOperatorOnly: isConfined !== true,
+      check() {
+        for (const volume of data.volumes.values()) refuseMoving(volume);
+      },
+    };
+  }
+
+  async #newName(
+    of: DataRef,
+    naming: { readonly wanted?: string | undefined; readonly prefix?: string },
+  ): Promise<string> {
+    const { requests, peers, clock } = this.#ports;
+    const { snapshots } = await requests.list({ namespace: of.namespace });
+    return newName(snapshots, { ...naming, of, node: peers.self, nowMs: clock.wallMs() });
+  }
+}
+
+function keysOf({ volumes }: Data): readonly string[] {
+  return [...volumes.values()].map(({ key }) => key);
+}
+
+function externalOf({ ref, users }: Data): readonly string[] {
+  return users.filter(({ name }) => name === ref.name).flatMap(externalVolumesOf);
+}
+
+function changed(ref: DataRef): ProblemError {
+  return new ProblemError({
+    code: "conflict",
+    message: `the volumes of ${formatData(ref)} or their node have changed meanwhile, so the data was left as it is`,
+    next: "run the command again",
+  });
+}

@@ -1,0 +1,165 @@
+/** The API for snapshots. The node that receives a request forwards it to the node with the data. */
+import type { SnapshotRequester, SnapshotsApi, SnapshotSelection } from "../../api/snapshots.ts";
+import { behindProblem, snapshotsSince } from "../../model/fleet/protocol.ts";
+import { rangeOfPrefix } from "../../model/fleet/ring.ts";
+import type { NodeId } from "../../model/ids.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import type { Outcome } from "../../model/outcome.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
+import type {
+  ImportRequest,
+  RestoreRequest,
+  SnapshotKey,
+  SnapshotOperation,
+  SnapshotRequest,
+  SnapshotsView,
+  SnapshotView,
+} from "../../model/storage/snapshot.ts";
+import { TransportError } from "../../ports/transport.ts";
+import { methods } from "../../wire/rpc/methods.ts";
+import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
+import { unreachableIn } from "../fleet/listings.ts";
+import { checkReader, checkTarget, mappingOf, nodeOf } from "./checks.ts";
+import { chooseNode, type ChooseNodePorts } from "./choose-node.ts";
+import { findData, type FindDataPorts } from "./find-data.ts";
+
+export type SnapshotRequestsPorts = FindDataPorts & ChooseNodePorts & { readonly view: FleetView };
+
+/** A node measures the volumes before it responds. */
+export const beginTimeoutMs = 30_000;
+const queryTimeoutMs = 3_000;
+
+export class SnapshotRequests implements SnapshotsApi {
+  readonly #ports: SnapshotRequestsPorts;
+
+  constructor(ports: SnapshotRequestsPorts) {
+    this.#ports = ports;
+  }
+
+  async list({ namespace, node = "" }: SnapshotSelection): Promise<SnapshotsView> {
+    const { discovery } = this.#ports;
+    const selection = { range: rangeOfPrefix(node), timeoutMs: queryTimeoutMs };
+    const result = await discovery.query(methods.listSnapshots, omitUndefined({ namespace }), selection);
+    const behind = discovery.behind(snapshotsSince);
+    return {
+      snapshots: result.rows
+        .flatMap(({ response }) => response.snapshots)
+        .toSorted((a, b) => a.atMs - b.atMs),
+      operations: result.rows.flatMap(({ response }) => response.operations),
+      unreachable: [
+        ...unreachableIn(result).filter((name) => !behind.includes(name)),
+        ...(result.isTruncated ? ["machines beyond the row limit"] : []),
+      ],
+    };
+  }
+
+  async find({ namespace, node, id }: SnapshotKey): Promise<SnapshotView> {
+    const { peers, view } = this.#ports;
+    const { snapshots } = await this.#reach(
+      node,
+      peers.call(node, methods.listSnapshots, { namespace }, queryTimeoutMs),
+    );
+    const found = snapshots.find((one) => one.id === id);
+    if (found !== undefined) return found;
+    throw new ProblemError({
+      code: "not-found",
+      message: `node ${nodeNameOf(view, node)} has no snapshot ${id} in namespace ${namespace}`,
+    });
+  }
+
+  async take(request: SnapshotRequest, requester: SnapshotRequester): Promise<SnapshotOperation> {
+    const { peers, view } = this.#ports;
+    this.#checkVersions();
+    const node = nodeOf(view, await findData(this.#ports, request.of));
+    return this.#ask(
+      node,
+      peers.call(node, methods.takeSnapshot, { ...request, ...requester }, beginTimeoutMs),
+    );
+  }
+
+  async restore(request: RestoreRequest, requester: SnapshotRequester): Promise<SnapshotOperation> {
+    const { peers, view } = this.#ports;
+    this.#checkVersions();
+    const snapshot = await this.find(request.snapshot);
+    checkReader(snapshot, requester);
+    const data = await findData(this.#ports, request.into, snapshot);
+    checkTarget(view, data, request);
+    const node =
+      data.node ??
+      (await chooseNode(this.#ports, data, {
+        bytes: snapshot.bytes,
+        preferred: snapshot.node,
+        isConsumed: request.consume === true,
+      }));
+    return this.#ask(
+      node,
+      peers.call(node, methods.restoreSnapshot, { ...request, ...requester }, beginTimeoutMs),
+    );
+  }
+
+  async beginImport(request: ImportRequest, requester: SnapshotRequester): Promise<SnapshotOperation> {
+    this.#checkVersions();
+    const data = await findData(this.#ports, request.of, request);
+    mappingOf(request, data);
+    const node = data.node ?? (await chooseNode(this.#ports, data, request));
+    return this.#ask(
+      node,
+      this.#ports.peers.call(
+        node,
+        methods.beginImport,
+        { ...request, of: data.ref, ...requester },
+        beginTimeoutMs,
+      ),
+    );
+  }
+
+  finishImport(key: SnapshotKey): Promise<SnapshotOperation> {
+    return this.#ask(key.node, this.#ports.peers.call(key.node, methods.finishImport, key, queryTimeoutMs));
+  }
+
+  operation(key: SnapshotKey): Promise<SnapshotOperation> {
+    return this.#ask(
+      key.node,
+      this.#ports.peers.call(key.node, methods.snapshotOperation, key, queryTimeoutMs),
+    );
+  }
+
+  cancel(key: SnapshotKey, requester: SnapshotRequester): Promise<SnapshotOperation> {
+    return this.#ask(
+      key.node,
+      this.#ports.peers.call(key.node, methods.cancelSnapshot, { ...key, ...requester }, queryTimeoutMs),
+    );
+  }
+
+  async remove(key: SnapshotKey, requester: SnapshotRequester): Promise<void> {
+    await this.#ask(
+      key.node,
+      this.#ports.peers.call(key.node, methods.removeSnapshot, { ...key, ...requester }, beginTimeoutMs),
+    );
+  }
+
+  #checkVersions(): void {
+    const behind = this.#ports.discovery.behind(snapshotsSince);
+    if (behind.length > 0) throw new ProblemError(behindProblem(behind));
+  }
+
+  async #ask<T>(node: NodeId, call: Promise<Outcome<T, Problem>>): Promise<T> {
+    const outcome = await this.#reach(node, call);
+    if (outcome.ok) return outcome.value;
+    throw new ProblemError(outcome.error);
+  }
+
+  async #reach<T>(node: NodeId, call: Promise<T>): Promise<T> {
+    try {
+      return await call;
+    } catch (error) {
+      if (!(error instanceof TransportError)) throw error;
+      const name = nodeNameOf(this.#ports.view, node);
+      throw new ProblemError({
+        code: "unreachable",
+        message: `node ${name} does not respond: ${error.message}`,
+        next: `check ${name} and its disk, and try again`,
+      });
+    }
+  }
+}

@@ -1,0 +1,165 @@
+/** This node's part in snapshots, restores and clones. See docs/internals/protocols/snapshots.md. */
+import type { SnapshotRequester } from "../../api/snapshots.ts";
+import { errorMessage } from "../../model/error-message.ts";
+import type { Outcome } from "../../model/outcome.ts";
+import { outcomeOf, ProblemError, type Problem } from "../../model/problems/problem.ts";
+import type { DataRef, SnapshotKey, SnapshotOperation } from "../../model/storage/snapshot.ts";
+import { VolumeError } from "../../ports/volume-store.ts";
+import type { OwnedVolume, VolumeCopier } from "../../ports/volume-copier.ts";
+import { volumeKey } from "../../core/moving/move-records.ts";
+import { methods } from "../../wire/rpc/methods.ts";
+import { unfinished } from "../moving/fence.ts";
+import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
+import { checkReader } from "./checks.ts";
+import { Imports } from "./imports.ts";
+import { Operations, type OperationsPorts, type Plan } from "./operations.ts";
+import { Plans, type PlansPorts } from "./plans.ts";
+import { beginTimeoutMs, SnapshotRequests, type SnapshotRequestsPorts } from "./requests.ts";
+import type { Steps } from "./steps.ts";
+import { Transfers } from "./transfers.ts";
+
+export type SnapshotsPorts = SnapshotRequestsPorts &
+  OperationsPorts &
+  Pick<PlansPorts, "refuseMoving"> & {
+    readonly promiseTable: PromiseTableDriver;
+    readonly copier: Pick<VolumeCopier, "sizeOf">;
+  };
+
+/** An operation must not start after its caller has reported a timeout. */
+const planTimeoutMs = beginTimeoutMs - 5_000;
+
+export class Snapshots {
+  readonly requests: SnapshotRequests;
+  readonly #ports: SnapshotsPorts;
+  readonly #operations: Operations;
+  readonly #transfers: Transfers;
+  readonly #imports: Imports;
+
+  constructor(ports: SnapshotsPorts) {
+    this.#ports = ports;
+    const isMounted = (_id: string): boolean => false;
+    const requests = (this.requests = new SnapshotRequests(ports));
+    const transfers = (this.#transfers = new Transfers({ ...ports, isMounted }));
+    const imports = (this.#imports = new Imports({ ...ports, isMounted }));
+    this.#operations = new Operations(ports);
+    const activePromises = () => unfinished(ports.promiseTable);
+    this.#serve(new Plans({ ...ports, requests, transfers, imports, activePromises, steps: this.#steps() }));
+  }
+
+  /** Removes the drafts of earlier agents, in the background. */
+  open(): void {
+    const { snapshots, logger } = this.#ports;
+    snapshots
+      .removeLeftovers()
+      .catch((error: unknown) =>
+        logger.warn("failed to remove unfinished snapshots", { error: errorMessage(error) }),
+      );
+  }
+
+  close(): void {
+    this.#operations.close();
+  }
+
+  importOf(id: string): DataRef | undefined {
+    return this.#imports.dataOf(id);
+  }
+
+  /** Throws ProblemError during a snapshot or a restore of the volume. */
+  refuseBusy(volume: OwnedVolume): void {
+    this.#operations.refuseBusy(volumeKey(volume));
+  }
+
+  #steps(): Steps {
+    const ports = this.#ports;
+    const missing = (): never => {
+      throw new ProblemError({ code: "unsupported", message: "this step is not built yet" });
+    };
+    return {
+      async measure({ volumes }) {
+        const sizes = await Promise.all(volumes.values().map((volume) => ports.copier.sizeOf(volume)));
+        const neededBytes = sizes.reduce<number>((sum, size) => sum + (size ?? 0), 0);
+        return { bytes: sizes.includes(undefined) ? undefined : neededBytes, neededBytes };
+      },
+
+      checkCopy: missing,
+      copy: missing,
+
+      checkReplace: missing,
+      replace: missing,
+
+      install: missing,
+    };
+  }
+
+  #serve(plans: Plans): void {
+    const { peers, discovery, snapshots } = this.#ports;
+    const operations = this.#operations;
+    discovery.serve(
+      methods.listSnapshots,
+      (listed) => listed.snapshots.length + listed.operations.length > 0,
+    );
+    peers.handle(methods.listSnapshots, async (_from, { namespace }) => {
+      const isSelected = ({ of }: { readonly of: DataRef }): boolean =>
+        of.namespace === (namespace ?? of.namespace);
+      const place = { node: peers.self, nodeName: operations.nodeName };
+      // In this order, an operation that is done has its snapshot in the list.
+      return {
+        operations: operations.list().filter(isSelected),
+        snapshots: (await snapshots.list()).filter(isSelected).map((one) => ({ ...one, ...place })),
+      };
+    });
+    peers.handle(methods.snapshotRoom, async () => ({ bytes: await operations.room() }));
+    peers.handle(methods.takeSnapshot, (_from, request) => this.#begin(plans.take(request)));
+    peers.handle(methods.restoreSnapshot, (_from, request) => this.#begin(plans.restore(request)));
+    peers.handle(methods.beginImport, (_from, request) => this.#begin(plans.import(request)));
+    peers.handle(methods.snapshotOperation, (_from, key) => this.#respond(() => operations.get(key)));
+    peers.handle(methods.cancelSnapshot, (_from, key) =>
+      this.#respond(() => operations.cancel(key, key.by, key.isConfined === true)),
+    );
+    peers.handle(methods.finishImport, (_from, key) =>
+      this.#respond(() => {
+        const operation = operations.get(key);
+        this.#imports.finish(key.id);
+        return operation;
+      }),
+    );
+    peers.handle(methods.removeSnapshot, (_from, key) =>
+      this.#respond(() => this.#remove(key).then(() => ({}))),
+    );
+  }
+
+  #begin(planning: Promise<Plan>): Promise<Outcome<SnapshotOperation, Problem>> {
+    const { clock } = this.#ports;
+    const deadline = clock.now() + planTimeoutMs;
+    return this.#respond(async () => {
+      const plan = await planning;
+      const check = (): void => {
+        plan.check();
+        if (clock.now() > deadline)
+          throw new ProblemError({
+            code: "unreachable",
+            message: `node ${this.#operations.nodeName} took too long to check the request, and changed nothing`,
+            next: "check its disk, and try again",
+          });
+      };
+      return this.#operations.start({ ...plan, check });
+    });
+  }
+
+  async #remove(key: SnapshotKey & SnapshotRequester): Promise<void> {
+    checkReader(await this.requests.find(key), key);
+    await this.#transfers.remove(key.id);
+  }
+
+  #respond<T>(work: () => T | Promise<T>): Promise<Outcome<T, Problem>> {
+    const explain = (error: unknown): never => {
+      if (!(error instanceof VolumeError)) throw error;
+      throw new ProblemError({
+        code: "internal",
+        message: `node ${this.#operations.nodeName}: ${error.message}`,
+        next: "check that node's disk",
+      });
+    };
+    return outcomeOf(Promise.try(work).catch(explain));
+  }
+}
