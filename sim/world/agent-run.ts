@@ -180,6 +180,7 @@ export function slowRuntime(
     start: async (id) => slowly(async () => runtime.start(id)),
     signal: async (id, signal) => slowly(async () => runtime.signal(id, signal)),
     freeze: async (id) => slowly(async () => runtime.freeze(id)),
+    freezeFor: async (id, limitMs, signal) => slowly(async () => runtime.freezeFor(id, limitMs, signal)),
     thaw: async (id) => slowly(async () => runtime.thaw(id)),
     reclaim: async (id) => slowly(async () => runtime.reclaim(id)),
     rewrite: async (id, index, file) => slowly(async () => runtime.rewrite(id, index, file)),

@@ -210,6 +210,11 @@ export interface AttachOptions {
   readonly ownsInput?: boolean;
 }
 
+export interface TimedFreeze {
+  /** Ends the freeze. Resolves with false if the container may have run since `freezeFor` resolved. */
+  end(): Promise<boolean>;
+}
+
 export interface ContainerRuntime {
   /** `signal` asks a slow create, such as a VM's boot, to clean up and reject. The create may still succeed. */
   create(spec: ContainerSpec, signal?: AbortSignal): Promise<void>;
@@ -227,6 +232,11 @@ export interface ContainerRuntime {
    * `exec` rejects until the thaw.
    */
   freeze(id: string): Promise<void>;
+  /**
+   * Like `freeze`, but the container thaws after `limitMs` at the latest, even if the agent dies or hangs. A
+   * container that is frozen already stays frozen. `signal` cancels a freeze that is not complete yet.
+   */
+  freezeFor(id: string, limitMs: number, signal: AbortSignal): Promise<TimedFreeze>;
   /**
    * Resumes a frozen container. Does nothing for any other container, or for a missing one. May be called
    * during `freeze` or `reclaim`: `thaw` ends that call, which resolves, and does not wait for it.

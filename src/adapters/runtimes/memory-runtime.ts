@@ -9,6 +9,7 @@ import {
   type ContainerStatus,
   type ContainerUsage,
   type LogReadOptions,
+  type TimedFreeze,
 } from "../../ports/container-runtime.ts";
 import { endedSession } from "./failed-exec-session.ts";
 import { MemoryExecSession } from "./memory-exec-session.ts";
@@ -42,6 +43,23 @@ export class MemoryRuntime implements ContainerRuntime {
   async freeze(id: string): Promise<void> {
     const container = this.#get(id);
     container.isFrozen = container.status.phase === "running";
+  }
+
+  async freezeFor(id: string, limitMs: number): Promise<TimedFreeze> {
+    const container = this.#machine.get(id);
+    if (container?.status.phase !== "running") return { end: async () => true };
+    if (container.isFrozen) return { end: async () => container.isFrozen };
+    const { clock } = this.#machine;
+    container.isFrozen = true;
+    const cancel = clock.at(clock.now() + limitMs, () => this.#machine.thaw(id));
+    return {
+      end: async () => {
+        const { isFrozen } = container;
+        cancel();
+        this.#machine.thaw(id);
+        return isFrozen;
+      },
+    };
   }
 
   async thaw(id: string): Promise<void> {

@@ -24,6 +24,7 @@ import {
   type ContainerUsage,
   type ListeningSocket,
   type LogReadOptions,
+  type TimedFreeze,
   type AttachOptions,
 } from "../../ports/container-runtime.ts";
 import type { FileSpec } from "../../model/deployment/spec.ts";
@@ -97,6 +98,10 @@ export class RuntimeRouter implements ContainerRuntime {
 
   async freeze(id: string): Promise<void> {
     await (await this.#runtimeOf(id)).freeze(id);
+  }
+
+  async freezeFor(id: string, limitMs: number, signal: AbortSignal): Promise<TimedFreeze> {
+    return (await this.#runtimeOf(id)).freezeFor(id, limitMs, signal);
   }
 
   async thaw(id: string): Promise<void> {

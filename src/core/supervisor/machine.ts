@@ -16,6 +16,7 @@ import { PromiseTable, splitRecords } from "./promises/promise-table.ts";
 import { ownerOf } from "./containers/container-ids.ts";
 import { Effects } from "./effects.ts";
 import { containerEnded, restartRun } from "./containers/exits.ts";
+import { volumeUserOf, type VolumeUser } from "./containers/freeze.ts";
 import { isHalted, isQuiesced } from "./containers/halt.ts";
 import {
   updateEntry,
@@ -34,6 +35,7 @@ import type {
   SupervisorEffect,
   SupervisorInput,
   ObservedContainer,
+  RoleOf,
   SweepTarget,
 } from "./protocol.ts";
 import type { SupervisorOptions } from "./options.ts";
@@ -147,6 +149,13 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     return this.#table.instances.values().every((one) => !isSelected(one.entry.terms) || isQuiesced(one));
   }
 
+  /** Returns the replicas that have a role, and whose containers run or may yet start. */
+  volumeUsers(roleOf: RoleOf): readonly VolumeUser[] {
+    return [...this.#table.instances.values()].flatMap(
+      (one) => volumeUserOf(one, roleOf(one.entry.terms)) ?? [],
+    );
+  }
+
   /**
    * Returns a live view of the released promises that are still known. An award for any of these promises is
    * a late duplicate.
@@ -239,6 +248,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
         return this.#table.halt();
       case "hold":
         return this.#table.hold(input.isHeld);
+      case "freeze":
+        return this.#pass.freeze(input.roleOf, now);
       case "stop-all":
         this.#table.releaseAll(input.reason, effects, now);
     }

@@ -386,8 +386,17 @@ export type SupervisorInput =
    * may arrive before `start`.
    */
   | { readonly kind: "hold"; readonly isHeld: (terms: PromiseTerms) => boolean }
+  /**
+   * Names the users of the volumes that snapshots are reading, including promises admitted later. Applies until
+   * the next `freeze` input.
+   */
+  | { readonly kind: "freeze"; readonly roleOf: RoleOf }
   /** The node is leaving the fleet. All promises are released, and no more are admitted. */
   | { readonly kind: "stop-all"; readonly reason: Cause };
+
+/** A reader has only read-only mounts of the volumes. */
+export type VolumeRole = "writer" | "reader";
+export type RoleOf = (terms: PromiseTerms) => VolumeRole | undefined;
 
 export interface SweepTarget {
   readonly what: "container" | "endpoint";

@@ -38,6 +38,8 @@ export interface Runtime {
   readonly isConfining: boolean;
   readonly lacks: readonly Operation[];
   readonly unsupported: readonly Limitation[];
+  /** Why a frozen cgroup may not stop all writes. A snapshot of plain volumes is refused while such a writer runs. */
+  readonly unsafeFreeze?: string;
 }
 
 const ownKernel: Limitation = {
@@ -66,7 +68,14 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
     unsupported: [{ ...ownKernel, features: [...ownKernel.features, "sysctls"] }],
   },
   /** Any other executable that implements the OCI runtime command line. */
-  executable: { adapter: "oci", since: 2, isConfining: false, lacks: [], unsupported: [] },
+  executable: {
+    adapter: "oci",
+    since: 2,
+    isConfining: false,
+    lacks: [],
+    unsupported: [],
+    unsafeFreeze: "an unknown OCI runtime may run the program outside its cgroup",
+  },
   process: {
     adapter: "process",
     since: 2,
@@ -180,6 +189,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
         reason: "a shim may run the program outside the cgroup that the lease guard kills",
       },
     ],
+    unsafeFreeze: "a shim may run the program outside its cgroup",
   },
   docker: {
     adapter: "docker",

@@ -16,7 +16,7 @@ import { awakeArchive, awakeDuring } from "./keep-awake.ts";
 
 export interface FileCopyPorts {
   readonly peers: Peers;
-  readonly promiseTable: Pick<PromiseTableDriver, "get" | "keepAwake">;
+  readonly promiseTable: Pick<PromiseTableDriver, "get" | "keepAwake" | "freezes">;
   readonly runtime: ContainerRuntime;
   readonly logger: Logger;
 }
@@ -79,7 +79,9 @@ export class FileCopy {
   ): Promise<void> {
     const { promiseTable, runtime } = this.#ports;
     return awakeDuring(promiseTable, promise, () =>
-      runtime.copyIn(requireRunOf(promiseTable, promise, container), path, archive),
+      promiseTable.freezes.whileThawed(promise, "copy", () =>
+        runtime.copyIn(requireRunOf(promiseTable, promise, container), path, archive),
+      ),
     );
   }
 

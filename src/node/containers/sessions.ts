@@ -16,7 +16,7 @@ import { awakeSession } from "./keep-awake.ts";
 export interface SessionsPorts {
   readonly peers: Peers;
   readonly clock: Clock;
-  readonly promiseTable: Pick<PromiseTableDriver, "get" | "attended" | "keepAwake">;
+  readonly promiseTable: Pick<PromiseTableDriver, "get" | "attended" | "keepAwake" | "freezes">;
   readonly runtime: ContainerRuntime;
 }
 
@@ -110,7 +110,11 @@ export class Sessions {
     open: (id: string) => Promise<ExecSession>,
   ): Promise<ExecSession> {
     const { promiseTable } = this.#ports;
-    return awakeSession(promiseTable, promise, () => open(requireRunOf(promiseTable, promise, container)));
+    return awakeSession(promiseTable, promise, () =>
+      promiseTable.freezes.whileThawed(promise, "session", () =>
+        open(requireRunOf(promiseTable, promise, container)),
+      ),
+    );
   }
 
   async #open(

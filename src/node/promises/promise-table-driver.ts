@@ -19,6 +19,7 @@ import type { GroupId, PromiseId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../../model/cohort/promise.ts";
 import { ApiSockets } from "./instances/api-sockets.ts";
+import { Freezes } from "./instances/freezes.ts";
 import { Inventory } from "./instances/inventory.ts";
 import { GuardedStops, withGuardStop } from "./leases/guarded-stops.ts";
 import { CrashOutput } from "./output/crash-output.ts";
@@ -61,6 +62,14 @@ export class PromiseTableDriver {
   readonly mounts: MountSteps;
   readonly outages: OwnOutages;
   readonly leases: InstanceLeases;
+  readonly freezes = new Freezes({
+    termsOf: (promise) => this.get(promise)?.terms,
+    users: (roleOf) => this.#machine.volumeUsers(roleOf),
+    apply: (roleOf) => {
+      this.#lane.feed({ kind: "freeze", roleOf });
+      return this.#lane.processed();
+    },
+  });
   readonly #ports: PromiseTableDriverPorts;
   readonly #options: PromiseTableDriverOptions;
   readonly #machine: SupervisorMachine;

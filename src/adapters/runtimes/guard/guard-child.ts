@@ -15,6 +15,7 @@ import {
   killCgroup,
   readCgroupTree,
 } from "../monitored/cgroups/cgroups.ts";
+import { thawCgroup } from "../monitored/cgroups/freezer.ts";
 import { sinceBootMs } from "../../../linux/since-boot.ts";
 import { isGuarded, type LeaseTimes, readLeases } from "./lease-file.ts";
 import { StopFiles } from "./stop-files.ts";
@@ -89,6 +90,8 @@ function enforce(leases: LeaseTimes, now: number, parent: string, files: StopFil
         // As in any stop, the main process passes the signal on to its children.
         for (const pid of [...pids].filter((one) => !pids.has(parentOf(one)))) sendSignal(pid, signal);
       }
+      // A container that is frozen for a snapshot handles no stop signal and, with cgroup v1, no SIGKILL.
+      for (const group of groups) thawCgroup(tree, group);
       if (now < lease.until && pids.size > 0 && files.isStopped(id)) stopping.add(id);
     } catch {
       // The kernel refuses an invalid stop signal, or a read of a cgroup that is being removed. Leases still expire.

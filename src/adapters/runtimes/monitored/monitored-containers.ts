@@ -18,6 +18,7 @@ import {
   type ContainerStatus,
   type ContainerUsage,
   type LogReadOptions,
+  type TimedFreeze,
   type AttachOptions,
 } from "../../../ports/container-runtime.ts";
 import { copyIn, copyOut, type CopyTarget } from "../copy/copy-process.ts";
@@ -41,6 +42,7 @@ import {
 } from "./cgroups/cgroups.ts";
 import { freezeCgroup, isFrozen, thawCgroup } from "./cgroups/freezer.ts";
 import { MemoryReclaimer } from "./cgroups/reclaim.ts";
+import { endAbandonedFreeze, freezeCgroupFor, type FreezeTarget } from "./cgroups/timed-freeze.ts";
 import { startConmon } from "./conmon.ts";
 import type { ContainerKind, MonitoredContainer, NewContainer } from "./container-kind.ts";
 import { StatusReader } from "./container-status.ts";
@@ -177,6 +179,18 @@ export class MonitoredContainers implements ContainerRuntime {
     const { cgroup } = this.#existing(id);
     if (this.#status(id)?.phase !== "running") return;
     await attempting("freeze", id, () => freezeCgroup(this.#open().tree, cgroup, this.#ports.clock));
+  }
+
+  async freezeFor(id: string, limitMs: number, signal: AbortSignal): Promise<TimedFreeze> {
+    return attempting("freeze", id, () =>
+      freezeCgroupFor(this.#freezeTarget(id), this.#ports.clock, limitMs, signal),
+    );
+  }
+
+  #freezeTarget(id: string): FreezeTarget {
+    // No container ID has an underscore.
+    const watchdogCgroup = this.#cgroupOf(`thaw_${id}`);
+    return { tree: this.#open().tree, cgroup: this.#container(id).cgroup, watchdogCgroup };
   }
 
   async thaw(id: string): Promise<void> {
@@ -326,6 +340,7 @@ export class MonitoredContainers implements ContainerRuntime {
     const place = { directories: this.#directories, tree, metas: this.#metas };
     const reclaimer = new MemoryReclaimer(tree, this.#options.reclaimCommand);
     this.#opened = { tree, conmonPath, kind: this.#ports.openKind(place), reclaimer };
+    for (const { id } of containers) endAbandonedFreeze(this.#freezeTarget(id));
     for (const container of containers) this.#startMonitoring(container);
     return this.#opened;
   }
@@ -434,6 +449,7 @@ export class MonitoredContainers implements ContainerRuntime {
     this.#rotation.remove(id);
     this.#disk.remove(id);
     await tearDown(container, { clock: this.#ports.clock, tree, release: () => kind.release(container) });
+    endAbandonedFreeze(this.#freezeTarget(id));
     this.#metas.forget(paths);
     await removeUnusedVolumes(this.#directories, this.#metas);
   }

@@ -86,9 +86,9 @@ export function asRuntimeError(id: string, attempt: string, error: unknown): Run
 }
 
 /** Runs `work`, and converts its error to a RuntimeError that names the operation. */
-export async function attempting(attempt: string, id: string, work: () => Promise<void>): Promise<void> {
+export async function attempting<T>(attempt: string, id: string, work: () => Promise<T>): Promise<T> {
   try {
-    await work();
+    return await work();
   } catch (error) {
     throw asRuntimeError(id, attempt, error);
   }

@@ -11,6 +11,7 @@ import type {
   ListeningSocket,
   ContainerStatus,
   ContainerUsage,
+  TimedFreeze,
 } from "../../../ports/container-runtime.ts";
 import { declaredFilePath } from "../monitored/bundle/declared-file.ts";
 import { bundlePaths, readMeta, runtimeDirectories } from "../monitored/bundle/layout.ts";
@@ -85,6 +86,15 @@ export class VmRuntime extends MonitoredContainers {
 
   override async thaw(id: string): Promise<void> {
     await super.thaw(id);
+    this.#sendStaleFiles(id);
+  }
+
+  override async freezeFor(id: string, limitMs: number, signal: AbortSignal): Promise<TimedFreeze> {
+    const freeze = await super.freezeFor(id, limitMs, signal);
+    return { end: () => freeze.end().finally(() => this.#sendStaleFiles(id)) };
+  }
+
+  #sendStaleFiles(id: string): void {
     // A kill also thaws, and must not wait for the guest. After a failure, the next thaw or rewrite retries.
     this.#guest(id)
       ?.sendStaleFiles()

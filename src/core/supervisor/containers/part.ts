@@ -83,6 +83,8 @@ export interface ProbeRun {
   probe: Probe;
   nextAt: Instant;
   isInFlight: boolean;
+  /** The probe in flight overlaps a freeze for a snapshot, so its failure does not count. */
+  isExcused?: boolean;
   /** The number of consecutive successes. `failures` is also consecutive. */
   successes: number;
   failures: number;

@@ -121,6 +121,7 @@ function periodOf(instance: Instance, part: Part, run: ProbeRun, now: Instant): 
 
 export function probeBegun(instance: Instance, part: Part, run: ProbeRun, now: Instant): void {
   run.isInFlight = true;
+  run.isExcused = false;
   run.nextAt = now + periodOf(instance, part, run, now);
 }
 
@@ -130,6 +131,7 @@ export function probed(instance: Instance, part: Part, result: Probed, now: Inst
   if (run === undefined || !run.isInFlight) return;
   run.isInFlight = false;
   if (part.state.kind !== "running" || part.ending !== undefined) return;
+  if (run.isExcused === true && !result.isHealthy) return;
   run.successes = result.isHealthy ? run.successes + 1 : 0;
   if (
     run.purpose !== "port" &&

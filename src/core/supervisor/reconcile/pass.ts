@@ -11,8 +11,9 @@ import type { PromiseTable } from "../promises/promise-table.ts";
 import type { Effects } from "../effects.ts";
 import { beginStop, abandonUnkillable, renewAttempt, applyRestartPolicy } from "../containers/exits.ts";
 import { entryOf, pinOf, replacedIdOf, runIdOf, setMessage, type Instance } from "../promises/instance.ts";
+import { awaitsThaw, excuseFreeze } from "../containers/freeze.ts";
 import { haltNext } from "../containers/halt.ts";
-import type { ContainerRun, SupervisorEffect } from "../protocol.ts";
+import type { ContainerRun, RoleOf, SupervisorEffect } from "../protocol.ts";
 import { stopIfLeaseExpiring, leaseDueAt, mayStart, noteWaiting, takeDueRequest } from "../promises/lease.ts";
 import { lacksNetwork, laneOf, networkMove, partMove, type Move } from "./next-step.ts";
 import type { SupervisorOptions } from "../options.ts";
@@ -48,6 +49,7 @@ export class ReconcilePass {
   /** The number of probes in flight, including probes of containers that are gone. */
   #probes = 0;
   #now: Instant = 0;
+  #roleInFreeze: RoleOf = () => undefined;
 
   constructor(ports: PassPorts, options: SupervisorOptions) {
     this.#ports = ports;
@@ -65,6 +67,16 @@ export class ReconcilePass {
 
   probeEnded(): void {
     this.#probes--;
+  }
+
+  freeze(roleOf: RoleOf, now: Instant): void {
+    for (const instance of this.#ports.table.instances.values()) {
+      const [before, after] = [this.#roleInFreeze(instance.entry.terms), roleOf(instance.entry.terms)];
+      if (before === after) continue;
+      instance.needsVisit = true;
+      if (before === "writer" || after === "writer") excuseFreeze(instance, now);
+    }
+    this.#roleInFreeze = roleOf;
   }
 
   /** Runs a pass. Returns the time at which the next pass is due if no input arrives. */
@@ -120,11 +132,13 @@ export class ReconcilePass {
     };
     const { mounts } = instance;
     if (mounts !== undefined) settleMounts(instance, mounts, pass);
-    this.#sleep(instance, pass.isHalted, effects);
+    const role = this.#roleInFreeze(instance.entry.terms);
+    wakeAt(instance, advanceStage(instance, pass.isHalted, this.#now));
+    if (role !== "writer") this.#sleep(instance, effects);
     for (const part of instance.parts) {
       const move = partMove(instance, part, this.#now, pass);
-      this.#executeMove(instance, part, move, effects);
-      this.#probe(instance, part, effects);
+      if (!awaitsThaw(role, move)) this.#executeMove(instance, part, move, effects);
+      if (role !== "writer") this.#probe(instance, part, effects);
       if (move.kind === "blocked")
         setMessage(instance, causeText("awaiting-previous", { promise: `${blocker}` }));
     }
@@ -160,8 +174,7 @@ export class ReconcilePass {
     wakeAt(instance, leaseDueAt(instance, now));
   }
 
-  #sleep(instance: Instance, isHalted: boolean, effects: Effects): void {
-    wakeAt(instance, advanceStage(instance, isHalted, this.#now));
+  #sleep(instance: Instance, effects: Effects): void {
     const next = nextSleepStep(instance, this.#now);
     if (instance.sleep === undefined || next === undefined) return;
     if (this.#now < next.at) wakeAt(instance, next.at);

@@ -44,16 +44,26 @@ function freezersOf({ unified, controllers }: CgroupTree, group: string): readon
 
 /**
  * Freezes the cgroup, and resolves when all its processes have stopped or a thaw has cancelled the freeze.
- * After a timeout, thaws the cgroup and rejects.
+ * After a timeout or an abort, thaws the cgroup and rejects.
  */
-export async function freezeCgroup(tree: CgroupTree, group: string, clock: Clock): Promise<void> {
+export async function freezeCgroup(
+  tree: CgroupTree,
+  group: string,
+  clock: Clock,
+  signal?: AbortSignal,
+): Promise<void> {
   const available = freezersOf(tree, group).filter(({ control }) => read(control) !== "");
   // On a hybrid machine, an OCI runtime may leave the v2 cgroup empty.
   const freezer =
     available.find(({ directory }) => read(`${directory}/cgroup.procs`) !== "") ?? available.at(-1);
   if (freezer === undefined) throw new Error("this machine has no cgroup freezer; use `sleep: stop`");
   const end = clock.now() + freezeTimeoutMs;
-  for (let pauseMs = 1; clock.now() < end; pauseMs = Math.min(2 * pauseMs, pollMaxMs)) {
+  for (
+    let pauseMs = 1;
+    clock.now() < end;
+    pauseMs = Math.min(2 * pauseMs, pollMaxMs)
+  ) {
+    if (signal?.aborted === true) break;
     if (pauseMs === pollMaxMs) {
       // A process cannot freeze while it waits in the kernel for a frozen one, as gVisor can in ptrace(2), so
       // let both run briefly. The sleep blocks, because a concurrent thaw would otherwise go unnoticed.
@@ -62,10 +72,11 @@ export async function freezeCgroup(tree: CgroupTree, group: string, clock: Clock
     }
     // The write is repeated, because v1 can miss a process that is forking.
     writeCgroupFile(freezer.control, freezer.frozen);
-    await pause(clock, pauseMs);
+    await pause(clock, pauseMs, signal);
     if (freezer.isComplete() || !isRequested(freezer)) return;
   }
   thawCgroup(tree, group);
+  signal?.throwIfAborted();
   throw new Error(`a process did not freeze within ${freezeTimeoutMs / 1_000} s, and may be blocked on I/O`);
 }
 
@@ -73,6 +84,14 @@ export async function freezeCgroup(tree: CgroupTree, group: string, clock: Clock
 export function thawCgroup(tree: CgroupTree, group: string): void {
   for (const freezer of freezersOf(tree, group))
     if (isRequested(freezer)) writeCgroupFile(freezer.control, freezer.thawed);
+}
+
+/** Returns the writes that thaw the cgroup, for another process. */
+export function thawWrites(
+  tree: CgroupTree,
+  group: string,
+): readonly (readonly [value: string, path: string])[] {
+  return freezersOf(tree, group).map(({ thawed, control }) => [thawed, control]);
 }
 
 /** Returns whether the cgroup is frozen or freezing. */

@@ -1,0 +1,80 @@
+/** Copies plain volumes into a draft: live passes first, and then a last pass while their writers are frozen. */
+import { type Problem, ProblemError } from "../../model/problems/problem.ts";
+import { formatData } from "../../model/storage/snapshot.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { LiveCopy, SnapshotStore } from "../../ports/snapshot-store.ts";
+import { FrozenWriters, type FrozenWritersPorts } from "./frozen-writers.ts";
+import type { Data, Work } from "./steps.ts";
+
+export interface CopyPlainPorts extends FrozenWritersPorts {
+  readonly snapshots: Pick<SnapshotStore, "copyVolumes">;
+}
+
+const livePassesMax = 5;
+/** After a pass as short as this, another live pass would gain little. */
+const shortPassMs = 100;
+/** The passes no longer converge once a pass takes this share of the previous one's time. */
+const steadyShare = 0.75;
+
+/** Returns why the data's running writers cannot be frozen. */
+export function freezeProblem(ports: FrozenWritersPorts, data: Data): Problem | undefined {
+  return new FrozenWriters(ports, data).refusal();
+}
+
+/** Fills the draft, and returns the wall-clock time at which the volumes had its content. */
+export async function copyPlain(
+  ports: CopyPlainPorts,
+  data: Data,
+  work: Work,
+  withinMs: number,
+): Promise<number> {
+  const writers = new FrozenWriters(ports, data);
+  const subject = `the snapshot of ${formatData(data.ref)}`;
+  work.enter("copying");
+  const copy = await ports.snapshots.copyVolumes(work.id, data.volumes, work);
+  try {
+    const expectedMs = await livePasses(ports.clock, copy, withinMs);
+    if (expectedMs > withinMs && writers.hasWriters)
+      throw new ProblemError(
+        tooSlow(
+          `${subject} would pause its containers for about ${seconds(expectedMs)}, and the limit is ${seconds(withinMs)}; nothing was paused`,
+        ),
+      );
+    const exceeded = (limitMs: number): Problem =>
+      tooSlow(
+        `${subject} was discarded, because the pause of its containers reached the limit of ${seconds(limitMs)}`,
+      );
+    const atMs = await writers.during(work, { withinMs, exceeded }, () => copy.lastPass());
+    work.enter("syncing");
+    await copy.complete();
+    return atMs;
+  } finally {
+    await copy.close();
+  }
+}
+
+/** Repeats live passes while they get shorter. Returns the duration of the latest, which predicts the pause. */
+async function livePasses(clock: Clock, copy: LiveCopy, withinMs: number): Promise<number> {
+  let previousMs = Infinity;
+  for (let count = 1; ; count++) {
+    const start = clock.now();
+    await copy.pass();
+    const tookMs = clock.now() - start;
+    const isSteady = tookMs >= steadyShare * previousMs;
+    // A single slow pass does not refuse the snapshot, because the machine may have been busy for a moment.
+    const isDecided =
+      tookMs <= withinMs ? isSteady || tookMs <= shortPassMs : isSteady && count > 2 && previousMs > withinMs;
+    if (isDecided || count === livePassesMax) return tookMs;
+    previousMs = tookMs;
+  }
+}
+
+function tooSlow(message: string): Problem {
+  const next =
+    "allow a longer pause with --within; for large files that keep changing, use a file system with reflinks (XFS or Btrfs), `copies: 2`, or the database's own dump";
+  return { code: "conflict", message, next };
+}
+
+function seconds(durationMs: number): string {
+  return `${Math.ceil(durationMs) / 1_000} s`;
+}
