@@ -6,15 +6,21 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "n
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { openVolumes } from "../../src/adapters/volumes/local-copier.ts";
+import { snapshotPaths, volumePath } from "../../src/adapters/volumes/snapshots/layout.ts";
 import type { OwnedVolume } from "../../src/ports/volume-copier.ts";
 import { helperCommand } from "../integration/muster-command.ts";
+import type { SnapshotMachine } from "./snapshot-store-suite.ts";
 import type { CopierMachine } from "./volume-copier-suite.ts";
 
 /** A separate entry point starts ten times faster than the whole program. */
 const child = join(import.meta.dir, "move-child-main.ts");
 
-export interface LocalMachine extends CopierMachine {
+export interface LocalMachine extends CopierMachine, SnapshotMachine {
   pathOf(volume: OwnedVolume): string;
+}
+
+function filesIn(path: string): Record<string, string> {
+  return Object.fromEntries(readdirSync(path).map((name) => [name, readFileSync(join(path, name), "utf8")]));
 }
 
 export function localMachine(top = mkdtempSync(join(tmpdir(), "muster-copier-"))): LocalMachine {
@@ -32,12 +38,10 @@ export function localMachine(top = mkdtempSync(join(tmpdir(), "muster-copier-"))
         if (text === undefined) rmSync(join(path, name));
         else writeFileSync(join(path, name), text);
     },
-    read: async (volume) => {
-      const path = pathOf(volume);
-      return Object.fromEntries(
-        readdirSync(path).map((name) => [name, readFileSync(join(path, name), "utf8")]),
-      );
-    },
+    read: async (volume) => filesIn(pathOf(volume)),
+    openSnapshots: () => openVolumes(options).snapshots,
+    readSnapshot: (id, volume) => filesIn(volumePath(options.root, id, volume)),
+    mark: (id) => writeFileSync(snapshotPaths(options.root, id).marker, ""),
     dispose: async () => {
       await copier.removeLeftovers();
       rmSync(top, { recursive: true });

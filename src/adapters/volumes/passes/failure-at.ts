@@ -21,7 +21,7 @@ export function failureAt(components: readonly string[], error: unknown): Error 
   return new PathError(`${JSON.stringify(path)}: ${reasonOf(error)}`);
 }
 
-function reasonOf(error: unknown): string {
+export function reasonOf(error: unknown): string {
   const { ENOSPC, EDQUOT, EOPNOTSUPP } = constants.errno;
   if (hasErrno(error, ENOSPC, EDQUOT) || isErrno(error, "ENOSPC", "EDQUOT")) return "the disk is full";
   const message = errorMessage(error);

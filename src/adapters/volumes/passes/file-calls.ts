@@ -25,8 +25,11 @@ const plainSystems = new Set([0xef53, 0x58465342, 0x9123683e]);
 /** FICLONERANGE blocks the file's writers and cannot be interrupted, so each call gets a small range. */
 const reflinkBytesMax = 32 * 1024 * 1024;
 
-/** This attribute is not copied, because the receiving node labels files by its own SELinux policy. */
-const ownAttribute = "security.selinux";
+/**
+ * Attributes that are not copied. The receiving node labels files by its own SELinux policy, and XFS lists each
+ * ACL a second time under an SGI name.
+ */
+const skippedAttributes = new Set(["security.selinux", "trusted.SGI_ACL_FILE", "trusted.SGI_ACL_DEFAULT"]);
 
 export interface Status {
   /** One of `nodeTypes`. */
@@ -210,7 +213,7 @@ export class FileCalls {
     );
     const found: Attributes = [];
     for (const key of bytes.toString("latin1", 0, length ?? 0).split("\0")) {
-      if (key === "" || key === ownAttribute) continue;
+      if (key === "" || skippedAttributes.has(key)) continue;
       const result = Number(symbols[get](text(name), text(key), bytes, bytes.length));
       const size = this.#unless(get, result, ENOENT, ENODATA);
       if (size !== undefined) found.push([key, bytes.toString("latin1", 0, size)]);

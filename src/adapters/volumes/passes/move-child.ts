@@ -15,8 +15,8 @@ import { constants } from "node:os";
 import { isErrno } from "../../../linux/files.ts";
 import { FileSyscalls } from "../../../linux/file-syscalls.ts";
 import { jsonLine } from "../json-lines.ts";
-import { errorMessage } from "../../../model/error-message.ts";
 import { DirectSink } from "./direct-sink.ts";
+import { reasonOf } from "./failure-at.ts";
 import { FileCalls } from "./file-calls.ts";
 import { RecordReader, RecordWriter } from "./records.ts";
 import { TreeReceiver } from "./tree-receiver.ts";
@@ -41,7 +41,7 @@ export function moveMain([direction = "", root, target = ""]: readonly string[])
     else (direction === "send" ? send : receive)(ports, openSync("/", "r"));
     return 0;
   } catch (error) {
-    const reason = errorMessage(error);
+    const reason = reasonOf(error);
     writeSync(
       2,
       jsonLine({ failure: isErrno(error, "ENOENT") ? "this machine has no such volume" : reason }),
