@@ -11,6 +11,7 @@ import { methods } from "../../wire/rpc/methods.ts";
 import { unfinished } from "../moving/fence.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { checkReader } from "./checks.ts";
+import { copyPlain, freezeProblem, type CopyPlainPorts } from "./copy-plain.ts";
 import { Imports } from "./imports.ts";
 import { Operations, type OperationsPorts, type Plan } from "./operations.ts";
 import { Plans, type PlansPorts } from "./plans.ts";
@@ -20,6 +21,7 @@ import { Transfers } from "./transfers.ts";
 
 export type SnapshotsPorts = SnapshotRequestsPorts &
   OperationsPorts &
+  CopyPlainPorts &
   Pick<PlansPorts, "refuseMoving"> & {
     readonly promiseTable: PromiseTableDriver;
     readonly copier: Pick<VolumeCopier, "sizeOf">;
@@ -81,8 +83,12 @@ export class Snapshots {
         return { bytes: sizes.includes(undefined) ? undefined : neededBytes, neededBytes };
       },
 
-      checkCopy: missing,
-      copy: missing,
+      checkCopy(data) {
+        const problem = data.slot === undefined ? freezeProblem(ports, data) : undefined;
+        if (problem !== undefined) throw new ProblemError(problem);
+      },
+      copy: (data, work, withinMs) =>
+        data.slot === undefined ? copyPlain(ports, data, work, withinMs) : missing(),
 
       checkReplace: missing,
       replace: missing,

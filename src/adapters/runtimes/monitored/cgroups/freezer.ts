@@ -58,11 +58,7 @@ export async function freezeCgroup(
     available.find(({ directory }) => read(`${directory}/cgroup.procs`) !== "") ?? available.at(-1);
   if (freezer === undefined) throw new Error("this machine has no cgroup freezer; use `sleep: stop`");
   const end = clock.now() + freezeTimeoutMs;
-  for (
-    let pauseMs = 1;
-    clock.now() < end;
-    pauseMs = Math.min(2 * pauseMs, pollMaxMs)
-  ) {
+  for (let pauseMs = 1; clock.now() < end; pauseMs = Math.min(2 * pauseMs, pollMaxMs)) {
     if (signal?.aborted === true) break;
     if (pauseMs === pollMaxMs) {
       // A process cannot freeze while it waits in the kernel for a frozen one, as gVisor can in ptrace(2), so
