@@ -71,6 +71,15 @@ import type { LoadedImage } from "../model/images/loaded-image.ts";
 import type { Verification } from "../model/history/verification.ts";
 import type { NodeSelection } from "../model/fleet/listing.ts";
 import type { Protocol } from "../model/network/protocol.ts";
+import type {
+  ImportRequest,
+  RestoreRequest,
+  SnapshotKey,
+  SnapshotOperation,
+  SnapshotRequest,
+  SnapshotsView,
+} from "../model/storage/snapshot.ts";
+import type { SnapshotSelection } from "./snapshots.ts";
 
 /** A route whose request has no query and no body. */
 interface Bare<Response> {
@@ -181,6 +190,14 @@ interface VolumeRoutes {
   "POST /v1/volumes/moves": WithBody<MoveRequest, MoveView>;
   "GET /v1/volumes/moves": WithQuery<{ from?: string }, MovesView>;
   "DELETE /v1/volumes/moves": WithQuery<{ from: string; id: string }, MoveView>;
+  "GET /v1/volumes/snapshots": WithQuery<SnapshotSelection, SnapshotsView>;
+  "POST /v1/volumes/snapshots": WithBody<SnapshotRequest, SnapshotOperation>;
+  "DELETE /v1/volumes/snapshots": WithQuery<SnapshotKey, Empty>;
+  "POST /v1/volumes/snapshots/restores": WithBody<RestoreRequest, SnapshotOperation>;
+  "POST /v1/volumes/snapshots/imports": WithBody<ImportRequest, SnapshotOperation>;
+  "POST /v1/volumes/snapshots/imports/finish": WithBody<SnapshotKey, SnapshotOperation>;
+  "GET /v1/volumes/snapshots/operations": WithQuery<SnapshotKey, SnapshotOperation>;
+  "DELETE /v1/volumes/snapshots/operations": WithQuery<SnapshotKey, SnapshotOperation>;
 }
 
 interface DocumentRoutes {

@@ -34,6 +34,7 @@ import type { MoveRequest, MoveView } from "../model/storage/volume-move.ts";
 import { withoutPlaceholders } from "../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../model/omit-undefined.ts";
 import { readKnown } from "./queries/known-views.ts";
+import { SnapshotsClient } from "./snapshots-client.ts";
 import { StoreClient } from "./store-client.ts";
 import { bufferedRequest } from "./http/buffered-request.ts";
 import { ConfigsClient } from "./configs-client.ts";
@@ -52,6 +53,7 @@ export class MusterClient {
   });
   readonly configs = new ConfigsClient((route, sent) => this.#json(route, sent));
   readonly documents = new DocumentsClient((route, sent, options) => this.#json(route, sent, options));
+  readonly snapshots = new SnapshotsClient((route, sent) => this.#json(route, sent));
   readonly #listings = listingsOf((route, sent) => this.#json(route, sent));
   readonly nodes = this.#listings.nodes;
   readonly listNodes = this.#listings.listNodes;

@@ -10,6 +10,7 @@ import type { FleetApi } from "../api/fleet.ts";
 import type { ImagesApi } from "../api/images.ts";
 import type { NamespacesApi, QuotasApi } from "../api/namespaces.ts";
 import type { NetworkApi } from "../api/network.ts";
+import type { SnapshotsApi } from "../api/snapshots.ts";
 import type { StoresApi } from "../api/stores.ts";
 import type { VolumesApi, MovesApi } from "../api/volumes.ts";
 import type { WatchApi } from "../api/watch.ts";
@@ -27,6 +28,7 @@ export interface NodeApi {
   readonly quotas: QuotasApi;
   readonly configs: ConfigsApi;
   readonly moves: MovesApi;
+  readonly snapshots: SnapshotsApi;
   readonly namespaces: NamespacesApi;
   readonly access: AccessApi;
   readonly stores: StoresApi;

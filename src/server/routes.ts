@@ -21,6 +21,7 @@ import { networkEndpoints } from "./endpoints/network-endpoints.ts";
 import { storageEndpoints } from "./endpoints/storage-endpoints.ts";
 import { noObserver } from "./http/request-observer.ts";
 import { watchEndpoints } from "./endpoints/watch-endpoints.ts";
+import { snapshotEndpoints } from "./endpoints/snapshot-endpoints.ts";
 import { moveEndpoints } from "./endpoints/move-endpoints.ts";
 import { programEndpoints } from "./endpoints/program-endpoints.ts";
 import { storeEndpoints } from "./endpoints/store-endpoints.ts";
@@ -33,6 +34,7 @@ export const endpoints = [
   ...networkEndpoints,
   ...storageEndpoints,
   ...moveEndpoints,
+  ...snapshotEndpoints,
   ...storeEndpoints,
   ...lockEndpoints,
   ...configEndpoints,

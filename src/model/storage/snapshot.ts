@@ -117,6 +117,8 @@ export interface SnapshotOperation extends SnapshotKey {
   readonly notes?: readonly string[];
   /** Why the operation failed. */
   readonly problem?: Problem;
+  /** The operation failed because a user cancelled it, and has changed no data. */
+  readonly isCancelled?: true;
 }
 
 export interface SnapshotsView {

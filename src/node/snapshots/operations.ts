@@ -47,6 +47,8 @@ interface Entry {
   view: SnapshotOperation;
 }
 
+class Cancellation extends ProblemError {}
+
 const roomPollMs = 100;
 const finishedMax = 100;
 /** Each operation has its own child processes. */
@@ -87,7 +89,7 @@ export class Operations {
         message: `an operator began ${describe(plan)}, so only an operator can cancel it`,
       });
     stop.abort(
-      new ProblemError({ code: "conflict", message: `${describe(plan)} was cancelled by ${by ?? "a user"}` }),
+      new Cancellation({ code: "conflict", message: `${describe(plan)} was cancelled by ${by ?? "a user"}` }),
     );
     return view;
   }
@@ -178,6 +180,8 @@ export class Operations {
         .catch((error: unknown) =>
           logger.warn("failed to remove an unfinished snapshot", { ...fields, error: errorMessage(error) }),
         );
+    const reason: unknown = stop.signal.reason;
+    if (reason instanceof Cancellation && reason.problem === problem) update({ isCancelled: true });
     update(problem === undefined ? { stage: "done" } : { stage: "failed", problem });
     if (problem === undefined) logger.info(`volume ${plan.kind} finished`, fields);
     else logger.warn(`volume ${plan.kind} failed`, { ...fields, error: problem.message });

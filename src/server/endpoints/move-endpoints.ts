@@ -11,7 +11,7 @@ import { integerInRange } from "../requests/body-values.ts";
 import { body, endpoint, json, query } from "../http/endpoint.ts";
 import { valueOf } from "../http/requests.ts";
 
-const nodeId = v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/, "expected a node's id"));
+export const nodeId = v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/, "expected a node's id"));
 
 const moveBody = v.pipe(
   closedObject({
@@ -34,7 +34,7 @@ const moveBody = v.pipe(
   ),
 );
 
-function requesterOf({ name }: Caller): { readonly by?: string } {
+export function requesterOf({ name }: Caller): { readonly by?: string } {
   return byField(name === rootCaller.name ? undefined : name);
 }
 

@@ -68,6 +68,7 @@ beforeAll(async () => {
     });
     await root.client.setNamespace(spec.namespace, true);
     await root.client.stores.put(spec, "key", password);
+    await root.client.snapshots.take({ of: { namespace: spec.namespace, name: spec.name } });
     await root.client.documents.put({ ...spec, content: password, secret: true });
   }
   const { signal } = new AbortController();
@@ -97,6 +98,9 @@ interface Sample {
 function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
   const spec = specIn(namespace);
   const reference = `${namespace}-app`;
+  const snapshot = { namespace, node: "0".repeat(32), id: "0".repeat(16) };
+  const snapshotQuery = new URLSearchParams(snapshot).toString();
+  const absent = { namespace, name: "absent" };
   return {
     "GET /v1/nodes/page": { query: `namespace=${namespace}` },
     "PUT /v1/nodes": { body: { node: "absent", availability: "open" } },
@@ -126,6 +130,14 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
     "DELETE /v1/volumes/old": { query: `namespace=${namespace}&name=web&volume=data` },
     "POST /v1/volumes/moves": { body: { namespace, name: "web", to: "absent" } },
     "DELETE /v1/volumes/moves": { query: `from=${"0".repeat(32)}&id=${"0".repeat(16)}` },
+    "GET /v1/volumes/snapshots": { query: `namespace=${namespace}` },
+    "POST /v1/volumes/snapshots": { body: { of: absent } },
+    "DELETE /v1/volumes/snapshots": { query: snapshotQuery },
+    "POST /v1/volumes/snapshots/restores": { body: { snapshot, into: absent } },
+    "POST /v1/volumes/snapshots/imports": { body: { of: absent }, isInvalid: true },
+    "POST /v1/volumes/snapshots/imports/finish": { body: snapshot },
+    "GET /v1/volumes/snapshots/operations": { query: snapshotQuery },
+    "DELETE /v1/volumes/snapshots/operations": { query: snapshotQuery },
     "GET /v1/deployments": { query: `namespace=${namespace}` },
     "GET /v1/usage/past": { query: `namespace=${namespace}` },
     "GET /v1/watch": { query: `namespace=${namespace}&kinds=deployment,node,namespace,event,usage,document` },

@@ -31,6 +31,7 @@ import { ownLines, refuseScaleWithoutQuota } from "./programs.ts";
 import { redacted } from "./redact.ts";
 import { refusalFor, requirePermission } from "./forbidden-errors.ts";
 import { isImageOf, inCallerNamespaces, filterMetrics, filterNetwork } from "./namespace-filters.ts";
+import { snapshotsFor } from "./snapshots.ts";
 import { storesFor } from "./stores.ts";
 import { refuseNewWildcards } from "./wildcards.ts";
 
@@ -79,6 +80,7 @@ export function apiFor(api: NodeApi, caller: Caller): NodeApi {
     images: imagesFor(api.images, deployments, caller),
     volumes: volumesFor(api.volumes, deployments, caller),
     moves: movesFor(api.moves, deployments, caller),
+    snapshots: snapshotsFor(api.snapshots, caller, refuse),
     stores: storesFor(api, caller),
     documents: documentsFor(api.documents, caller),
     watch: watchFor(api.watch, caller),

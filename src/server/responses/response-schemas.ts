@@ -375,7 +375,7 @@ export const responses = {
   name: nameViewOf(rules),
   trace: traceViewOf(rules),
   ...imageResponses,
-  ...volumeResponsesOf(rules),
+  ...volumeResponsesOf(rules, problem),
   ...storeResponses,
   ...documentResponses,
 };

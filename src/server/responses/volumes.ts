@@ -1,4 +1,4 @@
-/** Response schemas for volumes and volume moves. */
+/** Response schemas for volumes, their moves and their snapshots. */
 import { array, boolean, exactOptional, literal, number, strictObject, string } from "valibot";
 import type { VolumesView } from "../../model/views.ts";
 import { moveViewOf, oldCopyViewOf } from "../../wire/rpc/volume-moves.ts";
@@ -7,8 +7,11 @@ import { volumeViewOf } from "../../wire/views/deployments.ts";
 import { pageEntries } from "../../wire/views/page.ts";
 import type { KeptCopyView, VerifyResponse } from "../../api/volumes.ts";
 import type { ViewRules } from "../../wire/views/view-rules.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import type { SnapshotsView } from "../../model/storage/snapshot.ts";
+import { snapshotOperationOf, snapshotViewOf } from "../../wire/rpc/snapshots.ts";
 
-export function volumeResponsesOf(rules: ViewRules) {
+export function volumeResponsesOf(rules: ViewRules, problem: Checked<Problem>) {
   const volumes = array(volumeViewOf(rules));
   const move = moveViewOf(rules);
   const unreachable = array(string());
@@ -45,5 +48,11 @@ export function volumeResponsesOf(rules: ViewRules) {
     notes: array(string()),
   });
   const moves = strictObject({ moves: array(move), unreachable });
-  return { volumes, move, moves, allVolumes, verifyStarted, keptCopy };
+  const snapshotOperation = snapshotOperationOf(rules, problem);
+  const snapshots: Checked<SnapshotsView> = strictObject({
+    snapshots: array(snapshotViewOf(rules)),
+    operations: array(snapshotOperation),
+    unreachable,
+  });
+  return { volumes, move, moves, snapshots, snapshotOperation, allVolumes, verifyStarted, keptCopy };
 }

@@ -22,9 +22,11 @@ export interface LoggedCall {
  * and files can contain passwords.
  */
 const namingFields = [
-  ...["name", "namespace", "namespaces", "role", "node", "availability"],
+  ...["name", "namespace", "namespaces", "role", "node", "availability", "id"],
   ...["kind", "replicas", "replica", "container", "port", "path", "reference", "volume"],
 ];
+/** The fields of requests for snapshots that contain naming fields. They are logged with a prefix, as in `into.name`. */
+const nestedFields = ["of", "into", "snapshot"];
 /** Routes that require the editor role but change nothing. `muster plan` calls them. */
 const readOnlyRoutes = [
   "/v1/deployments/:namespace/:name/sealed",
@@ -102,6 +104,9 @@ function targetFieldsOf(given: unknown): LogFields {
   const named = Object.entries(given).filter(
     ([field, value]) => namingFields.includes(field) && isPlain(value),
   );
+  for (const [outer, inner] of Object.entries(given).filter(([field]) => nestedFields.includes(field)))
+    for (const [field, value] of Object.entries(targetFieldsOf(inner)))
+      named.push([`${outer}.${field}`, value]);
   // Log `node` as `machine`, because every log line already uses `node` for the agent's own name.
   return Object.fromEntries(
     named.map(([field, value]) => [

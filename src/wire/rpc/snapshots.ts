@@ -59,6 +59,7 @@ export function snapshotOperationOf(is: ViewRules, problem: Checked<Problem>): C
     pauseMs: optional(is.count),
     notes: optional(v.array(text)),
     problem: optional(problem),
+    isCancelled: optional(v.literal(true)),
   } satisfies FieldsOf<SnapshotOperation>);
 }
 

@@ -1,0 +1,151 @@
+/** Endpoints for snapshots of volumes. An operation runs asynchronously, and the caller polls its progress. */
+import * as v from "valibot";
+import { closedObject } from "../../manifest/validation/check.ts";
+import { listLengthMax } from "../../manifest/values/fields.ts";
+import { replicasMax } from "../../model/deployment/spec.ts";
+import { pauseLimitMaxMs, snapshotIdPattern, snapshotNamePattern } from "../../model/storage/snapshot.ts";
+import { body, endpoint, json, query } from "../http/endpoint.ts";
+import { flag, integerInRange } from "../requests/body-values.ts";
+import { nameSchema } from "../requests/request-schemas.ts";
+import { nodeId, requesterOf } from "./move-endpoints.ts";
+
+/** The latest time that a `Date` can represent. */
+const timeMaxMs = 8.64e15;
+
+const data = v.pipe(
+  closedObject({
+    namespace: nameSchema,
+    name: v.exactOptional(nameSchema),
+    replica: v.exactOptional(integerInRange(0, 2 * replicasMax)),
+    volume: v.exactOptional(nameSchema),
+  }),
+  v.check(
+    ({ name, volume }) => (name === undefined) !== (volume === undefined),
+    "expected either name or volume",
+  ),
+  v.check(
+    ({ name, replica }) => name !== undefined || replica === undefined,
+    "expected replica only together with name",
+  ),
+);
+
+const snapshotName = v.pipe(
+  v.string(),
+  v.regex(
+    snapshotNamePattern,
+    "expected at most 63 lowercase letters, digits, '.', '_' or '-', with a letter or digit first",
+  ),
+);
+
+const key = closedObject({
+  namespace: nameSchema,
+  node: nodeId,
+  id: v.pipe(v.string(), v.regex(snapshotIdPattern, "expected an ID of 16 hexadecimal digits")),
+});
+
+const volumes = v.pipe(
+  v.array(nameSchema),
+  v.minLength(1, "expected at least one volume"),
+  v.maxLength(listLengthMax, `more than ${listLengthMax} items`),
+  v.check((names) => new Set(names).size === names.length, "expected each volume only once"),
+);
+
+export const snapshotEndpoints = [
+  endpoint({
+    method: "GET",
+    path: "/v1/volumes/snapshots",
+    needs: "look",
+    summary: "List snapshots, and the active and recently finished operations",
+    takes: query(closedObject({ namespace: v.exactOptional(nameSchema), node: v.exactOptional(nodeId) })),
+    response: json("snapshots"),
+    handle: ({ api, given }) => api.snapshots.list(given),
+  }),
+  endpoint({
+    method: "POST",
+    path: "/v1/volumes/snapshots",
+    needs: "change",
+    summary: "Start a snapshot of a replica's volumes, or of a shared volume",
+    takes: body(
+      closedObject({
+        of: data,
+        name: v.exactOptional(snapshotName),
+        withinMs: v.exactOptional(integerInRange(1, pauseLimitMaxMs)),
+      }),
+    ),
+    response: json("snapshotOperation"),
+    handle: ({ api, caller, given }) => api.snapshots.take(given, requesterOf(caller)),
+  }),
+  endpoint({
+    method: "DELETE",
+    path: "/v1/volumes/snapshots",
+    needs: "change",
+    summary: "Remove a snapshot",
+    takes: query(key),
+    response: json("empty"),
+    async handle({ api, caller, given }) {
+      await api.snapshots.remove(given, requesterOf(caller));
+      return {};
+    },
+  }),
+  endpoint({
+    method: "POST",
+    path: "/v1/volumes/snapshots/restores",
+    needs: "change",
+    summary: "Start restoring or cloning a snapshot",
+    takes: body(
+      closedObject({
+        snapshot: key,
+        into: data,
+        replace: v.exactOptional(flag),
+        forgetLost: v.exactOptional(flag),
+        consume: v.exactOptional(flag),
+      }),
+    ),
+    response: json("snapshotOperation"),
+    handle: ({ api, caller, given }) => api.snapshots.restore(given, requesterOf(caller)),
+  }),
+  endpoint({
+    method: "POST",
+    path: "/v1/volumes/snapshots/imports",
+    needs: "operate",
+    summary: "Create an empty snapshot for a job to fill",
+    takes: body(
+      closedObject({
+        of: data,
+        name: snapshotName,
+        atMs: integerInRange(0, timeMaxMs),
+        volumes,
+        bytes: integerInRange(0, Number.MAX_SAFE_INTEGER),
+      }),
+    ),
+    response: json("snapshotOperation"),
+    handle: ({ api, caller, given }) => api.snapshots.beginImport(given, requesterOf(caller)),
+  }),
+  endpoint({
+    method: "POST",
+    path: "/v1/volumes/snapshots/imports/finish",
+    needs: "operate",
+    summary: "Finish a snapshot that a job has filled",
+    takes: body(key),
+    response: json("snapshotOperation"),
+    handle: ({ api, given }) => api.snapshots.finishImport(given),
+  }),
+  endpoint({
+    method: "GET",
+    path: "/v1/volumes/snapshots/operations",
+    needs: "look",
+    summary: "Get the progress of a snapshot, a restore or an import",
+    takes: query(key),
+    response: json("snapshotOperation"),
+    handle: ({ api, given }) => api.snapshots.operation(given),
+  }),
+  endpoint({
+    method: "DELETE",
+    path: "/v1/volumes/snapshots/operations",
+    needs: "change",
+    summary: "Cancel a snapshot, a restore or an import",
+    takes: query(key),
+    response: json("snapshotOperation"),
+    handle: ({ api, caller, given }) => api.snapshots.cancel(given, requesterOf(caller)),
+  }),
+] as const;
