@@ -267,7 +267,7 @@ export const commands: readonly CommandEntry[] = [
   {
     name: "volume",
     group: groups.files,
-    description: "list, move, verify and remove volumes, or abandon the data of a lost machine",
+    description: "list, snapshot, restore, clone, move, verify and remove volumes, or abandon lost data",
     register: registerVolume,
   },
   storeCommand,

@@ -25,6 +25,7 @@ import { discardOption } from "../terminal/discard-option.ts";
 import { counted } from "../../format/counting.ts";
 import { formatSubject } from "../../format/volume-names.ts";
 import { isHolder } from "../../model/storage/held-volumes.ts";
+import { noteRemainingSnapshots } from "../volumes/snapshots/list.ts";
 
 export function registerDelete(program: Program, context: CliContext): void {
   program
@@ -58,6 +59,12 @@ export function registerDelete(program: Program, context: CliContext): void {
         const { writes, ...rest } = await deleteDeclared(client, declared, output);
         await noteGitops(writes);
         await showWrites(context, client, output.withMessages(writes), flags, rest);
+        await noteRemainingSnapshots(
+          context,
+          flags,
+          client,
+          writes.map(({ key }) => key),
+        );
         return;
       }
       if (flags.envFile.length + flags.profile.length > 0)
@@ -83,6 +90,12 @@ export function registerDelete(program: Program, context: CliContext): void {
         const { writes, ...rest } = await writeEach(all, (key) => deletion(client, key));
         await noteGitops(writes);
         await showWrites(context, client, writes, flags, rest);
+        await noteRemainingSnapshots(
+          context,
+          flags,
+          client,
+          writes.map(({ key }) => key),
+        );
         return;
       }
       const key = deploymentTarget(name, flags.namespace);
@@ -95,5 +108,6 @@ export function registerDelete(program: Program, context: CliContext): void {
           waitUntilGone(client, key, response, wait),
         );
       await show(context, flags, { ...key, ...response }, () => deletionLine(key, options.wait === true));
+      await noteRemainingSnapshots(context, flags, client, [key]);
     });
 }

@@ -33,11 +33,12 @@ export function prepareRemote(program: Program, context: CliContext): void {
 
 /**
  * Returns the names of the command and its parents, followed by its boolean flags that are set, such as
- * `["inspect", "--manifest"]`.
+ * `["inspect", "--manifest"]`. `@` follows `volume rm` if every argument contains that character.
  */
 function commandPathOf(command: CommandUnknownOpts): readonly string[] {
   const names: string[] = [];
   for (let one = command; one.parent !== null; one = one.parent) names.unshift(one.name());
+  if (names.join(" ") === "volume rm" && command.args.every((one) => one.includes("@"))) names.push("@");
   const flags = command.options.filter((option) => command.getOptionValue(option.attributeName()) === true);
   return [...names, ...flags.flatMap(({ long }) => long ?? [])];
 }

@@ -27,7 +27,7 @@ function fishQuoted(text: string): string {
   return `'${text.replaceAll("\\", "\\\\").replaceAll("'", "\\'")}'`;
 }
 
-/** Encodes a completion as `@path`, `@deployment`, `@free` or a list of choices. */
+/** Encodes a completion as `@path`, `@deployment`, `@snapshot`, `@free` or a list of choices. */
 function encodeCompletable(value: Completable): string {
   return value.kind === "words" ? value.names.join(" ") : `@${value.kind}`;
 }
@@ -113,6 +113,7 @@ _muster() {
     @free) ;;
     @path) COMPREPLY=($(compgen -f -- "$current")) ;;
     @deployment) COMPREPLY=($(compgen -W "$("\${COMP_WORDS[0]}" completion names 2>/dev/null)" -- "$current")) ;;
+    @snapshot) COMPREPLY=($(compgen -W "$("\${COMP_WORDS[0]}" completion snapshots 2>/dev/null)" -- "$current")) ;;
     *) COMPREPLY=($(compgen -W "$words" -- "$current")) ;;
   esac
 }
@@ -143,6 +144,7 @@ _muster() {
     @free) return 1 ;;
     @path) _files; return ;;
     @deployment) lines=("\${(@f)$($words[1] completion names 2>/dev/null)}") ;;
+    @snapshot) lines=("\${(@f)$($words[1] completion snapshots 2>/dev/null)}") ;;
     *$'\\t'*) lines=("\${(@f)found}") ;;
     *) lines=(\${=found}) ;;
   esac
@@ -216,5 +218,6 @@ function fishValue(value: Completable | undefined): string {
 function fishArgument(argument: Completable): string {
   if (argument.kind === "words") return ` -f -a ${fishQuoted(argument.names.join(" "))}`;
   if (argument.kind === "deployment") return " -f -a '(muster completion names 2>/dev/null)'";
+  if (argument.kind === "snapshot") return " -f -a '(muster completion snapshots 2>/dev/null)'";
   return argument.kind === "path" ? " -F" : " -f";
 }

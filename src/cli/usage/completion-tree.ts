@@ -9,6 +9,8 @@ export type Completable =
   | { readonly kind: "path" }
   /** A deployment name, queried from the agent. */
   | { readonly kind: "deployment" }
+  /** `DATA@NAME`, queried from the agent. */
+  | { readonly kind: "snapshot" }
   /** Free text, without suggestions. */
   | { readonly kind: "free" };
 
@@ -71,5 +73,6 @@ function argumentOf(command: CommandUnknownOpts): Completable {
   if (first === undefined) return { kind: "free" };
   if (first.argChoices !== undefined) return { kind: "words", names: first.argChoices };
   if (first.name() === "add-on") return { kind: "words", names: addOnNames };
+  if (first.name() === "snapshot") return { kind: "snapshot" };
   return first.name() === "name" ? { kind: "deployment" } : { kind: "path" };
 }

@@ -192,6 +192,11 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   ],
   volume: [
     "muster volume ls",
+    "muster volume snapshot db --name before-upgrade",
+    "muster volume ls --snapshots",
+    "muster volume restore db@before-upgrade",
+    "muster volume clone db@before-upgrade staging/db",
+    "muster volume rm db@before-upgrade",
     "muster volume move db --to n2",
     "muster volume verify db",
     "muster volume rm db/data",

@@ -29,6 +29,11 @@ import { volumeCommand, type VolumeCommand } from "./volume-command.ts";
 import { dataOwner } from "./volume-target.ts";
 import { isHolderName, volumePrefix, wordedFor } from "../../format/volume-names.ts";
 import { volumeOfHolderName } from "../../model/storage/guest-volume.ts";
+import { Option } from "@commander-js/extra-typings";
+import { listSnapshots, noteRemainingSnapshots } from "./snapshots/list.ts";
+import { snapshotToRemove } from "./snapshots/remove.ts";
+import { registerClone, registerRestore } from "./snapshots/restore.ts";
+import { registerSnapshot } from "./snapshots/take.ts";
 
 const emptyStart =
   "Its replicas start on another machine with an empty volume, unless that machine has older data";
@@ -44,14 +49,17 @@ export function registerVolume(program: Program, context: CliContext): void {
       "--old",
       "list only the old copies left behind by moves and replicated volumes; --json includes them only with this flag",
     )
+    .addOption(new Option("--snapshots", "list the snapshots instead").conflicts(["old", "limit", "after"]))
     .addOption(limitOption())
     .addOption(afterOption())
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
+      const isLimited = command.getOptionValueSourceWithGlobals("namespace") === "cli";
+      if (options.snapshots === true)
+        return listSnapshots(context, flags, client, isLimited ? flags.namespace : undefined);
       const all = await client.allVolumes(pageFrom(options));
       const { nodes, csi = [], unreachable } = all;
-      const isLimited = command.getOptionValueSourceWithGlobals("namespace") === "cli";
       const isListed = ({ namespace }: VolumeKey): boolean => !isLimited || namespace === flags.namespace;
       const plain = await plainRows(client, all, isListed);
       const volumes = [...plain, ...(await copyRows(client, all)).map(asShared)].filter(isListed);
@@ -69,6 +77,9 @@ export function registerVolume(program: Program, context: CliContext): void {
           `note: this list may be incomplete: no response from ${unreachable.join(", ")}\n`,
         );
     });
+  registerSnapshot(volume, context);
+  registerRestore(volume, context);
+  registerClone(volume, context);
   registerMove(volume, context);
   registerVerify(volume, context);
   registerForget(volume, context);
@@ -132,11 +143,11 @@ function registerRemove(volume: VolumeCommand, context: CliContext): void {
   volume
     .command("rm")
     .description(
-      "remove unused volumes on this node or of a CSI driver, including all their data; a shared replicated volume is removed from all nodes",
+      "remove unused volumes on this node or of a CSI driver, including all their data; a shared replicated volume is removed from all nodes, and a snapshot from any node",
     )
     .argument(
       "<volume...>",
-      "[NAMESPACE/]DEPLOYMENT/VOLUME, or just VOLUME for a shared volume; name the volumes of a replicated copy together, as in db/data,logs, and a CSI volume with its driver, as in db/data@disks",
+      "[NAMESPACE/]DEPLOYMENT/VOLUME, or just VOLUME for a shared volume; name the volumes of a replicated copy together, as in db/data,logs, and a CSI volume with its driver, as in db/data@disks; a snapshot is DATA@NAME",
     )
     .option("--old", "remove only the old copies of these volumes on this node")
     .option("--copy", "remove only this node's copy of a shared replicated volume")
@@ -144,8 +155,16 @@ function registerRemove(volume: VolumeCommand, context: CliContext): void {
     .action(async (names, options, command) => {
       const isOld = options.old === true;
       const flags = command.optsWithGlobals();
-      const given = names.map((text) => volumeTarget(text, flags.namespace));
       const client = connect(flags, context);
+      const found = await Promise.all(names.map((text) => snapshotToRemove(client, text, flags.namespace)));
+      const snapshots = new Map(
+        found.flatMap((one) => (one === undefined ? [] : [[one.argument, one.snapshot]])),
+      );
+      if (snapshots.size > 0 && (isOld || options.copy === true))
+        throw usageFailure("--old and --copy do not apply to a snapshot", "omit the flag");
+      const given = names.flatMap((text, at) =>
+        found[at] === undefined ? volumeTarget(text, flags.namespace) : [],
+      );
       const targets = (await Promise.all(given.map((one) => removalTargets(client, one, options)))).flat();
       const losses = (await Promise.all(targets.map((one) => removalLoss(client, one, isOld)))).flat();
       const notes = losses.map(({ text }) => text);
@@ -162,6 +181,11 @@ function registerRemove(volume: VolumeCommand, context: CliContext): void {
           () => removed.push(formatVolumeName({ ...key, volume: name })),
           (error: unknown) => failures.push(error),
         );
+      for (const [argument, snapshot] of snapshots)
+        await client.snapshots.remove(snapshot).then(
+          () => removed.push(argument),
+          (error: unknown) => failures.push(error),
+        );
       // Print the successful removals before reporting the first failure.
       if (removed.length > 0)
         await show(context, flags, { removed, notes }, () =>
@@ -170,6 +194,13 @@ function registerRemove(volume: VolumeCommand, context: CliContext): void {
             .join(""),
         );
       if (failures.length > 0) throw failures[0];
+      if (!isOld && options.copy !== true)
+        await noteRemainingSnapshots(
+          context,
+          flags,
+          client,
+          targets.map((one) => ({ ...one.key, volume: one.volume })),
+        );
     });
 }
 

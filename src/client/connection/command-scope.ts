@@ -30,6 +30,8 @@ const scopes: Readonly<Record<string, CommandScope>> = {
   "image rm": "named-machine",
   "image prune": "named-machine",
   "volume rm": "named-machine",
+  // Snapshots and CSI volumes, whose names contain `@`.
+  "volume rm @": "fleet",
   up: "here",
   install: "here",
   uninstall: "here",

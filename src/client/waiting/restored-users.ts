@@ -1,0 +1,84 @@
+/** Waits until the deployments that use restored data run again. */
+import { formatSymptom } from "../../format/deployment-status.ts";
+import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { sharedVolumesOf } from "../../model/deployment/template.ts";
+import { workloadOf } from "../../model/deployment/workload.ts";
+import { problemsOf } from "../../model/problems/diagnosis.ts";
+import { heldVolumesOf } from "../../model/storage/guest.ts";
+import { formatData, type DataRef, type SnapshotOperation } from "../../model/storage/snapshot.ts";
+import type { DeploymentView, ReplicaView } from "../../model/views.ts";
+import { CommandFailure } from "../failures.ts";
+import type { MusterClient } from "../muster-client.ts";
+import { poll, type WaitOptions } from "./wait.ts";
+
+/** For this long, a replica whose status has not changed may be stopped without its leader knowing. */
+const reportDelayMs = 3_000;
+/** A problem that needs a user's action ends the wait after this long. Until then, it may predate the restore. */
+const problemMaxMs = 30_000;
+
+/** Resolves with the names of the services that run. `before` is the namespace before the restore. */
+export function waitForUsers(
+  client: Pick<MusterClient, "deployments">,
+  { of }: SnapshotOperation,
+  before: readonly ListedDeployment[],
+  options: WaitOptions & { readonly onPoll: (state: string) => Promise<void> },
+): Promise<readonly string[]> {
+  const beganAt = performance.now();
+  const earlier = before.filter(isKnown);
+  const names = servicesUsing(of, earlier).map(({ name }) => name);
+  if (names.length === 0) return Promise.resolve([]);
+  const unchanged = new Set(earlier.flatMap(({ replicas }) => replicas.map(statusKey)));
+  const isReady = (one: ReplicaView): boolean =>
+    (one.ready || one.phase === "completed") &&
+    (!unchanged.has(statusKey(one)) || performance.now() - beganAt > reportDelayMs);
+  const runs = ({ name, replicas, desired }: DeploymentView): boolean =>
+    name === of.name && (of.replica ?? 0) < desired
+      ? replicas.some((one) => one.replica === (of.replica ?? 0) && isReady(one)) ||
+        replicas.filter(isReady).length >= desired
+      : replicas.filter(isReady).length >= desired;
+  const next = `the new data is in place; muster ps -n ${of.namespace} shows the deployments' status`;
+  const subject = { name: `a deployment that uses ${formatData(of)}`, lacks: "is still not ready", next };
+  return poll(subject, options, async () => {
+    const views = (await client.deployments(of.namespace)).filter(
+      ({ name, status }) => names.includes(name) && status === "active",
+    );
+    const pending = views.find((view) => !isKnown(view) || !runs(view));
+    if (pending === undefined) {
+      const running = views.filter(isKnown).filter(({ replicas }) => replicas.some(({ ready }) => ready));
+      return { done: running.map(deploymentName), state: "" };
+    }
+    const [problem] = isKnown(pending) ? problemsOf(pending, { nowMs: Date.now() }) : [];
+    const state = `${deploymentName(pending)}: ${problem === undefined ? "starting" : formatSymptom(problem)}`;
+    if (problem?.needs === "person" && performance.now() - beganAt > problemMaxMs)
+      throw new CommandFailure({ code: "failed", message: state, next });
+    await options.onPoll(state);
+    return { done: undefined, state };
+  });
+}
+
+function statusKey({ promise, sinceMs, restarts }: ReplicaView): string {
+  return `${promise} ${sinceMs} ${restarts}`;
+}
+
+/** A replica's data includes its plain shared volumes, which other deployments may mount too. */
+function servicesUsing(
+  { namespace, name, volume }: DataRef,
+  views: readonly DeploymentView[],
+): readonly DeploymentView[] {
+  const owner = views.find((view) => view.name === name);
+  const shared =
+    volume === undefined
+      ? owner === undefined
+        ? []
+        : sharedVolumesOf(owner.spec)
+      : [`${namespace}/${volume}`];
+  return views.filter(({ spec }) => {
+    if (workloadOf(spec).kind === "job" || spec.template.oneOff !== undefined) return false;
+    return (
+      spec.name === name ||
+      heldVolumesOf(spec.template).some((one) => one === volume) ||
+      sharedVolumesOf(spec).some((one) => shared.includes(one))
+    );
+  });
+}
