@@ -5,7 +5,7 @@
  * small buffer without an ArrayBuffer can move.
  */
 import { constants } from "node:os";
-import { dlopen, ptr, read, type FFIFunction, type Library } from "bun:ffi";
+import { dlopen, FFIType, ptr, toArrayBuffer, type FFIFunction, type Library } from "bun:ffi";
 
 /**
  * The C library's name under glibc. The name also works under musl, which resolves every name that begins
@@ -14,29 +14,52 @@ import { dlopen, ptr, read, type FFIFunction, type Library } from "bun:ffi";
  */
 const libraryName = "libc.so.6";
 
+let threadErrno: Int32Array | undefined;
+let savedErrno = 0;
+
 type Signatures = Record<string, FFIFunction>;
 
 export interface Libc<Fns extends Signatures> {
   readonly symbols: Library<Fns>["symbols"];
-  /** Returns errno. The value is valid only immediately after the failed call. */
+  /** Returns errno as the latest call left it. The value is valid only if that call failed. */
   errno(): number;
   close(): void;
 }
 
+/**
+ * Each call saves errno before anything is allocated. An allocation can start the garbage collector, whose own
+ * system calls overwrite errno: after a chroot, for example, it fails to open /proc/self/statm.
+ */
 export function openLibc<const Fns extends Signatures>(signatures: Fns): Libc<Fns> {
-  const library = dlopen(libraryName, signatures);
-  const own = dlopen(libraryName, { __errno_location: { args: [], returns: "ptr" } });
+  // Unlike `i64`, `i64_fast` allocates no BigInt for -1.
+  const entries = Object.entries(signatures).map(([name, signature]): [string, FFIFunction] => [
+    name,
+    signature.returns === "i64" ? { ...signature, returns: FFIType.i64_fast } : signature,
+  ]);
+  const library = dlopen(libraryName, Object.fromEntries(entries));
+  const errno = (threadErrno ??= mapErrno());
+  const symbols = Object.entries(library.symbols).map(([name, symbol]) => {
+    const isBigInt = signatures[name]?.returns === "i64";
+    const call = (...args: unknown[]): unknown => {
+      const result: unknown = Reflect.apply(symbol, undefined, args);
+      savedErrno = errno[0] ?? 0;
+      return isBigInt && typeof result === "number" ? BigInt(result) : result;
+    };
+    return [name, call] as const;
+  });
   return {
-    symbols: library.symbols,
-    errno: () => {
-      const location = own.symbols.__errno_location();
-      return location === null ? 0 : read.i32(location, 0);
-    },
-    close: () => {
-      library.close();
-      own.close();
-    },
+    symbols: Object.fromEntries(symbols) as unknown as Library<Fns>["symbols"],
+    errno: () => savedErrno,
+    close: () => library.close(),
   };
+}
+
+function mapErrno(): Int32Array {
+  const library = dlopen(libraryName, { __errno_location: { args: [], returns: "ptr" } });
+  const location = library.symbols.__errno_location();
+  library.close();
+  if (location === null) throw new Error("the C library has no errno");
+  return new Int32Array(toArrayBuffer(location, 0, 4));
 }
 
 /** The error of a failed system call. */

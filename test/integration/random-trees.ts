@@ -141,6 +141,6 @@ export function change(root: string, rng: Rng): void {
     pick(changes, () => {})();
   } catch (error) {
     // Not every change is valid for the current tree.
-    if (!/ENOENT|EISDIR|ENOTDIR|ENOTEMPTY|EINVAL|EPERM|ENODATA/.test(String(error))) throw error;
+    if (!/ENOENT|EISDIR|ENOTDIR|ENOTEMPTY|EEXIST|EINVAL|EPERM|ENODATA/.test(String(error))) throw error;
   }
 }
