@@ -2,6 +2,7 @@
  * A simulated fleet in one process, in virtual time. It runs the production agent on in-memory adapters. The
  * seed determines every event, so a run is exactly reproducible.
  */
+import { basename, dirname } from "node:path";
 import { createHash } from "node:crypto";
 import { asCause } from "../../src/model/causes/cause.ts";
 import { MemoryFabric, MemoryNetwork as MachineNetwork } from "../../src/adapters/fabrics/memory-fabric.ts";
@@ -365,7 +366,12 @@ export class World {
     }));
     const zone = this.options.zones?.[node.index - 1];
     const mortal = mortalTransport(transport, life, node.traffic);
-    const disks = new MemoryDisks({ host: node.disks, clock, filesAt: (path) => node.volumes.filesAt(path) });
+    const disks = new MemoryDisks({
+      host: node.disks,
+      clock,
+      filesAt: (path) => node.volumes.filesAt(path),
+      putFiles: (path, files) => node.volumes.snapshotAt(dirname(path))?.volumes.set(basename(path), files),
+    });
     const agent = new Agent(
       {
         transport: doubles?.transport?.(mortal, node) ?? mortal,

@@ -7,6 +7,7 @@
  * method, and the next agent can repeat the call or undo it. Methods reject with VolumeError.
  */
 import type { CopyMetadata, ImageFault } from "../model/storage/replication.ts";
+import type { CopyControl } from "./snapshot-store.ts";
 import { VolumeError } from "./volume-store.ts";
 
 /** A file name that identifies one replica's copy on this node. */
@@ -28,6 +29,16 @@ export interface StoredCopy {
 
 /** The check before a mount has found errors in the image's file system. */
 export class DamagedFileSystemError extends VolumeError {}
+
+/** A snapshot has ended because its copy was mounted, unmounted or changed. */
+export class SnapshotInterruptedError extends VolumeError {}
+
+export interface SnapshotControl extends CopyControl {
+  /** A directory for the blocks that are overwritten during the snapshot. The caller removes it. */
+  readonly scratch: string;
+  /** Called as soon as later writes no longer change the snapshot. */
+  readonly captured: () => void;
+}
 
 export interface VolumeUsage {
   readonly sizeBytes: number;
@@ -117,6 +128,14 @@ export interface CopyFiles {
   reserve(id: CopyId, sizeBytes: number): Promise<void>;
   /** Durably replaces the directories' content with the volumes of a copy that is not in use. */
   extract(id: CopyId, into: VolumeDirectories): Promise<void>;
+  /** Estimates the size of the files in a copy. If the copy was not unmounted cleanly, the result may be stale. */
+  dataBytes(id: CopyId): Promise<number>;
+  /**
+   * Creates the directories, with the volumes of a mounted or idle copy as they were at one moment of the call.
+   * Does not sync them. Never changes an idle copy, fails a write, or makes another method wait for the directories.
+   * A copy has one snapshot at a time. After a killed agent, `list` starts to remove what the snapshot has left.
+   */
+  snapshot(id: CopyId, into: VolumeDirectories, control: SnapshotControl): Promise<void>;
   /** Keeps a copy that is not in use under a new ID. A copy whose image is missing or empty is removed. */
   setAside(id: CopyId, atMs: number, options?: { readonly expires: boolean }): Promise<void>;
   remove(id: CopyId): Promise<void>;

@@ -15,9 +15,11 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { openDisks } from "../../src/adapters/replicated-disks/open-disks.ts";
+import { blockNodes } from "../../src/adapters/replicated-disks/qemu/primary/storage-daemon.ts";
 import { RunDirectory } from "../../src/adapters/replicated-disks/qemu/run-directory.ts";
 import { openLibc } from "../../src/linux/libc.ts";
 import { attachLoopDevice, detachLoopDevice } from "../../src/linux/loop-device.ts";
+import { withQmp } from "../../src/linux/qmp.ts";
 import { programOutput, runProgram } from "../../src/linux/run-program.ts";
 import { assert } from "../../src/model/assert.ts";
 import type { ReplicatedDisks } from "../../src/ports/replicated-disks.ts";
@@ -166,6 +168,14 @@ export class QemuMachine implements DiskMachine {
       libc.close();
       closeSync(fd);
     }
+  }
+
+  /** Returns the directories and the block nodes of snapshots. A mount or an export would keep one of them. */
+  async snapshotLeftovers(): Promise<readonly string[]> {
+    const nodes = this.primary.isRunning("daemon")
+      ? (await withQmp(this.primary.path, blockNodes)).keys()
+      : [];
+    return [...readdirSync(this.root), ...nodes].filter((name) => /snapshot|filter|saved/.test(name));
   }
 
   async imageDigest(): Promise<string> {

@@ -7,12 +7,18 @@ import { createRng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
 import { runSeed } from "../rounds.ts";
 import { type DiskMachine, DiskPair, id, runReplicatedDisksSuite } from "./replicated-disks-suite.ts";
+import { runDiskSnapshotsSuite } from "./replicated-snapshots-suite.ts";
 
 function machineOn(network: MemoryLinkNetwork, name: string): DiskMachine {
   const host = new MemoryDiskHost(network, name);
   const plain = new Map<string, Map<string, string>>();
   const open = (): MemoryDisks =>
-    new MemoryDisks({ host, clock: network.clock, filesAt: (path) => plain.get(path) });
+    new MemoryDisks({
+      host,
+      clock: network.clock,
+      filesAt: (path) => plain.get(path),
+      putFiles: (path, files) => plain.set(path, files),
+    });
   let disks = open();
   const image = () => defined(host.copies.get(id), "the copy").image;
   return {
@@ -61,4 +67,6 @@ function machineOn(network: MemoryLinkNetwork, name: string): DiskMachine {
 }
 
 const network = new MemoryLinkNetwork({ clock: new SystemClock(), rng: createRng(runSeed) });
-runReplicatedDisksSuite("memory", async () => new DiskPair(machineOn(network, "a"), machineOn(network, "b")));
+const setup = async (): Promise<DiskPair> => new DiskPair(machineOn(network, "a"), machineOn(network, "b"));
+runReplicatedDisksSuite("memory", setup);
+runDiskSnapshotsSuite("memory", setup);

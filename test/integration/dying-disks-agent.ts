@@ -27,4 +27,6 @@ for (const [owner, name] of [
 const disks = new QemuDisks({ root });
 // An array among the arguments stands for a map.
 const args = (JSON.parse(json) as unknown[]).map((one) => (Array.isArray(one) ? new Map(one) : one));
+if (method === "snapshot")
+  args.push({ scratch: args.pop(), signal: new AbortController().signal, progress() {}, captured() {} });
 await Reflect.apply(Reflect.get(disks, method), disks, args);

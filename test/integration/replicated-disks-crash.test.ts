@@ -1,5 +1,12 @@
 /** The agent dies inside a method of the real replicated disks. The long run tries every step. */
-import { mkdtempDisposableSync, readdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
+import {
+  mkdtempDisposableSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "bun:test";
@@ -124,6 +131,23 @@ if (canRun("replicated disks with a dying agent", diskPrograms)) {
     const mounts = readFileSync("/proc/self/mountinfo", "utf8");
     expect(mounts.includes(a.root.replaceAll(" ", "\\040"))).toBe(false);
   });
+
+  if (isLong)
+    test("writes continue after a half-done snapshot, and the next agent removes its leftovers", async () => {
+      await using pair = await qemuPair();
+      const { a } = pair;
+      await pair.start();
+      await atEachStep(async (call) => {
+        const scratch = a.makePlain({});
+        await pair.whileWriting(() => call(a, "snapshot", [["data", join(scratch, "data")]], scratch));
+        await pair.write("after");
+        await a.disks.list();
+        await waitFor("only the copy remains", () => readdirSync(a.root).length === 1);
+        expect(await a.snapshotLeftovers()).toEqual([]);
+        rmSync(scratch, { recursive: true });
+      });
+      await pair.expectEqualAfterUnmount();
+    });
 
   test("a half-done create leaves no copy, and a half-done extract can be repeated", async () => {
     await using pair = await qemuPair();

@@ -27,6 +27,8 @@ export class MemoryDiskHost implements LinkEnd {
   /** Mounts fail although the image is intact, as without a free loop device. */
   failsMounts = false;
   flushMs = 0;
+  /** How long a snapshot takes to copy its files. */
+  snapshotMs = 500;
   /** Set by `failDisk`. Clear it to repair the disk. */
   isDiskFailing = false;
   capacityBytes = capacityBytesDefault;

@@ -9,11 +9,13 @@ import { pause, type Clock } from "../../ports/clock.ts";
 import {
   blockBytes,
   DamagedFileSystemError,
+  SnapshotInterruptedError,
   type CopyId,
   type LinkTarget,
   type MountMode,
   type MountStatus,
   type ReplicatedDisks,
+  type SnapshotControl,
   type StoredCopy,
   type VolumeDirectories,
   type VolumeUsage,
@@ -29,6 +31,8 @@ export interface MemoryDisksPorts {
   readonly clock: Clock;
   /** Returns the mutable files of a plain directory, or undefined if it does not exist. */
   readonly filesAt: (path: string) => Map<string, string> | undefined;
+  /** Creates a directory of a snapshot. */
+  readonly putFiles: (path: string, files: Map<string, string>) => void;
 }
 
 type Block = readonly [name: string, content: string];
@@ -40,6 +44,7 @@ const connectTimeoutMs = 2_000;
 export class MemoryDisks implements ReplicatedDisks {
   readonly #host: MemoryDiskHost;
   readonly #ports: MemoryDisksPorts;
+  readonly #snapshots = new Set<CopyId>();
 
   constructor(ports: MemoryDisksPorts) {
     this.#host = ports.host;
@@ -135,6 +140,39 @@ export class MemoryDisks implements ReplicatedDisks {
     }
   }
 
+  async dataBytes(id: CopyId): Promise<number> {
+    return this.#slowly(() => [...this.#copy(id).image.blocks.values()].join("").length);
+  }
+
+  async snapshot(id: CopyId, into: VolumeDirectories, control: SnapshotControl): Promise<void> {
+    if (this.#snapshots.has(id)) throw diskError(id, "another snapshot of the copy is in progress");
+    this.#snapshots.add(id);
+    await this.#snapshot(id, into, control).finally(() => this.#snapshots.delete(id));
+  }
+
+  async #snapshot(id: CopyId, into: VolumeDirectories, control: SnapshotControl): Promise<void> {
+    const { mounts, copies } = this.#host;
+    const { image, metadata, revision } = await this.#slowly(() => this.#intactCopy(id));
+    if (metadata.state === "inconsistent") throw diskError(id, "a resync of the copy has not finished");
+    const mount = mounts.get(id);
+    const checkSource = (): void => {
+      if (control.signal.aborted) throw diskError(id, "the snapshot was cancelled");
+      const isIdle = !this.#isInUse(id) && copies.get(id)?.revision === revision;
+      if (mount === undefined ? isIdle : mount.failure === undefined) return;
+      const { message, info } = diskError(id, mount?.failure?.detail ?? "the copy is in use");
+      throw new SnapshotInterruptedError(message, info);
+    };
+    await mount?.flush();
+    checkSource();
+    checkFileSystem(id, image, false);
+    const volumes = [...into].map(([volume, path]) => [path, image.filesOf(volume)] as const);
+    control.captured();
+    await pause(this.#ports.clock, this.#host.snapshotMs, control.signal);
+    await this.#slowly(checkSource);
+    for (const [path, files] of volumes) this.#ports.putFiles(path, files);
+    control.progress(volumes.flatMap(([, files]) => [...files.values()]).join("").length);
+  }
+
   async setAside(id: CopyId, atMs: number, { expires } = { expires: false }): Promise<void> {
     return this.#slowly(() => {
       const { copies } = this.#host;
@@ -160,10 +198,7 @@ export class MemoryDisks implements ReplicatedDisks {
       if (host.mounts.has(id)) return undefined;
       const { image, sizeBytes } = this.#intactCopy(id);
       if (host.failsMounts) throw diskError(id, "no loop device is free");
-      if (image.read(superblock) === "" || (image.read(fileSystemErrors) !== "" && !repairs)) {
-        const { message, info } = diskError(id, "e2fsck found errors");
-        throw new DamagedFileSystemError(message, info);
-      }
+      checkFileSystem(id, image, repairs);
       const started = new MemoryMount(host.network, host, id, image);
       started.sizeBytes = sizeBytes;
       started.isSynchronous = writeThrough && host.canWriteThrough;
@@ -454,6 +489,13 @@ export class MemoryDisks implements ReplicatedDisks {
     const files = this.#ports.filesAt(path);
     if (files === undefined) throw diskError(id, `the directory ${path} does not exist`);
     return files;
+  }
+}
+
+function checkFileSystem(id: CopyId, image: MemoryImage, repairs: boolean): void {
+  if (image.read(superblock) === "" || (image.read(fileSystemErrors) !== "" && !repairs)) {
+    const { message, info } = diskError(id, "e2fsck found errors");
+    throw new DamagedFileSystemError(message, info);
   }
 }
 

@@ -26,6 +26,8 @@ export function openDisks(root: string): ReplicatedDisks {
     writeMetadata: async (...args) => (await load()).writeMetadata(...args),
     reserve: async (...args) => (await load()).reserve(...args),
     extract: async (...args) => (await load()).extract(...args),
+    dataBytes: async (...args) => (await load()).dataBytes(...args),
+    snapshot: async (...args) => (await load()).snapshot(...args),
     setAside: async (...args) => (await load()).setAside(...args),
     remove: async (...args) => (await load()).remove(...args),
     mount: async (...args) => (await load()).mount(...args),

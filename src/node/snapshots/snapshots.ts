@@ -12,6 +12,7 @@ import { unfinished } from "../moving/fence.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { checkReader } from "./checks.ts";
 import { copyPlain, freezeProblem, type CopyPlainPorts } from "./copy-plain.ts";
+import { copyReplicated, replicatedSize, type CopyReplicatedPorts } from "./copy-replicated.ts";
 import { Imports } from "./imports.ts";
 import { Operations, type OperationsPorts, type Plan } from "./operations.ts";
 import { Plans, type PlansPorts } from "./plans.ts";
@@ -22,6 +23,7 @@ import { Transfers } from "./transfers.ts";
 export type SnapshotsPorts = SnapshotRequestsPorts &
   OperationsPorts &
   CopyPlainPorts &
+  CopyReplicatedPorts &
   Pick<PlansPorts, "refuseMoving"> & {
     readonly promiseTable: PromiseTableDriver;
     readonly copier: Pick<VolumeCopier, "sizeOf">;
@@ -77,7 +79,9 @@ export class Snapshots {
       throw new ProblemError({ code: "unsupported", message: "this step is not built yet" });
     };
     return {
-      async measure({ volumes }) {
+      async measure(data) {
+        if (data.slot !== undefined) return replicatedSize(ports, data);
+        const { volumes } = data;
         const sizes = await Promise.all(volumes.values().map((volume) => ports.copier.sizeOf(volume)));
         const neededBytes = sizes.reduce<number>((sum, size) => sum + (size ?? 0), 0);
         return { bytes: sizes.includes(undefined) ? undefined : neededBytes, neededBytes };
@@ -88,7 +92,7 @@ export class Snapshots {
         if (problem !== undefined) throw new ProblemError(problem);
       },
       copy: (data, work, withinMs) =>
-        data.slot === undefined ? copyPlain(ports, data, work, withinMs) : missing(),
+        data.slot === undefined ? copyPlain(ports, data, work, withinMs) : copyReplicated(ports, data, work),
 
       checkReplace: missing,
       replace: missing,

@@ -65,6 +65,15 @@ export async function startDaemon(
   await withQmp(run.at(directory), async () => {});
 }
 
+/** Starts a socat that forwards one connection from the Unix socket `name` to a socat address. */
+export function startRelay(run: RunDirectory, name: string, target: string): Promise<void> {
+  const addresses = [`UNIX-LISTEN:${name},unlink-close=0`, target];
+  // The socket file appears before socat listens, so readiness is taken from its log.
+  return run.start(name, ["socat", "-d", "-d", "-t", "0", "-b", "262144", ...addresses], {
+    isReady: () => run.read(`${name}.log`)?.includes("listening on") === true,
+  });
+}
+
 /** The arguments for a second monitor, which writes events to stdout, also while no agent runs. */
 export const eventArguments: readonly string[] = ["--chardev", "stdio,id=events", "--monitor", "events"];
 

@@ -10,18 +10,20 @@ import { errorMessage } from "../../../model/error-message.ts";
 import type { CopyMetadata, ImageFault } from "../../../model/storage/replication.ts";
 import {
   DamagedFileSystemError,
+  SnapshotInterruptedError,
   type CopyId,
   type LinkTarget,
   type MountMode,
   type MountStatus,
   type ReplicatedDisks,
+  type SnapshotControl,
   type StoredCopy,
   type VolumeDirectories,
 } from "../../../ports/replicated-disks.ts";
 import { VolumeError } from "../../../ports/volume-store.ts";
 import { applyPatch, readDigests, readMismatches, readPatches } from "./image/comparison.ts";
 import { CopyDirectory, partialPrefix } from "./image/copy-directory.ts";
-import { CheckError, hasSuperblock } from "./image/ext4.ts";
+import { CheckError, hasSuperblock, recordedDataBytes } from "./image/ext4.ts";
 import { type CacheMode, diskOptions } from "./image/image-file.ts";
 import { setSynchronous } from "./image/sync-attribute.ts";
 import { contentMountName } from "./image/volume-content.ts";
@@ -31,6 +33,7 @@ import { capacityAt } from "./requirements.ts";
 import { RunDirectory } from "./run-directory.ts";
 import { startServer, stopSavingBlocks, stopServer } from "./secondary/server.ts";
 import { UndoLog } from "./secondary/undo-log.ts";
+import { ImageSnapshots, InterruptedError, snapshotPrefix } from "./snapshot/image-snapshots.ts";
 import { removeMountPoint } from "./tools.ts";
 
 export interface QemuDisksOptions extends CacheMode {
@@ -43,6 +46,7 @@ interface Copy {
   readonly primary: PrimaryMount;
   readonly secondary: RunDirectory;
   readonly undo: UndoLog;
+  readonly snapshots: ImageSnapshots;
 }
 
 /** Other directories, such as an operator's duplicate of a copy, are ignored. */
@@ -72,6 +76,11 @@ export class QemuDisks implements ReplicatedDisks {
     });
     const copies: StoredCopy[] = [];
     for (const { name } of entries.filter((entry) => !entry.isFile())) {
+      // In the background, because the removal can wait for a link. After a failure, the next call tries again.
+      if (name.startsWith(snapshotPrefix))
+        this.#use("clean up", name.slice(snapshotPrefix.length), ({ snapshots }) =>
+          snapshots.removeLeftovers(),
+        ).catch(() => undefined);
       if (name.startsWith(partialPrefix)) {
         const id = name.slice(partialPrefix.length);
         if (!this.#locks.isHeld(id))
@@ -147,6 +156,27 @@ export class QemuDisks implements ReplicatedDisks {
       await ensureUnused(copy);
       await readConsistent(copy);
       await copy.files.extract(into);
+    });
+  }
+
+  dataBytes(id: CopyId): Promise<number> {
+    return this.#use("measure", id, async ({ files, primary }) => {
+      if (primary.isMounted) return primary.dataBytes();
+      await using image = await files.open("read");
+      return await recordedDataBytes(image.file);
+    });
+  }
+
+  snapshot(id: CopyId, into: VolumeDirectories, control: SnapshotControl): Promise<void> {
+    return this.#use("take a snapshot of", id, async (copy) => {
+      // The lock covers only the start. A later change of the copy interrupts the snapshot.
+      const { done } = await this.#locks.run(id, async () => {
+        const { sizeBytes } = await readConsistent(copy);
+        if (copy.secondary.isRunning("server"))
+          throw new InterruptedError("the copy is in use as the secondary");
+        return { done: copy.snapshots.take(sizeBytes, into, control) };
+      });
+      await done;
     });
   }
 
@@ -254,13 +284,17 @@ export class QemuDisks implements ReplicatedDisks {
   }
 
   abort(id: CopyId): Promise<void> {
-    return this.#use("abort", id, ({ primary }) => primary.abort());
+    return this.#use("abort", id, ({ primary, snapshots }) => {
+      if (primary.run.exists) snapshots.interrupt("the volume's mount was aborted");
+      return primary.abort();
+    });
   }
 
   unmount(id: CopyId): Promise<boolean> {
-    return this.#use("unmount", id, async ({ primary }) => {
+    return this.#use("unmount", id, async ({ primary, snapshots }) => {
       // A pending `mount` may not have created anything yet.
       if (!primary.run.exists) await this.#locks.run(id, async () => {});
+      if (primary.run.exists) snapshots.interrupt("the volume was unmounted");
       return primary.unmount();
     });
   }
@@ -276,6 +310,7 @@ export class QemuDisks implements ReplicatedDisks {
   patch(id: CopyId, patch: Uint8Array): Promise<void> {
     return this.#change("patch", id, async (copy) => {
       if (isInUse(copy)) throw new Error("the copy is in use");
+      copy.snapshots.interrupt("a resync of the copy has begun");
       // A sync after each block would slow the resync down.
       await setSynchronous(copy.files.image, false);
       await using image = await copy.files.open("write");
@@ -313,7 +348,9 @@ export class QemuDisks implements ReplicatedDisks {
   }
 
   /** No connection outlasts its call. */
-  async close(): Promise<void> {}
+  async close(): Promise<void> {
+    for (const { snapshots } of this.#copies.values()) snapshots.interrupt("the agent is stopping");
+  }
 
   #copy(id: CopyId): Copy {
     const known = this.#copies.get(id);
@@ -323,7 +360,8 @@ export class QemuDisks implements ReplicatedDisks {
     const files = new CopyDirectory(this.#root, id, { ...this.#mode, imageInUse });
     const primary = new PrimaryMount(join(files.path, "primary"));
     const secondary = new RunDirectory(join(files.path, "secondary"));
-    const copy = { files, primary, secondary, undo: new UndoLog(files, secondary, this.#mode) };
+    const snapshots = new ImageSnapshots(files, primary, this.#mode);
+    const copy = { files, primary, secondary, snapshots, undo: new UndoLog(files, secondary, this.#mode) };
     this.#copies.set(id, copy);
     return copy;
   }
@@ -395,10 +433,11 @@ function isInUse({ primary, secondary }: Copy): boolean {
   return primary.run.exists || secondary.isRunning("server");
 }
 
-/** Rejects if the copy is mounted or served. Removes the mounts that a dead agent or server has left. */
+/** Rejects if the copy is mounted or served. Ends its snapshot, and removes the mounts of a dead agent or server. */
 async function ensureUnused(copy: Copy): Promise<void> {
   const { files, primary, secondary } = copy;
   if (isInUse(copy)) throw new Error("the copy is in use");
+  copy.snapshots.interrupt("the idle copy was needed for a start, a resync or a removal");
   await primary.run.destroy();
   await stopServer(secondary);
   await removeMountPoint(join(files.path, contentMountName));
@@ -410,9 +449,14 @@ async function readConsistent({ files }: Copy): Promise<Pick<StoredCopy, "sizeBy
   return stored;
 }
 
+function errorClassOf(cause: unknown): typeof VolumeError {
+  if (cause instanceof InterruptedError) return SnapshotInterruptedError;
+  return cause instanceof CheckError ? DamagedFileSystemError : VolumeError;
+}
+
 function copyError(verb: string, id: CopyId, cause: unknown): VolumeError {
   const detail = errorMessage(cause);
-  return new (cause instanceof CheckError ? DamagedFileSystemError : VolumeError)(
+  return new (errorClassOf(cause))(
     `cannot ${verb} copy ${id}: ${detail}`,
     { code: "failed", volume: id, detail },
     { cause },

@@ -1,5 +1,5 @@
 /**
- * The volatile state of a mount or a server: its processes, sockets, keys and markers. The directory is a
+ * The volatile state of a mount, server or snapshot: its processes, sockets, keys and markers. The directory is a
  * tmpfs, so it is writable on a full disk, keeps keys off the disk, and is empty after a reboot. Processes run
  * in it and use relative paths, because socket paths are short and QEMU splits its options at commas.
  */
@@ -18,12 +18,15 @@ const waitMsMax = 60_000;
 const imageBytesMin = 16 * 2 ** 20;
 const PR_SET_IO_FLUSHER = 57;
 
+const recordProcess = `read -r stat </proc/self/stat && echo "$stat" >"$0.stat" || exit`;
+const temporaryLauncher = `${recordProcess}; exec "$@"`;
+
 /**
  * The process dies with the agent until it is recorded, so the next agent finds every survivor. The priorities
  * need capabilities that an agent in a container may lack. With autogroups, a nice value counts only within a
  * session (sched(7)).
  */
-const launcher = `read -r stat </proc/self/stat && echo "$stat" >"$0.stat" || exit
+const lastingLauncher = `${recordProcess}
 { echo -1000 >/proc/self/oom_score_adj; renice -n -15 -p $$; echo -15 >/proc/self/autogroup; } >/dev/null 2>&1
 exec setpriv --pdeathsig clear "$@"`;
 
@@ -36,10 +39,13 @@ export interface Descriptors {
 
 export class RunDirectory {
   readonly path: string;
+  readonly #launcher: string;
   #imageDescriptor = "";
 
-  constructor(path: string) {
+  /** The processes outlive the agent and have a high priority, unless `isTemporary` is set. */
+  constructor(path: string, { isTemporary } = { isTemporary: false }) {
     this.path = path;
+    this.#launcher = isTemporary ? temporaryLauncher : lastingLauncher;
   }
 
   get exists(): boolean {
@@ -88,7 +94,7 @@ export class RunDirectory {
   }
 
   /**
-   * Starts a process that outlives the agent, and resolves once `isReady`, by default when the file
+   * Starts a process, and resolves once `isReady`, by default when the file
    * `NAME.ready` exists. The caller can close the descriptors as soon as this method returns its promise.
    */
   async start(
@@ -109,7 +115,7 @@ export class RunDirectory {
     let child: Bun.Subprocess;
     try {
       libc.symbols.prctl(PR_SET_IO_FLUSHER, 1, 0, 0, 0);
-      child = Bun.spawn([...toolCommand("sh", "-c", launcher, name, ...argv)], {
+      child = Bun.spawn([...toolCommand("sh", "-c", this.#launcher, name, ...argv)], {
         cwd: this.path,
         env: { PATH: process.env["PATH"] },
         stdio: [stdin, stdout, log, socket],
@@ -142,8 +148,13 @@ export class RunDirectory {
 
   /** Returns whether a process is stopped, or waits in the kernel without being interruptible. */
   isBlocked(name: string): boolean {
-    const current = readIfExists(`/proc/${this.pidOf(name)}/stat`) ?? "";
-    return /^\) [DTt]/.test(current.slice(current.lastIndexOf(")")));
+    return isTaskBlocked(`/proc/${this.pidOf(name)}`);
+  }
+
+  /** Like `isBlocked`, for any thread of the process. */
+  async hasBlockedThread(name: string): Promise<boolean> {
+    const tasks = `/proc/${this.pidOf(name)}/task`;
+    return (await readdir(tasks).catch(() => [])).some((thread) => isTaskBlocked(join(tasks, thread)));
   }
 
   /** Returns a path of the image that a process has open, which is its only large file outside this directory. */
@@ -173,6 +184,11 @@ export class RunDirectory {
       if (!(await poll(() => !this.isRunning(name))))
         throw new Error(`process ${this.pidOf(name)} does not exit after SIGKILL; check this machine's disk`);
   }
+}
+
+function isTaskBlocked(directory: string): boolean {
+  const current = readIfExists(`${directory}/stat`) ?? "";
+  return /^\) [DTt]/.test(current.slice(current.lastIndexOf(")")));
 }
 
 function startTime(stat: string): string | undefined {

@@ -14,6 +14,7 @@ const shortGroupBytesMax = 16 * 2 ** 20;
 /** Exists in the copy's directory while an unmounted file system grows. */
 const growthMarker = "growing";
 export const EXT4_SUPER_MAGIC = 0xef_53;
+const superblockOffset = 1_024;
 const magicOffset = 1_080;
 const CAP_SYS_RESOURCE = 24n;
 /** Bounds the delay of a start, and of a lookup of files, on a volume with very many files. */
@@ -41,6 +42,15 @@ export async function makeFileSystem(image: string, sizeBytes: number): Promise<
 export async function hasSuperblock(image: FileHandle): Promise<boolean> {
   const { buffer } = await image.read(alignedBuffer(blockBytes), 0, blockBytes, 0);
   return buffer.readUInt16LE(magicOffset) === EXT4_SUPER_MAGIC;
+}
+
+/** Returns the size of the files according to the superblock, which ext4 updates at an unmount. */
+export async function recordedDataBytes(image: FileHandle): Promise<number> {
+  const { buffer } = await image.read(alignedBuffer(blockBytes), 0, blockBytes, 0);
+  const field = (offset: number): number => buffer.readUInt32LE(superblockOffset + offset);
+  // See Documentation/filesystems/ext4/super.rst in Linux. The largest volume has 2^30 blocks.
+  const [total, free, overhead] = [field(0x4), field(0xc), field(0x2_48)];
+  return Math.max(0, total - free - overhead) * blockBytes;
 }
 
 /** Replays the journal, as at a boot. After a recorded error, makes the repairs that are safe. */

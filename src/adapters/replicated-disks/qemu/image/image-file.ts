@@ -82,7 +82,7 @@ export async function diskOptions(image: string, mode: CacheMode): Promise<strin
   ].join(",");
 }
 
-async function isDirect(image: string, mode: CacheMode): Promise<boolean> {
+export async function isDirect(image: string, mode: CacheMode): Promise<boolean> {
   if (mode.isBuffered === true) return false;
   try {
     await (await open(image, constants.O_RDONLY | constants.O_DIRECT)).close();

@@ -74,18 +74,14 @@ async function withContent(
   }
 }
 
+export function copyCommand(source: string, target: string): readonly string[] {
+  // With --archive alone, cp ignores a failure to copy extended attributes.
+  return ["cp", "--archive", "--preserve=xattr", "--no-target-directory", "--", `${source}/.`, target];
+}
+
 async function copyTree(source: string, target: string, noSpaceMessage: string): Promise<void> {
   try {
-    // With --archive alone, cp ignores a failure to copy extended attributes.
-    await runTool(
-      "cp",
-      "--archive",
-      "--preserve=xattr",
-      "--no-target-directory",
-      "--",
-      `${source}/.`,
-      target,
-    );
+    await runTool(...copyCommand(source, target));
     await runTool("sync", "--file-system", target);
   } catch (error) {
     throw errorMessage(error).includes("No space left") ? new Error(noSpaceMessage, { cause: error }) : error;

@@ -1,4 +1,4 @@
-/** The block device of the primary's daemon: nbdfuse presents the export as a file, which backs a loop device. */
+/** The block device of a storage daemon: nbdfuse presents the export as a file, which backs a loop device. */
 import { readdirSync, readFileSync } from "node:fs";
 import { isErrno } from "../../../../linux/files.ts";
 import { runWithFreeDevice } from "../../../../linux/loop-device.ts";
@@ -48,6 +48,11 @@ export class BlockDevice {
     return { inFlight, completed: reads + writes + flushes };
   }
 
+  /** A counter that also includes the device's earlier uses. */
+  get readBytes(): number {
+    return Number(readSysfs(`block/${this.name}/stat`)?.split(/\s+/)[2] ?? 0) * 512;
+  }
+
   /** The number of errors that ext4 has recorded, or undefined if the device is not mounted anywhere. */
   get errorCount(): string | undefined {
     const { name } = this;
@@ -69,12 +74,12 @@ export class BlockDevice {
   }
 
   /** Returns the device's path. */
-  async attach(): Promise<string> {
+  async attach(fuseFlags: readonly string[] = []): Promise<string> {
     const run = this.#run;
     run.makeDirectory("fuse");
     run.write("backing-file", crypto.randomUUID());
     await run.start("nbdfuse", [
-      ...["nbdfuse", ...withoutFallocate, ...cachedAttributes],
+      ...["nbdfuse", ...withoutFallocate, ...cachedAttributes, ...fuseFlags],
       ...["-C", "1", "-P", "nbdfuse.ready", this.#file, "nbd+unix:///copy?socket=top"],
     ]);
     const file = run.at(this.#file);

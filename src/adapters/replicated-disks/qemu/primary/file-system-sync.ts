@@ -25,6 +25,13 @@ export class FileSystemSync {
     return (this.#running ??= this.#run().finally(() => (this.#running = undefined)));
   }
 
+  /** Syncs every earlier write, including an overwrite that the counters do not show yet. */
+  async runAlways(): Promise<void> {
+    while (this.#running !== undefined) await this.settled();
+    this.#writtenKiB = undefined;
+    await this.runIfChanged();
+  }
+
   /** Resolves when no sync keeps the file system open. */
   async settled(): Promise<void> {
     await this.#running?.catch(() => undefined);

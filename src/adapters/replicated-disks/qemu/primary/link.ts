@@ -15,7 +15,7 @@ import { errorMessage } from "../../../../model/error-message.ts";
 import { commandName } from "../../../../model/problems/advice-text.ts";
 import { blockBytes, type LinkTarget, type MountStatus } from "../../../../ports/replicated-disks.ts";
 import { awaitJob, jobId, jobPollMs, queryJob } from "../block-job.ts";
-import { checkListener, serverCommand, writeKey } from "../daemon-start.ts";
+import { checkListener, serverCommand, startRelay, writeKey } from "../daemon-start.ts";
 import type { RunDirectory } from "../run-directory.ts";
 import { bitmapOf, blockNodes, type StorageDaemon } from "./storage-daemon.ts";
 
@@ -79,7 +79,8 @@ export class Link {
     run.write(linked);
     try {
       await this.#locks.run("processes", async () => {
-        for (const name of connections) await this.#startRelay(name, peer);
+        for (const name of connections)
+          await startRelay(run, name, `TCP:${peer},nodelay,keepalive,keepidle=30`);
       });
       await this.#daemon.monitorLinks(async (qmp) => {
         signal.throwIfAborted();
@@ -149,15 +150,6 @@ export class Link {
   /** Kills the link's processes, including those that a pending call starts. The daemon must be dead. */
   kill(): Promise<void> {
     return this.#locks.run("processes", () => this.#run.kill(...this.#names.processes));
-  }
-
-  #startRelay(name: string, peer: string): Promise<void> {
-    const run = this.#run;
-    const addresses = [`UNIX-LISTEN:${name},unlink-close=0`, `TCP:${peer},nodelay,keepalive,keepidle=30`];
-    // The socket file appears before socat listens, so readiness is taken from its log.
-    return run.start(name, ["socat", "-d", "-d", "-t", "0", "-b", "262144", ...addresses], {
-      isReady: () => run.read(`${name}.log`)?.includes("listening on") === true,
-    });
   }
 
   async #addNodes(qmp: Qmp): Promise<void> {

@@ -147,6 +147,13 @@ export class PrimaryMount {
     return Promise.race([this.#usage, late.promise]).finally(() => clearTimeout(timer));
   }
 
+  /** Returns the size of the files, without the file system's own metadata. */
+  async dataBytes(): Promise<number> {
+    const text = await runTool("stat", "--file-system", "--format=%S %b %f", this.#root);
+    const [unit = 0, total = 0, free = 0] = text.split(" ").map(Number);
+    return unit * (total - free);
+  }
+
   grow(sizeBytes: number): Promise<boolean> {
     return this.#locks.run("device", async () => {
       this.checkUsable();

@@ -1,6 +1,7 @@
 /**
  * The primary's qemu-storage-daemon. `top` completes a write when both its children have. The graph is fixed,
  * except that `remote` points to a link while one exists, and to a quorum of both while two exist.
+ * During a snapshot, `SnapshotFilter` is between `local` and `disk`.
  *
  *     top (quorum) -> local (raw) -> disk
  *                  -> noread (blkdebug) -> remote (raw) -> none (null-co)
@@ -41,6 +42,11 @@ export class StorageDaemon {
     return v.parse(v.array(v.string()), JSON.parse(this.#run.read("checkpoints") ?? "[]"));
   }
 
+  /** Whether a command may be waiting for the requests in flight, which holds all new requests. */
+  get mayBeDraining(): boolean {
+    return this.#run.has("link-command");
+  }
+
   async start(disk: string, spanBytes: number): Promise<void> {
     const run = this.#run;
     run.write("span", String(spanBytes));
@@ -67,7 +73,7 @@ export class StorageDaemon {
   async ping(): Promise<void> {
     const run = this.#run;
     for (const name of ["nbdfuse", "daemon"]) while (run.isBlocked(name)) await Bun.sleep(blockedPollMs);
-    if (!run.has("running") || run.has("link-command")) return;
+    if (!run.has("running") || this.mayBeDraining) return;
     await this.monitor((qmp) => qmp.execute("query-version")).catch((error: unknown) => {
       if (run.has("running") && run.isRunning("daemon") && !run.has("aborted")) throw error;
     });
