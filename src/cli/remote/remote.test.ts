@@ -131,7 +131,7 @@ test.each([
   expect(() => destinationOf(flags, env)).toThrow("select different agents");
 });
 
-test.each(["down", "down --keep", "image rm a", "image prune", "volume rm a/b"])(
+test.each(["down", "down --keep", "image rm a", "image prune", "volume rm a/b", "volume rm a@x a/b"])(
   "%s requires a single machine",
   async (line) => {
     writeFileSync(file, two);

@@ -101,9 +101,14 @@ function bashScript(tree: readonly CompletionCommand[]): string {
 ${tables(tree, (name) => name)}
 ${walk}
 _muster() {
-  local where awaited given words current=\${COMP_WORDS[COMP_CWORD]}
+  local where awaited given words current=\${COMP_WORDS[COMP_CWORD]} at=$COMP_CWORD
   COMPREPLY=()
-  _muster_walk "\${COMP_WORDS[@]:1:COMP_CWORD-1}" || { COMPREPLY=($(compgen -f -- "$current")); return; }
+  # Bash splits volume:uploads@name at : and @, and replaces only the part in $2.
+  while [[ \${COMP_WORDS[at]} == [:@] || \${COMP_WORDS[at-1]} == [:@] ]] && ((at > 1)); do
+    at=$((at - 1))
+    current=\${COMP_WORDS[at]}$current
+  done
+  _muster_walk "\${COMP_WORDS[@]:1:at-1}" || { COMPREPLY=($(compgen -f -- "\${COMP_WORDS[COMP_CWORD]}")); return; }
   if [ -n "$awaited" ]; then words=$awaited
   elif [ "\${current#-}" != "$current" ]; then words=$(_muster_options "$where")
   elif [ -n "$(_muster_commands "$where")" ]; then words=$(_muster_commands "$where")
@@ -111,11 +116,12 @@ _muster() {
   else words=@path; fi
   case "$words" in
     @free) ;;
-    @path) COMPREPLY=($(compgen -f -- "$current")) ;;
+    @path) COMPREPLY=($(compgen -f -- "\${COMP_WORDS[COMP_CWORD]}")); return ;;
     @deployment) COMPREPLY=($(compgen -W "$("\${COMP_WORDS[0]}" completion names 2>/dev/null)" -- "$current")) ;;
-    @snapshot) COMPREPLY=($(compgen -W "$("\${COMP_WORDS[0]}" completion snapshots 2>/dev/null)" -- "$current")) ;;
+    @snapshot) compopt +o filenames; COMPREPLY=($(compgen -W "$("\${COMP_WORDS[0]}" completion snapshots 2>/dev/null)" -- "$current")) ;;
     *) COMPREPLY=($(compgen -W "$words" -- "$current")) ;;
   esac
+  ((at == COMP_CWORD)) || COMPREPLY=("\${COMPREPLY[@]#"\${current%"$2"}"}")
 }
 complete -o filenames -F _muster muster
 `;

@@ -85,7 +85,7 @@ function formatChoice({ of, id, nodeName, atMs }: SnapshotView): string {
   return `${formatData(of)}@${id} (on ${nodeName}, ${formatAge(Date.now() - atMs)} old)`;
 }
 
-/** Lists the candidates' namespaces. Rejects with `forbidden` only if the user may see none of them. */
+/** Lists the candidates' namespaces. Rejects if the first is forbidden, unless another candidate has snapshots. */
 async function listFor(
   client: MusterClient,
   candidates: readonly Candidate[],
@@ -95,13 +95,12 @@ async function listFor(
     [...namespaces].map((namespace) => client.snapshots.list({ namespace })),
   );
   const lists = results.flatMap((one) => (one.status === "fulfilled" ? one.value : []));
+  const snapshots = lists.flatMap((list) => list.snapshots);
+  const hasAny = snapshots.some((snapshot) => candidates.some((one) => isOf(one, snapshot)));
   for (const one of results)
-    if (one.status === "rejected" && (lists.length === 0 || !hasCode(one.reason, "forbidden")))
+    if (one.status === "rejected" && !(hasCode(one.reason, "forbidden") && (hasAny || one !== results[0])))
       throw one.reason;
-  return {
-    snapshots: lists.flatMap(({ snapshots }) => snapshots),
-    unreachable: lists.flatMap(({ unreachable }) => unreachable),
-  };
+  return { snapshots, unreachable: lists.flatMap(({ unreachable }) => unreachable) };
 }
 
 /** A deployment hides the shared volume of the same name, and stands for its only shared replicated volume. */
