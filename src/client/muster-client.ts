@@ -409,7 +409,17 @@ export class MusterClient {
 
   /** Returns an order in which the changes fit within the namespace's quota. */
   planQuota(namespace: string, intent: Intent) {
-    return this.#json("POST /v1/namespaces/:namespace/quota-plan", { key: { namespace }, body: intent });
+    const plan = (body: Intent) =>
+      this.#json("POST /v1/namespaces/:namespace/quota-plan", { key: { namespace }, body });
+    return plan(intent).catch((error: unknown) => {
+      // A 0.3.0 agent rejects the field `volumes`.
+      if (!(error instanceof ProblemError) || error.problem.code !== "invalid-request") throw error;
+      const declared = intent.declared.map(({ limits: { volumes: _volumes, ...limits }, ...demand }) => ({
+        ...demand,
+        limits,
+      }));
+      return plan({ ...intent, declared });
+    });
   }
 
   /** Resolves a DNS name as a replica in the namespace would. */

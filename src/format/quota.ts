@@ -6,6 +6,8 @@ import type { Breach } from "../model/quota/verdict.ts";
 import { shortList } from "../model/short-list.ts";
 import { formatMemory } from "./bytes.ts";
 import { formatCpu } from "./cpu.ts";
+import { volumeOfHolderName } from "../model/storage/guest-volume.ts";
+import { volumePrefix } from "./volume-names.ts";
 
 const namedMax = 3;
 
@@ -14,9 +16,11 @@ export const resourceNames: Readonly<Record<QuotaResource, string>> = {
   cpuMillis: "cpu",
   memoryBytes: "memory",
   replicas: "replicas",
+  storageBytes: "storage",
 };
 
 const memoryUnits = [
+  ["Ti", 2 ** 40],
   ["Gi", 2 ** 30],
   ["G", 1e9],
   ["Mi", 2 ** 20],
@@ -36,13 +40,18 @@ export function overQuotaProblem(namespace: string, breaches: readonly Breach[])
   const lacking = breaches
     .filter(({ kind }) => kind === "unlimited")
     .map((one) => resourceNames[one.resource]);
+  const exceeded = breaches.flatMap(({ kind, resource }) => (kind === "exceeded" ? resource : []));
   const remedies = [
     ...(lacking.length === 0
       ? []
       : [`give each container, init containers too, a limit of ${lacking.join(" and ")}`]),
-    ...(lacking.length === breaches.length
-      ? []
-      : ["request less, or first scale down or delete another deployment"]),
+    ...(breaches.some(({ kind }) => kind === "unsized") ? ["give each CSI volume a size"] : []),
+    ...(exceeded.some((resource) => resource !== "storageBytes")
+      ? ["request less, or first scale down or delete another deployment"]
+      : []),
+    ...(exceeded.includes("storageBytes")
+      ? ["first remove snapshots or volumes, including those of stopped and deleted deployments"]
+      : []),
   ];
   return {
     code: "over-quota",
@@ -56,17 +65,25 @@ export function overQuotaProblem(namespace: string, breaches: readonly Breach[])
 }
 
 function formatBreach(breach: Breach): string {
-  const who = someOf(breach.names);
+  const who = someOf(breach.names.map(formatUser));
+  if (breach.kind === "unsized") return `${who} would get a CSI volume without a size`;
   if (breach.kind === "unlimited") return `${who} would get more replicas without a limit`;
   const { resource, limit, more, names, held } = breach;
-  const format = (amount: number): string => formatAmount(resource, amount);
+  const format = (amount = 0): string => formatAmount(resource, amount);
   const users = held
-    .filter((use) => use[resource] > 0)
-    .toSorted((a, b) => b[resource] - a[resource] || (a.name < b.name ? -1 : 1))
-    .map((use) => `${use.name} ${format(use[resource])}`);
+    .map((use) => ({ name: formatUser(use.name), amount: use[resource] ?? 0 }))
+    .filter(({ amount }) => amount > 0)
+    .toSorted((a, b) => b.amount - a.amount || (a.name < b.name ? -1 : 1))
+    .map((use) => `${use.name} ${format(use.amount)}`);
   const used =
     users.length === 0 ? "nothing in use" : `${format(sumOf(held)[resource])} in use (${someOf(users)})`;
   return `${who} ${names.length === 1 ? "asks" : "ask"} for ${format(more)} more, with ${used} and a quota of ${format(limit)}`;
+}
+
+/** Returns a deployment's name, or `volume:NAME` for the holder of a shared volume. */
+export function formatUser(name: string): string {
+  const volume = volumeOfHolderName(name);
+  return volume === undefined ? name : volumePrefix + volume;
 }
 
 function someOf(all: readonly string[]): string {

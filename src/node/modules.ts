@@ -202,6 +202,7 @@ export class Modules {
         reachability: this.reachability,
         quotas: this.quotas,
         csiVolumes: this.csi,
+        snapshotBytesOf: (namespace) => this.snapshots.bytesOf(namespace),
         withInitialConfigs: (deployments, spec) => withInitialConfigs({ repository }, deployments, spec),
         endpointsDriver: this.endpointsDriver,
         network: this.network,
@@ -217,7 +218,7 @@ export class Modules {
     const change = deployments.change.bind(deployments);
     this.volumeMoves = new VolumeMoves({ ...parts, fleet, deployments, change });
     const refuseMoving = this.volumeMoves.refuseMoving.bind(this.volumeMoves);
-    this.snapshots = new Snapshots({ ...parts, deployments, refuseMoving });
+    this.snapshots = new Snapshots({ ...parts, quota: deployments.gate, deployments, refuseMoving });
     this.configs = new Configs({ ...bootstrapPorts, deployments, repository });
     this.watchService = this.#createWatchService(view);
     this.#register();

@@ -2,13 +2,12 @@
 import { formatDuration } from "../../format/duration.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
 import { resourceNames } from "../../format/quota.ts";
-import { quotaResources } from "../../model/quota/quota.ts";
 import { parseNameArgument } from "../terminal/target.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
-import { registerQuota, formatUsageOfQuota } from "./quota.ts";
+import { registerQuota, formatUsageOfQuota, shownResources } from "./quota.ts";
 import { formatUnconfirmed } from "../../format/unconfirmed.ts";
 
 export function registerNamespace(program: Program, context: CliContext): void {
@@ -47,7 +46,7 @@ export function registerNamespace(program: Program, context: CliContext): void {
 }
 
 function formatNamespaces(namespaces: readonly NamespaceView[]): string {
-  const shown = namespaces.some(({ quota }) => quota !== undefined) ? quotaResources : [];
+  const shown = shownResources(namespaces);
   const hasVolumes = namespaces.some(({ replicatedVolumes }) => replicatedVolumes !== undefined);
   return formatTable(
     [

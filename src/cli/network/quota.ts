@@ -4,7 +4,7 @@ import { formatDuration } from "../../format/duration.ts";
 import { siteValues } from "../../model/ingress/site-values.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { formatAmount, resourceNames } from "../../format/quota.ts";
+import { formatAmount, resourceNames, formatUser } from "../../format/quota.ts";
 import {
   limitedResources,
   quotaResources,
@@ -12,8 +12,10 @@ import {
   type DeploymentUse,
   type Quota,
   type QuotaResource,
+  computeResources,
+  noUse,
 } from "../../model/quota/quota.ts";
-import { parseCpu, parseMemory } from "../../manifest/values/quantity.ts";
+import { parseCpu, parseMemory, parseSize } from "../../manifest/values/quantity.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
@@ -41,14 +43,19 @@ export function registerQuota(namespace: Parent, context: CliContext): void {
       flag(orNone(parseCount)),
     )
     .option(
+      "--storage <amount>",
+      "replicated volumes, CSI volumes and snapshots, such as 50Gi; plain volumes do not count; none removes the limit",
+      flag(orNone(parseSize)),
+    )
+    .option(
       "--wildcards <hosts>",
       "comma-separated wildcard hosts that editors may use, such as '*.shop.example.org'; or none",
       flag(parseWildcards),
     )
     .option("--none", "remove the entire quota")
-    .action(async (name, { cpu, memory, replicas, wildcards, none }, command) => {
+    .action(async (name, { cpu, memory, replicas, storage, wildcards, none }, command) => {
       const flags = command.optsWithGlobals();
-      const given = { cpuMillis: cpu, memoryBytes: memory, replicas };
+      const given = { cpuMillis: cpu, memoryBytes: memory, replicas, storageBytes: storage };
       const isGiven = [...Object.values(given), wildcards].some((limit) => limit !== undefined);
       if (none === true && isGiven)
         throw usageFailure(
@@ -120,12 +127,17 @@ function merged(
 export function formatUsageOfQuota({ quota, use }: Bounded, resource: QuotaResource): string | undefined {
   const limit = quota?.[resource];
   if (limit === undefined || use === undefined) return undefined;
-  const isMore = use.unreachable !== undefined || use.deployments.some((one) => isUnlimited(one, resource));
-  return `${formatAmount(resource, use[resource])}${isMore ? "+" : ""} of ${formatAmount(resource, limit)}`;
+  const unreachable = use.unreachable ?? (resource === "storageBytes" ? use.storageUnreachable : undefined);
+  const isMore = unreachable !== undefined || use.deployments.some((one) => isUnlimited(one, resource));
+  return `${formatAmount(resource, use[resource] ?? 0)}${isMore ? "+" : ""} of ${formatAmount(resource, limit)}`;
 }
 
-function isUnlimited({ unlimited = [] }: DeploymentUse, resource: QuotaResource): boolean {
-  return unlimited.some((one) => one === resource);
+function isUnlimited(
+  { unlimited = [], unsizedVolumes = 0, replicas }: DeploymentUse,
+  resource: QuotaResource,
+): boolean {
+  if (resource === "storageBytes") return unsizedVolumes > 0;
+  return replicas > 0 && unlimited.some((one) => one === resource);
 }
 
 function formatQuota(view: Bounded): string {
@@ -137,21 +149,33 @@ function formatQuota(view: Bounded): string {
   return [...shares, ...wildcards].join(", ") || "no quota";
 }
 
-function formatUsageTable({ use }: Bounded): string {
-  if (use === undefined || use.deployments.length === 0) return "";
+/** Returns the columns for these namespaces. Storage is counted only under a limit. */
+export function shownResources(views: readonly Bounded[]): readonly QuotaResource[] {
+  if (views.some(({ quota }) => quota?.storageBytes !== undefined)) return quotaResources;
+  return views.some(({ quota }) => quota !== undefined) ? computeResources : [];
+}
+
+function formatUsageTable(view: Bounded): string {
+  const { deployments = [], snapshotBytes = 0 } = view.use ?? {};
+  const rows =
+    snapshotBytes === 0
+      ? deployments
+      : [...deployments, { ...noUse("(snapshots)"), storageBytes: snapshotBytes }];
+  if (rows.length === 0) return "";
+  const resources = shownResources([view]);
   const cell = (one: DeploymentUse, resource: QuotaResource): string =>
     isUnlimited(one, resource) && one[resource] === 0
       ? "no limit"
-      : `${formatAmount(resource, one[resource])}${isUnlimited(one, resource) ? "+" : ""}`;
+      : `${formatAmount(resource, one[resource] ?? 0)}${isUnlimited(one, resource) ? "+" : ""}`;
   return formatTable(
-    ["DEPLOYMENT", "CPU", "MEMORY", "REPLICAS"],
-    use.deployments.map((one) => [one.name, ...quotaResources.map((resource) => cell(one, resource))]),
+    ["DEPLOYMENT", ...resources.map((resource) => resourceNames[resource].toUpperCase())],
+    rows.map((one) => [formatUser(one.name), ...resources.map((resource) => cell(one, resource))]),
   );
 }
 
 function usageNotes({ name, quota = {}, use }: Bounded): readonly string[] {
   if (use === undefined) return [];
-  const above = quotaResources.filter((resource) => use[resource] > (quota[resource] ?? Infinity));
+  const above = quotaResources.filter((resource) => (use[resource] ?? 0) > (quota[resource] ?? Infinity));
   const unlimited = use.deployments.filter((one) =>
     limitedResources.some((resource) => quota[resource] !== undefined && isUnlimited(one, resource)),
   );
@@ -162,6 +186,8 @@ function usageNotes({ name, quota = {}, use }: Bounded): readonly string[] {
       `these deployments have containers without a limit, so they may use more than is counted and cannot be scaled up: ${unlimited.map((one) => one.name).join(", ")}`,
     use.unreachable !== undefined &&
       `usage may be higher than shown, and changes that need more are rejected, while ${use.unreachable.join(", ")} cannot be reached`,
+    use.storageUnreachable !== undefined &&
+      `storage may be higher than shown, and changes that need more storage are rejected, while ${use.storageUnreachable.join(", ")} cannot be reached`,
   ].filter((note) => note !== false);
 }
 

@@ -9,12 +9,16 @@ import { isAutoscaled } from "../deployment/autoscaling.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 import { memoryOverheadOf } from "../runtimes/vm.ts";
 import type { Place } from "../scheduling/place.ts";
+import { reservationsOf, type StorageDemand, type VolumeReservation } from "./storage.ts";
 
 /** The resources on which a container can have a limit. */
 export const limitedResources = ["cpuMillis", "memoryBytes"] as const;
 export type LimitedResource = (typeof limitedResources)[number];
 
-export const quotaResources = [...limitedResources, "replicas"] as const;
+/** The resources that bound the number of replicas. */
+export const computeResources = [...limitedResources, "replicas"] as const;
+
+export const quotaResources = [...computeResources, "storageBytes"] as const;
 export type QuotaResource = (typeof quotaResources)[number];
 
 /** A resource that is absent from the quota is unlimited. A value of 0 forbids any use of the resource. */
@@ -31,7 +35,10 @@ export interface NamedQuota {
   readonly quota: Quota;
 }
 
-export type Amounts = Readonly<Record<QuotaResource, number>>;
+export interface Amounts extends Readonly<Record<(typeof computeResources)[number], number>> {
+  /** Counted only if the quota limits storage, because the count takes a request to every node. */
+  readonly storageBytes?: number;
+}
 
 /** The resources that one replica counts towards a quota. */
 export interface ReplicaLimits extends Pick<Resources, LimitedResource> {
@@ -40,6 +47,7 @@ export interface ReplicaLimits extends Pick<Resources, LimitedResource> {
    * if all containers have both CPU and memory limits.
    */
   readonly unlimited?: readonly LimitedResource[];
+  readonly volumes?: readonly VolumeReservation[];
 }
 
 /** The facts about a deployment that a quota check needs. */
@@ -55,18 +63,24 @@ export interface Demand {
 }
 
 /** The resources that all replicas of a deployment count towards a quota. */
-export interface DeploymentUse extends Amounts, ReplicaLimits {
+export interface DeploymentUse extends Amounts, Omit<ReplicaLimits, "volumes"> {
   readonly name: string;
+  /** The number of CSI volumes that have no size, and do not exist yet. */
+  readonly unsizedVolumes?: number;
 }
 
 export interface NamespaceUse extends Amounts {
-  /** The deployments that have replicas, sorted by name. */
+  /** The deployments that have replicas or storage, sorted by name. */
   readonly deployments: readonly DeploymentUse[];
   /**
    * Unresponsive nodes that may know of further deployments, so the sum may be too low. Absent if the sum is
    * complete.
    */
   readonly unreachable?: readonly string[];
+  /** The part of `storageBytes` that snapshots and their operations take. */
+  readonly snapshotBytes?: number;
+  /** Unresponsive nodes that may have further volumes or snapshots. */
+  readonly storageUnreachable?: readonly string[];
 }
 
 /** The changes that an apply plans for one namespace. */
@@ -83,8 +97,9 @@ export interface Intent {
  */
 export const quotaNamesMax = 4_000;
 
+/** Returns whether the quota bounds the number of replicas. A storage limit does not. */
 export function isBounding(quota: Quota): boolean {
-  return quotaResources.some((resource) => quota[resource] !== undefined);
+  return computeResources.some((resource) => quota[resource] !== undefined);
 }
 
 /** Returns whether the quota sets no limit and allows no wildcard host. */
@@ -121,14 +136,33 @@ export function limitsOf(template: ReplicaTemplate): ReplicaLimits {
 
 /**
  * Returns a spec's demand on the quota. An autoscaled deployment counts `scale.max` replicas, because its
- * leader scales without a quota check. A job counts its maximum parallelism, and a volume's holder nothing.
+ * leader scales without a quota check. A job counts its maximum parallelism, and a volume's holder no replica.
  */
 export function demandOf(spec: DeploymentSpec): Demand {
   const { name, template } = spec;
   const place = template.runtime === "vm" ? withoutKvm(spec.place) : spec.place;
   const peak = isAutoscaled(spec) ? spec.scale.max : replicasAtOnce(spec);
-  const replicas = spec.holder === undefined ? peak : 0;
-  return { name, replicas, limits: limitsOf(template), ...omitUndefined({ place }) };
+  const replicas = spec.holder === undefined && !isBackupRun(template) ? peak : 0;
+  return { name, replicas, limits: limitsWithVolumes(spec), ...omitUndefined({ place }) };
+}
+
+export function limitsWithVolumes(spec: DeploymentSpec): ReplicaLimits {
+  const volumes = reservationsOf(spec);
+  return { ...limitsOf(spec.template), ...(volumes.length > 0 && { volumes }) };
+}
+
+export function storageDemandOf({ name, replicas, limits: { volumes = [] } }: Demand): StorageDemand {
+  return { name, replicas, volumes };
+}
+
+/** Returns the usage of a deployment that does not exist. */
+export function noUse(name: string): DeploymentUse {
+  return { name, cpuMillis: 0, memoryBytes: 0, replicas: 0 };
+}
+
+/** Editors must not be able to prevent backups by filling their quota. Only operators can set `api`. */
+function isBackupRun({ oneOff, api, labels }: ReplicaTemplate): boolean {
+  return oneOff !== undefined && api !== undefined && labels["muster.backup"] !== undefined;
 }
 
 /** Drops the constraints on KVM. A demand names no runtime, so they would be taken for labels that no node has. */
@@ -136,7 +170,7 @@ function withoutKvm(place: Place | undefined): Place | undefined {
   return place?.on === undefined ? place : { ...place, on: place.on.filter((one) => !/^!?kvm$/.test(one)) };
 }
 
-export function useOf({ name, replicas, limits }: Demand): DeploymentUse {
+export function useOf({ name, replicas, limits: { volumes: _volumes, ...limits } }: Demand): DeploymentUse {
   return {
     ...limits,
     name,
@@ -147,8 +181,14 @@ export function useOf({ name, replicas, limits }: Demand): DeploymentUse {
 }
 
 export function sumOf(uses: readonly Amounts[]): Amounts {
-  const of = (resource: QuotaResource): number => total(uses.map((use) => use[resource]));
-  return { cpuMillis: of("cpuMillis"), memoryBytes: of("memoryBytes"), replicas: of("replicas") };
+  const of = (resource: QuotaResource): number => total(uses.map((use) => use[resource] ?? 0));
+  const hasStorage = uses.some(({ storageBytes }) => storageBytes !== undefined);
+  return {
+    cpuMillis: of("cpuMillis"),
+    memoryBytes: of("memoryBytes"),
+    replicas: of("replicas"),
+    ...(hasStorage && { storageBytes: of("storageBytes") }),
+  };
 }
 
 function total(amounts: readonly number[]): number {

@@ -4,7 +4,7 @@ import { threadCpuMs } from "../../../test/cpu-time.ts";
 import type { ContainerResources } from "../deployment/spec.ts";
 import { containerDefaults, containerResourcesDefault, templateDefaults } from "../deployment/template.ts";
 import { formatAmount, overQuotaProblem } from "../../format/quota.ts";
-import { limitsOf, quotaResources, sumOf, useOf, type DeploymentUse, type Quota } from "./quota.ts";
+import { limitsOf, computeResources, sumOf, useOf, type DeploymentUse, type Quota } from "./quota.ts";
 import { breachesOf, orderOf } from "./verdict.ts";
 
 const container = (resources: Partial<ContainerResources>) => ({
@@ -136,7 +136,7 @@ test("no step of the returned order is refused or grows beyond the quota", () =>
         expect(breachesOf(quota, now, [step])).toEqual([]);
         now = [...now.filter(({ name }) => name !== step.name), step];
       }
-      for (const resource of quotaResources)
+      for (const resource of computeResources)
         expect(sumOf(now)[resource]).toBeLessThanOrEqual(
           Math.max(sumOf(held)[resource], quota[resource] ?? Infinity),
         );

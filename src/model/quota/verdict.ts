@@ -11,11 +11,14 @@ import {
   type LimitedResource,
   type Quota,
   type QuotaResource,
+  noUse,
 } from "./quota.ts";
 
 export type Breach =
   /** The change adds replicas without a limit on a resource that the quota bounds. */
   | { readonly kind: "unlimited"; readonly resource: LimitedResource; readonly names: readonly string[] }
+  /** The change adds CSI volumes whose size the driver would choose. */
+  | { readonly kind: "unsized"; readonly resource: "storageBytes"; readonly names: readonly string[] }
   | {
       readonly kind: "exceeded";
       readonly resource: QuotaResource;
@@ -36,7 +39,7 @@ function changed(held: readonly DeploymentUse[], wanted: readonly DeploymentUse[
 /** Returns one deployment's growth in each resource that the quota bounds. */
 function growthOf(quota: Quota, before: DeploymentUse | undefined, after: DeploymentUse): readonly number[] {
   const bounded = quotaResources.filter((resource) => quota[resource] !== undefined);
-  return bounded.map((resource) => after[resource] - (before?.[resource] ?? 0));
+  return bounded.map((resource) => (after[resource] ?? 0) - (before?.[resource] ?? 0));
 }
 
 /**
@@ -71,11 +74,14 @@ export function breachesOf(
   });
   const [before, after] = [sumOf(held), sumOf(changed(held, wanted))];
   const exceeded = quotaResources.flatMap((resource): Breach[] => {
-    const [limit, more] = [quota[resource], after[resource] - before[resource]];
-    if (limit === undefined || more <= 0 || after[resource] <= limit) return [];
+    const [limit, total = 0] = [quota[resource], after[resource]];
+    const more = total - (before[resource] ?? 0);
+    if (limit === undefined || more <= 0 || total <= limit) return [];
     return [{ kind: "exceeded", resource, limit, more, names: growing((use) => use?.[resource] ?? 0), held }];
   });
-  return [...unlimited, ...exceeded];
+  const names = growing((use) => use?.unsizedVolumes ?? 0);
+  const unsized: Breach[] = names.length === 0 ? [] : [{ kind: "unsized", resource: "storageBytes", names }];
+  return [...unlimited, ...unsized, ...exceeded];
 }
 
 /**
@@ -93,14 +99,15 @@ export const anyOrder: QuotaOrder = { first: [], afterDeletions: [] };
 
 /**
  * Returns an order in which `wanted` can be applied, with the deletions as late as possible. Returns the
- * quota violations if no such order exists.
+ * quota violations if no such order exists. `leftBy` returns the usage that remains after a deletion.
  */
 export function orderOf(
   quota: Quota,
   held: readonly DeploymentUse[],
   { wanted, deleted }: { readonly wanted: readonly DeploymentUse[]; readonly deleted: readonly string[] },
+  leftBy: (name: string) => DeploymentUse = noUse,
 ): QuotaOrder | { readonly breaches: readonly Breach[] } {
-  const gone = deleted.map((name) => ({ name, cpuMillis: 0, memoryBytes: 0, replicas: 0 }));
+  const gone = deleted.map(leftBy);
   const ofAll = breachesOf(quota, held, [...wanted, ...gone]);
   if (ofAll.length > 0) return { breaches: ofAll };
   const byName = new Map(held.map((use) => [use.name, use]));
@@ -155,7 +162,12 @@ class Tally {
 
   #without(name: string): Amounts {
     const of = (resource: QuotaResource): number =>
-      this.#sum[resource] - (this.#byName.get(name)?.[resource] ?? 0);
-    return { cpuMillis: of("cpuMillis"), memoryBytes: of("memoryBytes"), replicas: of("replicas") };
+      (this.#sum[resource] ?? 0) - (this.#byName.get(name)?.[resource] ?? 0);
+    return {
+      cpuMillis: of("cpuMillis"),
+      memoryBytes: of("memoryBytes"),
+      replicas: of("replicas"),
+      storageBytes: of("storageBytes"),
+    };
   }
 }

@@ -59,6 +59,8 @@ export interface SnapshotRequest {
   readonly name?: string;
   /** The snapshot fails rather than freeze the containers for longer. */
   readonly withinMs?: number;
+  /** For operators: passes a full storage quota, as the temporary snapshot of a backup must. */
+  readonly ignoreQuota?: boolean;
 }
 
 /** Asks for an empty directory that a job fills, for example from a backup. */

@@ -15,6 +15,7 @@ import { ignoreNotFound, openDriver, type DriverPorts, type LocalDriver } from "
 import { topologyProblem } from "./placement.ts";
 import { recordKeyOfId, type CsiRecords, type RecordKey } from "./records.ts";
 import type { CsiVolumesApi } from "../requests/volumes/with-csi.ts";
+import type { StoredVolume } from "../../model/quota/storage.ts";
 
 export interface CsiRequestsPorts extends AttachmentPorts, DriverPorts {
   readonly records: CsiRecords;
@@ -41,6 +42,16 @@ export class CsiRequests implements CsiVolumesApi {
       volumes: lists.flatMap((list) => list ?? []).map(({ namespace, record }) => viewOf(namespace, record)),
       unreachable: lists.includes(undefined) ? [`the store ${csiStoreName}`] : [],
     };
+  }
+
+  async created(namespace: string): Promise<readonly StoredVolume[]> {
+    const { records, namespacesInUse } = this.#ports;
+    if ((await namespacesInUse(namespace)).length === 0) return [];
+    return (await records.list(namespace)).flatMap(({ record: { owner, name, creation, volume } }) =>
+      creation === undefined
+        ? []
+        : { owner, csi: name, bytes: Math.max(creation.sizeBytes ?? 0, volume?.bytes ?? 0) },
+    );
   }
 
   async forget(

@@ -31,6 +31,8 @@ export interface Plan extends Pick<SnapshotOperation, "kind" | "of"> {
   readonly bytes: number | undefined;
   /** The disk space that the operation needs at its peak. */
   readonly neededBytes: number;
+  /** The operation's share of the storage quota, which is undefined if unknown. An exempt operation counts, but is never refused. */
+  readonly quota: { readonly bytes: number | undefined; readonly isExempt: boolean };
   /** The keys of the volumes, which no other operation may use meanwhile. */
   readonly volumes: readonly string[];
   /** An editor cannot cancel the operation. */
@@ -103,6 +105,12 @@ export class Operations {
         message: `${describe(busy.plan)} is in progress`,
         next: "try again when it has finished",
       });
+  }
+
+  /** Returns the active operations' shares of the storage quota, by ID. */
+  quotaBytes(namespace: string): Map<string, number> {
+    const own = this.#active().filter(({ view }) => view.namespace === namespace);
+    return new Map(own.map(({ plan, view }) => [view.id, plan.quota.bytes ?? view.copiedBytes]));
   }
 
   /** Returns the disk space that a new operation may take. */

@@ -14,6 +14,7 @@ import {
   type RestoreRequest,
   type SnapshotRecord,
   type SnapshotRequest,
+  matchesData,
 } from "../../model/storage/snapshot.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { SnapshotStore } from "../../ports/snapshot-store.ts";
@@ -34,6 +35,10 @@ export type PlansPorts = SnapshotRequestsPorts & {
   readonly transfers: Transfers;
   readonly imports: Imports;
   readonly steps: Steps;
+  readonly quota: {
+    checkStorage<T>(namespace: string, addedBytes: number | undefined, begin: () => Promise<T>): Promise<T>;
+    checkExcess(namespace: string, bytes: number): Promise<void>;
+  };
   readonly activePromises: () => readonly PromiseTerms[];
   readonly refuseMoving: (volume: OwnedVolume) => void;
 };
@@ -46,15 +51,19 @@ export class Plans {
   }
 
   async take(request: SnapshotRequest & SnapshotRequester): Promise<Plan> {
-    const { view, steps, snapshots } = this.#ports;
+    const { view, steps, snapshots, quota } = this.#ports;
     const data = await findData(this.#ports, request.of);
     nodeOf(view, data);
     const record = this.#authorize(data, request);
     const name = await this.#newName(data.ref, { wanted: request.name });
     steps.checkCopy(data);
+    if (request.ignoreQuota === true && request.isConfined === true)
+      throw new ProblemError({ code: "forbidden", message: "only an operator can set ignoreQuota" });
+    const [size, isExempt] = [await steps.measure(data), request.ignoreQuota === true];
     return {
       ...this.#planOf(data, request),
-      ...(await steps.measure(data)),
+      ...size,
+      quota: { bytes: size.bytes, isExempt },
       kind: "snapshot",
       name,
       async run(work) {
@@ -62,7 +71,9 @@ export class Plans {
         const atMs = await steps.copy(data, work, request.withinMs ?? defaultPauseLimitMs);
         work.signal.throwIfAborted();
         work.enter("syncing");
-        await snapshots.finish({ ...record, id: work.id, name, atMs });
+        const { bytes } = await snapshots.finish({ ...record, id: work.id, name, atMs });
+        // The volumes can grow during the copy, and a measurement can time out.
+        if (!isExempt && bytes > (size.bytes ?? 0)) await quota.checkExcess(data.ref.namespace, bytes);
         return true;
       },
     };
@@ -82,6 +93,9 @@ export class Plans {
     const name =
       data.node === undefined ? undefined : await this.#newName(data.ref, { prefix: "before-restore-" });
     const extraBytes = name === undefined ? 0 : await steps.checkReplace(data, snapshot.bytes);
+    // The replaced data becomes a snapshot, which may be larger than the restored one.
+    const replaced = name === undefined ? undefined : await steps.measure(data);
+    const isClone = !matchesData(snapshot.of, data.ref);
     const isLocal = snapshot.node === peers.self;
     const noteOmissions = (work: Work): void => {
       const unchanged = [...whole.volumes.keys()]
@@ -97,6 +111,10 @@ export class Plans {
     return {
       ...this.#planOf(whole, request),
       kind: "restore",
+      quota: {
+        bytes: Math.max(snapshot.bytes, replaced?.bytes ?? 0),
+        isExempt: isConfined !== true && (consume || !isClone),
+      },
       name,
       bytes: snapshot.bytes,
       neededBytes: extraBytes + (consume && isLocal ? 0 : snapshot.bytes),
@@ -127,6 +145,7 @@ export class Plans {
     const record = { of, name, atMs, volumes, isOperatorOnly: true, ...byField(by) } as const;
     return {
       kind: "import",
+      quota: { bytes, isExempt: true },
       of,
       name,
       bytes,

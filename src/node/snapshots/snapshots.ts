@@ -19,12 +19,13 @@ import { Plans, type PlansPorts } from "./plans.ts";
 import { beginTimeoutMs, SnapshotRequests, type SnapshotRequestsPorts } from "./requests.ts";
 import type { Steps } from "./steps.ts";
 import { Transfers } from "./transfers.ts";
+import { SnapshotMounter } from "./mounter.ts";
 
 export type SnapshotsPorts = SnapshotRequestsPorts &
   OperationsPorts &
   CopyPlainPorts &
   CopyReplicatedPorts &
-  Pick<PlansPorts, "refuseMoving"> & {
+  Pick<PlansPorts, "quota" | "refuseMoving"> & {
     readonly promiseTable: PromiseTableDriver;
     readonly copier: Pick<VolumeCopier, "sizeOf">;
   };
@@ -41,7 +42,13 @@ export class Snapshots {
 
   constructor(ports: SnapshotsPorts) {
     this.#ports = ports;
-    const isMounted = (_id: string): boolean => false;
+    const mounter = new SnapshotMounter({
+      snapshots: ports.snapshots,
+      importOf: (id) => this.importOf(id),
+      isRemoving: (id) => this.#transfers.isRemoving(id),
+    });
+    ports.promiseTable.mounts.register(mounter);
+    const isMounted = (id: string): boolean => mounter.isMounted(id);
     const requests = (this.requests = new SnapshotRequests(ports));
     const transfers = (this.#transfers = new Transfers({ ...ports, isMounted }));
     const imports = (this.#imports = new Imports({ ...ports, isMounted }));
@@ -66,6 +73,14 @@ export class Snapshots {
 
   importOf(id: string): DataRef | undefined {
     return this.#imports.dataOf(id);
+  }
+
+  /** Returns the space that the namespace's snapshots and operations on this node count towards its quota. */
+  async bytesOf(namespace: string): Promise<number> {
+    const sizes = this.#operations.quotaBytes(namespace);
+    for (const { id, of, bytes } of await this.#ports.snapshots.list())
+      if (of.namespace === namespace) sizes.set(id, bytes);
+    return sizes.values().reduce((sum, bytes) => sum + bytes, 0);
   }
 
   /** Throws ProblemError during a snapshot or a restore of the volume. */
@@ -152,7 +167,9 @@ export class Snapshots {
             next: "check its disk, and try again",
           });
       };
-      return this.#operations.start({ ...plan, check });
+      const start = (): Promise<SnapshotOperation> => this.#operations.start({ ...plan, check });
+      const { bytes, isExempt } = plan.quota;
+      return isExempt ? start() : this.#ports.quota.checkStorage(plan.of.namespace, bytes, start);
     });
   }
 

@@ -56,6 +56,10 @@ export class Transfers {
     return this.#use(id, true, () => this.#ports.snapshots.remove(id));
   }
 
+  isRemoving(id: string): boolean {
+    return this.#uses.values().some((use) => use.id === id && use.isRemoval);
+  }
+
   async #fetch(work: Work, { node, id }: SnapshotView, mapping: VolumeMapping): Promise<void> {
     const { peers, snapshots } = this.#ports;
     const copied = new Map<string, number>();

@@ -70,6 +70,7 @@ export const snapshotEndpoints = [
         of: data,
         name: v.exactOptional(snapshotName),
         withinMs: v.exactOptional(integerInRange(1, pauseLimitMaxMs)),
+        ignoreQuota: v.exactOptional(v.boolean()),
       }),
     ),
     response: json("snapshotOperation"),

@@ -57,7 +57,7 @@ function isForOwner({ method, path, needs }: ObservedRoute): boolean {
 export function refuseScaleWithoutQuota(caller: Caller, namespace: string): never {
   throw new ProblemError({
     code: "forbidden",
-    message: `${formatCaller(caller)}, and a program can scale itself only in a namespace with a quota`,
+    message: `${formatCaller(caller)}, and a program can scale itself only in a namespace with a quota of CPU, memory or replicas`,
     next: `an operator can run: muster namespace quota ${namespace} --replicas 10`,
   });
 }

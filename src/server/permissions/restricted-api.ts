@@ -34,6 +34,7 @@ import { isImageOf, inCallerNamespaces, filterMetrics, filterNetwork } from "./n
 import { snapshotsFor } from "./snapshots.ts";
 import { storesFor } from "./stores.ts";
 import { refuseNewWildcards } from "./wildcards.ts";
+import { isBounding } from "../../model/quota/quota.ts";
 
 const confined: Confinement = { isConfined: true };
 
@@ -168,7 +169,7 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
     // neither action changes the code that it runs.
     async scale(key, replicas, options) {
       if (!isOwn(caller, key)) return written(api.scale(key, replicas, { ...options, ...confined }));
-      if ((await quotas.of(key.namespace)) === undefined) refuseScaleWithoutQuota(caller, key.namespace);
+      if (!isBounding((await quotas.of(key.namespace)) ?? {})) refuseScaleWithoutQuota(caller, key.namespace);
       return written(api.scale(key, replicas, options));
     },
     restart(key, options) {

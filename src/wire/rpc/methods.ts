@@ -64,6 +64,7 @@ import { readDocuments } from "./documents.ts";
 import { loadedImageMethods } from "./loaded-images.ts";
 import { historyResponseSchema } from "./history.ts";
 import { snapshotMethods } from "./snapshots.ts";
+import { storageUse } from "./storage-use.ts";
 
 /** A request for offers. */
 const callRequestSchema = placementRequestSchema;
@@ -384,6 +385,7 @@ export const methods = {
     request: shareVolumeRequestSchema,
     response: shareVolumeResponseSchema,
   },
+  storageUse,
   /** Lists the deployments whose replicas on the node mount a shared replicated volume. */
   heldVolumeUsers: {
     name: "node.held-volume-users",

@@ -91,7 +91,13 @@ export const snapshotMethods = {
   snapshotRoom: { name: "snapshots.room", request: v.object({}), response: v.object({ bytes: v.number() }) },
   takeSnapshot: {
     name: "snapshots.take",
-    request: v.object({ of, name: optional(name), withinMs: optional(countSchema), ...requester }),
+    request: v.object({
+      of,
+      name: optional(name),
+      withinMs: optional(countSchema),
+      ignoreQuota: optional(v.boolean()),
+      ...requester,
+    }),
     response,
   },
   restoreSnapshot: {

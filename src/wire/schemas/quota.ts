@@ -7,6 +7,17 @@ import {
   type ReplicaLimits,
 } from "../../model/quota/quota.ts";
 import type { Checked, FieldsOf } from "./template.ts";
+import type { VolumeReservation } from "../../model/quota/storage.ts";
+
+export function reservationsSchemaOf(count: Checked<number>): Checked<readonly VolumeReservation[]> {
+  const name = v.exactOptional(v.string());
+  return v.pipe(
+    v.array(v.object({ csi: name, bytes: count, perReplica: v.exactOptional(v.literal(true)), owner: name })),
+    v.description(
+      "The space that is reserved for each CSI volume, and for all copies of replicated volumes.",
+    ),
+  );
+}
 
 export function limitFieldsOf(count: Checked<number>) {
   return {
@@ -20,6 +31,7 @@ export function limitFieldsOf(count: Checked<number>) {
         ),
       ),
     ),
+    volumes: v.exactOptional(reservationsSchemaOf(count)),
   } satisfies FieldsOf<ReplicaLimits>;
 }
 
@@ -41,6 +53,7 @@ export function quotaFieldsOf(count: Checked<number>) {
     cpuMillis: limit,
     memoryBytes: limit,
     replicas: limit,
+    storageBytes: limit,
     wildcards: v.exactOptional(wildcardsSchema),
   } satisfies FieldsOf<Quota>;
 }

@@ -63,14 +63,16 @@ export function aroundCopies({ spec, rollout }: Draft, declared: DeploymentSpec)
     : omitUndefined({ storageBytes, syncEveryMs, verifyEveryMs, failover });
 }
 
+type Versions = Pick<Draft, "spec"> & { readonly rollout?: Rollout | undefined };
+
 /** Returns the spec after a rollback to `template`, with the settings that go with its `copies`. */
-export function rolledBack(draft: Draft, template: ReplicaTemplate): DeploymentSpec {
+export function rolledBack(draft: Versions, template: ReplicaTemplate): DeploymentSpec {
   const spec = withSettingsOf(draft, template);
   const { failover: _failover, ...withLease } = spec;
   return failoverConflict(spec) === undefined ? spec : withLease;
 }
 
-function withSettingsOf({ spec, rollout }: Draft, template: ReplicaTemplate): DeploymentSpec {
+function withSettingsOf({ spec, rollout }: Versions, template: ReplicaTemplate): DeploymentSpec {
   if (spec.template.copies === template.copies) return withFormerTemplate(spec, template);
   const {
     guarantee: _guarantee,

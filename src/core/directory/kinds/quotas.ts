@@ -2,7 +2,7 @@
  * Namespace quotas, all in one record. Entries are never removed; a deleted quota is an entry without limits.
  */
 import * as v from "valibot";
-import { quotaResources, type NamedQuota, type Quota } from "../../../model/quota/quota.ts";
+import { computeResources, type NamedQuota, type Quota } from "../../../model/quota/quota.ts";
 import { quotaFieldsOf } from "../../../wire/schemas/quota.ts";
 import { countSchema, nameSchema } from "../../../wire/schemas/scalars.ts";
 import type { Kind } from "./kind.ts";
@@ -12,8 +12,10 @@ export interface QuotaEntry extends NamedQuota {
   readonly atMs: number;
 }
 
+const { storageBytes: _storageBytes, ...quotaFields } = quotaFieldsOf(countSchema);
+
 export const quotas: Kind<QuotaEntry> = {
-  schema: v.object({ name: nameSchema, atMs: countSchema, quota: v.object(quotaFieldsOf(countSchema)) }),
+  schema: v.object({ name: nameSchema, atMs: countSchema, quota: v.object(quotaFields) }),
   name: ({ name }) => name,
   /** The later entry wins. On a tie the lower quota wins, judged by the first limit that differs. */
   merge: (a, b) => ((a.atMs - b.atMs || compareQuotas(b.quota, a.quota)) >= 0 ? a : b),
@@ -21,13 +23,13 @@ export const quotas: Kind<QuotaEntry> = {
     JSON.stringify([
       name,
       atMs,
-      ...quotaResources.map((resource) => quota[resource] ?? "none"),
+      ...computeResources.map((resource) => quota[resource] ?? "none"),
       ...(quota.wildcards ?? []),
     ]),
 };
 
 function compareQuotas(a: Quota, b: Quota): number {
-  const resource = quotaResources.find((one) => a[one] !== b[one]);
+  const resource = computeResources.find((one) => a[one] !== b[one]);
   if (resource !== undefined) return (a[resource] ?? Infinity) - (b[resource] ?? Infinity);
   const [first = "", second = ""] = [a.wildcards?.join(), b.wildcards?.join()];
   return Number(first > second) - Number(first < second);

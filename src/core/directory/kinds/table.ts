@@ -10,6 +10,7 @@ import { namespaces } from "./namespaces.ts";
 import { quotas } from "./quotas.ts";
 import { volumeLocation } from "./volume-location.ts";
 import { loadedImages } from "./loaded-images.ts";
+import { storageQuotas } from "./storage-quotas.ts";
 
 const table = {
   charter: cohortRecord,
@@ -19,6 +20,7 @@ const table = {
   "volume-home": volumeLocation,
   access,
   quotas,
+  "storage-quotas": storageQuotas,
   "loaded-images": loadedImages,
   "address-block": addressBlock,
 };

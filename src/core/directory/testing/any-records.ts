@@ -76,6 +76,8 @@ const anyEntry: { readonly [K in RecordKind]: (key: string) => fc.Arbitrary<Entr
       },
       plain,
     ),
+  "storage-quotas": () =>
+    fc.record({ name, atMs: small, bytes: small }, { ...plain, requiredKeys: ["name", "atMs"] }),
   quotas: () => {
     const quota = fc.record(
       {

@@ -19,7 +19,7 @@ import { shortId, type NodeId } from "../../../model/ids.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import type { LabelsAndTaints } from "../../../model/fleet/labels-and-taints.ts";
 import { withCurrentReplicaCount } from "../../../model/deployment/autoscaling.ts";
-import { demandOf, limitsOf } from "../../../model/quota/quota.ts";
+import { demandOf, limitsWithVolumes } from "../../../model/quota/quota.ts";
 import { constraintParts, specMisfit } from "../../../model/scheduling/constraints.ts";
 import type {
   CohortView,
@@ -49,6 +49,7 @@ import { advertisedBy } from "../../../model/runtimes/advertised.ts";
 import { copiesField } from "./copies-views.ts";
 import { placementHintsOf } from "../../fleet/membership/fleet-state.ts";
 import { staysThroughShutdown } from "../../../model/fleet/maintenance.ts";
+import { rolledBack } from "../../../core/cohort/storage/spec-rules.ts";
 
 /** This node's view of the fleet's membership, used to look up the names and statuses of nodes. */
 export interface FleetView {
@@ -266,7 +267,7 @@ function heldUpdateField(state: CohortState): Pick<DeploymentView, "heldUpdate">
     images: formatImages(spec.template),
     desired: withCurrentReplicaCount(state.spec, spec).replicas,
     ...((spec.scale ?? spec.job) === undefined ? {} : { peak: demandOf({ ...spec, replicas: 1 }).replicas }),
-    limits: limitsOf(spec.template),
+    limits: limitsWithVolumes(spec),
     ...usesOf(spec.template),
   };
   return { heldUpdate: { templateHash, declaredMs, ...about, awaits: heldFor(state), reasons } };
@@ -340,7 +341,7 @@ function rolloutView(state: CohortState): RolloutView {
       ...(template.configs === undefined ? {} : { contents: versionContents(template) }),
       ...usesOf(template),
       ...publishedField(template),
-      limits: limitsOf(template),
+      limits: limitsWithVolumes(rolledBack(state, template)),
       reserved: requestOf(template),
       ...pinsField(pins.get(one.templateHash)),
     })),

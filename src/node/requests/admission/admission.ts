@@ -20,7 +20,7 @@ import { isScheduledJob, workloadOf } from "../../../model/deployment/workload.t
 import { isStopped } from "../../../model/deployment/replica-count.ts";
 import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import type { Quotas } from "../../fleet/quotas.ts";
-import { findDemand, useIn, type Finding } from "../quotas/namespace-use.ts";
+import { findDemand, demandIn, type Finding } from "../quotas/namespace-use.ts";
 import type { GatedChange, QuotaGate } from "../quotas/quota-gate.ts";
 import { TakenPorts, type TakenPortsPorts } from "./taken-ports.ts";
 
@@ -146,7 +146,7 @@ export class Admission {
 
   #sizeOf(spec: DeploymentSpec): Size {
     const demand = demandOf(spec);
-    const { replicas } = useIn(this.#ports, demand);
+    const { replicas } = demandIn(this.#ports, demand);
     return { replicas, limits: demand.limits, reserved: needsOf(spec.template).resources };
   }
 

@@ -75,8 +75,9 @@ import { keepCopy, verifyCopies } from "../volumes/verify-requests.ts";
 import type { PendingWrites, WithDeadline } from "../../cohorts/routing/write-deadline.ts";
 import { writeToCohort, writeToLeader } from "../../cohorts/routing/cohort-write.ts";
 import { holderProblem } from "../volumes/holder-guard.ts";
+import type { StorageSurveyPorts } from "../quotas/storage-survey.ts";
 
-interface OwnPorts extends BootstrapPorts, TagsPorts {
+interface OwnPorts extends BootstrapPorts, TagsPorts, Pick<StorageSurveyPorts, "disks" | "snapshotBytesOf"> {
   readonly csiVolumes: { readonly requests: CsiVolumesApi };
   /** Embeds the current content of the configs and secrets that the spec refers to. */
   readonly withInitialConfigs: (

@@ -7,14 +7,7 @@ import type { Members } from "../../../core/cohort/messages.ts";
 import { spreadOver } from "../../../core/cohort/scheduling/everywhere.ts";
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
-import {
-  demandOf,
-  sumOf,
-  useOf,
-  type Demand,
-  type DeploymentUse,
-  type NamespaceUse,
-} from "../../../model/quota/quota.ts";
+import { demandOf, type Demand } from "../../../model/quota/quota.ts";
 import type { HeldUpdateView, RolloutView } from "../../../model/views.ts";
 import type { CohortMembers } from "../../cohorts/cohort-members.ts";
 import { nodeNameOf, type FleetView } from "../../cohorts/views/deployment-views.ts";
@@ -25,6 +18,8 @@ import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
 import { isDeployment } from "../../../model/deployment/workload.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
+import { UseCount } from "./use-count.ts";
+import type { FoundStorage } from "./storage-survey.ts";
 
 export interface NamespaceUsePorts extends LookUpPorts {
   readonly cohortMembers: LookUpPorts["cohortMembers"] & Pick<CohortMembers, "allCreated">;
@@ -79,38 +74,36 @@ function withHeld(demand: Demand, held: HeldUpdateView | undefined): Demand {
   if (held === undefined) return demand;
   const cpuMillis = Math.max(demand.limits.cpuMillis, held.limits.cpuMillis);
   const memoryBytes = Math.max(demand.limits.memoryBytes, held.limits.memoryBytes);
-  const limits = { ...demand.limits, ...held.limits, cpuMillis, memoryBytes };
+  const volumes = [demand, held].flatMap((one) => one.limits.volumes ?? []);
+  const limits = { ...demand.limits, ...held.limits, cpuMillis, memoryBytes, volumes };
   const replicas = held.desired === 0 ? 0 : (held.peak ?? held.desired);
   return { ...demand, replicas: Math.max(demand.replicas, replicas), limits };
 }
 
 /**
- * Returns a deployment's quota use. A deployment that runs on every node counts one replica per currently
+ * Returns the demand with its replica count. A deployment that runs on every node counts one replica per currently
  * eligible machine. With a partial view, the count must come from the leader or from `withNodeCount`.
  */
-export function useIn({ fleet, discovery }: NamespaceUsePorts, demand: Demand): DeploymentUse {
-  return useOf(
-    demand.place === undefined || discovery.isPartial ? demand : spreadOver(demand, fleet().alive),
-  );
+export function demandIn({ fleet, discovery }: NamespaceUsePorts, demand: Demand): Demand {
+  return demand.place === undefined || discovery.isPartial ? demand : spreadOver(demand, fleet().alive);
 }
 
-export async function namespaceUse(ports: NamespaceUsePorts, namespace: string): Promise<NamespaceUse> {
+/** The survey for `storage` must come first, so that a concurrent request is either pending there or declared here. */
+export async function namespaceUse(
+  ports: NamespaceUsePorts,
+  namespace: string,
+  storage: FoundStorage | undefined,
+): Promise<UseCount> {
   const index = indexRefOf(namespace);
   const { entries, ...read } = await ports.directory.get(index);
   const ids = new Set(entries.filter((entry) => entry.isPresent).map(({ id }) => id));
   for (const { record } of await ports.cohortMembers.allCreated())
     if (record.namespace === namespace && isDeployment(record)) ids.add(record.deployment);
   const findings = await Promise.all([...ids].map((id) => findDemand(ports, id)));
-  const deployments = findings
-    .flatMap((one) => (one.kind === "declared" && one.demand.replicas > 0 ? [useIn(ports, one.demand)] : []))
-    .toSorted((a, b) => (a.name < b.name ? -1 : 1));
+  const demands = findings.flatMap((one) => (one.kind === "declared" ? demandIn(ports, one.demand) : []));
   const unreachable = new Set([
     ...missingDirectoryNodes(ports.discovery, index.key, read),
     ...findings.flatMap((one) => (one.kind === "unknown" ? one.unreachable : [])),
   ]);
-  return {
-    ...sumOf(deployments),
-    deployments,
-    ...(unreachable.size === 0 ? {} : { unreachable: [...unreachable].toSorted() }),
-  };
+  return new UseCount(demands, [...unreachable].toSorted(), storage);
 }

@@ -1,12 +1,12 @@
 /**
  * Enforcement of namespace quotas on the node that receives the request. Each node serializes the changes
  * that it receives for a namespace. No Raft log spans a namespace, so concurrent requests to different nodes
- * are checked independently.
+ * are checked independently, except for storage (storage-survey.ts).
  */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { WriteResponse } from "../../../api/writes.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
-import type { Problem } from "../../../model/problems/problem.ts";
+import { type Problem, ProblemError } from "../../../model/problems/problem.ts";
 import { overQuotaProblem, unknownUseProblem } from "../../../format/quota.ts";
 import {
   demandOf,
@@ -16,6 +16,8 @@ import {
   type Intent,
   type NamespaceUse,
   type Quota,
+  noUse,
+  storageDemandOf,
 } from "../../../model/quota/quota.ts";
 import { anyOrder, breachesOf, grows, orderOf, type QuotaOrder } from "../../../model/quota/verdict.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
@@ -25,8 +27,11 @@ import type { Directory } from "../../fleet/directory/directory.ts";
 import type { Quotas } from "../../fleet/quotas.ts";
 import { lookUp } from "../deployments/look-up.ts";
 import { KeyedMutex } from "../../../model/keyed-mutex.ts";
-import { findDemand, namespaceUse, useIn, type Finding, type NamespaceUsePorts } from "./namespace-use.ts";
+import { findDemand, namespaceUse, demandIn, type Finding, type NamespaceUsePorts } from "./namespace-use.ts";
 import { withNodeCount } from "../../cohorts/find-nodes.ts";
+import { reservesMore } from "../../../model/quota/storage.ts";
+import { UseCount } from "./use-count.ts";
+import { StorageSurvey, type PendingRequest, type StorageSurveyPorts } from "./storage-survey.ts";
 
 export interface QuotaGatePorts extends NamespaceUsePorts {
   readonly directory: NamespaceUsePorts["directory"] & Pick<Directory, "confirm">;
@@ -44,11 +49,13 @@ type Written = Outcome<WriteResponse, Problem>;
 
 export class QuotaGate {
   readonly #ports: QuotaGatePorts;
+  readonly #survey: StorageSurvey;
   /** Serializes the changes that increase quota use, per namespace. */
   readonly #growing = new KeyedMutex();
 
-  constructor(ports: QuotaGatePorts) {
+  constructor(ports: QuotaGatePorts & StorageSurveyPorts) {
     this.#ports = ports;
+    this.#survey = new StorageSurvey(ports);
   }
 
   /** Calls `write` unless the quota refuses the change. */
@@ -61,45 +68,90 @@ export class QuotaGate {
     const demand = demandAfter(key, finding, change);
     if (!demand.ok) return demand;
     if (demand.value === undefined) return write();
-    const wanted = useIn(
+    const wanted = demandIn(
       ports,
       change.kind === "scale" ? await withNodeCount(ports, demand.value) : demand.value,
     );
-    const before = finding.kind === "declared" ? useIn(ports, finding.demand) : undefined;
-    const writeUnless = async (problem: Problem | undefined): Promise<Written> => {
+    const before = finding.kind === "declared" ? demandIn(ports, finding.demand) : undefined;
+    const writeWithin = async (count: UseCount): Promise<Written> => {
+      const problem = problemOf(namespace, quota, count, count.useWith(key.name, wanted));
       const outcome = problem === undefined ? await write() : refused(problem);
       if (outcome.ok && before === undefined) await this.#confirmIndexed(key);
       return outcome;
     };
-    if (!grows(quota, before, wanted))
-      return writeUnless(problemOf(namespace, quota, { deployments: before ? [before] : [] }, wanted));
-    return this.#growing.run(namespace, async () =>
-      writeUnless(problemOf(namespace, quota, await namespaceUse(ports, namespace), wanted)),
-    );
+    const storage = storageDemandOf(wanted);
+    if (quota.storageBytes !== undefined && reservesMore(before && storageDemandOf(before), storage))
+      return this.#withStorage(namespace, { demand: storage }, writeWithin);
+    if (!grows(quota, before && useOf(before), useOf(wanted)))
+      return writeWithin(new UseCount(before ? [before] : [], [], undefined));
+    return this.#growing.run(namespace, async () => writeWithin(await this.#count(namespace, false)));
+  }
+
+  /**
+   * Calls `begin` if the quota has room for `addedBytes` of snapshots, and otherwise rejects with ProblemError.
+   * The bytes must be part of `snapshotBytesOf` when `begin` resolves.
+   */
+  async checkStorage<T>(
+    namespace: string,
+    addedBytes: number | undefined,
+    begin: () => Promise<T>,
+  ): Promise<T> {
+    const quota = await this.#ports.quotas.of(namespace);
+    if (quota?.storageBytes === undefined) return begin();
+    // A full quota also refuses data that is empty, or whose size is unknown.
+    const snapshotBytes = addedBytes || 1;
+    return this.#withStorage(namespace, { snapshotBytes }, (count) => {
+      const problem = problemOf(namespace, quota, count, {
+        ...noUse("this request"),
+        storageBytes: snapshotBytes,
+      });
+      if (problem !== undefined) throw new ProblemError(problem);
+      return begin();
+    });
+  }
+
+  /** Rejects with ProblemError if a new snapshot of `bytes`, which already counts, is beyond the quota. */
+  async checkExcess(namespace: string, bytes: number): Promise<void> {
+    const quota = await this.#ports.quotas.of(namespace);
+    if (quota?.storageBytes === undefined) return;
+    const found = await this.#survey.find(namespace);
+    const others = { ...found, pending: [], snapshotBytes: Math.max(0, found.snapshotBytes - bytes) };
+    const count = await namespaceUse(this.#ports, namespace, others);
+    const breaches = breachesOf(quota, count.held(), [{ ...noUse("this request"), storageBytes: bytes }]);
+    if (breaches.length > 0) throw new ProblemError(overQuotaProblem(namespace, breaches));
   }
 
   /** Returns an order in which `pass` would accept all the changes. Has no side effects. */
   async plan(namespace: string, { declared, deleted }: Intent): Promise<Outcome<QuotaOrder, Problem>> {
     const quota = await this.#ports.quotas.of(namespace);
     if (quota === undefined) return ok(anyOrder);
-    const { deployments, unreachable } = await this.use(namespace);
+    const hasVolumes = declared.some(({ limits }) => limits.volumes !== undefined);
+    const count = await this.#count(namespace, quota.storageBytes !== undefined && hasVolumes);
     const wanted = await Promise.all(
-      declared.map(async (demand) => useOf(await withNodeCount(this.#ports, demand))),
+      declared.map(async (demand) => count.useWith(demand.name, await withNodeCount(this.#ports, demand))),
     );
-    const order = orderOf(quota, deployments, { wanted, deleted });
-    const isGrowing = (one: DeploymentUse): boolean =>
-      grows(
-        quota,
-        deployments.find(({ name }) => name === one.name),
-        one,
-      );
-    if (unreachable !== undefined && wanted.some(isGrowing))
-      return refused(unknownUseProblem(namespace, unreachable));
+    const missing = count.missingFor(quota, wanted);
+    if (missing.length > 0) return refused(unknownUseProblem(namespace, missing));
+    const order = orderOf(quota, count.held(), { wanted, deleted }, (name) => count.useWith(name));
     return "breaches" in order ? refused(overQuotaProblem(namespace, order.breaches)) : ok(order);
   }
 
-  use(namespace: string): Promise<NamespaceUse> {
-    return namespaceUse(this.#ports, namespace);
+  async use(namespace: string, { storageBytes }: Quota): Promise<NamespaceUse> {
+    return (await this.#count(namespace, storageBytes !== undefined)).view();
+  }
+
+  async #count(namespace: string, withStorage: boolean): Promise<UseCount> {
+    return namespaceUse(this.#ports, namespace, withStorage ? await this.#survey.find(namespace) : undefined);
+  }
+
+  #withStorage<T>(
+    namespace: string,
+    request: PendingRequest,
+    work: (count: UseCount) => Promise<T>,
+  ): Promise<T> {
+    return this.#growing.run(namespace, () =>
+      this.#survey.publishing(namespace, request, async () => work(await this.#count(namespace, true))),
+    );
   }
 
   /**
@@ -127,11 +179,12 @@ export class QuotaGate {
 function problemOf(
   namespace: string,
   quota: Quota,
-  { deployments, unreachable }: Pick<NamespaceUse, "deployments" | "unreachable">,
+  count: UseCount,
   wanted: DeploymentUse,
 ): Problem | undefined {
-  if (unreachable !== undefined) return unknownUseProblem(namespace, unreachable);
-  const breaches = breachesOf(quota, deployments, [wanted]);
+  const missing = count.missingFor(quota, [wanted]);
+  if (missing.length > 0) return unknownUseProblem(namespace, missing);
+  const breaches = breachesOf(quota, count.held(), [wanted]);
   return breaches.length === 0 ? undefined : overQuotaProblem(namespace, breaches);
 }
 

@@ -33,7 +33,7 @@ export class QuotaRequests implements QuotasApi {
     await Promise.all(
       Array.from(byName, async ([name, quota]) => {
         const view = views.get(name) ?? { name, isOpen: false, deployments: 0 };
-        views.set(name, { ...view, quota, use: await gate.use(name) });
+        views.set(name, { ...view, quota, use: await gate.use(name, quota) });
       }),
     );
     return [...views.values()].toSorted((a, b) => (a.name < b.name ? -1 : 1));
@@ -51,7 +51,7 @@ export class QuotaRequests implements QuotasApi {
     const { namespaces, quotas, gate } = this.#ports;
     const entered = await quotas.set(name, quota);
     if (!entered.ok) return entered;
-    const bounds = isEmptyQuota(quota) ? {} : { quota, use: await gate.use(name) };
+    const bounds = isEmptyQuota(quota) ? {} : { quota, use: await gate.use(name, quota) };
     const isOpen = namespaces.open?.includes(name) ?? false;
     return ok({ name, isOpen, ...entered.value, withinMs: caughtUpWithinMs, ...bounds });
   }

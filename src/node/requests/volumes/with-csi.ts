@@ -7,10 +7,13 @@ import type { CsiVolumeView } from "../../../model/storage/csi.ts";
 import { advise, removeVolumeCommand } from "../../../model/problems/advice-text.ts";
 import { declaredVolumeProblem } from "../../../model/storage/volume-users.ts";
 import { isKnown } from "../../../model/deployment/listed-deployment.ts";
+import type { StoredVolume } from "../../../model/quota/storage.ts";
 
 /** All methods reject with ProblemError. */
 export interface CsiVolumesApi {
   list(): Promise<{ readonly volumes: readonly CsiVolumeView[]; readonly unreachable: readonly string[] }>;
+  /** Returns the volumes that Muster has created, or is creating, for the namespace. */
+  created(namespace: string): Promise<readonly StoredVolume[]>;
   /** Lets other machines detach the deployment's volumes from `node`. Returns false if none is attached there. */
   forget(
     key: DeploymentKey,
