@@ -16,8 +16,8 @@ export interface CopyControl {
 
 /** A copy of volumes that containers write to. */
 export interface LiveCopy {
-  /** Copies the changes since the previous pass. */
-  pass(): Promise<void>;
+  /** Copies the changes since the previous pass. If a sync follows the reading of a volume, calls `onRead` first. */
+  pass(onRead?: () => void): Promise<void>;
   /** Nothing may write meanwhile. Resolves as soon as the volumes have been read. */
   lastPass(): Promise<void>;
   /** Resolves when the draft has everything that `lastPass` has read. */

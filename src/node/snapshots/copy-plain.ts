@@ -58,8 +58,10 @@ async function livePasses(clock: Clock, copy: LiveCopy, withinMs: number): Promi
   let previousMs = Infinity;
   for (let count = 1; ; count++) {
     const start = clock.now();
-    await copy.pass();
-    const tookMs = clock.now() - start;
+    // The sync does not count, because the last pass syncs after the thaw.
+    let readAt: number | undefined;
+    await copy.pass(() => (readAt = clock.now()));
+    const tookMs = (readAt ?? clock.now()) - start;
     const isSteady = tookMs >= steadyShare * previousMs;
     // A single slow pass does not refuse the snapshot, because the machine may have been busy for a moment.
     const isDecided =

@@ -44,9 +44,11 @@ export class LocalCopy implements LiveCopy {
     });
   }
 
-  pass(): Promise<void> {
+  pass(onRead?: () => void): Promise<void> {
     return this.#forEach(async (child) => {
       await startPass(child.process.stdin, false);
+      await this.#until(child, "read");
+      onRead?.();
       await this.#until(child, "synced");
     });
   }
