@@ -9,6 +9,7 @@ import { join } from "node:path";
 import { createRng } from "../../src/core/rng.ts";
 import { runProgram } from "../../src/linux/run-program.ts";
 import { FileSyscalls } from "../../src/linux/file-syscalls.ts";
+import { DirectWriters } from "../../src/adapters/volumes/passes/direct-writers.ts";
 import { TreeSender } from "../../src/adapters/volumes/passes/tree-sender.ts";
 import { jsonLine } from "../../src/adapters/volumes/json-lines.ts";
 import { localMachine, type LocalMachine } from "../contract/local-copier-machine.ts";
@@ -95,7 +96,12 @@ describe.skipIf(!canRun("volume copy passes", ["unshare"]))("passes", () => {
           mark(fd, "user.directory");
           return tree.readLink(handle);
         };
-        new TreeSender({ tree: changing, calls, out: out as never }).pass(fd, false);
+        new TreeSender({
+          tree: changing,
+          calls,
+          directWriters: new DirectWriters(tree),
+          out: out as never,
+        }).pass(fd, false);
       });
       expect(records.filter(({ name }) => name === "b")).toMatchObject([
         { op: "symlink" },
@@ -122,6 +128,22 @@ describe.skipIf(!canRun("volume copy passes", ["unshare"]))("passes", () => {
     // On tmpfs, mmap writes cannot be detected, so everything is reread.
     expect(readBytes).toBe(fs.statfsSync(move.from).type === 0x01021994 ? 2 * mebibyte : mebibyte);
   });
+
+  // On tmpfs, every pass reads all files.
+  test.concurrent.if(fs.statfsSync(tmpdir()).type !== 0x01021994)(
+    "a recently changed file is reread while a direct write to it can be in flight",
+    async () => {
+      await using move = await moving();
+      for (const name of ["read", "written"])
+        fs.writeFileSync(join(move.from, name), Buffer.alloc(mebibyte, name));
+      const { O_DIRECT, O_RDWR } = fs.constants;
+      await using _reader = await fs.promises.open(join(move.from, "read"), O_DIRECT);
+      await using _writer = await fs.promises.open(join(move.from, "written"), O_DIRECT | O_RDWR);
+      await settle();
+      await move.pass();
+      expect((await move.finish()).readBytes).toBe(mebibyte);
+    },
+  );
 
   test.concurrent("sparse files stay sparse, and a tree may be deeper than PATH_MAX", async () => {
     await using move = await moving();

@@ -17,6 +17,7 @@ import { FileSyscalls } from "../../../linux/file-syscalls.ts";
 import { jsonLine } from "../json-lines.ts";
 import { DirectSink } from "./direct-sink.ts";
 import { reasonOf } from "./failure-at.ts";
+import { DirectWriters } from "./direct-writers.ts";
 import { FileCalls } from "./file-calls.ts";
 import { RecordReader, RecordWriter } from "./records.ts";
 import { TreeReceiver } from "./tree-receiver.ts";
@@ -25,6 +26,7 @@ import { TreeSender } from "./tree-sender.ts";
 interface Calls {
   readonly tree: FileSyscalls;
   readonly calls: FileCalls;
+  readonly directWriters: DirectWriters;
 }
 
 /** Entry point of the child process. Returns the exit status. */
@@ -32,7 +34,8 @@ export function moveMain([direction = "", root, target = ""]: readonly string[])
   try {
     if (root === undefined || !["send", "receive", "copy"].includes(direction))
       throw new Error("internal-move is an internal command that only the agent may run");
-    const ports = { tree: new FileSyscalls(), calls: new FileCalls(root) };
+    const tree = new FileSyscalls();
+    const ports = { tree, calls: new FileCalls(root), directWriters: new DirectWriters(tree) };
     ports.tree.dieWithParent(constants.signals.SIGKILL);
     const targetFd = direction === "copy" ? openSync(target, "r") : undefined;
     ports.tree.changeRoot(root);

@@ -9,6 +9,7 @@ import { hasErrno } from "../../../linux/libc.ts";
 import { nodeTypes, openFlags, type FileSyscalls } from "../../../linux/file-syscalls.ts";
 import type { PassCounts } from "../../../ports/volume-copier.ts";
 import { BlockSender, type SentBlocks } from "./block-sender.ts";
+import type { DirectWriters } from "./direct-writers.ts";
 import type { FileCalls, Status } from "./file-calls.ts";
 import { failureAt } from "./failure-at.ts";
 import { depthMax, type PassRecord, type RecordSink } from "./records.ts";
@@ -46,6 +47,7 @@ interface DirectoryEntry {
 interface SenderPorts {
   readonly tree: FileSyscalls;
   readonly calls: FileCalls;
+  readonly directWriters: DirectWriters;
   readonly out: RecordSink;
 }
 
@@ -71,6 +73,7 @@ export class TreeSender {
   pass(root: number, isLast: boolean): PassCounts {
     const { out } = this.#ports;
     this.#pass += 1;
+    this.#ports.directWriters.beginPass();
     this.#isLast = isLast;
     this.#counts = { files: 0, bytes: 0 };
     this.#blocks.readBytes = 0;
@@ -170,13 +173,18 @@ export class TreeSender {
   }
 
   #sendContent({ name }: DirectoryEntry, handle: number, status: Status, sent: Sent): void {
-    const { tree, calls } = this.#ports;
+    const { tree, calls, directWriters } = this.#ports;
     const { type, major, minor } = status;
     sent.stamp = settledStampOf(status);
     if (type === nodeTypes.file) {
       const fd = calls.reopen(handle);
       try {
-        if (sent.stamp !== undefined && !this.#isLast && !calls.flushDirtyPages(fd)) sent.stamp = undefined;
+        if (
+          sent.stamp !== undefined &&
+          !this.#isLast &&
+          (directWriters.mayBeWriting(status) || !calls.flushDirtyPages(fd))
+        )
+          sent.stamp = undefined;
         this.#put({ op: "open", name });
         // A file that was never sent is new and empty at the receiver. Describing it as empty avoids a
         // truncation, after which ext4 would flush the file to disk on close.
