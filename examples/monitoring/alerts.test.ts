@@ -65,6 +65,12 @@ const calm = {
 
 const stories: Readonly<Record<string, Timeline>> = {
   "nothing happens": { series: {}, fires: {} },
+  "a backup is overdue from minute 5, and succeeds in minute 12": {
+    series: {
+      [web("program_backup_overdue_timestamp_seconds", "n1", ',data="shop/db"')]: `290x49 ${day}x40`,
+    },
+    fires: { BackupOverdue: [7, 12] },
+  },
   "a machine reboots, and its deployment fails over": {
     series: {
       [up("n2")]: "1x7 0x2 1x80",
@@ -317,6 +323,7 @@ const addOns: Readonly<Record<string, string>> = {
   kubernetes: " host=k8s.example.org",
   "floating-ip": " address=192.0.2.100 hook=cloud",
   machines: " hook=cloud max=1 cpu=1 memory=1Gi",
+  backup: "",
 };
 
 /** A simulated image can only run absolute paths, so this makes an add-on's command absolute. */

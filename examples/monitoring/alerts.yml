@@ -67,6 +67,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.deployment }} reports a problem ({{ $labels.id }}): muster inspect {{ $labels.namespace }}/{{ $labels.deployment }}"
+      - alert: MusterBackupOverdue
+        # A single failed attempt fires MusterProblemReported.
+        expr: max by (namespace, deployment, data) (muster_program_backup_overdue_timestamp_seconds) < time()
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "The backup of {{ $labels.data }} is overdue: muster inspect {{ $labels.namespace }}/{{ $labels.deployment }}"
       - alert: MusterCertificateExpiring
         # Renewal is due at the latest when a quarter of the lifetime is left, so a threshold of a sixth also suits short-lived certificates.
         expr: |

@@ -3,6 +3,8 @@
  * Each add-on has a folder next to this file and an entry in table.ts.
  */
 import type { MusterClient } from "../client/muster-client.ts";
+import type { DeploymentSpec } from "../model/deployment/spec.ts";
+import type { Outcome } from "../model/outcome.ts";
 import type { FloatingIp } from "../model/network/floating-ip.ts";
 
 export interface Parameter {
@@ -22,7 +24,13 @@ export interface Parameter {
    * contain the value.
    */
   readonly fault?: (value: string) => string | undefined;
+  /** Converts the value to the form that is stored. An error follows the rules of `fault`. */
+  readonly parse?: (value: string) => Outcome<string, string>;
 }
+
+/** Returns a `fault` for a value that must match the pattern. */
+export const expecting = (pattern: RegExp, description: string) => (value: string) =>
+  pattern.test(value) ? undefined : `expected ${description}`;
 
 /**
  * Validated parameter values by name, with defaults applied. Unset parameters are absent, and no value is
@@ -47,6 +55,14 @@ export interface InstallContext {
   readonly values: Values;
   /** The names of the secret parameters that have a value. */
   readonly secrets: readonly string[];
+}
+
+export interface CheckContext {
+  /** The spec that will be applied. */
+  readonly spec: DeploymentSpec;
+  readonly signal: AbortSignal;
+  /** Prints one line for the user. */
+  readonly note: (line: string) => Promise<void>;
 }
 
 export interface RunContext {
@@ -92,7 +108,7 @@ export interface Addon {
    */
   readonly fault?: (context: InstallContext) => string | undefined;
   /** Validates the parameters against the fleet, before anything is written. Rejects with a ProblemError. */
-  readonly check?: (context: InstallContext, client: MusterClient) => Promise<void>;
+  readonly check?: (context: InstallContext, client: MusterClient, checking: CheckContext) => Promise<void>;
   /**
    * Returns the deployment's manifest without name, namespace and labels, such as `{ ...container, api:
    * "read" }`. `container` has the manifest fields for a container that executes this add-on's `run` method:

@@ -1,4 +1,5 @@
 /** The add-ons that are built into the executable, in the order in which `muster add` lists them. */
+import { backup } from "./backup/backup.ts";
 import { ingress } from "./ingress/ingress.ts";
 import { floatingIp } from "./floating-ip/floating-ip.ts";
 import { gitops } from "./gitops/gitops.ts";
@@ -20,4 +21,5 @@ export const addonTable: readonly Addon[] = [
   kubernetes,
   floatingIp,
   machines,
+  backup,
 ];

@@ -2,7 +2,7 @@
  * The GitOps add-on, which keeps a namespace in sync with a git repository. Documented in
  * docs/guides/gitops.md.
  */
-import type { RunContext, Addon, Values } from "../addon.ts";
+import { expecting, type RunContext, type Addon, type Values } from "../addon.ts";
 import { checkoutMiBMax, exchangeFolder, fetchScript } from "./checkout.ts";
 import { run } from "./run.ts";
 import { sparseCheckOut } from "./sparse.ts";
@@ -10,8 +10,6 @@ import { sparseCheckOut } from "./sparse.ts";
 const isHttps = (url = ""): boolean => url.startsWith("https:");
 const isSsh = (url = ""): boolean => !/^(https?|git):/.test(url);
 const hostKeyPattern = /(?:^|\s)((?:ssh|ecdsa)-[\w@.-]+ [A-Za-z0-9+/]{32,}=*)/g;
-const expecting = (pattern: RegExp, description: string) => (value: string) =>
-  pattern.test(value) ? undefined : `expected ${description}`;
 
 function repositoryFault(url: string): string | undefined {
   if (/^(https?:\/\/[^/]*@|\w+:\/\/[^/@]*:[^/@]*@)|\?/.test(url))

@@ -25,7 +25,7 @@ import { OwnersStore, ownersText } from "../../client/ingress/owners-store.ts";
 import { blockOf, has } from "../../model/ingress/owners.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { ProxyProblems } from "./proxy-problems.ts";
-import { keepReporting, type Report } from "./reports.ts";
+import { keepReporting, type Report } from "../../client/keep-reporting.ts";
 import { serveStatus } from "./status-server.ts";
 import type { DesiredState } from "./desired-state.ts";
 

@@ -78,7 +78,12 @@ export function registerAdd(program: Program, context: CliContext): void {
         await noteKept();
         return writeManifests(context, flags, declarations);
       }
-      await addon.check?.(declaring, client);
+      for (const { spec } of declarations)
+        await addon.check?.(declaring, client, {
+          spec,
+          signal: context.console.interrupted,
+          note: printNote,
+        });
       if (before === undefined && options.keepData !== true) await refuseForeignStore(client, self);
       const { writes, left: _left, ...rest } = await apply(client, { declarations });
       if (writes.length > 0) await noteKept();

@@ -46,7 +46,9 @@ export async function readParameters(
     const validationError = value === "" ? undefined : validationErrorOf(parameter, value);
     if (validationError !== undefined)
       throw usageFailure(`${parameter.name}: ${validationError}`, helpHintOf(program));
-    values[parameter.name] = value;
+    const parsed = value === "" ? undefined : parameter.parse?.(value);
+    if (parsed?.ok === false) throw usageFailure(`${parameter.name}: ${parsed.error}`, helpHintOf(program));
+    values[parameter.name] = parsed?.value ?? value;
   }
   return values;
 }

@@ -194,6 +194,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster volume ls",
     "muster volume snapshot db --name before-upgrade",
     "muster volume ls --snapshots",
+    "muster volume restore db --backup latest",
     "muster volume restore db@before-upgrade",
     "muster volume clone db@before-upgrade staging/db",
     "muster volume rm db@before-upgrade",

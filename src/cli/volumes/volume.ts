@@ -30,6 +30,8 @@ import { dataOwner } from "./volume-target.ts";
 import { isHolderName, volumePrefix, wordedFor } from "../../format/volume-names.ts";
 import { volumeOfHolderName } from "../../model/storage/guest-volume.ts";
 import { Option } from "@commander-js/extra-typings";
+import { listBackups } from "./backups/list.ts";
+import { registerBackup } from "./backups/start.ts";
 import { listSnapshots, noteRemainingSnapshots } from "./snapshots/list.ts";
 import { snapshotToRemove } from "./snapshots/remove.ts";
 import { registerClone, registerRestore } from "./snapshots/restore.ts";
@@ -50,12 +52,22 @@ export function registerVolume(program: Program, context: CliContext): void {
       "list only the old copies left behind by moves and replicated volumes; --json includes them only with this flag",
     )
     .addOption(new Option("--snapshots", "list the snapshots instead").conflicts(["old", "limit", "after"]))
+    .addOption(
+      new Option("--backups", "list the backups in the backup add-on's repository instead").conflicts([
+        "snapshots",
+        "old",
+        "limit",
+        "after",
+      ]),
+    )
     .addOption(limitOption())
     .addOption(afterOption())
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const isLimited = command.getOptionValueSourceWithGlobals("namespace") === "cli";
+      if (options.backups === true)
+        return listBackups(context, flags, client, isLimited ? flags.namespace : undefined);
       if (options.snapshots === true)
         return listSnapshots(context, flags, client, isLimited ? flags.namespace : undefined);
       const all = await client.allVolumes(pageFrom(options));
@@ -80,6 +92,7 @@ export function registerVolume(program: Program, context: CliContext): void {
   registerSnapshot(volume, context);
   registerRestore(volume, context);
   registerClone(volume, context);
+  registerBackup(volume, context);
   registerMove(volume, context);
   registerVerify(volume, context);
   registerForget(volume, context);

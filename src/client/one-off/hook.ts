@@ -112,7 +112,7 @@ function specOf(source: DeploymentView, { args, input, name }: HookCall, node: s
 }
 
 /** Attaches to the run, which starts its process. Returns undefined if the container does not exist yet. */
-async function attach(client: MusterClient, run: DeploymentKey): Promise<ExecSession | undefined> {
+export async function attach(client: MusterClient, run: DeploymentKey): Promise<ExecSession | undefined> {
   try {
     return await client.attach(run, {}, undefined);
   } catch (error) {

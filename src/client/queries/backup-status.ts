@@ -3,11 +3,11 @@ import * as v from "valibot";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import type { DataRef } from "../../model/storage/snapshot.ts";
-import type { StoreKey } from "../../model/storage/store.ts";
+import { publicStatusKey, type StoreKey } from "../../model/storage/store.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../muster-client.ts";
 
-export const backupStatusKey = "muster.status";
+export const backupStatusKey = publicStatusKey;
 
 const dataStatusSchema = v.object({
   of: v.object({
@@ -20,8 +20,10 @@ const dataStatusSchema = v.object({
   replicas: v.array(v.number()),
   /** The shared volumes that the backup contains. */
   sharedVolumes: v.array(v.string()),
-  /** The last good backup. `atMs` is the time of its content. */
-  last: v.optional(v.object({ id: v.string(), atMs: v.number(), bytes: v.number() })),
+  /** The last good backup. `atMs` is the time of its content. The schedule uses `beganMs`, which is on the add-on's clock. */
+  last: v.optional(
+    v.object({ id: v.string(), atMs: v.number(), bytes: v.number(), beganMs: v.optional(v.number()) }),
+  ),
   /** The last attempt, if it failed. `count` is the number of failures in a row. */
   failure: v.optional(v.object({ atMs: v.number(), message: v.string(), count: v.number() })),
   /** Readers compare this time with their clock, so that a stopped add-on's backups become overdue too. */
@@ -31,7 +33,11 @@ const dataStatusSchema = v.object({
 const statusSchema = v.object({
   /** False if the add-on keeps only local snapshots, which are lost with their machine. */
   hasRepository: v.boolean(),
+  /** A digest of the repository's address. The entries are reset when the address changes. */
+  destination: v.optional(v.string()),
   data: v.array(dataStatusSchema),
+  /** The reason why old backups could not be removed. */
+  retentionFailure: v.optional(v.string()),
 });
 
 export type DataBackupStatus = v.InferOutput<typeof dataStatusSchema>;

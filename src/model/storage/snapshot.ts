@@ -73,7 +73,7 @@ export interface ImportRequest extends Pick<SnapshotRecord, "of" | "name" | "atM
 export interface RestoreRequest {
   readonly snapshot: SnapshotKey;
   readonly into: DataRef;
-  /** Without this, the request is refused if `into` has data. */
+  /** Without this, the request is refused if `into` has data, except lost data that `forgetLost` gives up. */
   readonly replace?: boolean;
   /** Gives up the present data if it is on machines that are down, or unusable. No snapshot can keep that data. */
   readonly forgetLost?: boolean;

@@ -24,6 +24,9 @@ export const valueKeyLengthMax = 255;
  */
 export const pauseKey = "muster.pause";
 
+/** The only key whose value viewers may read, unless the value is secret. */
+export const publicStatusKey = "muster.status";
+
 /** The key that `muster remove` writes last to an add-on's store. Only operators may write this key. */
 export const removalMarkerKey = "muster.removed";
 

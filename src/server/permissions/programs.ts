@@ -6,11 +6,13 @@ import { ProblemError } from "../../model/problems/problem.ts";
 import { formatCaller } from "../../model/permissions/access.ts";
 import { hasRole, type Caller } from "../../model/permissions/caller.ts";
 import { isOwn, isSelfOnly } from "../../model/permissions/program.ts";
+import { publicStatusKey } from "../../model/storage/store.ts";
 import type { WatchLine } from "../../model/watch/stream.ts";
 import type { ObservedRoute } from "../http/request-observer.ts";
 import { programRefusal, requirePermission } from "./forbidden-errors.ts";
 
 const ofDeployment = "/v1/deployments/:namespace/:name";
+const readValue = "GET /v1/stores/:namespace/:name/values/:key";
 const ownChanges = [`POST ${ofDeployment}/restart`, `PUT ${ofDeployment}/scale`];
 /**
  * The HTTP routes that a program with `api: self` may call. Their responses are filtered or reveal nothing
@@ -33,13 +35,14 @@ const openToSelf = [
 export function authorize(
   caller: Caller,
   route: ObservedRoute,
-  { namespace, name }: Readonly<Record<string, string | undefined>>,
+  { namespace, name, key }: Readonly<Record<string, string | undefined>>,
 ): Caller {
   if (isOwn(caller, { namespace, name }) && isForOwner(route))
     return hasRole(caller, "editor") ? caller : { ...caller, role: "editor" };
   if (isSelfOnly(caller) && !openToSelf.includes(route.path))
     throw new ProblemError(programRefusal(caller, route.needs, namespace));
-  requirePermission(caller, route.needs, namespace);
+  const isStatusRead = key === publicStatusKey && `${route.method} ${route.path}` === readValue;
+  requirePermission(caller, isStatusRead ? "look" : route.needs, namespace);
   return caller;
 }
 

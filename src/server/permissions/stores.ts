@@ -65,7 +65,10 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
     values: (...args) => api.values(...args),
     async get(store, key, ...args) {
       const read = await api.get(checkNotCsiRecord(checkNotConfigStore(store), key), key, ...args);
-      if (read.ok && read.value.secret) await checkNotProgramStore(store);
+      if (!read.ok || !read.value.secret) return read;
+      // A viewer gets here with `publicStatusKey`.
+      if (!isOwn(caller, store)) requirePermission(caller, "reveal", store.namespace);
+      await checkNotProgramStore(store);
       return read;
     },
     lock: async (store, ...args) => api.lock(await checkNotProgramStore(store), ...args),

@@ -1,14 +1,14 @@
 /** `muster volume restore` and `muster volume clone`, which are one request with different targets. */
 import { snapshotKeyOf } from "../../../client/snapshots-client.ts";
-import { waitForUsers } from "../../../client/waiting/restored-users.ts";
-import { joined } from "../../../format/counting.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
-import { formatData, type RestoreRequest } from "../../../model/storage/snapshot.ts";
-import { connect, show } from "../../root.ts";
+import { connect } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
+import { usageFailure } from "../../terminal/failure.ts";
+import { restoreBackup, restoreNamespace } from "../backups/restore.ts";
 import type { VolumeCommand } from "../volume-command.ts";
 import { dataHelp, resolveData } from "./data-argument.ts";
-import { Progress, resultOf, runOperation, timeoutOption, type Invocation } from "./progress.ts";
+import { timeoutOption } from "./progress.ts";
+import { runRestore } from "./run-restore.ts";
 import { findSnapshot, snapshotHelp } from "./snapshot-argument.ts";
 
 const forgetLostOption = [
@@ -20,14 +20,27 @@ export function registerRestore(volume: VolumeCommand, context: CliContext): voi
   volume
     .command("restore")
     .description(
-      "replace data with its snapshot, and keep the replaced data as another snapshot; the deployments that use the data restart",
+      "replace data with its snapshot or backup, and keep the replaced data as another snapshot; the deployments that use the data restart",
     )
-    .argument("<snapshot>", snapshotHelp)
+    .argument("[snapshot]", `${snapshotHelp}; with --backup, only DATA`)
+    .option("--backup <id>", "restore from the backup add-on's repository: latest, or an ID")
+    .option("--all", "with --backup latest: restore all missing or lost data of the namespace")
     .option(...forgetLostOption)
     .addOption(timeoutOption())
-    .action(async (text, { forgetLost }, command) => {
+    .action(async (text, { forgetLost, backup, all }, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
+      const invocation = { client, context, flags };
+      const consent = omitUndefined({ forgetLost });
+      if (all && text === undefined && backup === "latest")
+        return restoreNamespace(invocation, flags.namespace, consent);
+      if (all || text === undefined || (backup !== undefined && text.includes("@")))
+        throw usageFailure(
+          "name one snapshot or backup to restore",
+          "use DATA@NAME, DATA --backup latest, DATA --backup ID, or --all --backup latest",
+        );
+      if (backup !== undefined)
+        return restoreBackup(invocation, await resolveData(client, text, flags.namespace), backup, consent);
       const { snapshot, argument } = await findSnapshot(client, text, flags.namespace);
       const { of } = snapshot;
       const into = of.name === undefined ? of : { replica: 0, ...of };
@@ -35,9 +48,9 @@ export function registerRestore(volume: VolumeCommand, context: CliContext): voi
         snapshot: snapshotKeyOf(snapshot),
         into,
         replace: true,
-        ...omitUndefined({ forgetLost }),
+        ...consent,
       };
-      await runRestore({ client, context, flags }, request, argument);
+      await runRestore(invocation, request, argument);
     });
 }
 
@@ -58,34 +71,4 @@ export function registerClone(volume: VolumeCommand, context: CliContext): void 
       const request = { snapshot: snapshotKeyOf(snapshot), into, ...omitUndefined({ replace, forgetLost }) };
       await runRestore({ client, context, flags }, request, argument, "cloned");
     });
-}
-
-/** Prints the result before it waits for the deployments, so that the user can undo a restore that breaks them. */
-export async function runRestore(
-  invocation: Invocation,
-  request: RestoreRequest,
-  source: string,
-  verb: "restored" | "cloned" = "restored",
-): Promise<void> {
-  const { client, context, flags } = invocation;
-  const before = await client.deployments(request.into.namespace);
-  const done = await runOperation(invocation, ({ snapshots }) => snapshots.restore(request));
-  const replaced = done.name === undefined ? undefined : (await resultOf(client, done)).argument;
-  const undo =
-    replaced === undefined
-      ? ""
-      : `the replaced data is the snapshot ${replaced}\nto undo this, run: muster volume restore ${replaced}\n`;
-  await show(
-    context,
-    flags,
-    { source, replaced, ...done },
-    () => `${formatData(done.of)} on ${done.nodeName}: ${verb} from ${source}\n${undo}`,
-  );
-  const progress = new Progress(invocation);
-  const running = await waitForUsers(client, done, before, {
-    signal: context.console.interrupted,
-    timeoutMs: flags.timeout,
-    onPoll: (state) => progress.show(state),
-  }).finally(() => progress.clear());
-  if (flags.json !== true && running.length > 0) await context.console.write(`${joined(running)}: running\n`);
 }

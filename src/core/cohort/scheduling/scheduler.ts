@@ -33,6 +33,7 @@ import { isNearOthers, isPacked, specMisfit } from "../../../model/scheduling/co
 import { protocolOfReplica } from "../../../model/fleet/protocol.ts";
 import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { callNeedsOf } from "../../../model/deployment/template.ts";
+import { snapshotMountsOf } from "../../../model/storage/snapshot-mount.ts";
 import { isGuest } from "../../../model/storage/guest.ts";
 import { matchSlots, pauseLimitMs, withSlots, withData, countOf, leftOf } from "./slot-offers.ts";
 import { isPackedSuccessor, withPackedNodes } from "./packing.ts";
@@ -435,11 +436,12 @@ export class Scheduler {
   #candidates(step: LeaderStep): readonly Candidate[] {
     const primary = followedPrimary(step);
     const tainted = nodesToClear(step.state);
+    const { template } = step.state.spec;
     const protocol = protocolOfReplica(step.state.spec);
     return [...step.fleet.alive.values()].filter(
       (node) =>
         (primary === undefined ? node.isLeaving !== true : node.id === primary) &&
-        (node.isClosed !== true || isGuest(step.state.spec.template)) &&
+        (node.isClosed !== true || isGuest(template) || snapshotMountsOf(template).length > 0) &&
         supportsProtocol(node, protocol) &&
         !tainted.has(node.id) &&
         !this.#isBackedOff(node.id, step),

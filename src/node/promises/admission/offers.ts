@@ -93,8 +93,10 @@ export class Offers {
     const pulled = request.images.filter((image) => image !== ownImage);
     const found = await Promise.all(pulled.map((image) => images.find(image)));
     const response = quote(
-      // A guest has no other node, so a cordon does not apply.
-      request.guestVolumes === undefined ? summary : { ...summary, isClosed: false },
+      // A guest or a user of a snapshot has no other node, so a cordon does not apply.
+      request.guestVolumes !== undefined || request.access?.includes("snapshots") === true
+        ? { ...summary, isClosed: false }
+        : summary,
       request,
       found.every((image) => image !== undefined),
     );

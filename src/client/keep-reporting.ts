@@ -1,8 +1,8 @@
-/** The loop that reports an ingress replica's problems and gauges to the agent on its node. */
-import { ProblemReporter, type ProgramProblem } from "../../client/problem-reporter.ts";
-import { sleep } from "../../client/sleep.ts";
-import { gaugeTtlMs, type Gauge } from "../../model/usage/program-gauge.ts";
-import type { RunContext } from "../addon.ts";
+/** The loop that reports a program's problems and gauges to the agent on its node. */
+import { ProblemReporter, type ProgramProblem } from "./problem-reporter.ts";
+import { sleep } from "./sleep.ts";
+import { gaugeTtlMs, type Gauge } from "../model/usage/program-gauge.ts";
+import type { MusterClient } from "./muster-client.ts";
 
 export interface Report {
   readonly problems: readonly ProgramProblem[];
@@ -16,7 +16,11 @@ const pollMs = 1_000;
  * restart the agent keeps the last report until the controller has a new report.
  */
 export async function keepReporting(
-  { client, signal, log }: Pick<RunContext, "client" | "signal" | "log">,
+  {
+    client,
+    signal,
+    log,
+  }: { readonly client: MusterClient; readonly signal: AbortSignal; readonly log: (line: string) => void },
   current: () => Report | undefined,
 ): Promise<void> {
   const reporter = new ProblemReporter(client, { signal, log });

@@ -1,0 +1,152 @@
+/** The backup add-on, which backs up the volumes of its namespace. Documented in docs/reference/volume-backups.md. */
+import { CommandFailure } from "../../client/failures.ts";
+import { coverageOf } from "../../client/queries/backup-coverage.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
+import { mainContainer } from "../../model/deployment/template.ts";
+import { errorMessage } from "../../model/error-message.ts";
+import { isTimeZone } from "../../model/jobs/calendar.ts";
+import { parseSchedule } from "../../model/jobs/schedule.ts";
+import type { Outcome } from "../../model/outcome.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { expecting, type Addon } from "../addon.ts";
+import { snapshotsOfAddOn } from "./destinations.ts";
+import { formatUnmatched } from "./report.ts";
+import { withRepository } from "./restic/container.ts";
+import { parseKeys } from "./restic/keys.ts";
+import { runBackups } from "./run.ts";
+
+const errorOf = (outcome: Outcome<unknown, string>) => (outcome.ok ? undefined : outcome.error);
+const listFault = expecting(
+  /^(volume:)?[\w-]+(, ?(volume:)?[\w-]+)*$/,
+  "comma-separated names, such as db,volume:uploads; -n selects the namespace",
+);
+
+function repositoryFault(address: string): string | undefined {
+  // A local path would be inside a container that is removed after each backup.
+  if (!/^(s3|rest|b2|azure|swift):\S+$/.test(address))
+    return "expected an address such as s3:https://HOST/BUCKET/FOLDER; rest:, b2:, azure: and swift: also work";
+  return /[@?]/.test(address)
+    ? "the address must not contain credentials, because other users can see it: pass them with keys=@FILE"
+    : undefined;
+}
+
+export const backup: Addon = {
+  name: "backup",
+  summary: "backs up a namespace's volumes on a schedule, to a restic repository or as snapshots",
+  namespace: "default",
+  parameters: [
+    {
+      name: "of",
+      help: "only these deployments and shared volumes, such as db,volume:uploads",
+      fault: listFault,
+    },
+    {
+      name: "except",
+      help: "leave out these deployments and shared, network or CSI volumes",
+      fault: listFault,
+    },
+    {
+      name: "schedule",
+      help: "five cron fields",
+      default: "30 2 * * *",
+      fault: (text) => errorOf(parseSchedule(text)),
+    },
+    {
+      name: "time-zone",
+      help: "the schedule's time zone",
+      default: "UTC",
+      fault: (name) => (isTimeZone(name) ? undefined : "expected a name such as Europe/Berlin"),
+    },
+    {
+      name: "keep",
+      help: "how many backups to keep of each deployment or volume",
+      default: "7",
+      fault: expecting(/^[1-9]\d{0,2}$/, "a number from 1 to 999"),
+    },
+    {
+      name: "within",
+      help: "the longest pause of the containers for a snapshot",
+      default: "5s",
+      fault: expecting(/^(([1-9]\d?|[12]\d\d|300)s|[1-5]m)$/, "seconds or minutes up to 5m, such as 30s"),
+    },
+    {
+      name: "repository",
+      help: "a restic repository, such as s3:https://HOST/BUCKET; without it, snapshots stay on their nodes",
+      fault: repositoryFault,
+    },
+    {
+      name: "password",
+      help: "the repository's password, as password=@FILE",
+      secret: true,
+      fault: expecting(/^\P{Cc}+$/u, "one line"),
+    },
+    {
+      name: "keys",
+      help: "the storage service's credentials as NAME=VALUE lines, as keys=@FILE",
+      secret: true,
+      parse: parseKeys,
+    },
+    {
+      name: "ca",
+      help: "the certificate of a private CA, as ca=@FILE",
+      fault: expecting(
+        /^(?!.*PRIVATE KEY).*-----BEGIN CERTIFICATE-----/s,
+        "certificates in PEM, without a private key",
+      ),
+    },
+    {
+      name: "restic-image",
+      help: "an image with sh and restic 0.14 or later",
+      default: "restic/restic:0.18.1",
+    },
+  ],
+  fault({ values, secrets }) {
+    if (values["repository"] !== undefined)
+      return secrets.includes("password") ? undefined : "repository= requires password=@FILE";
+    return secrets.length > 0 || values["ca"] !== undefined
+      ? "password=, keys= and ca= require repository="
+      : undefined;
+  },
+  async check({ self, values }, client, { spec, signal, note }) {
+    // The agent refuses the installation itself with a better message.
+    if ((await client.self()).role !== "operator") return;
+    const [unmatched] = coverageOf(
+      (await client.deployments(self.namespace)).filter(isKnown),
+      values,
+    ).unmatched;
+    if (unmatched !== undefined)
+      throw new ProblemError({
+        code: "not-found",
+        message: formatUnmatched(self, unmatched),
+        next: "muster volume ls lists the volumes; -n selects the namespace",
+      });
+    if (values["repository"] === undefined) return;
+    await note(`checking the repository ${values["repository"]}`);
+    const access = { self, values, files: mainContainer(spec.template).files };
+    const isNew = await withRepository(client, access, { signal }, (repository) =>
+      repository.open({ mayCreate: true }),
+    ).catch((error: unknown) => {
+      if (signal.aborted) throw error;
+      throw new CommandFailure({
+        code: "failed",
+        message: errorMessage(error),
+        next: "nothing was changed; correct the parameters, and run the command again",
+      });
+    });
+    if (isNew)
+      await note(
+        "created a new, empty repository; keep its password outside the fleet, because no backup can be read without it",
+      );
+  },
+  // Only an operator can mount a snapshot, and can keep editors out of the containers that have the keys.
+  manifest: (_context, container) => ({ ...container, api: "fleet", update: { order: "stop-first" } }),
+  hint: ({ self, values }) =>
+    `data without a backup gets one now; muster volume ls -n ${self.namespace} shows the results${values["repository"] === undefined ? "\nwarning: without repository=, backups are snapshots, and are lost with their machine" : ""}`,
+  async leftovers(self, client) {
+    const { length } = await snapshotsOfAddOn(client, self);
+    return length === 0
+      ? undefined
+      : `the add-on's snapshots are kept; muster volume ls --snapshots -n ${self.namespace} lists them`;
+  },
+  run: runBackups,
+};

@@ -1,0 +1,148 @@
+/** One round of the backup add-on: finds the data, backs up the data that is due, and saves each result. */
+import { coverageOf, type Coverage, type Selection } from "../../client/queries/backup-coverage.ts";
+import type { BackupStatus, DataBackupStatus } from "../../client/queries/backup-status.ts";
+import { formatBytes } from "../../format/bytes.ts";
+import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
+import type { Timetable } from "../../model/jobs/calendar.ts";
+import { formatData } from "../../model/storage/snapshot.ts";
+import type { ValueView } from "../../model/storage/store.ts";
+import type { Destination } from "./destinations.ts";
+import { acceptKey, runKey, runPrefix } from "./requests.ts";
+import { dueAtMs, overdueAtMs } from "./schedule.ts";
+
+type Request = Pick<ValueView, "key" | "version">;
+
+export interface ControllerPorts {
+  readonly signal: AbortSignal;
+  readonly lineage: string;
+  readonly destination: Destination;
+  now(): number;
+  log(line: string): void;
+  /** Returns the error as a message without secrets. */
+  describe(error: unknown): string;
+  deployments(): Promise<readonly ListedDeployment[]>;
+  requests(): Promise<readonly Request[]>;
+  /** Keeps a request that has been written again. */
+  removeRequest(request: Request): Promise<void>;
+  save(status: BackupStatus): Promise<void>;
+  removeLeftovers(): Promise<void>;
+}
+
+export class Controller {
+  status: BackupStatus;
+  coverage: Coverage | undefined;
+  readonly #ports: ControllerPorts;
+  readonly #settings: Selection & Timetable;
+  #saved: BackupStatus | undefined;
+  /** The acceptances that have already caused a retry, by version. */
+  readonly #triedAcceptances = new Set<number>();
+
+  constructor(ports: ControllerPorts, settings: Selection & Timetable, status: BackupStatus) {
+    this.#ports = ports;
+    this.#settings = settings;
+    this.status = status;
+  }
+
+  /** Rejects only if the agent fails or the signal aborts. A failed backup goes into the status. */
+  async round(): Promise<void> {
+    const ports = this.#ports;
+    const requests = await ports.requests();
+    const requestOf = (key: string) => requests.find((one) => one.key === key);
+    const acceptanceOf = ({ of }: DataBackupStatus) => requestOf(acceptKey(of, ports.lineage));
+    // A restart may bring corrected parameters.
+    const isFirst = this.#saved === undefined;
+    const starting = await this.#refresh();
+    const due = this.status.data.filter((entry) => {
+      const { of, last, failure } = entry;
+      if (requestOf(runKey(of)) !== undefined) return true;
+      const acceptance = acceptanceOf(entry);
+      const isAcceptanceNew = acceptance !== undefined && !this.#triedAcceptances.has(acceptance.version);
+      const isNew = (last ?? failure) === undefined || isAcceptanceNew;
+      if (isNew && starting.includes(formatData(of)) && ports.now() < entry.overdueAtMs) return false;
+      if (acceptance !== undefined) this.#triedAcceptances.add(acceptance.version);
+      return (
+        (failure !== undefined && (isFirst || isAcceptanceNew)) ||
+        dueAtMs(this.#settings, entry) <= ports.now()
+      );
+    });
+    if (isFirst || due.length > 0) await ports.removeLeftovers();
+    if (due.length > 0) await this.#backUp(due, acceptanceOf);
+    for (const request of requests) if (request.key.startsWith(runPrefix)) await ports.removeRequest(request);
+  }
+
+  /** Updates the list of data in the status. Returns the names of the data whose users are starting. */
+  async #refresh(): Promise<readonly string[]> {
+    const listed = await this.#ports.deployments();
+    const coverage = coverageOf(listed.filter(isKnown), this.#settings);
+    const before = new Map(this.status.data.map((entry) => [formatData(entry.of), entry]));
+    // A deployment that does not respond keeps its entries, so that its backups fail or become overdue.
+    const entries = new Map(listed.every(isKnown) ? [] : before);
+    for (const { isReady: _isReady, ...data } of coverage.data) {
+      const name = formatData(data.of);
+      const known = before.get(name) ?? { overdueAtMs: overdueAtMs(this.#settings, this.#ports.now()) };
+      entries.set(name, this.#withDeadline({ ...known, ...data }));
+    }
+    this.coverage = coverage;
+    await this.#save({ data: [...entries.values()] });
+    return coverage.data.filter(({ isReady }) => !isReady).map(({ of }) => formatData(of));
+  }
+
+  #withDeadline(entry: DataBackupStatus): DataBackupStatus {
+    const { last } = entry;
+    return last
+      ? { ...entry, overdueAtMs: overdueAtMs(this.#settings, dueAtMs(this.#settings, { last })) }
+      : entry;
+  }
+
+  async #backUp(
+    due: readonly DataBackupStatus[],
+    acceptanceOf: (entry: DataBackupStatus) => Request | undefined,
+  ): Promise<void> {
+    const { destination, log, now, removeRequest } = this.#ports;
+    // A repository that has vanished is an error.
+    const mayCreate = this.status.data.every(({ last }) => last === undefined);
+    const refusal = await this.#attempt(destination.open({ mayCreate }));
+    const saved = [];
+    for (const entry of due) {
+      const { of, failure } = entry;
+      const acceptance = acceptanceOf(entry);
+      const beganMs = now();
+      const result = refusal ?? (await this.#attempt(destination.save(entry, acceptance !== undefined)));
+      if (typeof result === "string") {
+        log(`the backup of ${formatData(of)} failed: ${result}`);
+        await this.#replace(entry, {
+          failure: { atMs: now(), message: result, count: (failure?.count ?? 0) + 1 },
+        });
+        continue;
+      }
+      log(`backed up ${formatData(of)} as ${result.id} (${formatBytes(result.bytes)})`);
+      await this.#replace(entry, { last: { ...result, beganMs }, failure: undefined });
+      saved.push({ ...result, of });
+      if (acceptance !== undefined) await removeRequest(acceptance);
+    }
+    if (saved.length === 0) return;
+    const retentionFailure = (await this.#attempt(destination.expire(saved))) ?? undefined;
+    if (retentionFailure !== undefined) log(`old backups were not removed: ${retentionFailure}`);
+    await this.#save({ retentionFailure });
+  }
+
+  /** Returns the result, or the error's message. An interruption is not a failure. */
+  #attempt<T>(work: Promise<T>): Promise<T | string> {
+    return work.catch((error: unknown) => {
+      this.#ports.signal.throwIfAborted();
+      return this.#ports.describe(error);
+    });
+  }
+
+  #replace(entry: DataBackupStatus, change: Partial<DataBackupStatus>): Promise<void> {
+    return this.#save({
+      data: this.status.data.map((one) => (one === entry ? this.#withDeadline({ ...one, ...change }) : one)),
+    });
+  }
+
+  async #save(change: Partial<BackupStatus>): Promise<void> {
+    this.status = { ...this.status, ...change };
+    if (!Bun.deepEquals(this.status, this.#saved)) await this.#ports.save(this.status);
+    this.#saved = this.status;
+  }
+}

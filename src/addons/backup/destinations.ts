@@ -1,0 +1,134 @@
+/** The two places for backups: snapshots on the data's node, and a restic repository. */
+import type { MusterClient } from "../../client/muster-client.ts";
+import type { DataBackupStatus } from "../../client/queries/backup-status.ts";
+import { waitForOperation } from "../../client/waiting/snapshot-operation.ts";
+import { formatData, type DataRef, type SnapshotView } from "../../model/storage/snapshot.ts";
+import type { Instance } from "../addon.ts";
+import type { ContainerOptions } from "./restic/container.ts";
+import { shortBackupId, type Backup, type Repository } from "./restic/repository.ts";
+import { expired } from "./schedule.ts";
+
+type Saved = NonNullable<DataBackupStatus["last"]>;
+
+/** A round calls `open`, then `save` for each data, and `expire` if a backup has succeeded. */
+export interface Destination {
+  open(options: { readonly mayCreate: boolean }): Promise<void>;
+  save(data: Pick<DataBackupStatus, "of" | "sharedVolumes">, isAccepted: boolean): Promise<Saved>;
+  expire(saved: readonly (Saved & { readonly of: DataRef })[]): Promise<void>;
+}
+
+const isSame = (one: DataRef, other: DataRef): boolean => formatData(one) === formatData(other);
+
+/** Returns the snapshots of one add-on. The agent records who took a snapshot, so no user's snapshot is among them. */
+export async function snapshotsOfAddOn(client: MusterClient, { namespace, name }: Instance) {
+  const { snapshots } = await client.snapshots.list({ namespace });
+  return snapshots.filter(({ by = "" }) => by.startsWith(`${namespace}/${name}/`));
+}
+
+export function ownSnapshots(client: MusterClient, self: Instance, withinMs: number, signal: AbortSignal) {
+  const { namespace } = self;
+  return {
+    /** `kind` starts the name: `backup` for a snapshot that stays, and `upload` for a temporary one. */
+    async take(of: DataRef, kind: "backup" | "upload"): Promise<SnapshotView> {
+      const time = new Date().toISOString().replaceAll(/[-:Z]/g, "").replace("T", "-");
+      const begun = await client.snapshots.take({
+        of,
+        name: `${kind}-${time}`,
+        withinMs,
+        ignoreQuota: kind === "upload",
+      });
+      const { id, node, nodeName } = await waitForOperation(client, begun, { signal });
+      const taken = (await client.snapshots.list({ namespace, node })).snapshots.find((one) => one.id === id);
+      if (taken === undefined) throw new Error(`${nodeName} does not list the new snapshot`);
+      return taken;
+    },
+    async list(kind: "backup" | "upload"): Promise<readonly SnapshotView[]> {
+      return (await snapshotsOfAddOn(client, self)).filter(({ name }) => name.startsWith(`${kind}-`));
+    },
+    remove: (snapshot: SnapshotView) => client.uninterrupted().snapshots.remove(snapshot),
+  };
+}
+
+export type OwnSnapshots = ReturnType<typeof ownSnapshots>;
+
+export function localDestination(snapshots: OwnSnapshots, keep: number): Destination {
+  return {
+    open: async () => {},
+    async save({ of }) {
+      const { name, atMs, bytes } = await snapshots.take(of, "backup");
+      return { id: name, atMs, bytes };
+    },
+    async expire(saved) {
+      const all = await snapshots.list("backup");
+      for (const { of, id: name } of saved) {
+        const own = all.filter((one) => isSame(one.of, of));
+        const latest = own.find((one) => one.name === name);
+        for (const old of latest ? expired(own, latest.id, keep) : []) await snapshots.remove(old);
+      }
+    },
+  };
+}
+
+export interface RepositoryPorts {
+  readonly self: Instance;
+  readonly lineage: string;
+  readonly snapshots: OwnSnapshots;
+  withRepository<T>(
+    options: Pick<ContainerOptions, "node" | "snapshot">,
+    work: (repository: Repository) => Promise<T>,
+  ): Promise<T>;
+}
+
+export function repositoryDestination(
+  { self, lineage, snapshots, withRepository }: RepositoryPorts,
+  keep: number,
+): Destination {
+  let earlier: readonly Backup[] = [];
+  return {
+    open: (options) =>
+      withRepository({}, async (repository) => {
+        await repository.open(options);
+        await repository.unlock();
+        earlier = (await repository.list(self.namespace)).filter(({ isComplete }) => isComplete);
+      }),
+    async save({ of, sharedVolumes }, isAccepted) {
+      const snapshot = await snapshots.take(of, "upload");
+      const { id, node, atMs, bytes, volumes } = snapshot;
+      try {
+        // A new fleet may run the application on empty volumes. Their backup would become the latest one, and
+        // retention would remove the real data.
+        const related = earlier.filter(
+          (one) => isSame(one.of, of) || one.sharedVolumes.some((volume) => sharedVolumes.includes(volume)),
+        );
+        if (
+          !isAccepted &&
+          related.length > 0 &&
+          !related.some((one) => one.lineage === lineage || one.node === node)
+        )
+          throw new Error(
+            `the repository's backups are from another installation, and this data may be empty: run muster volume restore ${formatData(of)} --backup latest, or keep this data with muster volume backup ${formatData(of)} --force`,
+          );
+        const backup = await withRepository({ node, snapshot: { id, readOnly: true } }, (repository) =>
+          repository.save({ of, atMs, bytes, volumes, sharedVolumes, addOn: self.name, lineage, node }),
+        );
+        return { id: shortBackupId(backup), atMs, bytes };
+      } finally {
+        // The next round removes a snapshot that remains.
+        await snapshots.remove(snapshot).catch(() => undefined);
+      }
+    },
+    expire: (saved) =>
+      withRepository({}, async (repository) => {
+        const all = (await repository.list(self.namespace)).filter(({ addOn }) => addOn === self.name);
+        const old = saved.flatMap(({ of, id }) => {
+          const own = all.filter((one) => isSame(one.of, of));
+          const latest = own.find((one) => one.id.startsWith(id));
+          const complete = own.filter(({ isComplete }) => isComplete);
+          return latest
+            ? [...own.filter(({ isComplete }) => !isComplete), ...expired(complete, latest.id, keep)]
+            : [];
+        });
+        await repository.remove(old);
+      }),
+  };
+}

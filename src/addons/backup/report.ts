@@ -1,0 +1,63 @@
+/** The add-on's problems and gauges. They follow from the stored status, so they survive a restart. No I/O. */
+import type { Report } from "../../client/keep-reporting.ts";
+import type { ProgramProblem } from "../../client/problem-reporter.ts";
+import type { Coverage } from "../../client/queries/backup-coverage.ts";
+import { backupState, type BackupStatus } from "../../client/queries/backup-status.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { formatData } from "../../model/storage/snapshot.ts";
+import type { Instance } from "../addon.ts";
+
+export function reportOf(
+  self: Instance,
+  { data, retentionFailure }: BackupStatus,
+  coverage: Coverage | undefined,
+  nowMs: number,
+): Report {
+  const add = `muster add backup -n ${self.namespace}${self.name === "backup" ? "" : ` --name ${self.name}`}`;
+  const problems = data.flatMap((entry): ProgramProblem[] => {
+    const name = formatData(entry.of);
+    if (entry.failure !== undefined)
+      return [
+        {
+          id: `failed ${name}`,
+          message: `the backup of ${name} failed: ${entry.failure.message}`,
+          next: `the add-on retries; muster volume backup ${name} tries now`,
+        },
+      ];
+    if (backupState(entry, nowMs) !== "overdue") return [];
+    return [
+      {
+        id: `overdue ${name}`,
+        message: `the backup of ${name} is overdue`,
+        next: `muster logs ${deploymentName(self)} shows the add-on's progress`,
+      },
+    ];
+  });
+  if (retentionFailure !== undefined)
+    problems.push({ id: "retention", message: `old backups were not removed: ${retentionFailure}` });
+  for (const { name, volume } of coverage?.external ?? [])
+    problems.push({
+      id: `external ${name} ${volume}`,
+      message: `the volume ${volume} of ${name} has no backup, because Muster cannot snapshot network and CSI volumes`,
+      next: `back it up in its storage system, and exclude it: ${add} except=volume:${volume}`,
+    });
+  for (const name of coverage?.unmatched ?? [])
+    problems.push({
+      id: `unmatched ${name}`,
+      message: formatUnmatched(self, name),
+      next: `correct the list: ${add} of=NAME`,
+    });
+  const gauges = data.flatMap(({ of, last, failure, overdueAtMs }) =>
+    Object.entries({
+      backup_last_success_timestamp_seconds: Math.floor((last?.atMs ?? 0) / 1_000),
+      backup_overdue_timestamp_seconds: Math.floor(overdueAtMs / 1_000),
+      backup_size_bytes: last?.bytes ?? 0,
+      backup_failures: failure?.count ?? 0,
+    }).map(([name, value]) => ({ name, labels: { data: formatData(of) }, value })),
+  );
+  return { problems, gauges };
+}
+
+export function formatUnmatched({ namespace }: Instance, name: string): string {
+  return `of=${name} matches no local or replicated volume in the namespace ${namespace}`;
+}

@@ -1,0 +1,158 @@
+/**
+ * Runs restic in the fleet. The container is a one-off run that only waits on its standard input, so the agent kills
+ * it when its caller dies. Each command is an `exec`, whose output reaches no log. Notify and pruning ignore one-off runs.
+ */
+import { createHash } from "node:crypto";
+import { CommandFailure } from "../../../client/failures.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import { attach } from "../../../client/one-off/hook.ts";
+import { progressOf } from "../../../client/one-off/progress.ts";
+import { randomRunName } from "../../../client/one-off/source-spec.ts";
+import { poll, waitUntilGone } from "../../../client/waiting/wait.ts";
+import type { ExecSession } from "../../../model/container/exec.ts";
+import { isKnown } from "../../../model/deployment/listed-deployment.ts";
+import { deploymentName, type DeploymentSpec, type FileSpec } from "../../../model/deployment/spec.ts";
+import { singleContainer } from "../../../model/deployment/template.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { snapshotMount } from "../../../model/storage/snapshot-mount.ts";
+import type { Instance, Values } from "../../addon.ts";
+import { readResult } from "./process.ts";
+import { Repository, type RepositoryOptions } from "./repository.ts";
+
+export interface RepositoryAccess {
+  readonly self: Instance;
+  readonly values: Values;
+  /** The add-on's secret files. An operator may pass on sealed content without reading it. */
+  readonly files: readonly FileSpec[];
+}
+
+export interface ContainerOptions extends RepositoryOptions {
+  readonly node?: NodeId;
+  readonly snapshot?: { readonly id: string; readonly readOnly: boolean };
+  /** The caller holds the add-on's lock. */
+  readonly isController?: true;
+}
+
+const ownerLabel = "muster.backup-controller";
+const dataDirectory = "/data";
+const caPath = "/run/backup-ca.pem";
+/** Includes the pull of the image. */
+const startMs = 600_000;
+
+/** Exports each line of the file `$0` without evaluating it, and starts restic with the other arguments. */
+export const launchScript =
+  'if [ -f "$0" ]; then while IFS= read -r line || [ -n "$line" ]; do export "$line"; done < "$0"; fi; exec restic "$@"';
+
+/** Starts a container for `work`, and removes it afterwards. */
+export async function withRepository<T>(
+  client: MusterClient,
+  access: RepositoryAccess,
+  options: ContainerOptions,
+  work: (repository: Repository) => Promise<T>,
+): Promise<T> {
+  const { signal } = options;
+  const spec = await specOf(client, access, options);
+  const flags = access.values["ca"] === undefined ? [] : [`--cacert=${caPath}`];
+  let main: ExecSession | undefined;
+  const kill = (): void => main?.kill();
+  signal.addEventListener("abort", kill);
+  try {
+    await client.declare(spec, { createOnly: true });
+    const subject = { name: "the restic container", lacks: "has not started", next: "check restic-image=" };
+    await poll(subject, { timeoutMs: startMs, signal }, async () => {
+      const { replica, state } = await progressOf(client, spec, { hasBegun: false });
+      if (replica?.phase === "completed")
+        throw new CommandFailure({
+          code: "failed",
+          message: `${subject.name} has ended: ${replica.message ?? state}`,
+        });
+      if (replica?.phase === "starting") main ??= await attach(client, spec);
+      return { done: replica?.phase === "running" || undefined, state };
+    });
+    const restic = async (command: readonly string[], idleMs: number) => {
+      signal.throwIfAborted();
+      const args = ["sh", "-c", launchScript, "/run/secrets/keys", ...command, ...flags];
+      const result = await readResult(await client.exec(spec, {}, { args, env: [] }), idleMs);
+      signal.throwIfAborted();
+      return result;
+    };
+    return await work(new Repository(restic, dataDirectory, options));
+  } finally {
+    signal.removeEventListener("abort", kill);
+    kill();
+    // If the removal fails, the run's leader deletes the run after an hour.
+    await removeRun(client.uninterrupted(), spec).catch(() => undefined);
+  }
+}
+
+/** Removes the containers of earlier controllers. */
+export async function removeLeftoverRuns(client: MusterClient, self: Instance): Promise<void> {
+  for (const { spec, status } of (await client.deployments(self.namespace)).filter(isKnown))
+    if (
+      status === "active" &&
+      spec.template.oneOff !== undefined &&
+      spec.template.labels[ownerLabel] === self.name
+    )
+      await removeRun(client, spec);
+}
+
+async function removeRun(client: MusterClient, run: DeploymentSpec): Promise<void> {
+  const options = { timeoutMs: 30_000, signal: new AbortController().signal };
+  await waitUntilGone(client, run, await client.delete(run), options);
+}
+
+async function specOf(
+  client: MusterClient,
+  { self, values, files }: RepositoryAccess,
+  { node: wanted, snapshot, isController }: ContainerOptions,
+): Promise<DeploymentSpec> {
+  const node = wanted ?? (await client.status()).id;
+  const { taints = [], condition } = (await client.nodes({ node })).find(({ id }) => id === node) ?? {};
+  const isPinned = snapshot !== undefined || (isController === true && condition === undefined);
+  // restic removes a lock at once if the lock has its own host name and no process. That is safe only if no other
+  // container has this host name: a controller runs one container at a time, and a node removes the previous one.
+  const hostname = `muster-${createHash("sha256")
+    .update(`${deploymentName(self)} ${node}`)
+    .digest("hex")
+    .slice(0, 16)}`;
+  const template = singleContainer(
+    {
+      image: values["restic-image"] ?? "",
+      entrypoint: ["sh", "-c", "read -r line"],
+      command: [],
+      stdin: true,
+      stopSignal: "SIGKILL",
+      // Only root can read every file and restore its owner.
+      user: "0:0",
+      env: {
+        RESTIC_REPOSITORY: values["repository"] ?? "",
+        RESTIC_PASSWORD_FILE: "/run/secrets/password",
+        RESTIC_CACHE_DIR: "/tmp/cache",
+        RESTIC_PROGRESS_FPS: "0.1",
+        TZ: "UTC",
+      },
+      files: [
+        ...files,
+        ...(values["ca"] === undefined ? [] : [{ path: caPath, content: values["ca"], mode: 0o444 }]),
+      ],
+      mounts: snapshot === undefined ? [] : [snapshotMount(snapshot.id, dataDirectory, snapshot.readOnly)],
+    },
+    {
+      oneOff: {},
+      restart: "never",
+      // With `api`, only operators may enter or change the container, which has the repository's keys.
+      api: "self",
+      labels: { "muster.backup": self.name, ...(isController && { [ownerLabel]: self.name }) },
+      ...(isController && isPinned && { hostname }),
+    },
+  );
+  const place = { [isPinned ? "on" : "prefer"]: [`node=${node}`], tolerate: taints };
+  return {
+    namespace: self.namespace,
+    name: randomRunName(self.name),
+    replicas: 1,
+    template,
+    place,
+    private: true,
+  };
+}

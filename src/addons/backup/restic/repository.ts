@@ -1,0 +1,198 @@
+/**
+ * The restic commands for backups, which work from restic 0.14 on. docs/reference/volume-backups.md describes the
+ * hosts, paths and tags. They are stored data, so they must keep their meaning.
+ */
+import { basename } from "node:path";
+import * as v from "valibot";
+import { CommandFailure } from "../../../client/failures.ts";
+import { sleep } from "../../../client/sleep.ts";
+import { formatData, type DataRef } from "../../../model/storage/snapshot.ts";
+import { formatFailure, type Restic, type ResticResult } from "./process.ts";
+
+export interface Backup {
+  /** The ID of the restic snapshot. */
+  readonly id: string;
+  readonly of: DataRef;
+  readonly atMs: number;
+  readonly bytes: number;
+  readonly volumes: readonly string[];
+  /** The subset of `volumes` that belongs to the namespace. */
+  readonly sharedVolumes: readonly string[];
+  /** The name and the lineage of the add-on's deployment, and the node that had the data. */
+  readonly addOn: string;
+  readonly lineage: string;
+  readonly node: string;
+  /** restic also saves a snapshot that lacks files, so only a second command marks a backup as complete. */
+  readonly isComplete: boolean;
+}
+
+export const shortBackupId = ({ id }: Pick<Backup, "id">): string => id.slice(0, 8);
+
+const minuteMs = 60_000;
+const openMs = 30_000;
+/** Longer than restic's own retries, and enough for one round of pack files on a slow link. */
+const idleMs = 20 * minuteMs;
+/** restic treats a lock as stale after 30 minutes. */
+const lockWaitMs = 35 * minuteMs;
+/** restic 0.14 prints nothing during a restore. */
+const restoreMs = 7 * 24 * 60 * minuteMs;
+/** Before 0.17, restic has no exit code for a missing repository. */
+const missingPattern =
+  /unable to open config file:.*(does not exist|no such file or directory|BlobNotFound|Object Not Found|: 404)/;
+
+const snapshotSchema = v.object({
+  id: v.string(),
+  time: v.string(),
+  hostname: v.optional(v.string(), ""),
+  paths: v.array(v.string()),
+  tags: v.array(v.string()),
+});
+const listSchema = v.pipe(v.string(), v.parseJson(), v.nullable(v.array(snapshotSchema), []));
+
+export interface RepositoryOptions {
+  readonly signal: AbortSignal;
+  readonly log?: (line: string) => void;
+}
+
+/** All methods reject with CommandFailure. Reads take no lock, so they work on a full or read-only repository. */
+export class Repository {
+  readonly #restic: Restic;
+  readonly #options: RepositoryOptions;
+  readonly #directory: string;
+
+  /** `directory` has one subdirectory for each volume. */
+  constructor(restic: Restic, directory: string, options: RepositoryOptions) {
+    this.#directory = directory;
+    this.#restic = restic;
+    this.#options = options;
+  }
+
+  /** Checks the address, the keys and the password. Returns true if it has created the repository. */
+  async open({ mayCreate }: { readonly mayCreate: boolean }): Promise<boolean> {
+    const result = await this.#restic(["cat", "config", "--no-lock"], openMs);
+    if (result.exitCode === 0) return false;
+    if (result.exitCode !== 10 && !missingPattern.test(result.stderr)) fail(formatFailure(result));
+    if (!mayCreate)
+      fail("the repository does not exist; check its address, or create it with muster add backup");
+    outputOf(await this.#restic(["init"], 2 * openMs));
+    return true;
+  }
+
+  /** Returns the namespace's backups, newest first. */
+  async list(namespace: string): Promise<readonly Backup[]> {
+    const result = await this.#restic(["snapshots", "--json", "--no-lock", "--tag", "muster"], idleMs);
+    return v
+      .parse(listSchema, outputOf(result))
+      .flatMap((snapshot) => backupOf(snapshot) ?? [])
+      .filter(({ of }) => of.namespace === namespace)
+      .toSorted((a, b) => b.atMs - a.atMs);
+  }
+
+  async save(backup: Omit<Backup, "id" | "isComplete">): Promise<Backup> {
+    const { of, atMs, addOn, lineage, node, bytes, volumes, sharedVolumes } = backup;
+    const tags = [
+      "muster",
+      `add-on=${addOn}`,
+      `lineage=${lineage}`,
+      `node=${node}`,
+      `bytes=${bytes}`,
+      ...sharedVolumes.map((volume) => `shared=${volume}`),
+    ];
+    const time = new Date(atMs).toISOString().replace("T", " ").replace("Z", "");
+    // Without --force, restic would compare with the previous backup, although every file is a new copy.
+    const flags = [
+      "--json",
+      "--force",
+      `--host=${formatData(of)}`,
+      `--time=${time}`,
+      `--tag=${tags.join(",")}`,
+    ];
+    const output = await this.#write([
+      "backup",
+      ...flags,
+      ...volumes.map((volume) => `${this.#directory}/${volume}`),
+    ]);
+    const id = /"snapshot_id":"(\w+)"/.exec(output)?.[1] ?? fail("restic has not saved a snapshot");
+    await this.#write(["tag", "--add=complete", id]);
+    // A new tag gives the snapshot a new ID. restic exits with 0 even if it could not save the tag.
+    const isSaved = (one: Backup): boolean =>
+      one.isComplete && one.atMs === Math.trunc(atMs) && formatData(one.of) === formatData(of);
+    return (
+      (await this.list(of.namespace)).find(isSaved) ??
+      fail("restic has not marked the backup as complete; the repository may be full")
+    );
+  }
+
+  /** Removes these backups, and the content that no snapshot of the repository uses. */
+  async remove(backups: readonly Backup[]): Promise<void> {
+    if (backups.length === 0) return;
+    await this.#write(["forget", ...backups.map(({ id }) => id)]);
+    await this.#write(["prune"]);
+  }
+
+  /** Writes each of the backup's `volumes` to the path that it was saved from. */
+  async restore({ id, volumes }: Pick<Backup, "id" | "volumes">): Promise<void> {
+    const help = outputOf(await this.#restic(["restore", "--help"], openMs));
+    const flags = [
+      ...(help.includes("--sparse") ? ["--sparse"] : []),
+      ...volumes.map((volume) => `--include=${this.#directory}/${volume}`),
+    ];
+    const result = await this.#restic(["restore", id, "--no-lock", "--target=/", ...flags], restoreMs);
+    outputOf(result);
+  }
+
+  /** Runs a command that takes a lock. Removes stale locks, and waits for the others. */
+  async #write(args: readonly string[]): Promise<string> {
+    const { signal, log } = this.#options;
+    const untilMs = performance.now() + lockWaitMs;
+    for (let tries = 0; ; tries++) {
+      const result = await this.#restic(args, idleMs);
+      const isLocked = result.exitCode !== 0 && result.stderr.includes("already locked");
+      if (!isLocked || performance.now() > untilMs) return outputOf(result);
+      if (tries === 1) log?.(`waiting: ${formatFailure(result)}`);
+      await sleep(Math.random() * Math.min(tries * 2_000, minuteMs), signal);
+      signal.throwIfAborted();
+      await this.unlock();
+    }
+  }
+
+  /** Removes the locks of processes that have ended. */
+  async unlock(): Promise<void> {
+    outputOf(await this.#restic(["unlock"], 4 * openMs));
+  }
+}
+
+function fail(message: string): never {
+  throw new CommandFailure({ code: "failed", message });
+}
+
+function outputOf(result: ResticResult): string {
+  return result.exitCode === 0 ? result.stdout : fail(formatFailure(result));
+}
+
+function backupOf({
+  id,
+  time,
+  hostname,
+  paths,
+  tags,
+}: v.InferOutput<typeof snapshotSchema>): Backup | undefined {
+  const [, namespace, volume, name = "", replica = 0] =
+    /^([\w-]+)\/(?:volume:([\w-]+)|([\w-]+)(?:\/(\d+))?)$/.exec(hostname) ?? [];
+  const values = (key: string) =>
+    tags.flatMap((tag) => (tag.startsWith(`${key}=`) ? tag.slice(key.length + 1) : []));
+  const [addOn] = values("add-on");
+  if (namespace === undefined || addOn === undefined) return undefined;
+  return {
+    id,
+    of: volume === undefined ? { namespace, name, replica: Number(replica) } : { namespace, volume },
+    atMs: Date.parse(time),
+    bytes: Number(values("bytes")[0]) || 0,
+    volumes: paths.map((path) => basename(path)),
+    sharedVolumes: values("shared"),
+    addOn,
+    lineage: values("lineage")[0] ?? "",
+    node: values("node")[0] ?? "",
+    isComplete: tags.includes("complete"),
+  };
+}

@@ -1,0 +1,67 @@
+/** Decides which backups fit which data, and which data a namespace lacks. No I/O. */
+import { coverageOf, localSharedVolumesOf } from "../../client/queries/backup-coverage.ts";
+import { dataVolumesOf } from "../../model/deployment/template.ts";
+import type { NodeId } from "../../model/ids.ts";
+import { availableCopies } from "../../model/problems/copies-diagnosis.ts";
+import { sharedVolumeNamesOf } from "../../model/storage/held-mounts.ts";
+import { formatData, type DataRef } from "../../model/storage/snapshot.ts";
+import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import type { Backup } from "./restic/repository.ts";
+
+export interface NamespaceState {
+  /** The active deployments. */
+  readonly views: readonly DeploymentView[];
+  readonly liveNodes: readonly NodeId[];
+}
+
+/** Returns the backups that contain the data. A shared volume may be a part of a deployment's backup. */
+export function backupsFor<One extends Backup>(backups: readonly One[], data: DataRef): readonly One[] {
+  const { volume } = data;
+  if (volume === undefined) return backups.filter(({ of }) => formatData(of) === formatData(data));
+  return backups
+    .filter(({ sharedVolumes }) => sharedVolumes.includes(volume))
+    .map((one) => ({ ...one, volumes: [volume] }));
+}
+
+/** A deployment whose only data is one shared volume stands for that volume. */
+export function canonicalData({ views }: NamespaceState, data: DataRef): DataRef {
+  const spec = views.find(({ name }) => name === data.name)?.spec;
+  if (spec === undefined || spec.template.copies !== undefined) return data;
+  const shared = sharedVolumeNamesOf(spec);
+  const local = dataVolumesOf(spec.template);
+  const [volume = "", ...others] = local.length > 0 ? local : shared;
+  return others.length === 0 && shared.includes(volume) ? { namespace: data.namespace, volume } : data;
+}
+
+/** `absent` data has never been on a node. `lost` data is on nodes that are down, or is unusable. */
+export function conditionOf(
+  { views, liveNodes }: NamespaceState,
+  { name, volume = "", replica = 0 }: DataRef,
+): "undeclared" | "absent" | "lost" | "present" {
+  const owners = views.filter(({ spec }) =>
+    name === undefined
+      ? heldVolumeOf(spec) === volume || localSharedVolumesOf(spec).includes(volume)
+      : spec.name === name && dataVolumesOf(spec.template).length > 0,
+  );
+  if (owners.length === 0) return "undeclared";
+  const isOwn = (slot: { readonly replica: number }): boolean =>
+    name === undefined || slot.replica === replica;
+  const areAvailable = owners.flatMap(({ copies = [], homes = [] }) => {
+    const slots = copies.filter((slot) => isOwn(slot) && slot.copies.length > 0);
+    return slots.length > 0
+      ? slots.map((slot) => availableCopies(slot).length > 0)
+      : homes.filter(isOwn).map(({ node }) => liveNodes.includes(node));
+  });
+  if (areAvailable.length === 0) return "absent";
+  return areAvailable.includes(true) ? "present" : "lost";
+}
+
+/**
+ * Returns the data of the namespace and of the repository. The newest backup comes first, so that a shared volume in
+ * several backups gets its newest content. `backups` is sorted newest first.
+ */
+export function allData({ views }: NamespaceState, backups: readonly Backup[]): readonly DataRef[] {
+  const all = [...backups, ...coverageOf(views, {}).data].map(({ of }) => of);
+  return [...new Map(all.map((data) => [formatData(data), data])).values()];
+}

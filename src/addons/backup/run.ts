@@ -1,0 +1,140 @@
+/** The main loop of the backup add-on, and the controller's ports on top of the agent's API. */
+import { createHash } from "node:crypto";
+import { keepReporting } from "../../client/keep-reporting.ts";
+import { withLock, type HeldLock } from "../../client/locks/with-lock.ts";
+import { backupStatusKey, parseBackupStatus } from "../../client/queries/backup-status.ts";
+import { sleep } from "../../client/sleep.ts";
+import { errorMessage } from "../../model/error-message.ts";
+import { hasCode, ignoreRefusal } from "../../model/problems/problem.ts";
+import type { RunContext } from "../addon.ts";
+import { Controller } from "./controller.ts";
+import {
+  localDestination,
+  ownSnapshots,
+  repositoryDestination,
+  type Destination,
+  type OwnSnapshots,
+} from "./destinations.ts";
+import { reportOf } from "./report.ts";
+import { lineageOf, runPrefix } from "./requests.ts";
+import { removeLeftoverRuns, withRepository } from "./restic/container.ts";
+import { withoutSecrets } from "./restic/keys.ts";
+
+const roundMs = 15_000;
+const retryMs = 3_000;
+/** Keeps the status within the size of one value. */
+const messageLengthMax = 360;
+
+export async function runBackups(running: RunContext): Promise<void> {
+  const { client, self, signal, log } = running;
+  let controller: Controller | undefined;
+  let outage: { readonly message: string; readonly count: number } | undefined;
+  const failed = (error: unknown): void => {
+    const message = `cannot run backups: ${errorMessage(error)}`;
+    if (outage === undefined && !signal.aborted) log(message);
+    outage = { message: outage?.message ?? message, count: (outage?.count ?? 0) + 1 };
+  };
+  const reporting = keepReporting(running, () => {
+    const report = controller && reportOf(self, controller.status, controller.coverage, Date.now());
+    // A few failures are normal during a leader election.
+    if (outage === undefined || outage.count < 5) return controller?.coverage && report;
+    return {
+      problems: [{ id: "api", message: outage.message }, ...(report?.problems ?? [])],
+      gauges: report?.gauges ?? [],
+    };
+  });
+  for (; !signal.aborted; await sleep(retryMs, signal))
+    await withLock(client.stores, { store: self, lock: "controller" }, { signal }, async (held) => {
+      controller = await controllerOf({ ...running, signal: held.signal }, held);
+      while (!held.signal.aborted) {
+        await controller.round().then(() => (outage = undefined), failed);
+        await (outage === undefined
+          ? waitForRequest({ ...running, signal: held.signal })
+          : sleep(retryMs, held.signal));
+      }
+    }).catch(failed);
+  await reporting;
+}
+
+/** Resolves when a user has requested a backup, or when the next round is due. */
+async function waitForRequest({ client, self, signal }: RunContext): Promise<void> {
+  const untilMs = performance.now() + roundMs;
+  while (performance.now() < untilMs && !signal.aborted) {
+    await sleep(1_000, signal);
+    const listed = await client.stores.values(self, { prefix: runPrefix }).catch(ignoreRefusal);
+    if (listed?.values[0] !== undefined) return;
+  }
+}
+
+async function controllerOf(running: RunContext, held: HeldLock): Promise<Controller> {
+  const { client, self, values, signal, log } = running;
+  const { repository, password, keys, of, except, schedule, within = "" } = values;
+  const withinMs = Number.parseInt(within, 10) * (within.endsWith("m") ? 60_000 : 1_000);
+  const snapshots = ownSnapshots(client, self, withinMs, signal);
+  const lineage = await lineageOf(client, self);
+  const destination = createHash("sha256")
+    .update(repository ?? "")
+    .digest("hex")
+    .slice(0, 16);
+  const stored = parseBackupStatus((await client.stores.get(self, backupStatusKey))?.bytes);
+  return new Controller(
+    {
+      signal,
+      log,
+      lineage,
+      now: Date.now,
+      destination: destinationOf(running, snapshots, lineage),
+      describe: (error) =>
+        withoutSecrets(errorMessage(error), password, keys).slice(0, messageLengthMax).toWellFormed(),
+      deployments: () => client.deployments(self.namespace),
+      requests: async () => (await client.stores.values(self)).values,
+      async removeRequest({ key, version }) {
+        await client.stores.remove(self, key, { ifVersion: version }).catch((error: unknown) => {
+          if (!hasCode(error, "changed", "not-found")) throw error;
+        });
+      },
+      async save(status) {
+        await client.stores.put(self, backupStatusKey, JSON.stringify(status), { ifHeld: held });
+      },
+      async removeLeftovers() {
+        await removeLeftoverRuns(client, self);
+        for (const snapshot of await snapshots.list("upload"))
+          await snapshots.remove(snapshot).catch(ignoreRefusal);
+      },
+    },
+    { of, except, schedule, timeZone: values["time-zone"] },
+    stored?.destination === destination
+      ? stored
+      : { hasRepository: repository !== undefined, destination, data: [] },
+  );
+}
+
+function destinationOf(
+  { client, self, values, signal, log }: RunContext,
+  snapshots: OwnSnapshots,
+  lineage: string,
+): Destination {
+  const keep = Number(values["keep"]);
+  if (values["repository"] === undefined) return localDestination(snapshots, keep);
+  const files = ["password", "keys"].flatMap((name) => {
+    const content = values[name];
+    return content === undefined
+      ? []
+      : { path: `/run/secrets/${name}`, content, mode: 0o400, secret: true as const };
+  });
+  return repositoryDestination(
+    {
+      self,
+      lineage,
+      snapshots,
+      withRepository: (options, work) =>
+        withRepository(
+          client,
+          { self, values, files },
+          { ...options, signal, log, isController: true },
+          work,
+        ),
+    },
+    keep,
+  );
+}

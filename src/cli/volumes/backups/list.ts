@@ -1,0 +1,117 @@
+/** `muster volume ls --backups`, and access to the repositories of a namespace's backup add-ons. */
+import { withRepository, type RepositoryAccess } from "../../../addons/backup/restic/container.ts";
+import { shortBackupId, type Backup } from "../../../addons/backup/restic/repository.ts";
+import { backup } from "../../../addons/backup/backup.ts";
+import { CommandFailure } from "../../../client/failures.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import { isBackupAddOn } from "../../../client/queries/backup-status.ts";
+import { formatAge } from "../../../format/duration.ts";
+import { isKnown } from "../../../model/deployment/listed-deployment.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import { mainContainer } from "../../../model/deployment/template.ts";
+import { errorMessage } from "../../../model/error-message.ts";
+import { formatData } from "../../../model/storage/snapshot.ts";
+import type { DeploymentView } from "../../../model/views.ts";
+import { defaultsOf } from "../../addons/container-main.ts";
+import { parseLaunchCommand } from "../../addons/launch-command.ts";
+import { formatSize } from "../../images/image-format.ts";
+import { show } from "../../root.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { formatTable } from "../../terminal/table.ts";
+
+export type AddOn = RepositoryAccess & { readonly view: DeploymentView };
+export type FoundBackup = Backup & { readonly access: RepositoryAccess };
+
+/** Returns at least one add-on, or throws. Without `namespace`, searches all namespaces. */
+export async function findAddOns(
+  client: MusterClient,
+  namespace: string | undefined,
+): Promise<readonly AddOn[]> {
+  const { role, caller } = await client.self();
+  if (role !== "operator")
+    throw new CommandFailure({
+      code: "forbidden",
+      message: `only an operator can list, start or restore backups, and ${caller} has the role ${role}`,
+      next: "ask an operator; muster volume ls shows the age of the last backup, and editors can use muster volume snapshot",
+    });
+  const views = (await client.deployments(namespace)).filter(isKnown).filter(isBackupAddOn);
+  if (views.length === 0)
+    throw new CommandFailure({
+      code: "not-found",
+      message: `no backup add-on was found${namespace === undefined ? "" : ` in the namespace ${namespace}`}`,
+      next: "select its namespace with -n, or install it; muster add backup --help lists the parameters",
+    });
+  return views.map((view) => {
+    const { command = [], files } = mainContainer(view.spec.template);
+    const values = { ...defaultsOf(backup), ...parseLaunchCommand(command)?.given };
+    return { view, self: { namespace: view.namespace, name: view.name }, values, files };
+  });
+}
+
+/** Returns the complete backups, newest first. Needs neither a running add-on nor its store. */
+export async function findBackups(
+  client: MusterClient,
+  { console }: CliContext,
+  addOns: readonly AddOn[],
+): Promise<readonly FoundBackup[]> {
+  const offSite = addOns.filter(({ values }) => values["repository"] !== undefined);
+  if (offSite.length === 0)
+    throw new CommandFailure({
+      code: "not-found",
+      message: "the backup add-on has no repository, so its backups are snapshots",
+      next: "muster volume ls --snapshots lists them, and muster volume restore DATA@NAME restores one",
+    });
+  const found = new Map<string, FoundBackup>();
+  for (const access of offSite) {
+    const backups = await withRepository(
+      client,
+      access,
+      { signal: console.interrupted },
+      async (repository) => {
+        await repository.open({ mayCreate: false });
+        return repository.list(access.self.namespace);
+      },
+    ).catch((error: unknown) => {
+      if (console.interrupted.aborted) throw error;
+      const name = deploymentName(access.self);
+      throw new CommandFailure({
+        code: "failed",
+        message: `cannot read the backups of ${name}: ${errorMessage(error)}`,
+        next:
+          offSite.length > 1
+            ? `to use only the other repositories, run: muster remove ${name}`
+            : "nothing was changed; muster add backup corrects the parameters",
+      });
+    });
+    for (const one of backups) if (one.isComplete) found.set(one.id, { ...one, access });
+  }
+  return [...found.values()].toSorted((a, b) => b.atMs - a.atMs);
+}
+
+export async function listBackups(
+  context: CliContext,
+  flags: { readonly json?: true },
+  client: MusterClient,
+  namespace: string | undefined,
+): Promise<void> {
+  const backups = await findBackups(client, context, await findAddOns(client, namespace));
+  const rows = backups
+    .map(({ id, of, volumes, bytes, atMs }) => ({ id, of, volumes, bytes, atMs }))
+    .toSorted((a, b) => formatData(a.of).localeCompare(formatData(b.of)) || a.atMs - b.atMs);
+  await show(context, flags, rows, () =>
+    formatTable(
+      ["DATA", "BACKUP", "VOLUMES", "SIZE", "TAKEN"],
+      rows.map((one) => [
+        formatData(one.of),
+        shortBackupId(one),
+        one.volumes.join(","),
+        formatSize(one.bytes),
+        formatTaken(one),
+      ]),
+    ),
+  );
+}
+
+export function formatTaken({ atMs }: Pick<Backup, "atMs">): string {
+  return `${new Date(atMs).toISOString().slice(0, 16).replace("T", " ")} UTC (${formatAge(Date.now() - atMs)} ago)`;
+}

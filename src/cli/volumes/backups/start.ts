@@ -1,0 +1,120 @@
+/** `muster volume backup`, which makes the backup add-on run now. */
+import { acceptData, runKey } from "../../../addons/backup/requests.ts";
+import { CommandFailure } from "../../../client/failures.ts";
+import { coverageOf } from "../../../client/queries/backup-coverage.ts";
+import {
+  backupStatusKey,
+  parseBackupStatus,
+  type DataBackupStatus,
+} from "../../../client/queries/backup-status.ts";
+import { poll } from "../../../client/waiting/wait.ts";
+import { parseDuration } from "../../../manifest/values/quantity.ts";
+import { isKnown } from "../../../model/deployment/listed-deployment.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import { sharedVolumeNamesOf } from "../../../model/storage/held-mounts.ts";
+import { formatData, type DataRef } from "../../../model/storage/snapshot.ts";
+import type { DeploymentView } from "../../../model/views.ts";
+import { formatSize } from "../../images/image-format.ts";
+import { connect, show } from "../../root.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { SeveralFailures } from "../../terminal/failure.ts";
+import { flag } from "../../terminal/flags.ts";
+import { dataHelp, resolveData } from "../snapshots/data-argument.ts";
+import { printNotes, Progress, type Invocation } from "../snapshots/progress.ts";
+import type { VolumeCommand } from "../volume-command.ts";
+import { findAddOns, type AddOn } from "./list.ts";
+
+export function registerBackup(volume: VolumeCommand, context: CliContext): void {
+  volume
+    .command("backup")
+    .description("make the backup add-on back up now, and wait for the result")
+    .argument("[data]", `${dataHelp} (default: all data that the namespace's add-on covers)`)
+    .option("--force", "also back up data whose earlier backups are from another installation")
+    .option("--timeout <duration>", "how long to wait", flag(parseDuration), 6 * 3_600_000)
+    .action(async (text, { force }, command) => {
+      const flags = command.optsWithGlobals();
+      const client = connect(flags, context);
+      const wanted = text === undefined ? undefined : await resolveData(client, text, flags.namespace);
+      const { namespace } = wanted ?? flags;
+      const results: DataBackupStatus[] = [];
+      for (const addOn of await findAddOns(client, namespace)) {
+        const data = coveredData((await client.deployments(namespace)).filter(isKnown), addOn, wanted);
+        if (force) for (const one of data) await acceptData(client, addOn.self, one);
+        if (data.length > 0) results.push(...(await backUp({ client, context, flags }, addOn, data)));
+      }
+      if (results.length === 0)
+        throw new CommandFailure({
+          code: "not-found",
+          message: `the backup add-on covers no data of ${wanted === undefined ? `the namespace ${namespace}` : formatData(wanted)}`,
+          next: "check its parameters of= and except=; a deployment has data once it has started",
+        });
+      const saved = results.flatMap(({ of, last, failure }) =>
+        last && !failure ? { of, id: last.id, atMs: last.atMs, bytes: last.bytes } : [],
+      );
+      await show(context, flags, saved, () =>
+        saved
+          .map(({ of, id, bytes }) => `${formatData(of)}: backed up as ${id} (${formatSize(bytes)})\n`)
+          .join(""),
+      );
+      const failures = results.flatMap(({ of, failure }) =>
+        failure
+          ? new CommandFailure({
+              code: "failed",
+              message: `the backup of ${formatData(of)} failed: ${failure.message}`,
+            })
+          : [],
+      );
+      if (failures.length > 0) throw new SeveralFailures(failures);
+    });
+}
+
+/** Returns the add-on's data that contains volumes of `wanted`. */
+function coveredData(
+  views: readonly DeploymentView[],
+  { values }: AddOn,
+  wanted: DataRef | undefined,
+): readonly DataRef[] {
+  const { data } = coverageOf(views, values);
+  if (wanted === undefined) return data.map(({ of }) => of);
+  const { name, replica, volume = "" } = wanted;
+  const spec = views.find((view) => view.name === name)?.spec;
+  const own = data.filter(
+    ({ of, replicas }) => spec && of.name === name && (replica === undefined || replicas.includes(replica)),
+  );
+  const shared = (spec ? sharedVolumeNamesOf(spec) : [volume]).flatMap(
+    (one) => [...own, ...data].find(({ sharedVolumes }) => sharedVolumes.includes(one)) ?? [],
+  );
+  return [...new Set([...own, ...shared])].map(({ of }) => of);
+}
+
+async function backUp(
+  invocation: Invocation,
+  { self, view }: AddOn,
+  data: readonly DataRef[],
+): Promise<readonly DataBackupStatus[]> {
+  const { client, context, flags } = invocation;
+  const name = deploymentName(self);
+  if (view.running === 0)
+    throw new CommandFailure({
+      code: "conflict",
+      message: `the add-on ${name} is not running`,
+      next: `muster inspect ${name} shows why`,
+    });
+  const keys = data.map(runKey);
+  for (const key of keys) await client.stores.put(self, key, "");
+  const progress = new Progress(invocation);
+  const subject = {
+    name: "the backup",
+    lacks: "has not finished",
+    next: `the backup continues; muster logs ${name} shows its result`,
+  };
+  await poll(subject, { timeoutMs: flags.timeout, signal: context.console.interrupted }, async () => {
+    const { values } = await client.stores.values(self);
+    await progress.show(`${name}: backing up`);
+    return { done: values.some(({ key }) => keys.includes(key)) ? undefined : true, state: "in progress" };
+  }).finally(() => progress.clear());
+  const status = parseBackupStatus((await client.stores.get(self, backupStatusKey))?.bytes);
+  if (status?.retentionFailure !== undefined)
+    await printNotes(context, flags, [`old backups were not removed: ${status.retentionFailure}`]);
+  return status?.data.filter(({ of }) => keys.includes(runKey(of))) ?? [];
+}

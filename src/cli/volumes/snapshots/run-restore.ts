@@ -1,0 +1,53 @@
+/** Runs a restore for a command: shows its progress and its result, and waits for the data's users. */
+import { waitForUsers } from "../../../client/waiting/restored-users.ts";
+import { joined } from "../../../format/counting.ts";
+import type { ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
+import { formatData, type RestoreRequest, type SnapshotOperation } from "../../../model/storage/snapshot.ts";
+import { show } from "../../root.ts";
+import { Progress, resultOf, runOperation, type Invocation } from "./progress.ts";
+
+/** Prints the result before it waits for the deployments, so that the user can undo a restore that breaks them. */
+export async function runRestore(
+  invocation: Invocation,
+  request: RestoreRequest,
+  source: string,
+  verb: "restored" | "cloned" = "restored",
+  onRestored?: () => Promise<void>,
+): Promise<void> {
+  const { client, context, flags } = invocation;
+  const before = await client.deployments(request.into.namespace);
+  const done = await runOperation(invocation, ({ snapshots }) => snapshots.restore(request));
+  await onRestored?.();
+  const replaced = done.name === undefined ? undefined : (await resultOf(client, done)).argument;
+  const undo =
+    replaced === undefined
+      ? ""
+      : `the replaced data is the snapshot ${replaced}\nto undo this, run: muster volume restore ${replaced}\n`;
+  await show(
+    context,
+    flags,
+    { source, replaced, ...done },
+    () => `${formatData(done.of)} on ${done.nodeName}: ${verb} from ${source}\n${undo}`,
+  );
+  await awaitUsers(invocation, [done], before);
+}
+
+/** `before` is the namespace before the restores. */
+export async function awaitUsers(
+  invocation: Invocation,
+  restores: readonly SnapshotOperation[],
+  before: readonly ListedDeployment[],
+): Promise<void> {
+  const { client, context, flags } = invocation;
+  const progress = new Progress(invocation);
+  const running: string[] = [];
+  for (const done of restores) {
+    const users = await waitForUsers(client, done, before, {
+      signal: context.console.interrupted,
+      timeoutMs: flags.timeout,
+      onPoll: (state) => progress.show(state),
+    }).finally(() => progress.clear());
+    running.push(...users.filter((name) => !running.includes(name)));
+  }
+  if (flags.json !== true && running.length > 0) await context.console.write(`${joined(running)}: running\n`);
+}
