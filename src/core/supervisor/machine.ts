@@ -31,7 +31,7 @@ import {
 import { applyGrant, applyLeaseFailure, initialLease, stopIfLeaseExpiring } from "./promises/lease.ts";
 import type {
   PromiseEntryView,
-  HeldPromise,
+  HeldPromise, HoldReason,
   SupervisorEffect,
   SupervisorInput,
   ObservedContainer,
@@ -55,6 +55,7 @@ import { markAttached } from "./containers/attach-wait.ts";
 import { applySleepInput } from "./sleep/steps.ts";
 import type { MountInput } from "./mounts/protocol.ts";
 import { applyMountInput } from "./mounts/steps.ts";
+import { hasBindMounts } from "./containers/restore-hold.ts";
 
 type Input<Kind extends SupervisorInput["kind"]> = Extract<SupervisorInput, { readonly kind: Kind }>;
 
@@ -99,7 +100,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
       return [];
     }
     if (!this.#isStarted && input.kind === "hold") {
-      this.#table.hold(input.isHeld);
+      this.#table.hold(input.reason, input.isHeld);
       return [];
     }
     assert(
@@ -142,11 +143,10 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
   }
 
   /**
-   * Returns true once the selected replicas, halted by a `hold` input for a volume move, can no longer write
-   * to their volumes.
+   * Returns true once the selected replicas, stopped by a `hold` input, can no longer write to their volumes.
    */
-  isQuiesced(isSelected: (terms: PromiseTerms) => boolean): boolean {
-    return this.#table.instances.values().every((one) => !isSelected(one.entry.terms) || isQuiesced(one));
+  isQuiesced(reason: HoldReason, isSelected: (terms: PromiseTerms) => boolean): boolean {
+    return this.#table.instances.values().every((one) => !isSelected(one.entry.terms) || (reason === "move" ? isQuiesced(one) : !hasBindMounts(one)));
   }
 
   /** Returns the replicas that have a role, and whose containers run or may yet start. */
@@ -247,7 +247,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
       case "halt":
         return this.#table.halt();
       case "hold":
-        return this.#table.hold(input.isHeld);
+        return this.#table.hold(input.reason, input.isHeld);
       case "freeze":
         return this.#pass.freeze(input.roleOf, now);
       case "stop-all":

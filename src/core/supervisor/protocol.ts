@@ -53,7 +53,7 @@ export interface ContainerEntry extends VmStart {
    * While the flag is set, a restarted container is ready without waiting again.
    */
   readonly isPortSilent?: boolean;
-  /** True from the decision to stop the container for a sleep until its next start, which is no restart. */
+  /** True from the decision to stop the container for a sleep or a restore until its next start, which is no restart. */
   readonly awaitsWake?: boolean;
   readonly phase: ContainerPhase;
   readonly ready: boolean;
@@ -382,10 +382,10 @@ export type SupervisorInput =
   | { readonly kind: "halt" }
   /**
    * Stops the containers of the matching promises, including promises admitted later, while their volumes are
-   * moved. The promises stay in the promise table. The hold applies until the next `hold` input. This input
-   * may arrive before `start`.
+   * moved or restored. The promises stay in the promise table. The hold applies until the next `hold` input
+   * with the same reason. This input may arrive before `start`.
    */
-  | { readonly kind: "hold"; readonly isHeld: (terms: PromiseTerms) => boolean }
+  | { readonly kind: "hold"; readonly reason: HoldReason; readonly isHeld: (terms: PromiseTerms) => boolean }
   /**
    * Names the users of the volumes that snapshots are reading, including promises admitted later. Applies until
    * the next `freeze` input.

@@ -22,6 +22,11 @@ export function beginsUpdate({ kind, cause }: HistoryEvent): boolean {
   );
 }
 
+/** Returns whether the node has stopped the replica because of its volumes. */
+export function isStoppedForData({ cause }: HistoryEvent): boolean {
+  return isCause(cause, "stopped-for-move", "stopped-for-restore", "volume-unavailable", "volume-converting");
+}
+
 export function isRestart({ kind, cause }: HistoryEvent): boolean {
   return kind === "declared" && isCause(cause, "restart");
 }

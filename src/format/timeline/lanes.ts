@@ -1,7 +1,6 @@
 /** Computes each replica's states over the course of an incident. */
-import { isCause } from "../../model/causes/parse.ts";
 import { sanitize } from "../../model/sanitize.ts";
-import { hasEndedBadly } from "./causes.ts";
+import { hasEndedBadly, isStoppedForData } from "./causes.ts";
 import type { Lane, NodeNames, Segment } from "./incident.ts";
 import { lastSeenAfterMs, type TimedEvent } from "./event-groups.ts";
 
@@ -37,7 +36,7 @@ export function lanesOf(moments: readonly TimedEvent[], names: NodeNames): reado
 }
 
 function stateOf(moment: TimedEvent): Segment["state"] | undefined {
-  if (isCause(moment.cause, "stopped-for-move", "volume-unavailable", "volume-converting")) return "ended";
+  if (isStoppedForData(moment)) return "ended";
   return hasEndedBadly(moment) ? "failing" : states.get(moment.kind);
 }
 

@@ -2,7 +2,7 @@
 import { findCause, isCause } from "../../model/causes/parse.ts";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import { sanitize } from "../../model/sanitize.ts";
-import { previousExit, formatExit, isDeath, causeDetail } from "./causes.ts";
+import { previousExit, formatExit, isDeath, causeDetail, isStoppedForData } from "./causes.ts";
 import type { NodeNames, Step } from "./incident.ts";
 import { lastSeenAfterMs, type TimedEvent } from "./event-groups.ts";
 import { formatCause, formatKind } from "../event-cause.ts";
@@ -65,8 +65,7 @@ export function formatStep(event: HistoryEvent, names: NodeNames): string {
       return `${node} refused ${replica}${why}`;
     case "starting":
     case "running": {
-      if (isCause(event.cause, "stopped-for-move", "volume-unavailable", "volume-converting"))
-        return `${replica} on ${node} is ${news}`;
+      if (isStoppedForData(event)) return `${replica} on ${node} is ${news}`;
       const does = `${replica} ${event.kind === "starting" ? "starts" : "runs"} on ${node}`;
       const end = previousExit(event);
       return end === undefined ? `${does}${why}` : `${does} again after ${formatExit("it", end)}`;
@@ -82,7 +81,7 @@ export function formatStep(event: HistoryEvent, names: NodeNames): string {
     case "limited":
       return `${replica} hit a limit on ${node}${why}`;
     case "backoff":
-      return isCause(event.cause, "stopped-for-move", "volume-unavailable", "volume-converting")
+      return isStoppedForData(event)
         ? `${replica} on ${node} is ${news}`
         : formatExit(`${replica} on ${node}`, event.cause);
     case "completed":

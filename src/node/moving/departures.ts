@@ -153,7 +153,7 @@ export class Departures {
       .filter(({ terms }) => isAffected(terms))
       .map(({ terms: { template } }) => template.stopTimeoutMs * template.containers.length);
     const until = clock.now() + Math.max(0, ...stopsMs) + stopGraceMs;
-    while (!signal.aborted && !(await promiseTable.isStill(isAffected))) {
+    while (!signal.aborted && !(await promiseTable.isStill("move", isAffected))) {
       if (clock.now() > until) return { kind: "failed", reason: "a replica did not stop in time" };
       await pause(clock, pollIntervalMs, signal);
     }

@@ -58,6 +58,7 @@ export class Fence {
     if (text === this.#lastHold) return;
     this.#lastHold = text;
     promiseTable.hold(
+      "move",
       (terms) =>
         placesOf(terms).some(({ key }) => held.has(key)) ||
         claimsOf(terms).some((key) => forwardings.has(key)),

@@ -6,6 +6,7 @@
 import { causeText, type Cause } from "../../model/causes/cause.ts";
 import type {
   HeldPromise,
+  HoldReason,
   SupervisorEffect,
   SupervisorEvent,
   SupervisorInput,
@@ -398,19 +399,19 @@ export class PromiseTableDriver {
   }
 
   /**
-   * Stops the containers of the promises that match `isHeld`, as a volume move requires. Promises that were
-   * held by the previous call but no longer match are resumed.
+   * Stops the containers of the promises that match `isHeld`. Promises that were held by the previous call
+   * with this reason but no longer match are resumed.
    */
-  hold(isHeld: (terms: PromiseTerms) => boolean): void {
-    this.#lane.feed({ kind: "hold", isHeld });
+  hold(reason: HoldReason, isHeld: (terms: PromiseTerms) => boolean): void {
+    this.#lane.feed({ kind: "hold", reason, isHeld });
   }
 
   /**
    * Resolves with whether the containers of the matching promises have stopped and can no longer write. Waits
    * until that state is durable.
    */
-  isStill(matches: (terms: PromiseTerms) => boolean): Promise<boolean> {
-    return this.#lane.readDurable(() => this.#machine.isQuiesced(matches));
+  isStill(reason: HoldReason, matches: (terms: PromiseTerms) => boolean): Promise<boolean> {
+    return this.#lane.readDurable(() => this.#machine.isQuiesced(reason, matches));
   }
 
   /** Returns promises to their cohorts, which reschedule the replicas. */

@@ -46,6 +46,7 @@ export function containerEnded(
 /** Warns about a container that needed SIGKILL for a sleep, because a wake waits for the stop to finish. */
 function noteSlowStop(instance: Instance, part: Part): void {
   const { desired, terms } = instance.entry;
+  if (instance.sleep === undefined) return;
   if (desired === "released" || part.ending?.sent !== "kill" || terms.template.stopTimeoutMs === 0) return;
   const timeout = formatDuration(terms.template.stopTimeoutMs);
   setPartMessage(instance, part, causeText("slow-stop", { timeout }));

@@ -23,6 +23,7 @@ import {
   type PromiseEntry,
   type PromiseTableRecord,
   type HeldPromise,
+  type HoldReason,
   type SupervisorInput,
   type Tombstone,
 } from "../protocol.ts";
@@ -50,7 +51,7 @@ export class PromiseTable {
   #nextOrder = 0;
   #isLeaving = false;
   #isHalting = false;
-  #isHeld: (terms: PromiseTerms) => boolean = () => false;
+  readonly #holds = new Map<HoldReason, (terms: PromiseTerms) => boolean>();
 
   constructor(options: SupervisorOptions) {
     this.#options = options;
@@ -207,15 +208,19 @@ export class PromiseTable {
     for (const instance of this.#instances.values()) instance.needsVisit = true;
   }
 
-  hold(isHeld: (terms: PromiseTerms) => boolean): void {
-    this.#isHeld = isHeld;
+  hold(reason: HoldReason, isHeld: (terms: PromiseTerms) => boolean): void {
+    this.#holds.set(reason, isHeld);
     for (const instance of this.#instances.values()) instance.needsVisit = true;
   }
 
-  /** Returns the reason why the instance must not run, or undefined if the instance may run. */
-  haltCauseOf({ entry }: Instance): Cause | undefined {
+  isHeld(reason: HoldReason, { entry }: Instance): boolean {
+    return this.#holds.get(reason)?.(entry.terms) === true;
+  }
+
+  /** Returns the reason why the instance must stop and unmount, if there is one. */
+  haltCauseOf(instance: Instance): Cause | undefined {
     if (this.#isHalting) return causeText("machine-shutdown");
-    return this.#isHeld(entry.terms) ? causeText("stopped-for-move") : undefined;
+    return this.isHeld("move", instance) ? causeText("stopped-for-move") : undefined;
   }
 
   /**

@@ -22,6 +22,7 @@ import { isAsleepOrWaking } from "../../../model/deployment/sleep.ts";
 import { timeoutReason } from "../sleep/listening.ts";
 import { awaitsPorts } from "../sleep/stages.ts";
 import { updateSleepStatus } from "../sleep/status.ts";
+import { isStoppedForRestore } from "../containers/restore-hold.ts";
 
 function reportOf(entry: PromiseEntry): InstanceReport {
   const problems = (entry.reported?.problems ?? []).concat(entry.sleepProblem ?? []);
@@ -188,7 +189,7 @@ export function updateReport(
     instance.startingReportAt = undefined;
     return;
   }
-  if (phase === "starting") {
+  if (phase === "starting" && !isStoppedForRestore(instance)) {
     instance.startingReportAt ??= now + options.startingReportDelayMs;
     // If a report is due anyway, it must carry the current state under a new sequence number.
     if (now < instance.startingReportAt && !isReportDue(instance, now)) return;

@@ -26,16 +26,17 @@ function step(name: StepName): Move {
   return { kind: "step", step: name };
 }
 
-/**
- * Returns a container's next move. `isBlocked` means that an earlier promise of the same slot is still on the
- * node. `mayStart` means that the instance has a lease or needs none.
- */
-export function partMove(
-  instance: Instance,
-  part: Part,
-  now: Instant,
-  { isBlocked, mayStart }: { readonly isBlocked: boolean; readonly mayStart: boolean },
-): Move {
+export interface StartConditions {
+  /** An earlier promise of the same slot is still on the node. */
+  readonly isBlocked: boolean;
+  /** A restore replaces the directories that a created container has bind-mounted. */
+  readonly isRestoring: boolean;
+  /** The instance is not held, and has a lease or needs none. */
+  readonly mayStart: boolean;
+}
+
+/** Returns a container's next move. */
+export function partMove(instance: Instance, part: Part, now: Instant, conditions: StartConditions): Move {
   const isReleased = instance.entry.desired === "released";
   if (part.inFlight !== undefined)
     return isObsolete(instance, part.inFlight.step) && !part.isAborting ? { kind: "abort" } : idle;
@@ -50,7 +51,7 @@ export function partMove(
   if (part.state.kind === "ended" && part.state.remains === "doubtful") return step("remove");
   return isCompleted(instance) || entryOf(instance, part).isDone
     ? idle
-    : startMove(instance, part, { isBlocked, mayStart });
+    : startMove(instance, part, conditions);
 }
 
 /** Returns true for a step that may take long, and whose result is no longer needed. */
@@ -70,10 +71,10 @@ function closingMove({ mounts }: Instance, { state, ending }: Part): Move | unde
 function startMove(
   instance: Instance,
   part: Part,
-  { isBlocked, mayStart }: { readonly isBlocked: boolean; readonly mayStart: boolean },
+  { isBlocked, isRestoring, mayStart }: StartConditions,
 ): Move {
   const { state } = part;
-  if (state.kind === "unsure") return step("remove");
+  if (state.kind === "unsure" || (state.kind === "created" && isRestoring)) return step("remove");
   if (isBlocked) return { kind: "blocked" };
   if (!part.hasImage && state.kind !== "created") return step("ensure-image");
   if (instance.endpoint !== "ready" || instance.inFlight !== undefined) return idle;

@@ -15,7 +15,7 @@ import { awaitsThaw, excuseFreeze } from "../containers/freeze.ts";
 import { haltNext } from "../containers/halt.ts";
 import type { ContainerRun, RoleOf, SupervisorEffect } from "../protocol.ts";
 import { stopIfLeaseExpiring, leaseDueAt, mayStart, noteWaiting, takeDueRequest } from "../promises/lease.ts";
-import { lacksNetwork, laneOf, networkMove, partMove, type Move } from "./next-step.ts";
+import { lacksNetwork, laneOf, networkMove, partMove, type Move, type StartConditions } from "./next-step.ts";
 import type { SupervisorOptions } from "../options.ts";
 import type { Lane, Part, StepInFlight } from "../containers/part.ts";
 import { activeProbes, probeBegun } from "../health/probes.ts";
@@ -29,6 +29,7 @@ import { beginSleepStep, nextSleepStep } from "../sleep/steps.ts";
 import { advanceMounts, settleMounts, type MountPass } from "../mounts/steps.ts";
 import { awaitsUnmounts } from "../mounts/csi-order.ts";
 import { awaitsUsers, usersOf, volumeStopOf } from "../mounts/volume-users.ts";
+import { explainRestore, stopForRestore } from "../containers/restore-hold.ts";
 
 export interface PassPorts {
   readonly table: PromiseTable;
@@ -119,8 +120,10 @@ export class ReconcilePass {
       return this.#report(instance, effects);
     }
     if (halt !== undefined) haltNext(instance, halt, this.#now);
+    const isRestoring = table.isHeld("restore", instance);
+    stopForRestore(instance, isRestoring, this.#now);
     const blocker = table.blockerOf(instance);
-    const pass: MountPass & { readonly isBlocked: boolean } = {
+    const pass: MountPass & StartConditions = {
       now: this.#now,
       options: this.#options,
       effects,
@@ -128,12 +131,13 @@ export class ReconcilePass {
       isHalted: halt !== undefined,
       isBlocked: blocker !== undefined,
       blocker: blocker === undefined ? undefined : table.instances.get(blocker),
-      mayStart: halt === undefined && mayStart(instance, this.#now),
+      isRestoring,
+ mayStart: halt === undefined && !isRestoring && mayStart(instance, this.#now),
     };
     const { mounts } = instance;
     if (mounts !== undefined) settleMounts(instance, mounts, pass);
     const role = this.#roleInFreeze(instance.entry.terms);
-    wakeAt(instance, advanceStage(instance, pass.isHalted, this.#now));
+    wakeAt(instance, advanceStage(instance, pass.isHalted || isRestoring, this.#now));
     if (role !== "writer") this.#sleep(instance, effects);
     for (const part of instance.parts) {
       const move = partMove(instance, part, this.#now, pass);
@@ -144,6 +148,7 @@ export class ReconcilePass {
     }
     this.#executeMove(instance, undefined, networkMove(instance, this.#now, blocker !== undefined), effects);
     if (mounts !== undefined) advanceMounts(instance, mounts, pass);
+    explainRestore(instance, isRestoring);
     this.#report(instance, effects);
     if (instance.entry.phase === "stopped")
       wakeAt(instance, table.forgetStopped(instance, effects, this.#now));

@@ -33,6 +33,7 @@ export const replicaRows = {
   "restart-requested": { stored: "a restart was asked for", shown: "a restart was requested" },
   "machine-shutdown": "its machine was shut down",
   "stopped-for-move": "stopped while its data moves",
+  "stopped-for-restore": "stopped while its data is restored",
   "sidecar-stopped": {
     stored: "stopped because the other containers have ended",
     shown: "stopped because the other containers exited",
