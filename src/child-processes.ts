@@ -45,6 +45,8 @@ export const childProcesses = new Map<string | undefined, ChildMain>([
   ["internal-registry", registryMain],
   // Restores a fleet from a backup, after checking whether the original fleet is still running.
   ["internal-restore", () => restoreMain(requestJoin)],
+  // Swaps the directories of volumes for a restore.
+  ["internal-swap", async () => (await import("./adapters/volumes/restore/swap-child.ts")).swapMain()],
   // Unpacks an image layer.
   ["internal-unpack", unpackMain],
   // Extracts the WebAssembly runner from the executable.

@@ -76,6 +76,8 @@ import { memoryCsiHost, type MemoryCsiOptions } from "../../src/adapters/csi/mem
 import { MemoryCsiStorage } from "../../src/adapters/csi/memory-csi-storage.ts";
 import { MemoryScratch } from "../../src/adapters/scratch/memory-scratch.ts";
 import type { Resources } from "../../src/model/deployment/spec.ts";
+import { MemorySwaps } from "../../src/adapters/volumes/restore/memory-swaps.ts";
+import type { VolumeSwaps } from "../../src/ports/volume-swaps.ts";
 
 /**
  * Test doubles that wrap or replace a node's adapters, for example to verify that the checkers detect a bug.
@@ -90,6 +92,7 @@ export interface Doubles {
   readonly prober?: (prober: Prober, node: SimulatedNode) => Prober;
   readonly overlay?: (overlay: Overlay, node: SimulatedNode) => Overlay;
   readonly disks?: (disks: ReplicatedDisks, node: SimulatedNode) => ReplicatedDisks;
+  readonly swaps?: (swaps: VolumeSwaps) => VolumeSwaps;
   /** Accepts port-forwarded connections to containers, instead of the default echo server. */
   readonly connect?: (port: number, node: SimulatedNode) => Promise<ReturnType<typeof echoSession>>;
 }
@@ -400,6 +403,7 @@ export class World {
         volumes: node.volumes,
         scratch: node.scratch,
         remoteVolumes: node.remoteVolumes,
+        swaps: (doubles?.swaps ?? ((real) => real))(new MemorySwaps({ ...node, clock })),
         copier: new MemoryCopier({ volumes: node.volumes, clock }),
         snapshots: new MemorySnapshots({ volumes: node.volumes, clock }),
         disks: doubles?.disks?.(disks, node) ?? disks,

@@ -26,6 +26,7 @@ import type { MachineNetwork } from "./network/machine-network.ts";
 import type { RemoteVolumes } from "../ports/remote-volumes.ts";
 import type { CsiHost } from "../ports/csi.ts";
 import type { ScratchStore } from "../ports/scratch-store.ts";
+import type { VolumeSwaps } from "../ports/volume-swaps.ts";
 
 export interface AgentPorts {
   readonly transport: Transport;
@@ -44,6 +45,7 @@ export interface AgentPorts {
   readonly volumes: VolumeStore;
   readonly copier: VolumeCopier;
   readonly snapshots: SnapshotStore;
+  readonly swaps: VolumeSwaps;
   readonly scratch: ScratchStore;
   readonly remoteVolumes: RemoteVolumes;
   /** Undefined if this machine cannot keep copies of replicated volumes. */

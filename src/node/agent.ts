@@ -111,6 +111,7 @@ export class Agent implements NodeApi {
     await modules.loadedImages.record.start();
     this.images.start();
     await modules.network?.start();
+    await modules.restoreRecovery.start();
     await modules.volumeMoves.start();
     await modules.promiseTable.start();
     await renewOwnImages(modules.promiseTable, this.#ports.images);
@@ -173,6 +174,7 @@ export class Agent implements NodeApi {
     modules.loadedImages.close();
     modules.directory.close();
     modules.promiseTable.close();
+    modules.restoreRecovery.close();
     modules.replication?.close();
     modules.reachability.close();
     modules.routing?.close();

@@ -76,6 +76,7 @@ export { missingForCopies, unusableForCopies } from "../adapters/replicated-disk
 export { hasWorkloads } from "../adapters/runtimes/monitored/cgroups/helper-processes.ts";
 export { missingByRuntime } from "../adapters/runtimes/detect-runtimes.ts";
 import { LocalScratch } from "../adapters/scratch/local-scratch.ts";
+import { LocalSwaps } from "../adapters/volumes/restore/local-swaps.ts";
 
 export interface RunningNode {
   readonly api: NodeApi;
@@ -313,6 +314,10 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       ...openVolumes({
         root: join(dataDirectory, "volumes"),
         command: [...options.selfCommand, "internal-move"],
+      }),
+      swaps: new LocalSwaps({
+        root: join(dataDirectory, "volumes"),
+        command: [...options.selfCommand, "internal-swap"],
       }),
       scratch: new LocalScratch(join(dataDirectory, "scratch")),
       remoteVolumes: new KernelRemoteVolumes({

@@ -67,6 +67,7 @@ import { PendingWrites } from "./cohorts/routing/write-deadline.ts";
 import { DeploymentReads } from "./requests/deployments/deployment-reads.ts";
 import { listDeployments } from "./requests/deployments/list-records.ts";
 import { Snapshots } from "./snapshots/snapshots.ts";
+import { RestoreRecovery } from "./snapshots/restore/recovery.ts";
 
 /** Callbacks from the modules to the agent. */
 export interface ModuleEvents {
@@ -107,6 +108,7 @@ export class Modules {
   readonly recovery: Recovery;
   readonly requests: Requests;
   readonly volumeMoves: VolumeMoves;
+  readonly restoreRecovery: RestoreRecovery;
   readonly snapshots: Snapshots;
   /** Undefined if this machine cannot keep copies of replicated volumes. */
   readonly replication: Replication | undefined;
@@ -142,10 +144,7 @@ export class Modules {
     this.routing = opened.routing;
     this.reachability = opened.reachability;
     const ports = (this.ports = { ...metered, discovery, transport });
-    const view: FleetView = {
-      fleetPrefix: options.fleetPrefix,
-      member: (id) => withEffectiveStatus(this.membership.remembered(id), options.id),
-    };
+    const view = this.#createView();
     const policy = createSpreadPolicy(createRng(seed()));
     const fleet = (): Members => this.fleetSnapshot();
     const directory = (this.directory = this.#createDirectory(seed()));
@@ -164,7 +163,9 @@ export class Modules {
     ports.images.emptyDevicesWhile(() => this.access.hasEditor());
     this.cloneDetector = this.#createCloneDetector();
     this.promiseTable = this.#createTable({ ...data, cohortRecordOf });
-    this.promiseTable.mounts.register(new RemoteMounter(ports));
+    this.restoreRecovery = new RestoreRecovery(ports);
+    for (const one of [this.restoreRecovery, new RemoteMounter(ports)])
+      this.promiseTable.mounts.register(one);
     this.metaGossip = this.#createMetaGossip();
     this.blobSharing = this.#createBlobSharing(dependencies);
     this.images = this.#createImages();
@@ -180,11 +181,12 @@ export class Modules {
       namespaces: this.namespaces,
       view,
       promiseTable: this.promiseTable,
+      restoreRecovery: this.restoreRecovery,
       availability,
       labelsAndTaints,
       runtimes: this.runtimes,
     };
-    this.replication = this.#createReplication(parts, reads);
+    const replication = (this.replication = this.#createReplication(parts, reads));
     const isSearching = (): boolean => this.membership.isSearching;
     const writes = (this.writes = new PendingWrites(ports.clock));
     const bootstrapPorts = { ...parts, writes, policy, fleet, isSearching, nodeImages: this.images };
@@ -218,7 +220,8 @@ export class Modules {
     const change = deployments.change.bind(deployments);
     this.volumeMoves = new VolumeMoves({ ...parts, fleet, deployments, change });
     const refuseMoving = this.volumeMoves.refuseMoving.bind(this.volumeMoves);
-    this.snapshots = new Snapshots({ ...parts, quota: deployments.gate, deployments, refuseMoving });
+    const quota = deployments.gate;
+    this.snapshots = new Snapshots({ ...parts, replication, quota, deployments, refuseMoving });
     this.configs = new Configs({ ...bootstrapPorts, deployments, repository });
     this.watchService = this.#createWatchService(view);
     this.#register();
@@ -290,6 +293,13 @@ export class Modules {
 
     peers.handleRaw(cloneCheckMethod, async (from, payload) => this.cloneDetector.respond(from, payload));
     peers.handleRaw(pushPullMethod, async (_from, payload) => this.membership.receivePushPull(payload));
+  }
+
+  #createView(): FleetView {
+    return {
+      fleetPrefix: this.#options.fleetPrefix,
+      member: (id) => withEffectiveStatus(this.membership.remembered(id), this.#options.id),
+    };
   }
 
   #createLoadedImages(reads: DeploymentReads): LoadedImages {

@@ -40,6 +40,14 @@ export interface SnapshotControl extends CopyControl {
   readonly captured: () => void;
 }
 
+/** `extract` has found the marker of a restore (volume-swaps.ts), so the volumes may be half swapped. */
+export class UnfinishedRestoreError extends VolumeError {
+  constructor() {
+    const detail = "the image has an unfinished restore, which the next start of its replica completes";
+    super(detail, { code: "failed", volume: "", detail });
+  }
+}
+
 export interface VolumeUsage {
   readonly sizeBytes: number;
   readonly usedBytes: number;

@@ -10,6 +10,7 @@ import {
   blockBytes,
   DamagedFileSystemError,
   SnapshotInterruptedError,
+  UnfinishedRestoreError,
   type CopyId,
   type LinkTarget,
   type MountMode,
@@ -134,6 +135,13 @@ export class MemoryDisks implements ReplicatedDisks {
   async extract(id: CopyId, into: VolumeDirectories): Promise<void> {
     for (const [volume, path] of into) {
       const { image } = await this.#slowly(() => this.#intactCopy(this.#unusedCopy(id).id));
+      if (
+        image
+          .filesOf(".snapshots")
+          .keys()
+          .some((name) => name.endsWith("/restore.json"))
+      )
+        throw new UnfinishedRestoreError();
       const files = this.#filesAt(id, path);
       files.clear();
       for (const [name, text] of image.filesOf(volume)) await this.#slowly(() => files.set(name, text));

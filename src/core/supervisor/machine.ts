@@ -31,7 +31,8 @@ import {
 import { applyGrant, applyLeaseFailure, initialLease, stopIfLeaseExpiring } from "./promises/lease.ts";
 import type {
   PromiseEntryView,
-  HeldPromise, HoldReason,
+  HeldPromise,
+  HoldReason,
   SupervisorEffect,
   SupervisorInput,
   ObservedContainer,
@@ -146,7 +147,11 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
    * Returns true once the selected replicas, stopped by a `hold` input, can no longer write to their volumes.
    */
   isQuiesced(reason: HoldReason, isSelected: (terms: PromiseTerms) => boolean): boolean {
-    return this.#table.instances.values().every((one) => !isSelected(one.entry.terms) || (reason === "move" ? isQuiesced(one) : !hasBindMounts(one)));
+    return this.#table.instances
+      .values()
+      .every(
+        (one) => !isSelected(one.entry.terms) || (reason === "move" ? isQuiesced(one) : !hasBindMounts(one)),
+      );
   }
 
   /** Returns the replicas that have a role, and whose containers run or may yet start. */

@@ -394,6 +394,8 @@ export type SupervisorInput =
   /** The node is leaving the fleet. All promises are released, and no more are admitted. */
   | { readonly kind: "stop-all"; readonly reason: Cause };
 
+export type HoldReason = "move" | "restore";
+
 /** A reader has only read-only mounts of the volumes. */
 export type VolumeRole = "writer" | "reader";
 export type RoleOf = (terms: PromiseTerms) => VolumeRole | undefined;

@@ -40,6 +40,7 @@ export const adviceCommands: Readonly<Record<Advice["kind"], string>> = {
   restart: "restart",
   resume: "rollout resume",
   stop: "stop",
+  start: "start",
   delete: "delete",
   recover: "recover",
   "recover-exclusive": "recover",
@@ -132,6 +133,7 @@ function argumentsOf(advice: Advice): readonly string[] {
     case "end-run":
       return advice.deployment === undefined ? [] : [advice.deployment];
     case "stop":
+    case "start":
       return inNamespace(advice.deployment, "--namespace");
     case "recover-exclusive":
       return [...inNamespace(advice.deployment), "--may-run-twice"];

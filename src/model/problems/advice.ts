@@ -40,6 +40,7 @@ export const deploymentAdviceKinds = [
   "restart",
   "resume",
   "stop",
+  "start",
   "delete",
   "recover",
   "recover-exclusive",

@@ -54,6 +54,8 @@ export interface DiagnosisContext {
  * `attention`.
  */
 const transitionGraceMs = 15_000;
+/** A replica that is stopped for a restore waits for the slowest user of its volumes. */
+const restoreGraceMs = 300_000;
 /**
  * A restarted container is healthy again once it has run this long per restart, counting at most
  * `restartsCountedMax` restarts.
@@ -298,7 +300,8 @@ function ofReplica(
   const deployment = deploymentName(view);
   // Use the absolute value, so that a clock that is hours ahead does not keep a past problem alive for hours.
   const agoMs = Math.abs(nowMs - replica.sinceMs);
-  const need = agoMs < transitionGraceMs && replica.sleep !== "timed-out" ? "time" : "attention";
+  const graceMs = isCause(replica.message, "stopped-for-restore") ? restoreGraceMs : transitionGraceMs;
+  const need = agoMs < graceMs && replica.sleep !== "timed-out" ? "time" : "attention";
   const isAwaited = view.obstacles?.some((one) => one.kind === "data-away" && one.nodeName === nodeName);
   if (phase === "broken" && isAwaited === true) return undefined;
   if (phase === "broken")

@@ -21,13 +21,15 @@ import { checkPeer } from "./handover.ts";
 import { Link } from "./link.ts";
 import { copyIdOf, type LocalCopies } from "./local-copies.ts";
 import { PeriodicSync } from "./periodic-sync.ts";
-import { isFleetBehind, type ReplicationPorts } from "./replication-ports.ts";
+import { isFleetBehind, type MountedImage, type ReplicationPorts } from "./replication-ports.ts";
 import { errorLengthMax } from "./secondary.ts";
 import { Verifier } from "./verifier.ts";
 import { warningsOf } from "./warnings.ts";
 import type { ResyncProgress } from "../../model/views.ts";
 import { commandOf } from "../../model/problems/advice-text.ts";
+import { unlessAborted } from "../../model/unless-aborted.ts";
 
+const unmounted = "the volume is no longer mounted on this node";
 const usageIntervalMs = 10_000;
 
 export interface PrimaryPorts extends ReplicationPorts {
@@ -64,7 +66,9 @@ export class Primary {
   #grownBytes: number | undefined;
   #failure: Cause | undefined;
   #lacksWriteThrough = false;
-  #isReady = false;
+  readonly #ended = new AbortController();
+  /** Set once the replica may start. */
+  #image: MountedImage | undefined;
   #isClosing = false;
   #isStopped = false;
 
@@ -84,7 +88,11 @@ export class Primary {
   }
 
   get isUsable(): boolean {
-    return this.#isReady && !this.#isStopped && !this.#isClosing;
+    return this.image !== undefined;
+  }
+
+  get image(): MountedImage | undefined {
+    return this.#ended.signal.aborted ? undefined : this.#image;
   }
 
   get resyncProgress(): ResyncProgress | undefined {
@@ -97,11 +105,24 @@ export class Primary {
     signal.addEventListener("abort", () => this.#ready.resolve(), { once: true });
     await this.#ready.promise;
     if (this.#failure !== undefined) throw new Error(this.#failure);
+    const ended = AbortSignal.any([signal, this.#ended.signal]);
+    if (!ended.aborted) this.#image ??= await unlessAborted(ended, this.#completeRestores());
+  }
+
+  /** B4: neither the replica nor a guest gets a directory of a half-restored image. */
+  async #completeRestores(): Promise<MountedImage> {
+    const { disks, restoreRecovery } = this.#ports;
+    const path = (await disks.status(this.#id))?.path;
+    if (path === undefined) throw new Error(unmounted);
+    const image = { image: path, signal: this.#ended.signal, usage: () => disks.usage(this.#id) };
+    await restoreRecovery.complete(image);
+    return image;
   }
 
   /** Unmounts. The machine keeps running meanwhile, because the unmount may wait for a lost secondary. */
   async close(beforeUnmount: () => Promise<void>): Promise<void> {
     this.#isClosing = true;
+    this.#ended.abort(new Error(unmounted));
     await beforeUnmount();
     this.#periodicSync.stop();
     // The unmount cannot close a pending copy, and the next start would then outdate that copy.
@@ -124,6 +145,7 @@ export class Primary {
   /** Stops making decisions. The mount and its link stay. */
   stop(): void {
     this.#isStopped = true;
+    this.#ended.abort(new Error(this.#failure ?? unmounted));
     this.#periodicSync.stop();
     this.#cancelTimer?.();
     this.#verifier.update(undefined);
@@ -191,7 +213,6 @@ export class Primary {
         return this.#feed({ kind: "upkeep-ended", ...(await failureOf(this.#grow(effect.sizeBytes, link))) });
       }
       case "ready":
-        this.#isReady = true;
         return this.#ready.resolve();
       case "link-lost":
         return this.#logger.warn("the second copy is not current; retrying", { cause: effect.cause });

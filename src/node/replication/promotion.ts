@@ -19,7 +19,12 @@ import {
   type SlotCopies,
 } from "../../model/storage/replication.ts";
 import { pause } from "../../ports/clock.ts";
-import { DamagedFileSystemError, type CopyId, type StoredCopy } from "../../ports/replicated-disks.ts";
+import {
+  DamagedFileSystemError,
+  UnfinishedRestoreError,
+  type CopyId,
+  type StoredCopy,
+} from "../../ports/replicated-disks.ts";
 import { MachineMountError } from "../promises/mounts/volume-mounter.ts";
 import { checkMachine, DataSearch } from "./data-search.ts";
 import { checkPeer, type Handovers, type PeerReport } from "./handover.ts";
@@ -29,6 +34,7 @@ import { copyIdOf, trusted, type LocalCopies } from "./local-copies.ts";
 import { PlainVolumes, volumeNamesOf } from "./plain-volumes.ts";
 import type { MountOptions } from "./primary.ts";
 import { isFleetBehind, type ReplicationPorts } from "./replication-ports.ts";
+import { defined } from "../../model/assert.ts";
 
 export interface PromotionPorts extends ReplicationPorts {
   readonly handovers: Handovers;
@@ -114,11 +120,26 @@ export class Promotion {
     checkPerReplica(this.#terms, found.volumes);
     const before = found.conversion === "importing" ? await this.#plain.settle(found) : found;
     const metadata = await this.#beginExport(record, before);
-    await this.#plain.extract(metadata);
+    await this.#extract(metadata);
     if ((await this.#request({ kind: "exported", basis: metadata.generation })).copies !== undefined)
       throw new Error("the deployment's record of the copies changed during the export");
     await this.#search.retire(await this.#copies.update(this.#id, { conversion: "exported" }));
     void discardAfterExport(this.#ports, metadata);
+  }
+
+  /** The image is about to expire, so the data that a restore has replaced must first become a snapshot (B4). */
+  async #extract(metadata: CopyMetadata): Promise<void> {
+    const { disks, restoreRecovery } = this.#ports;
+    try {
+      await this.#plain.extract(metadata);
+    } catch (error) {
+      if (!(error instanceof UnfinishedRestoreError)) throw error;
+      await this.#mountImage(newCheckpoint(this.#ports), { repairs: false });
+      const { path } = defined(await disks.status(this.#id), "the mount");
+      await restoreRecovery.finishAll({ image: path, signal: this.#signal });
+      await disks.unmount(this.#id);
+      await this.#plain.extract({ ...metadata, conversion: "exporting" });
+    }
   }
 
   /** Outdates the other copy. A failed extraction is retried in its generation, so that the log does not grow. */

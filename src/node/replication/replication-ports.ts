@@ -8,7 +8,7 @@ import type { CopiesRequest, CopiesResponse } from "../../model/storage/replicat
 import type { Clock } from "../../ports/clock.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import type { Logger } from "../../ports/logger.ts";
-import type { ReplicatedDisks } from "../../ports/replicated-disks.ts";
+import type { ReplicatedDisks, VolumeUsage } from "../../ports/replicated-disks.ts";
 import type { VolumeCopier } from "../../ports/volume-copier.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
@@ -19,8 +19,23 @@ import type { Peers } from "../peers/peers.ts";
 import type { MounterHost } from "../promises/mounts/volume-mounter.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Cause } from "../../model/causes/cause.ts";
+import type { SwapSite } from "../../ports/volume-swaps.ts";
+
+/** The mount of a primary. `signal` aborts when the mount fails or is about to end. */
+export interface MountedImage extends Required<SwapSite> {
+  readonly usage: () => Promise<VolumeUsage | undefined>;
+}
+
+/** The work that an interrupted restore has left in a mounted image. */
+export interface ImageRestores {
+  /** Completes the swaps. The replaced data is then saved in the background. */
+  complete(site: SwapSite): Promise<void>;
+  /** Also waits until the replaced data is saved. */
+  finishAll(site: SwapSite): Promise<void>;
+}
 
 export interface ReplicationPorts extends MounterHost {
+  readonly restoreRecovery: ImageRestores;
   readonly disks: ReplicatedDisks;
   readonly volumes: VolumeStore;
   readonly copier: Pick<VolumeCopier, "setAside">;

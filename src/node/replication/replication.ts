@@ -26,7 +26,7 @@ import { copyIdOf, LocalCopies, type Slot } from "./local-copies.ts";
 import { plainSinceMs, volumeNamesOf } from "./plain-volumes.ts";
 import { Primary } from "./primary.ts";
 import { Promotion, type PromotionSignals } from "./promotion.ts";
-import type { ReplicationPorts } from "./replication-ports.ts";
+import type { MountedImage, ReplicationPorts } from "./replication-ports.ts";
 import { Secondary } from "./secondary.ts";
 import type { ResyncProgress } from "../../model/views.ts";
 
@@ -213,6 +213,10 @@ export class Replication implements VolumeMounter {
     const id = copyIdOf(slot);
     const directory = await this.#copies.checks.unlessHung(id, this.#ports.disks.directory(id, name));
     return primary.isUsable ? directory : undefined;
+  }
+
+  mountedImage(slot: Slot): MountedImage | undefined {
+    return this.#primaries.get(copyIdOf(slot))?.image;
   }
 
   /** Adds a hook that is awaited before every unmount. After a rejection, the unmount is retried. */

@@ -49,7 +49,7 @@ interface Entry {
   view: SnapshotOperation;
 }
 
-class Cancellation extends ProblemError {}
+export class Cancellation extends ProblemError {}
 
 const roomPollMs = 100;
 const finishedMax = 100;

@@ -20,10 +20,12 @@ import { beginTimeoutMs, SnapshotRequests, type SnapshotRequestsPorts } from "./
 import type { Steps } from "./steps.ts";
 import { Transfers } from "./transfers.ts";
 import { SnapshotMounter } from "./mounter.ts";
+import { Restores, type RestoresPorts } from "./restore/restores.ts";
 
 export type SnapshotsPorts = SnapshotRequestsPorts &
   OperationsPorts &
   CopyPlainPorts &
+  RestoresPorts &
   CopyReplicatedPorts &
   Pick<PlansPorts, "quota" | "refuseMoving"> & {
     readonly promiseTable: PromiseTableDriver;
@@ -35,6 +37,7 @@ const planTimeoutMs = beginTimeoutMs - 5_000;
 
 export class Snapshots {
   readonly requests: SnapshotRequests;
+  readonly restores: Restores;
   readonly #ports: SnapshotsPorts;
   readonly #operations: Operations;
   readonly #transfers: Transfers;
@@ -42,6 +45,7 @@ export class Snapshots {
 
   constructor(ports: SnapshotsPorts) {
     this.#ports = ports;
+    this.restores = new Restores(ports);
     const mounter = new SnapshotMounter({
       snapshots: ports.snapshots,
       importOf: (id) => this.importOf(id),
@@ -85,6 +89,7 @@ export class Snapshots {
 
   /** Throws ProblemError during a snapshot or a restore of the volume. */
   refuseBusy(volume: OwnedVolume): void {
+    this.#ports.restoreRecovery.refuseUnfinished();
     this.#operations.refuseBusy(volumeKey(volume));
   }
 
@@ -109,8 +114,8 @@ export class Snapshots {
       copy: (data, work, withinMs) =>
         data.slot === undefined ? copyPlain(ports, data, work, withinMs) : copyReplicated(ports, data, work),
 
-      checkReplace: missing,
-      replace: missing,
+      checkReplace: (data, bytes) => this.restores.check(data, bytes).then(() => 0),
+      replace: (data, replaced, work) => this.restores.replace(data, replaced, work),
 
       install: missing,
     };
@@ -160,6 +165,7 @@ export class Snapshots {
       const plan = await planning;
       const check = (): void => {
         plan.check();
+        this.#ports.restoreRecovery.refuseUnfinished();
         if (clock.now() > deadline)
           throw new ProblemError({
             code: "unreachable",

@@ -11,6 +11,7 @@ import type { CopyMetadata, ImageFault } from "../../../model/storage/replicatio
 import {
   DamagedFileSystemError,
   SnapshotInterruptedError,
+  UnfinishedRestoreError,
   type CopyId,
   type LinkTarget,
   type MountMode,
@@ -455,6 +456,7 @@ function errorClassOf(cause: unknown): typeof VolumeError {
 }
 
 function copyError(verb: string, id: CopyId, cause: unknown): VolumeError {
+  if (cause instanceof UnfinishedRestoreError) return cause;
   const detail = errorMessage(cause);
   return new (errorClassOf(cause))(
     `cannot ${verb} copy ${id}: ${detail}`,

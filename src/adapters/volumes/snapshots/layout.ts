@@ -8,13 +8,30 @@
  */
 import { lstat } from "node:fs/promises";
 import { join } from "node:path";
+import * as v from "valibot";
 import { snapshotIdPattern } from "../../../model/storage/snapshot.ts";
 import { ifExists, namesIn } from "../local-volumes.ts";
 import { isVolumeName } from "../volume-name.ts";
 
 type SnapshotPaths = Readonly<Record<"top" | "data" | "scratch" | "record" | "marker", string>>;
 
-function snapshotsDirectory(root: string): string {
+export const recordSchema = v.object({
+  id: v.string(),
+  of: v.object({
+    namespace: v.string(),
+    name: v.exactOptional(v.string()),
+    replica: v.exactOptional(v.number()),
+    volume: v.exactOptional(v.string()),
+  }),
+  name: v.string(),
+  atMs: v.number(),
+  volumes: v.array(v.string()),
+  perReplica: v.exactOptional(v.array(v.string())),
+  isOperatorOnly: v.exactOptional(v.literal(true)),
+  by: v.exactOptional(v.string()),
+});
+
+export function snapshotsDirectory(root: string): string {
   return join(root, ".snapshots");
 }
 

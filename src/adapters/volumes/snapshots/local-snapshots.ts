@@ -16,7 +16,7 @@ import { LocalCopy, type CopiedTree } from "../passes/local-copy.ts";
 import { acknowledge, receivePasses, SendingProcess } from "../passes/move-process.ts";
 import { treeName } from "../passes/records.ts";
 import { checkVolumePath, wrapErrors } from "../volume-name.ts";
-import { snapshotIds, snapshotPaths, volumeDirectory, volumePath } from "./layout.ts";
+import { recordSchema, snapshotIds, snapshotPaths, volumeDirectory, volumePath } from "./layout.ts";
 
 /**
  * The reserve for live volumes. By default, image pulls stop when less than both 5 % and 10 GiB are free, so
@@ -26,21 +26,7 @@ const reserveShare = 0.1;
 const reserveBytesMax = 16 * 2 ** 30;
 const measureTimeoutMs = 3_600_000;
 
-const storedSchema = v.object({
-  id: v.string(),
-  of: v.object({
-    namespace: v.string(),
-    name: v.exactOptional(v.string()),
-    replica: v.exactOptional(v.number()),
-    volume: v.exactOptional(v.string()),
-  }),
-  name: v.string(),
-  atMs: v.number(),
-  volumes: v.array(v.string()),
-  isOperatorOnly: v.exactOptional(v.literal(true)),
-  by: v.exactOptional(v.string()),
-  bytes: v.number(),
-});
+const storedSchema = v.object({ ...recordSchema.entries, bytes: v.number() });
 
 export class LocalSnapshots implements SnapshotStore {
   readonly #root: string;

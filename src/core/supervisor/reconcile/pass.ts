@@ -132,7 +132,7 @@ export class ReconcilePass {
       isBlocked: blocker !== undefined,
       blocker: blocker === undefined ? undefined : table.instances.get(blocker),
       isRestoring,
- mayStart: halt === undefined && !isRestoring && mayStart(instance, this.#now),
+      mayStart: halt === undefined && !isRestoring && mayStart(instance, this.#now),
     };
     const { mounts } = instance;
     if (mounts !== undefined) settleMounts(instance, mounts, pass);

@@ -1,10 +1,10 @@
 /** Copies plain volumes into and out of an image that no daemon has open. */
-import { lstat, mkdir, realpath } from "node:fs/promises";
+import { lstat, mkdir, readdir, realpath } from "node:fs/promises";
 import { join } from "node:path";
 import { isErrno } from "../../../../linux/files.ts";
 import { runWithFreeDevice } from "../../../../linux/loop-device.ts";
 import { errorMessage } from "../../../../model/error-message.ts";
-import type { VolumeDirectories } from "../../../../ports/replicated-disks.ts";
+import { UnfinishedRestoreError, type VolumeDirectories } from "../../../../ports/replicated-disks.ts";
 import { removeMountPoint, runTool, toolCommand, waitForRelease } from "../tools.ts";
 import { imageName, mebibytes } from "./image-file.ts";
 
@@ -32,6 +32,7 @@ export async function importVolumes(copy: string, sizeBytes: number, from: Volum
 /** The journal must have been replayed. */
 export async function exportVolumes(copy: string, into: VolumeDirectories): Promise<void> {
   await withContent(copy, "ro", async (root) => {
+    await refuseUnfinishedRestore(root);
     for (const [volume, directory] of into) {
       const source = childPath(root, volume);
       const found = await lstat(source).catch((error: unknown) => {
@@ -50,6 +51,13 @@ export async function exportVolumes(copy: string, into: VolumeDirectories): Prom
       else await runTool("sync", target);
     }
   });
+}
+
+/** Looks for the marker that adapters/volumes/restore writes. */
+async function refuseUnfinishedRestore(root: string): Promise<void> {
+  if (!(await readdir(root)).includes(".snapshots")) return;
+  if ((await runTool("find", join(root, ".snapshots"), "-maxdepth", "2", "-name", "restore.json")) !== "")
+    throw new UnfinishedRestoreError();
 }
 
 async function withContent(

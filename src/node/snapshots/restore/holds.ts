@@ -1,0 +1,86 @@
+/** Stops the replicas that use the volumes of a restore. */
+import { formatDuration } from "../../../format/duration.ts";
+import type { PromiseTerms } from "../../../model/cohort/promise.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import { advise } from "../../../model/problems/advice-text.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
+import { pause, type Clock } from "../../../ports/clock.ts";
+import { unfinished } from "../../moving/fence.ts";
+import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
+import type { Work } from "../steps.ts";
+
+export interface HoldsPorts {
+  readonly promiseTable: PromiseTableDriver;
+  readonly clock: Clock;
+}
+
+export type PromiseFilter = (terms: PromiseTerms) => boolean;
+
+const pollMs = 20;
+const runWaitMs = 60_000;
+/** Extra time on top of the containers' stop timeouts. */
+const stopGraceMs = 30_000;
+
+export class Holds {
+  readonly #ports: HoldsPorts;
+  #filters: readonly PromiseFilter[] = [];
+
+  constructor(ports: HoldsPorts) {
+    this.#ports = ports;
+  }
+
+  /** Stops the matching replicas, including later ones, until the returned function is called. */
+  add(isHeld: PromiseFilter): () => void {
+    this.#set([...this.#filters, isHeld]);
+    return () => this.#set(this.#filters.filter((one) => one !== isHeld));
+  }
+
+  /**
+   * Waits for the active runs of jobs and one-offs, whose work a stop would lose or repeat. Services keep running,
+   * because a run may need them. New runs wait, and the caller must hold them before it calls the returned function.
+   */
+  async awaitRuns(isUser: PromiseFilter, { signal, note }: Work): Promise<() => void> {
+    const { promiseTable, clock } = this.#ports;
+    const isRun: PromiseFilter = (terms) =>
+      (terms.run ?? terms.template.oneOff) !== undefined && isUser(terms);
+    const runs = unfinished(promiseTable).filter(isRun);
+    const isEarlier: PromiseFilter = ({ id }) => runs.some((run) => run.id === id);
+    const release = this.add((terms) => isRun(terms) && !isEarlier(terms));
+    for (const name of new Set(runs.map(deploymentName)))
+      note(`the restore waits for a run of ${name} to end`);
+    for (const until = clock.now() + runWaitMs; ; await pause(clock, pollMs)) {
+      const run = unfinished(promiseTable).find(isEarlier);
+      if (run === undefined) return release;
+      if (clock.now() < until && !signal.aborted) continue;
+      release();
+      signal.throwIfAborted();
+      const deployment = deploymentName(run);
+      const kind = run.template.oneOff === undefined ? "end-run" : "delete";
+      throw new ProblemError({
+        code: "conflict",
+        message: `a run of ${deployment} still uses the volumes after ${formatDuration(runWaitMs)}`,
+        ...advise`try again when the run has ended, or end it with ${{ kind, deployment }}`,
+      });
+    }
+  }
+
+  /** Resolves when no container of these held replicas has a bind mount. */
+  async awaitStop(isUser: PromiseFilter, signal: AbortSignal): Promise<void> {
+    const { promiseTable, clock } = this.#ports;
+    const stopsMs = promiseTable
+      .entries()
+      .filter(({ terms }) => isUser(terms))
+      .map(({ terms: { template } }) => template.stopTimeoutMs * template.containers.length);
+    const until = clock.now() + Math.max(0, ...stopsMs) + stopGraceMs;
+    while (!signal.aborted && !(await promiseTable.isStill("restore", isUser))) {
+      if (clock.now() > until) throw new Error("a replica did not stop in time");
+      await pause(clock, pollMs);
+    }
+    signal.throwIfAborted();
+  }
+
+  #set(filters: readonly PromiseFilter[]): void {
+    this.#filters = filters;
+    this.#ports.promiseTable.hold("restore", (terms) => filters.some((isHeld) => isHeld(terms)));
+  }
+}

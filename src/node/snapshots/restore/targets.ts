@@ -1,0 +1,52 @@
+/** Finds the directories that a restore replaces, and the replicas that use them. */
+import { allVolumeMountsOf } from "../../../model/deployment/template.ts";
+import { guestVolumesOf } from "../../../model/storage/guest-volume.ts";
+import type { SnapshotRecord } from "../../../model/storage/snapshot.ts";
+import type { ReplicatedDisks } from "../../../ports/replicated-disks.ts";
+import type { VolumeStore } from "../../../ports/volume-store.ts";
+import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
+import { placesOf } from "../../moving/fence.ts";
+import { sharedOwner, type VolumePlace } from "../../promises/spec/volume-locations.ts";
+import { copyIdOf, type Slot } from "../../replication/local-copies.ts";
+import type { Data } from "../steps.ts";
+import type { PromiseFilter } from "./holds.ts";
+
+export interface Targets {
+  /** By the name in the snapshot. A volume that did not exist is an empty directory. */
+  readonly directories: ReadonlyMap<string, string>;
+  readonly isUser: PromiseFilter;
+}
+
+export async function plainTargets(
+  store: VolumeStore,
+  data: Data,
+  { id, atMs }: SnapshotRecord,
+): Promise<Targets> {
+  const user = { replica: data.ref.replica ?? 0, promise: `restore-${id}`, atMs: Math.round(atMs) };
+  const directories = new Map<string, string>();
+  for (const [name, { owner, volume }] of data.volumes)
+    directories.set(name, (await store.directory(owner, volume, user)).path);
+  const existing = new Set(
+    (await store.owners()).flatMap(({ owner, volumes }) =>
+      volumes.map((one) => `${owner.deployment}/${one}`),
+    ),
+  );
+  // A volume without a directory of its own may be the symlink that `share` leaves.
+  const resolve = ({ key, owner, volume }: VolumePlace): string =>
+    existing.has(key) ? key : `${sharedOwner(owner.namespace, volume).deployment}/${volume}`;
+  const keys = new Set(data.volumes.values().map(resolve));
+  return { directories, isUser: (terms) => placesOf(terms).some((place) => keys.has(resolve(place))) };
+}
+
+export async function imageTargets(disks: ReplicatedDisks, slot: Slot, data: Data): Promise<Targets> {
+  const copy = copyIdOf(slot);
+  const directories = new Map<string, string>();
+  for (const [name, { volume }] of data.volumes) directories.set(name, await disks.directory(copy, volume));
+  const isUser: PromiseFilter = (terms) =>
+    copyIdOf(terms) === copy ||
+    guestVolumesOf(terms.namespace, allVolumeMountsOf(terms.template)).some(
+      ({ namespace, name, replica }) =>
+        copyIdOf({ deployment: deploymentIdOf(namespace, name), replica }) === copy,
+    );
+  return { directories, isUser };
+}
