@@ -490,3 +490,15 @@ test("a new deployment repairs its damaged copy once the other copy's node is fo
   await fleet.request((agent, options) => agent.fleet.forget(lost.name, { ...options, force: true }));
   await fleet.shows("was repaired at this start");
 });
+
+test("a volume that returns with less storage is compared in full, and reports its real size", async () => {
+  await using fleet = await OneVolume.start();
+  const { sizeBytes } = copyOn(fleet.primary);
+  await fleet.delete();
+  await fleet.apply({ ...replicatedSpec(), storageBytes: 1 });
+  await fleet.world.run(10_000);
+  copyOn(fleet.primary).image.write("data/first", "changed");
+  await verify(fleet);
+  const slot = await copiesOf(fleet);
+  expect([slot.difference?.kind, slot.imageBytes]).toEqual(["blocks", sizeBytes]);
+});

@@ -5,7 +5,7 @@ import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { allVolumeMountsOf, dataVolumesOf, volumeName } from "../../model/deployment/template.ts";
 import { shortId, type NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import { storageBytesDefault, type CopiesView } from "../../model/storage/replication.ts";
+import { copyBytesOf, type CopiesView } from "../../model/storage/replication.ts";
 import { hasWritesOf, type VolumeCopyView } from "../../model/storage/volume-copy.ts";
 import type { DeploymentView, VolumesView, VolumeView } from "../../model/views.ts";
 import { formatBytes } from "../../format/bytes.ts";
@@ -101,7 +101,7 @@ function loggedRows(
           const isLost = state === "current" && !one.isInUse && !one.copy.isConsistent;
           return { ...one, copy: { ...one.copy, ...facts, ...(isLost ? { state: "unusable" } : {}) } };
         });
-      const sizeBytes = spec.storageBytes ?? storageBytesDefault;
+      const sizeBytes = copyBytesOf(spec, [slot]);
       const copy = { ...facts, replica, sizeBytes, state: isUp(node) ? "missing" : state };
       const volumes = new Set(mounts.map((mount) => volumeName(mount, replica)));
       return [...volumes].map((volume) => ({ namespace, name, volume, node, isInUse: false, copy }));

@@ -3,7 +3,7 @@ import { isKnown, type ListedDeployment } from "../../model/deployment/listed-de
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { misfit } from "../../model/scheduling/constraints.ts";
 import { shortList } from "../../model/short-list.ts";
-import { storageBytesDefault } from "../../model/storage/replication.ts";
+import { copyBytesOf } from "../../model/storage/replication.ts";
 import { storeName, type StoreView } from "../../model/storage/store.ts";
 import type { NodeView } from "../../model/views.ts";
 import { formatStores } from "./store-quorum.ts";
@@ -53,11 +53,14 @@ function copiesWarning(
   { deployments }: FleetViews,
 ): readonly string[] {
   const replicas = deployments.filter(isKnown).flatMap((view) =>
-    (view.copies ?? []).flatMap(({ replica, copies }) => {
+    (view.copies ?? []).flatMap((slot) => {
+      const { replica, copies } = slot;
       if (!copies.some(({ node, state }) => node === id && state === "current")) return [];
       const hasCopy = (other: NodeView): boolean =>
         copies.some(({ node, state }) => node === other.id && state !== "outdated");
-      const targets = others.filter((other) => hasCopy(other) || acceptsCopy(other, view.spec));
+      const targets = others.filter(
+        (other) => hasCopy(other) || acceptsCopy(other, view.spec, copyBytesOf(view.spec, [slot])),
+      );
       return targets.length < 2 ? [`${deploymentName(view)}/${replica}`] : [];
     }),
   );
@@ -69,7 +72,8 @@ function copiesWarning(
 
 function acceptsCopy(
   { runtimes: _runtimes, labels, taints = [], ...node }: NodeView,
-  { place, storageBytes = storageBytesDefault }: DeploymentSpec,
+  { place }: DeploymentSpec,
+  storageBytes: number,
 ): boolean {
   return (
     node.condition === undefined &&

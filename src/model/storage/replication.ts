@@ -73,6 +73,8 @@ export interface SlotCopies {
   readonly failedOn?: NodeId;
   /** According to the primary. */
   readonly warnings?: readonly VolumeWarning[];
+  /** The size of the copies, if it has exceeded `storage`. See `copyBytesOf`. */
+  readonly imageBytes?: number;
   readonly verification?: Verification;
   readonly difference?: CopiesDifference;
 }
@@ -82,8 +84,13 @@ export interface SlotCopies {
  * its slot and `basis` is still the slot's generation. The node reads the outcome from `CopiesResponse`.
  */
 export type CopiesRequest =
-  /** Changes at most the record's `problem` and `warnings`. The primary polls with this request. */
-  | { readonly kind: "status"; readonly problem?: string; readonly warnings?: readonly VolumeWarning[] }
+  /** Changes at most the record's `problem`, `warnings` and `imageBytes`. The primary polls with this request. */
+  | {
+      readonly kind: "status";
+      readonly problem?: string;
+      readonly warnings?: readonly VolumeWarning[];
+      readonly imageBytes?: number;
+    }
   /**
    * Starts the next generation, in which only the caller's copy is current. That copy must be current
    * already, and `stored` is the generation on its disk. Without `basis`, creates the slot's record.
@@ -234,6 +241,8 @@ export interface CopiesView {
   readonly replacement?: { readonly nodeName: string; readonly sinceMs: number };
   /** Only while the replica runs. */
   readonly warnings?: readonly VolumeWarning[];
+  /** The size of the copies, if it has exceeded `storage`. See `copyBytesOf`. */
+  readonly imageBytes?: number;
   readonly verification?: Omit<Verification, "round">;
   readonly difference?: DifferenceView;
 }
@@ -245,13 +254,22 @@ export interface StorageNeed {
   readonly replica?: number;
 }
 
+/** Returns the size of the largest copy. A deleted deployment can return with less `storage`, but no copy shrinks. */
+export function copyBytesOf(
+  { storageBytes = storageBytesDefault }: { readonly storageBytes?: number },
+  slots: readonly Pick<SlotCopies, "imageBytes">[] = [],
+): number {
+  return Math.max(storageBytes, ...slots.map(({ imageBytes = 0 }) => imageBytes));
+}
+
 /** Returns a `storage` field to spread into a request for offers, or no field for a spec without copies. */
 export function storageNeedOf(
   spec: { readonly template: { readonly copies?: number }; readonly storageBytes?: number },
   replica?: number,
+  slot: Pick<SlotCopies, "imageBytes"> = {},
 ): { readonly storage?: StorageNeed } {
   if (spec.template.copies === undefined) return {};
-  return { storage: { bytes: spec.storageBytes ?? storageBytesDefault, ...omitUndefined({ replica }) } };
+  return { storage: { bytes: copyBytesOf(spec, [slot]), ...omitUndefined({ replica }) } };
 }
 
 /** Returns whether a deployment's volumes are replicated, or are being converted in either direction. */

@@ -131,7 +131,7 @@ export class PrimaryMoves {
         message: `replica ${replica} of ${deploymentName(spec)} cannot move: the copy on ${target.nodeName} differs, and is not overwritten until you choose a copy`,
         ...advise`${{ kind: "inspect", deployment: deploymentName(spec) }} shows how to choose`,
       });
-    const request = { deployment: id, count: 1, ...callNeedsOf(spec), ...storageNeedOf(spec, replica) };
+    const request = { deployment: id, count: 1, ...callNeedsOf(spec), ...storageNeedOf(spec, replica, slot) };
     const response = await peers.call(to, methods.call, request, offerTimeoutMs).catch(() => undefined);
     if (response?.kind === "offer") return to;
     throw refuse(`${nodeNameOf(view, to)}: ${response?.refusal.detail ?? "does not respond"}`);

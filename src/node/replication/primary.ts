@@ -28,6 +28,7 @@ import { warningsOf } from "./warnings.ts";
 import type { ResyncProgress } from "../../model/views.ts";
 import { commandOf } from "../../model/problems/advice-text.ts";
 import { unlessAborted } from "../../model/unless-aborted.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 
 const unmounted = "the volume is no longer mounted on this node";
 const usageIntervalMs = 10_000;
@@ -58,6 +59,8 @@ export class Primary {
   /** The link of the last copy that became current, and the link of a resync. */
   #current: Link | undefined;
   #attempt: Link | undefined;
+  /** Set if the copy is larger than `storage`. */
+  #imageBytes: number | undefined;
   #usage: VolumeUsage | undefined;
   /** When the usage was last read, and the number of completed requests by then. */
   #usageRead = { at: -Infinity, completed: -1 };
@@ -255,7 +258,11 @@ export class Primary {
           wasRepaired: this.#wasRepaired,
           lacksWriteThrough: this.#lacksWriteThrough,
         });
-    const sent = request.kind === "status" && warnings.length > 0 ? { ...request, warnings } : request;
+    const facts = {
+      ...(warnings.length > 0 && { warnings }),
+      ...omitUndefined({ imageBytes: this.#imageBytes }),
+    };
+    const sent = request.kind === "status" && !isBehind ? { ...request, ...facts } : request;
     const response = await this.#ports.request(this.terms.id, sent);
     const awaitsVerification = response !== undefined && this.#verifier.awaitsVerification(response);
     this.#feed({ kind: "response", response, isFleetBehind: isBehind, awaitsVerification });
@@ -362,6 +369,8 @@ export class Primary {
   async #grow(sizeBytes: number, link: Link | undefined): Promise<void> {
     const { disks } = this.#ports;
     try {
+      const own = await this.#copies.get(this.#id);
+      this.#imageBytes = own.sizeBytes > sizeBytes ? own.sizeBytes : undefined;
       await link?.reserve(sizeBytes);
       if (sizeBytes <= (this.#grownBytes ?? 0)) return;
       await disks.reserve(this.#id, sizeBytes);

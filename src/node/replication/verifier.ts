@@ -127,12 +127,13 @@ export class Verifier {
 
   async #compare(link: Link, { storageBytes }: CopiesResponse, isWanted: () => boolean): Promise<Result> {
     const { clock, disks, peers } = this.#ports;
+    const endBytes = Math.max(storageBytes, (await this.#copies.get(this.#id)).sizeBytes);
     const named: number[] = [];
     let bytes = 0;
-    for (let offset = 0; offset < storageBytes && isWanted();) {
+    for (let offset = 0; offset < endBytes && isWanted();) {
       const begunAt = clock.now();
       const { offsets, next } = await this.#withRetries(() => this.#compareRange(link, offset), isWanted);
-      const inside = offsets.filter((one) => one < storageBytes);
+      const inside = offsets.filter((one) => one < endBytes);
       bytes += inside.length * pageBytes;
       named.push(...inside.slice(0, namedPagesMax - named.length));
       offset = next;

@@ -63,6 +63,7 @@ export const slotCopiesSchema = v.object({
   isPending: v.exactOptional(v.literal(true)),
   failedOn: v.exactOptional(idSchema),
   warnings: v.exactOptional(warningsSchema),
+  imageBytes: v.exactOptional(countSchema),
   verification: v.exactOptional(
     v.object({
       round: countSchema,
@@ -90,6 +91,7 @@ export const storageRequestSchema = v.variant("kind", [
     kind: v.literal("status"),
     problem: v.exactOptional(textSchema),
     warnings: v.exactOptional(warningsSchema),
+    imageBytes: v.exactOptional(countSchema),
   }),
   v.object({
     kind: v.literal("begin"),

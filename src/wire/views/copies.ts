@@ -43,6 +43,7 @@ export function copiesViewOf(is: ViewRules): Checked<CopiesView> {
     ),
     growthProblem: v.exactOptional(text),
     replacement: v.exactOptional(is.object({ nodeName: text, sinceMs: is.count })),
+    imageBytes: v.exactOptional(is.count),
     warnings: v.exactOptional(v.array(is.object({ kind: is.word(["slow", "full", "disk"]), message: text }))),
     verification: v.exactOptional(
       is.object({

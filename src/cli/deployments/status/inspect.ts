@@ -31,7 +31,7 @@ import { phaseWithSleep, sleepStateOf, formatPhaseAge } from "../../../format/sl
 import { formatVmStarts } from "../../../format/runtimes.ts";
 import { formatCopies } from "../../../format/copies-status.ts";
 import { fastFailoverPrice } from "../../../model/storage/fast-failover.ts";
-import { storageBytesDefault } from "../../../model/storage/replication.ts";
+import { copyBytesOf } from "../../../model/storage/replication.ts";
 import { formatSyncEvery, syncEveryMsDefault } from "../../../model/storage/sync-interval.ts";
 import { formatReach } from "../../../model/network/reach.ts";
 import { formatVerifyEvery, verifyEveryMsDefault } from "../../../model/storage/verification.ts";
@@ -172,7 +172,7 @@ function copiesFacts(view: DeploymentView): readonly [string, string][] {
   const facts: [string, string][] = [];
   if (view.spec.template.copies !== undefined)
     facts.push(
-      ["storage", `${formatBytes(view.spec.storageBytes ?? storageBytesDefault)} per copy`],
+      ["storage", `${formatBytes(copyBytesOf(view.spec, view.copies))} per copy`],
       ["failover", view.spec.failover === undefined ? "lease" : `fast; ${fastFailoverPrice}`],
       ["sync every", formatSyncEvery(view.spec.syncEveryMs ?? syncEveryMsDefault)],
       ["verify every", formatVerifyEvery(view.spec.verifyEveryMs ?? verifyEveryMsDefault)],

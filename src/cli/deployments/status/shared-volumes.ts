@@ -7,7 +7,7 @@ import { formatBytes } from "../../../format/bytes.ts";
 import { formatStatus } from "../../../format/deployment-status.ts";
 import { formatTable } from "../../terminal/table.ts";
 import { stopsWithout } from "../../../model/problems/critical-nodes.ts";
-import { storageBytesDefault } from "../../../model/storage/replication.ts";
+import { copyBytesOf } from "../../../model/storage/replication.ts";
 import { usersOf, usesHolder, volumeOf } from "../../../model/storage/held-volumes.ts";
 
 export interface SharedVolumeView extends Pick<DiagnosedDeployment, "namespace" | "troubles"> {
@@ -29,7 +29,7 @@ export function sharedVolumeView(
     namespace,
     volume: volumeOf(holder) ?? name,
     users: usersOf(holder, all).map((user) => user.name),
-    ...(spec.holder && { storageBytes: spec.storageBytes ?? storageBytesDefault }),
+    ...(spec.holder && { storageBytes: copyBytesOf(spec, copies) }),
     copies: copies.flatMap(displayedCopies),
     stopsWithout: stopsWithout(holder),
     status: desired === 0 && troubles.length === 0 ? "stopped" : formatStatus(holder, troubles),

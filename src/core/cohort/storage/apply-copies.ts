@@ -25,10 +25,14 @@ export function applyCopiesRequest(draft: Draft, holder: PromiseRecord, request:
   }
   if (request.kind === "redirect" || !record.current.includes(holder.node)) return false;
   if (request.kind === "status") {
-    const { problem, warnings } = request;
-    if (problem === record.problem && JSON.stringify(warnings) === JSON.stringify(record.warnings))
+    const { problem, warnings, imageBytes = record.imageBytes } = request;
+    if (
+      problem === record.problem &&
+      imageBytes === record.imageBytes &&
+      JSON.stringify(warnings) === JSON.stringify(record.warnings)
+    )
       return false;
-    setCopies(draft, holder.replica, { ...record, problem, warnings });
+    setCopies(draft, holder.replica, { ...record, problem, warnings, imageBytes });
     return true;
   }
   if (!isSameGeneration(request.basis, record.generation)) return false;
@@ -92,6 +96,7 @@ function begin(draft: Draft, holder: PromiseRecord, record: SlotCopies, request:
     secondary: [secondary, primary].find((other) => other !== undefined && other !== node),
     moveTo: moveTo === node ? undefined : moveTo,
     isForced: undefined,
+    imageBytes: isForced ? undefined : record.imageBytes,
     ...(primary === node ? {} : { problem: undefined, placementProblem: undefined, refusal: undefined }),
     failure: undefined,
     failedOn: undefined,

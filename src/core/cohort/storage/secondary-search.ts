@@ -89,7 +89,7 @@ export class SecondarySearch {
       count: 1,
       ...callNeedsOf(spec),
       ...userNeeds,
-      ...storageNeedOf(spec, slot),
+      ...storageNeedOf(spec, slot, step.state.copies.get(slot)),
     };
     const candidates = [...step.fleet.alive.values()]
       .filter(

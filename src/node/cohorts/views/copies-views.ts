@@ -72,6 +72,7 @@ function copiesView(state: CohortState, replica: number, record: SlotCopies, nod
       growthProblem: growthProblemOf(record),
       replacement: isRunning ? replacementOf(state, record, nodes) : undefined,
       warnings: isRunning && primary === record.primary ? record.warnings : undefined,
+      imageBytes: record.imageBytes,
       verification: verificationOf(record),
       difference: difference && differenceView(difference, nodes),
     }),

@@ -17,7 +17,7 @@ import { activeCopies } from "../../../model/problems/copies-diagnosis.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { noCopiesProblem } from "../../../model/storage/copies-conflicts.ts";
 import type { FoundCopy } from "../../../model/storage/found-copies.ts";
-import { storageBytesDefault, type CopiesView } from "../../../model/storage/replication.ts";
+import { copyBytesOf, type CopiesView } from "../../../model/storage/replication.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import { surveyCopies } from "../../cohorts/copy-survey.ts";
 import { mayRespond, nodeNameOf } from "../../cohorts/views/deployment-views.ts";
@@ -174,7 +174,7 @@ function consequencesOf(
   return [
     ...notes,
     `the image on ${joined(others)} stays there as an old copy, until ${commandName("remove-data")} --old removes it`,
-    `the replica has one current copy until a new second copy is complete, which needs another ${formatBytes(spec.storageBytes ?? storageBytesDefault)} of disk space`,
+    `the replica has one current copy until a new second copy is complete, which needs another ${formatBytes(copyBytesOf(spec, [slot]))} of disk space`,
   ];
 }
 

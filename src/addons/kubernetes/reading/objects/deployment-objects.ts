@@ -9,7 +9,7 @@ import { claimsOf, podsOf, singlePodOf } from "./pods.ts";
 import { workloadOf, type Workload } from "./workload.ts";
 import type { KubernetesObject } from "../../../../kubernetes/object.ts";
 import { heldVolumeOf } from "../../../../model/storage/volume-holder.ts";
-import { storageBytesDefault } from "../../../../model/storage/replication.ts";
+import { copyBytesOf } from "../../../../model/storage/replication.ts";
 import { timestampOf, uidOf } from "./metadata.ts";
 
 /** A deployment, with the details that requests have needed so far. */
@@ -50,9 +50,12 @@ export const deploymentObjectsOf = memoized(
 );
 
 /** A shared replicated volume appears as a claim, and has no Pod. */
-function sharedClaimOf({ object, view: { id, namespace, spec } }: Workload, name: string): KubernetesObject {
+function sharedClaimOf(
+  { object, view: { id, namespace, spec, copies } }: Workload,
+  name: string,
+): KubernetesObject {
   const { creationTimestamp = timestampOf(0) } = object.metadata;
-  const storage = `${Math.ceil((spec.storageBytes ?? storageBytesDefault) / 2 ** 20)}Mi`;
+  const storage = `${Math.ceil(copyBytesOf(spec, copies) / 2 ** 20)}Mi`;
   return {
     apiVersion: "v1",
     kind: "PersistentVolumeClaim",
