@@ -12,7 +12,7 @@ import type { Problem } from "../../model/problems/problem.ts";
 import type { SelfView } from "../../model/permissions/caller.ts";
 import type { WatchLine } from "../../model/watch/stream.ts";
 import type { CommandPrefixes } from "./command-prefixes.ts";
-import type { ApplicationsLine, IngressLine, NetworkLine } from "./state/dashboard-state.ts";
+import type { ApplicationsLine, IngressLine, NetworkLine, BackupsLine } from "./state/dashboard-state.ts";
 import type { UnnamedDataReport } from "../../model/storage/unnamed-data.ts";
 
 export interface Named {
@@ -96,7 +96,7 @@ export interface DashboardUser extends SelfView {
 }
 
 /** An event that updates the page's `DashboardState`. */
-export type FleetLine = WatchLine | NetworkLine | IngressLine | ApplicationsLine | StoresLine;
+export type FleetLine = WatchLine | NetworkLine | IngressLine | ApplicationsLine | StoresLine | BackupsLine;
 
 /** A message on the `/watch` WebSocket. */
 export type WatchMessage =

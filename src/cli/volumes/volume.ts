@@ -36,6 +36,8 @@ import { listSnapshots, noteRemainingSnapshots } from "./snapshots/list.ts";
 import { snapshotToRemove } from "./snapshots/remove.ts";
 import { registerClone, registerRestore } from "./snapshots/restore.ts";
 import { registerSnapshot } from "./snapshots/take.ts";
+import { withBackups } from "./backup-column.ts";
+import { formatBackup, type BackupSummary } from "../../format/backup-summary.ts";
 
 const emptyStart =
   "Its replicas start on another machine with an empty volume, unless that machine has older data";
@@ -74,11 +76,11 @@ export function registerVolume(program: Program, context: CliContext): void {
       const { nodes, csi = [], unreachable } = all;
       const isListed = ({ namespace }: VolumeKey): boolean => !isLimited || namespace === flags.namespace;
       const plain = await plainRows(client, all, isListed);
-      const volumes = [...plain, ...(await copyRows(client, all)).map(asShared)].filter(isListed);
+      const rows = [...plain, ...(await copyRows(client, all)).map(asShared), ...csi.map(csiRow)];
+      const volumes = await withBackups(client, rows.filter(isListed));
       const old = nodes.flatMap(({ oldCopies = [], nodeName }) =>
         oldCopies.filter(isListed).map((each) => asShared({ ...each, node: nodeName })),
       );
-      volumes.push(...csi.filter(isListed).map(csiRow));
       // Without `--old`, JSON output omits the old copies that moves left behind. Otherwise a script that
       // looks up a volume's machine could get the machine of an old copy.
       if (options.old === true) await show(context, flags, old, formatVolumes);
@@ -263,12 +265,25 @@ async function plainRows(
 }
 
 function formatVolumes(
-  volumes: readonly ((PlainRow | OldCopyView | CopyRow) & { readonly node: string })[],
+  volumes: readonly ((PlainRow | OldCopyView | CopyRow) & {
+    readonly node: string;
+    readonly backup?: BackupSummary;
+  })[],
 ): string {
   const place = ({ namespace, name = "", volume, node }: (typeof volumes)[number]): string =>
     `${namespace}/${name}/${volume}/${node}`;
+  const hasBackups = volumes.some(({ backup }) => backup !== undefined);
   return formatTable(
-    ["NAMESPACE", "DEPLOYMENT", "VOLUME", "NODE", "SIZE", "LAST USED", "STATUS"],
+    [
+      "NAMESPACE",
+      "DEPLOYMENT",
+      "VOLUME",
+      "NODE",
+      "SIZE",
+      "LAST USED",
+      "STATUS",
+      ...(hasBackups ? ["BACKUP"] : []),
+    ],
     volumes
       .toSorted((a, b) => (place(a) < place(b) ? -1 : 1))
       .map((one) => [
@@ -276,6 +291,7 @@ function formatVolumes(
         ...("copy" in one
           ? formatCopyCells(one)
           : [one.bytes === undefined ? "?" : formatSize(one.bytes), ...formatUsage(one)]),
+        ...(hasBackups ? [one.backup === undefined ? "-" : formatBackup(one.backup, Date.now())] : []),
       ]),
   );
 }

@@ -20,6 +20,7 @@ import { ApplicationPoller } from "./application-poller.ts";
 import { NetworkPoller } from "./network-poller.ts";
 import type { PageSocket } from "./page-socket.ts";
 import { problemFor, type PageAccess } from "./page-access.ts";
+import { BackupPoller } from "../backup-poller.ts";
 
 /** Retry delay after a failure. Each attempt may need an ssh login. */
 const retryMs = 2_000;
@@ -113,6 +114,7 @@ class WatchSession {
     const flush = (line: FleetLine): void => void (cache === this.#cache && this.#record(line));
     const network = new NetworkPoller(client, flush);
     const stores = new StorePoller(this.#access, flush);
+    const backups = new BackupPoller(this.#access, flush);
     const applications = new ApplicationPoller(this.#access, flush);
     using ingress = new IngressPoller(this.#access, flush);
     let permissions: string | undefined;
@@ -120,6 +122,7 @@ class WatchSession {
       this.#record(line);
       network.handle(line);
       applications.handle(line);
+      backups.handle(line);
       stores.handle(line);
       ingress.handle(line);
       if (this.#user === undefined && "synced" in line) {

@@ -46,6 +46,7 @@ function subjectOf(line: FleetLine): readonly [subject: string, count: number] {
   if ("network" in line) return ["network", 1];
   if ("entrance" in line) return ["entrance", 1];
   if ("applications" in line) return ["applications", 1];
+  if ("backups" in line) return ["backups", 1];
   if ("stores" in line) return ["stores", 1];
   if ("synced" in line) return ["synced", 1];
   return ["beat" in line ? "beat" : "of a later release", 1];

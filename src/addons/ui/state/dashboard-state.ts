@@ -19,6 +19,7 @@ import type {
   WatchedDeployment,
   WatchLine,
 } from "../../../model/watch/stream.ts";
+import type { BackupSummary } from "../../../format/backup-summary.ts";
 
 /**
  * An event with the network status, which the watch does not include. While `needsNetwork` is true, a
@@ -51,6 +52,11 @@ export interface ApplicationsLine {
   readonly applications: Applications;
 }
 
+/** An event with the backups of each deployment that has data, in the namespaces with a backup add-on. */
+export interface BackupsLine {
+  readonly backups: Readonly<Record<DeploymentName, BackupSummary>>;
+}
+
 /** Maximum number of events to keep per deployment. Also a suitable `tail` for the watch. */
 export const eventsKeptMax = 500;
 
@@ -64,6 +70,7 @@ export class DashboardState {
   /** Defined if `nodes` has only some of the nodes. */
   fleetSize: number | undefined;
   applications: Applications = {};
+  backups: BackupsLine["backups"] = {};
   stores: StoresLine["stores"] = [];
   readonly #deployments = new Map<DeploymentName, WatchedDeployment>();
   readonly #nodes = new Map<string, NodeView>();
@@ -83,7 +90,7 @@ export class DashboardState {
    * Applies an event, ignoring unknown kinds. The state stays valid across a reconnect if the new watch
    * resumes from the last received events, through the request's `have` field.
    */
-  apply(line: WatchLine | NetworkLine | IngressLine | ApplicationsLine | StoresLine): void {
+  apply(line: WatchLine | NetworkLine | IngressLine | ApplicationsLine | StoresLine | BackupsLine): void {
     if ("deployment" in line) this.#applyDeployment(line);
     else if ("node" in line) this.#applyNode(line);
     else if ("event" in line) this.#applyEvent(line);
@@ -92,6 +99,7 @@ export class DashboardState {
     else if ("network" in line) this.#network = line.network;
     else if ("entrance" in line) this.#ingress = line.entrance ?? undefined;
     else if ("applications" in line) this.applications = line.applications;
+    else if ("backups" in line) this.backups = line.backups;
     else if ("stores" in line) this.stores = line.stores;
     else if ("synced" in line) [this.#isSynced, this.#unsure] = [true, new Set(line.unsure)];
   }

@@ -30,6 +30,7 @@ import { needs, type Need, type DeploymentProblem } from "../../../model/problem
 import { availableCopies } from "../../../model/problems/copies-diagnosis.ts";
 import { countedWithVolumes, withVolumeNames, wordedFor } from "../../../format/volume-names.ts";
 import { volumeOfHolderName } from "../../../model/storage/guest-volume.ts";
+import type { BackupSummary } from "../../../format/backup-summary.ts";
 
 /** Resource usage. Undefined means unknown. */
 export interface ResourceUsage {
@@ -83,6 +84,7 @@ export interface DeploymentRow extends ResourceUsage {
   readonly cohortText: string;
   /** A description of the nodes that hold the deployment's data. Undefined if the deployment has no data. */
   readonly dataText: string | undefined;
+  readonly backup: BackupSummary | undefined;
   readonly replicas: readonly ReplicaRow[];
   /** The row's cells in the deployment-by-node matrix, in the order of the view model's `machines`. */
   readonly cells: readonly Cell[];
@@ -222,6 +224,7 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
       deadVoters.map(({ id }) => nameOf(id)),
     ),
     dataText: is === undefined ? undefined : formatData(is, context.nowMs),
+    backup: state.backups[name],
     replicas,
     cells: context.machines.map((machine) => cellOf(machine, held.get(machine.id) ?? [], is, cohortLeader)),
     ...usageOf(context.rates, state),

@@ -11,6 +11,7 @@ import { ApplicationPoller } from "../server/application-poller.ts";
 import { eventsKeptMax, networkEveryMs, DashboardState } from "../state/dashboard-state.ts";
 import { viewModelOf } from "../state/view-model.ts";
 import type { Fleet } from "./state.ts";
+import { BackupPoller } from "../backup-poller.ts";
 
 export interface WatchOptions extends DashboardOptions {
   readonly self: SelfView;
@@ -100,12 +101,14 @@ export class FleetWatcher {
     void this.#readNetwork(signal);
     using ingress = new IngressPoller(this.#options, (line) => this.#state.apply(line));
     const stores = new StorePoller(this.#options, (line) => this.#state.apply(line));
+    const backups = new BackupPoller(this.#options, (line) => this.#state.apply(line));
     const applications = new ApplicationPoller(this.#options, (line) => this.#state.apply(line));
     try {
       for await (const line of lines) {
         this.#state.apply(line);
         ingress.handle(line);
         applications.handle(line);
+        backups.handle(line);
         stores.handle(line);
         this.#lastEventMs = Date.now();
         changed();

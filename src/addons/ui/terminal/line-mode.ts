@@ -135,6 +135,15 @@ function nameFact(row: NameRow): Fact {
   return { key: text, text, removalText: `${name} is no longer a host of ${deployment}.` };
 }
 
+/** Gives a date, because an age would cause a new line every minute. */
+function backupFacts({ backup }: DeploymentRow): readonly string[] {
+  if (backup === undefined) return [];
+  const { state, atMs, isOffSite } = backup;
+  return [
+    `backup ${state}${atMs === undefined ? "" : `, last on ${formatDay(atMs)}`}${isOffSite === false ? ", local only" : ""}`,
+  ];
+}
+
 function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
   const { label, is, job, on, needsAttention, problems, dataText } = row;
   const version = is?.rollout?.version ?? 1;
@@ -143,6 +152,7 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
     ...row.ports.map((port) => `port ${port}`),
     ...mountedVolumes(row).map((name) => `volume ${sanitize(name)}`),
     ...(dataText === undefined ? [] : [dataText]),
+    ...backupFacts(row),
     row.cohortText,
   ].join("; ");
   const removalText = `${label} was deleted.`;

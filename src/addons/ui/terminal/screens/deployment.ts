@@ -12,6 +12,7 @@ import { bad, sideBySide, bold, dim, gap, paragraph, span, table, type Line } fr
 import type { Size } from "../screen.ts";
 import { formatApplication, selectedReplica, enterable, type State } from "../state.ts";
 import { formatRunState } from "../../state/run-state.ts";
+import { formatBackup, isBackupFailing } from "../../../../format/backup-summary.ts";
 
 /** Minimum width at which the timeline is shown next to the replicas. */
 const twoColumnsMin = 150;
@@ -90,10 +91,17 @@ function factLines({ fleet }: State, row: DeploymentRow, columns: number): reado
       columns,
     ),
     ...fact("volumes", mountedVolumes(row), columns),
+    ...backupLines(row, fleet.viewModel.nowMs, columns),
     ...fact("used by", volume?.users ?? [], columns),
     ...(dataText === undefined ? [] : paragraph([], [span(dataText)], columns)),
     ...fact("part of", application === undefined ? [] : [application], columns),
   ];
+}
+
+function backupLines({ backup }: DeploymentRow, nowMs: number, columns: number): readonly Line[] {
+  if (backup === undefined) return [];
+  const text = span(formatBackup(backup, nowMs), isBackupFailing(backup) ? "bad" : undefined);
+  return paragraph([dim("backup".padEnd(9))], [text], columns);
 }
 
 function problemLines(state: State, row: DeploymentRow, columns: number): readonly Line[] {

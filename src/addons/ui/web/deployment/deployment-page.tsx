@@ -12,7 +12,7 @@ import { Name, ReadFailure } from "../widgets.tsx";
 import { Charts } from "./charts.tsx";
 import { Cohort } from "./cohort.tsx";
 import { Logs } from "./logs.tsx";
-import { Addresses, Secrets, Volumes, Copies } from "./resources.tsx";
+import { Addresses, Secrets, Volumes, Copies, Backup } from "./resources.tsx";
 import { Runs } from "./runs.tsx";
 import { Shell } from "./shell.tsx";
 import { Timeline } from "./timeline.tsx";
@@ -102,6 +102,7 @@ function VolumePage({ live: { state, viewModel }, row }: Omit<Props, "route">) {
         <section>
           <h2>Copies</h2>
           {is !== undefined && <Copies is={is} nowMs={nowMs} />}
+          <Backup backup={row.backup} nowMs={nowMs} />
         </section>
         <section>
           <h2>Used by</h2>

@@ -19,6 +19,7 @@ import { Name, NodeLink } from "../widgets.tsx";
 import { holderNameOf } from "../../../../model/storage/guest-volume.ts";
 import { hrefOf } from "../route.ts";
 import { wordedFor } from "../../../../format/volume-names.ts";
+import { formatBackup, isBackupFailing } from "../../../../format/backup-summary.ts";
 
 interface Props {
   readonly row: DeploymentRow;
@@ -74,7 +75,11 @@ export function Addresses({ row: { is, key, names }, details }: Props) {
   );
 }
 
-export function Volumes({ row: { is, dataText }, details, nowMs }: Props & { readonly nowMs: number }) {
+export function Volumes({
+  row: { is, dataText, backup },
+  details,
+  nowMs,
+}: Props & { readonly nowMs: number }) {
   const volumes =
     details?.volumes ?? is?.outline.dataVolumes.map((name) => ({ name, targets: [], kind: "" })) ?? [];
   if (volumes.length === 0) return null;
@@ -102,7 +107,17 @@ export function Volumes({ row: { is, dataText }, details, nowMs }: Props & { rea
       ) : (
         <Copies is={is} nowMs={nowMs} />
       )}
+      <Backup backup={backup} nowMs={nowMs} />
     </section>
+  );
+}
+
+export function Backup({ backup, nowMs }: Pick<DeploymentRow, "backup"> & { readonly nowMs: number }) {
+  if (backup === undefined) return null;
+  return (
+    <p class="remark">
+      Backup: <span class={isBackupFailing(backup) ? "bad" : undefined}>{formatBackup(backup, nowMs)}</span>
+    </p>
   );
 }
 

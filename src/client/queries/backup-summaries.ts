@@ -1,0 +1,67 @@
+/** Sums up the status of the backup add-ons for a volume or a deployment. */
+import type { BackupSummary } from "../../format/backup-summary.ts";
+import { allVolumeMountsOf, keepsOwnData } from "../../model/deployment/template.ts";
+import { isHeld } from "../../model/storage/guest-volume.ts";
+import type { DataRef } from "../../model/storage/snapshot.ts";
+import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { backupsOf, backupState, type InstalledBackup } from "./backup-status.ts";
+
+const worstFirst: readonly BackupSummary["state"][] = [
+  "failed",
+  "overdue",
+  "none",
+  "unknown",
+  "pending",
+  "ok",
+];
+
+/** Prefers an add-on with a repository, so that fresh local snapshots do not hide its failure. */
+export function backupOfData(
+  installed: readonly InstalledBackup[],
+  data: DataRef,
+  nowMs: number,
+): BackupSummary {
+  const entries = backupsOf(installed, data);
+  const entry = entries.find(({ hasRepository }) => hasRepository) ?? entries[0];
+  if (entry !== undefined)
+    return {
+      state: backupState(entry, nowMs),
+      ...(entry.last && { atMs: entry.last.atMs }),
+      isOffSite: entry.hasRepository,
+    };
+  const isUnknown = installed.some(
+    ({ addOn, status }) => addOn.namespace === data.namespace && status === undefined,
+  );
+  return { state: isUnknown ? "unknown" : "none" };
+}
+
+/** Returns the worst state and the oldest backup among a deployment's data, or undefined if it has no data. */
+export function backupOfDeployment(
+  installed: readonly InstalledBackup[],
+  view: DeploymentView,
+  nowMs: number,
+): BackupSummary | undefined {
+  const all = dataOf(view).map((data) => backupOfData(installed, data, nowMs));
+  const state = worstFirst.find((one) => all.some((backup) => backup.state === one));
+  if (state === undefined || state === "none" || state === "unknown") return state && { state };
+  const times = all.flatMap(({ atMs }) => atMs ?? []);
+  return {
+    state,
+    ...(times.length === all.length && { atMs: Math.min(...times) }),
+    isOffSite: all.every(({ isOffSite }) => isOffSite !== false),
+  };
+}
+
+function dataOf({ namespace, name, spec, desired }: DeploymentView): readonly DataRef[] {
+  const { template } = spec;
+  const held = heldVolumeOf(spec);
+  if (held !== undefined) return [{ namespace, volume: held }];
+  if (template.oneOff !== undefined) return [];
+  const shared = allVolumeMountsOf(template).filter((mount) => mount.shared === true || isHeld(mount));
+  const length = keepsOwnData(template) ? Math.max(1, desired) : 0;
+  return [
+    ...Array.from({ length }, (_, replica) => ({ namespace, name, replica })),
+    ...shared.map(({ volume }) => ({ namespace, volume })),
+  ];
+}
