@@ -145,6 +145,7 @@ install_kubernetes_tools() {
 
 # Installs restic and an S3 server, which only the long run needs. Debian's rclone 1.60 has no `serve s3`.
 install_backup_tools() {
+  has mkfs.xfs || install_packages xfsprogs
   has restic || unpack_program restic restic
   install_from_conda rclone rclone rclone=1.73.3
 }

@@ -10,6 +10,7 @@ import { defined } from "../../model/assert.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { hasRoleIn } from "../../model/permissions/caller.ts";
+import { isFinished } from "../../model/storage/snapshot.ts";
 import type { RunContext } from "../addon.ts";
 import { nodesWithoutData } from "./capacity.ts";
 import { Reconciler, type Ports } from "./reconciler.ts";
@@ -60,6 +61,11 @@ async function finishEarlierRuns({ client, self }: RunContext, signal: AbortSign
   }
 }
 
+async function mayHaveSnapshots(client: RunContext["client"], node: string): Promise<boolean> {
+  const { snapshots, operations, unreachable } = await client.snapshots.list({ node });
+  return snapshots.length + unreachable.length > 0 || !operations.every(isFinished);
+}
+
 export function portsOf(
   { client, self, log }: Pick<RunContext, "client" | "self" | "log">,
   settings: Settings,
@@ -91,6 +97,7 @@ export function portsOf(
       return fleet;
     },
     async mayHaveData(node) {
+      if (await mayHaveSnapshots(client, node)) return true;
       const deployments = (await client.deployments(undefined, { complete: true })).filter(isKnown);
       return !nodesWithoutData(
         await client.allVolumes({ node }),

@@ -122,12 +122,27 @@ test("no invite is created while the namespace muster has an editor", async () =
   expect(await ports().invite("m1").catch(String)).toContain("could read the invite");
 });
 
+test("a snapshot counts as data", async () => {
+  const record = {
+    id: "a".repeat(16),
+    of: { namespace: "shop", name: "db" },
+    name: "old",
+    atMs: 0,
+    volumes: [],
+    bytes: 0,
+  };
+  const { snapshots } = node.world.node(1).volumes;
+  snapshots.set(record.id, { volumes: new Map(), record });
+  expect(await ports().mayHaveData((await client.status()).id)).toBe(true);
+  snapshots.clear();
+});
+
 test("the volume of a deleted deployment counts as data, and a cache does not", async () => {
   const { id } = await client.status();
   const cache = "name: cached\nimage: web\nmounts: [{ volume: tmp, target: /tmp, cache: true }]";
   expect(await node.muster("apply -f - --wait", cache)).toMatchObject({ code: 0 });
   expect(await ports().mayHaveData(id)).toBe(false);
-  expect(await ports().mayHaveData("a node that does not respond")).toBe(true);
+  expect(await ports().mayHaveData("f".repeat(id.length))).toBe(true);
   await node.muster("run --name db -v data:/data --wait web");
   expect(await node.muster("delete db --wait")).toMatchObject({ code: 0 });
   expect(await ports().mayHaveData(id)).toBe(true);

@@ -20,6 +20,22 @@ test("POST /v1/down refuses an unknown node, and node together with keep", async
   expect(await response.text()).toContain("cannot be used with keep or halt");
 });
 
+test("a drain names the snapshots that stay on the node", async () => {
+  const record = {
+    id: "a".repeat(16),
+    of: { namespace: "shop", name: "db" },
+    name: "old",
+    atMs: 0,
+    volumes: [],
+    bytes: 0,
+  };
+  const { snapshots } = node.world.node(2).volumes;
+  snapshots.set(record.id, { volumes: new Map(), record });
+  await waitFor("all nodes are alive", async () => (await client.status()).members.alive === 3);
+  const { errors } = await node.muster(`node drain ${node.world.node(2).name}`);
+  expect(errors).toContain("cannot be restored without that node: shop/db@old");
+});
+
 test("POST /v1/down returns when the given node has left", async () => {
   await waitFor("all nodes are alive", async () => (await client.status()).members.alive === 3);
   const { name, agent } = node.world.node(2);

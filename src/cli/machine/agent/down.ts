@@ -16,6 +16,7 @@ import { announceLoss } from "../../terminal/confirm.ts";
 import { discardOption } from "../../terminal/discard-option.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { DiscardOption } from "../../../model/storage/volume-move.ts";
+import { noteSnapshots } from "../nodes/snapshots-note.ts";
 import { isHolderName, withVolumeNames } from "../../../format/volume-names.ts";
 
 const exitTimeoutMs = 10_000;
@@ -76,6 +77,7 @@ export function registerDown(program: Program, context: CliContext): void {
       if (stores.length > 0 && isToForget && options.force !== true) throw lastCopyError(name, stores);
       if (isAlone && isToForget) await noteLostSpecs(context, client, flags);
       if (!kept) await warnOfLocalUnnamedData(context, client, flags);
+      if (!kept) await noteSnapshots(client, context, { id, name });
       const result = await client.down(kept, options.force === true).catch((error: unknown): DownView => {
         // The agent responded a moment ago, so a closed connection means that the agent has exited.
         if (error instanceof AgentUnreachable) return {};

@@ -1,9 +1,10 @@
-/** The notes of `muster node drain` about the votes and copies that stay on the drained machine. */
+/** The notes of `muster node drain` about the votes, copies and snapshots that stay on the drained machine. */
 import { drainWarnings } from "../../../client/queries/drain-preview.ts";
 import { nodesNamed } from "../../../model/fleet/member.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { listStores, storesNeeding, formatStores } from "../../../client/queries/store-quorum.ts";
 import type { CliContext } from "../../terminal/console.ts";
+import { noteSnapshots } from "./snapshots-note.ts";
 
 const handoverMs = 5_000;
 const pollIntervalMs = 200;
@@ -11,7 +12,7 @@ const pollIntervalMs = 200;
 /** Prints what cannot leave the machine. `wanted` is the machine's name or an ID prefix. */
 export async function warnBeforeDrain(
   client: MusterClient,
-  { console }: CliContext,
+  context: CliContext,
   wanted: string,
 ): Promise<void> {
   const [nodes, deployments, stores] = await Promise.all([
@@ -23,7 +24,8 @@ export async function warnBeforeDrain(
   const node = nodesNamed(alive, wanted)[0] ?? alive.find(({ id }) => id.startsWith(wanted));
   if (node === undefined) return;
   for (const warning of drainWarnings(node, { nodes, deployments, stores }))
-    await console.writeError(`note: ${warning}\n`);
+    await context.console.writeError(`note: ${warning}\n`);
+  await noteSnapshots(client, context, node);
 }
 
 /** Waits until no store needs the machine for its quorum. On timeout, prints the stores that still do. */
