@@ -91,6 +91,7 @@ export interface Doubles {
   readonly fabric?: (fabric: Fabric, node: SimulatedNode) => Fabric;
   readonly prober?: (prober: Prober, node: SimulatedNode) => Prober;
   readonly overlay?: (overlay: Overlay, node: SimulatedNode) => Overlay;
+  readonly copier?: (copier: MemoryCopier) => MemoryCopier;
   readonly disks?: (disks: ReplicatedDisks, node: SimulatedNode) => ReplicatedDisks;
   readonly swaps?: (swaps: VolumeSwaps) => VolumeSwaps;
   /** Accepts port-forwarded connections to containers, instead of the default echo server. */
@@ -375,6 +376,7 @@ export class World {
       filesAt: (path) => node.volumes.filesAt(path),
       putFiles: (path, files) => node.volumes.snapshotAt(dirname(path))?.volumes.set(basename(path), files),
     });
+    const copier = new MemoryCopier({ volumes: node.volumes, clock });
     const agent = new Agent(
       {
         transport: doubles?.transport?.(mortal, node) ?? mortal,
@@ -404,7 +406,7 @@ export class World {
         scratch: node.scratch,
         remoteVolumes: node.remoteVolumes,
         swaps: (doubles?.swaps ?? ((real) => real))(new MemorySwaps({ ...node, clock })),
-        copier: new MemoryCopier({ volumes: node.volumes, clock }),
+        copier: doubles?.copier?.(copier) ?? copier,
         snapshots: new MemorySnapshots({ volumes: node.volumes, clock }),
         disks: doubles?.disks?.(disks, node) ?? disks,
         csi: memoryCsiHost(

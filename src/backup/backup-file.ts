@@ -94,6 +94,7 @@ const contentSchema = closedObject({
       spec: storedSpecSchema,
       pins: v.exactOptional(pinsSchema),
       copies: v.exactOptional(savedCopiesSchema),
+      dataNodes: v.exactOptional(savedCopiesSchema),
       lastRun: v.exactOptional(v.object(runFields)),
       isClosed: v.exactOptional(v.literal(true)),
     }),

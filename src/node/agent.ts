@@ -112,6 +112,7 @@ export class Agent implements NodeApi {
     this.images.start();
     await modules.network?.start();
     await modules.restoreRecovery.start();
+    await modules.snapshots.installs.start();
     await modules.volumeMoves.start();
     await modules.promiseTable.start();
     await renewOwnImages(modules.promiseTable, this.#ports.images);

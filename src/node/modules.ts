@@ -218,10 +218,10 @@ export class Modules {
     );
     const { deployments } = this.requests;
     const change = deployments.change.bind(deployments);
-    this.volumeMoves = new VolumeMoves({ ...parts, fleet, deployments, change });
-    const refuseMoving = this.volumeMoves.refuseMoving.bind(this.volumeMoves);
-    const quota = deployments.gate;
-    this.snapshots = new Snapshots({ ...parts, replication, quota, deployments, refuseMoving });
+    const isInstalling = (id: string): boolean => this.snapshots.installs.has(id);
+    this.volumeMoves = new VolumeMoves({ ...parts, fleet, deployments, change, isInstalling });
+    const [quota, moves] = [deployments.gate, this.volumeMoves];
+    this.snapshots = new Snapshots({ ...parts, replication, quota, deployments, change, moves });
     this.configs = new Configs({ ...bootstrapPorts, deployments, repository });
     this.watchService = this.#createWatchService(view);
     this.#register();

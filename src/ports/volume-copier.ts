@@ -81,6 +81,11 @@ export interface VolumeCopier {
    */
   receive(copy: MovingVolume, stream: Duplex): Promise<void>;
   /**
+   * Takes directories out of a draft of the SnapshotStore, and makes them complete and durable incoming copies.
+   * The keys of `volumes` are the directories' names. After a failure, call `drop`.
+   */
+  receiveDraft(move: string, draft: string, volumes: ReadonlyMap<string, OwnedVolume>): Promise<void>;
+  /**
    * Returns the incoming copies that have been neither installed nor dropped, including those of earlier
    * agent runs.
    */

@@ -6,7 +6,10 @@ import { VolumeError } from "../../src/ports/volume-store.ts";
 import { streamPair } from "./stream-pair.ts";
 import type { CopierMachine } from "./volume-copier-suite.ts";
 
-export interface SnapshotMachine extends Pick<CopierMachine, "volumes" | "write" | "dispose"> {
+export interface SnapshotMachine extends Pick<
+  CopierMachine,
+  "volumes" | "copier" | "restarted" | "read" | "write" | "dispose"
+> {
   /** Returns the store of a new agent. */
   openSnapshots(): SnapshotStore;
   readSnapshot(id: string, volume: string): Record<string, string>;
@@ -71,6 +74,19 @@ export function runSnapshotStoreSuite(name: string, open: () => SnapshotMachine)
       expect(machine.readSnapshot(first, "data")).toEqual({ a: "1" });
       expect(machine.readSnapshot(first, "log")).toEqual({ c: "three" });
       expect(await machine.volumes.owners()).toMatchObject([{ volumes: ["data", "log.1"] }]);
+    });
+
+    test("the copier installs a draft's directory after a restart, and keeps the volume that it replaces", async () => {
+      await takeSnapshot(store);
+      await machine.write(data, { a: "later" });
+      await store.createDraft(second);
+      await store.moveSnapshot(second, first, renamed);
+      await machine.copier.receiveDraft("restore", second, new Map([["files", data]]));
+      await store.remove(second);
+      expect(await machine.read(data)).toEqual({ a: "later", b: "two" });
+      await machine.restarted().takeIntoUse("restore", [], 1);
+      expect(await machine.read(data)).toEqual({ a: "one", b: "two" });
+      expect(await machine.copier.oldCopies()).toMatchObject([data]);
     });
 
     test("copySnapshot keeps the snapshot, and moveSnapshot removes it", async () => {

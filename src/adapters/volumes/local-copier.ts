@@ -36,6 +36,8 @@ import { acknowledge, receivePasses, SendingProcess } from "./passes/move-proces
 import { treeName } from "./passes/records.ts";
 import { LocalSnapshots } from "./snapshots/local-snapshots.ts";
 import { checkVolumePath, volumeFailure, wrapErrors } from "./volume-name.ts";
+import { programOutput } from "../../linux/run-program.ts";
+import { volumeDirectory } from "./snapshots/layout.ts";
 
 interface LocalCopierOptions {
   readonly root: string;
@@ -124,6 +126,24 @@ class LocalCopier implements VolumeCopier {
       await discard(path);
       throw error;
     }
+  }
+
+  receiveDraft(move: string, draft: string, volumes: ReadonlyMap<string, OwnedVolume>): Promise<void> {
+    const { root } = this.#options;
+    return wrapErrors("the restored volumes cannot be stored", "", async () => {
+      for (const [name, volume] of volumes) {
+        const path = this.#pathOf("incoming", { ...volume, move });
+        await this.#volumes.expect(volume.owner, []);
+        await mkdir(path, { mode: 0o700 });
+        await rename(await volumeDirectory(root, draft, name), join(path, treeName));
+      }
+      await programOutput(["sync", "-f", root]);
+      for (const volume of volumes.values())
+        await renameDurably(
+          this.#pathOf("incoming", { ...volume, move }),
+          this.#pathOf("whole", { ...volume, move }),
+        );
+    });
   }
 
   async incoming(): Promise<readonly IncomingCopy[]> {

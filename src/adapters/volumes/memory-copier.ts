@@ -112,6 +112,18 @@ export class MemoryCopier implements VolumeCopier {
     }
   }
 
+  async receiveDraft(move: string, draft: string, volumes: ReadonlyMap<string, OwnedVolume>): Promise<void> {
+    for (const [name, volume] of volumes) {
+      await this.#step();
+      const directories = this.#volumes.snapshots.get(draft)?.volumes;
+      const files = directories?.get(name);
+      if (files === undefined)
+        throw volumeFailure("the restored volumes cannot be stored", name, `the draft has no volume ${name}`);
+      directories?.delete(name);
+      this.#volumes.incoming.set(keyOf({ ...volume, move }), { ...volume, move, isWhole: true, files });
+    }
+  }
+
   async incoming(): Promise<readonly IncomingCopy[]> {
     return [...this.#volumes.incoming.values()].map(({ files: _files, ...copy }) => copy);
   }

@@ -394,7 +394,7 @@ export type SupervisorInput =
   /** The node is leaving the fleet. All promises are released, and no more are admitted. */
   | { readonly kind: "stop-all"; readonly reason: Cause };
 
-export type HoldReason = "move" | "restore";
+export type HoldReason = "move" | "restore" | "install";
 
 /** A reader has only read-only mounts of the volumes. */
 export type VolumeRole = "writer" | "reader";

@@ -148,8 +148,10 @@ async function ownDataNodes(
   if (from === undefined) {
     const locations = await dataPlaces.of(deployment);
     const hadCopies = locations.some(({ isCopy }) => isCopy);
-    // Replicated volumes of higher slots count too, so that a later start or scale-up finds them.
-    const slots = template.copies === undefined && !hadCopies ? replicas : replicasMax;
+    // Replicated volumes of higher slots count too, so that a later start or scale-up finds them. So do the
+    // entries from a fleet's backup, which have the time 0. A deployment that is declared stopped keeps slot 0.
+    const keepsAll = template.copies !== undefined || hadCopies || locations.some(({ atMs }) => atMs === 0);
+    const slots = keepsAll ? replicasMax : Math.max(1, replicas);
     return { homes: dataNodesAmong(locations, slots), hadCopies };
   }
   const node = await sourceDataNode(dataPlaces, { namespace, from, replica });

@@ -78,7 +78,13 @@ async function restoreCohorts(
   deployments: readonly SavedDeployment[],
   stores: readonly SavedStore[],
 ): Promise<void> {
-  await restoreEach(ports.clock, deployments, ports.restore);
+  // Deployments that wait for their data come first, so that no other deployment creates their shared volumes.
+  for (const waits of [true, false])
+    await restoreEach(
+      ports.clock,
+      deployments.filter(({ dataNodes }) => (dataNodes !== undefined) === waits),
+      ports.restore,
+    );
   // Restore stores after the deployments. The first cohort in a namespace determines whether the namespace is
   // open to other namespaces, and that must be a deployment.
   for (const one of stores) await retryUntilCreated(ports.clock, () => ports.stores.restore(one));

@@ -33,6 +33,8 @@ export interface SavedDeployment {
   readonly lastRun?: Run;
   /** The nodes with current copies of replicated volumes. The restored replicas wait for these copies. */
   readonly copies?: readonly { readonly replica: number; readonly node: NodeId }[];
+  /** The nodes with the other replicas' data, if that data has off-site backups. These replicas wait too. */
+  readonly dataNodes?: readonly { readonly replica: number; readonly node: NodeId }[];
   /** Set if the deployment's namespace was closed to other namespaces. */
   readonly isClosed?: true;
 }
@@ -73,6 +75,7 @@ const restoredSchema = v.object({
       spec: specSchema,
       pins: v.exactOptional(pinsSchema),
       copies: v.exactOptional(savedCopiesSchema),
+      dataNodes: v.exactOptional(savedCopiesSchema),
       lastRun: v.exactOptional(v.object(runFields)),
       isClosed: v.exactOptional(v.literal(true)),
     }),

@@ -31,6 +31,8 @@ export interface ArrivalsPorts extends NotifyCohortsPorts {
   readonly volumes: Pick<VolumeStore, "owners">;
   readonly dataPlaces: Pick<DataLocations, "register">;
   readonly volumeLocations: Pick<VolumeLocations, "arrived">;
+  /** Returns whether a restore needs the incoming copies of this name. */
+  readonly isInstalling: (id: string) => boolean;
 }
 
 const done: StepResult = { kind: "done" };
@@ -55,9 +57,9 @@ export class Arrivals {
 
   /** Removes partly received volumes that an earlier agent run left behind. */
   async dropLeftovers(): Promise<void> {
-    const { copier, ledger } = this.#ports;
+    const { copier, ledger, isInstalling } = this.#ports;
     for (const move of new Set((await copier.incoming()).map((copy) => copy.move)))
-      if (!ledger.machine.arrivals.has(move)) await copier.drop(move);
+      if (!ledger.machine.arrivals.has(move) && !isInstalling(move)) await copier.drop(move);
   }
 
   /** Prepares to receive a move. Resolves with the reason if this node rejects it. */

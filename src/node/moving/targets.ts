@@ -28,7 +28,10 @@ export const offerTimeoutMs = 3_000;
 const pullPollIntervalMs = 500;
 
 /** Returns the members to choose from. With a partial view, they fit at least the move's first deployment. */
-export async function candidatesFor(ports: FindNodesPorts, plan: Plan): Promise<readonly MemberRecord[]> {
+export async function candidatesFor(
+  ports: FindNodesPorts,
+  plan: Pick<Plan, "views">,
+): Promise<readonly MemberRecord[]> {
   const [view] = plan.views;
   if (!ports.discovery.isPartial || view === undefined) return ports.discovery.sample();
   return (await findNodes(ports, { ...needsAmong(view, plan), deployment: view.id, count: 2 })).rows;
@@ -38,32 +41,51 @@ export async function candidatesFor(ports: FindNodesPorts, plan: Plan): Promise<
  * Returns the node's offers, one per deployment in the move, or a user-facing reason why the node cannot run
  * all the replicas.
  */
-export async function offersOf(
-  { peers }: TargetPorts,
+export function offersOf(
+  ports: TargetPorts,
   node: NodeId,
   plan: Plan,
 ): Promise<Outcome<readonly Offer[], string>> {
-  const offers: Offer[] = [];
-  const needed = { cpuMillis: 0, memoryBytes: 0, diskBytes: 0 };
-  for (const view of plan.views) {
+  const loads = plan.views.map((view) => {
     const { slots = [] } = plan.cargo.parties.find(({ deployment }) => deployment === view.id) ?? {};
     const running = view.replicas.filter(
       ({ replica, phase }) => slots.includes(replica) && phase !== "completed",
     );
-    const request = { ...needsAmong(view, plan), deployment: view.id, count: Math.max(1, running.length) };
+    return { view, count: running.length };
+  });
+  return offersFor(ports, node, loads);
+}
+
+/** A deployment, and the number of its replicas that follow some data to a node. */
+export interface Load {
+  readonly view: DeploymentView;
+  readonly count: number;
+}
+
+/** Like `offersOf`, for any deployments that must run together. */
+export async function offersFor(
+  { peers }: TargetPorts,
+  node: NodeId,
+  loads: readonly Load[],
+): Promise<Outcome<readonly Offer[], string>> {
+  const views = loads.map(({ view }) => view);
+  const offers: Offer[] = [];
+  const needed = { cpuMillis: 0, memoryBytes: 0, diskBytes: 0 };
+  for (const { view, count } of loads) {
+    const request = { ...needsAmong(view, { views }), deployment: view.id, count: Math.max(1, count) };
     const response = await peers.call(node, methods.call, request, offerTimeoutMs).catch(errorMessage);
-    const whose = plan.views.length === 1 ? "" : `for ${view.name}: `;
+    const whose = views.length === 1 || view.spec.holder !== undefined ? "" : `for ${view.name}: `;
     if (typeof response === "string") return refused(response);
     if (response.kind === "refusal") return refused(`${whose}${response.refusal.detail}`);
     const { slots: freeSlots, free } = response.offer;
     if (freeSlots < request.count)
       return refused(`${whose}has capacity for only ${freeSlots} of ${request.count} replicas`);
-    needed.cpuMillis += request.resources.cpuMillis * running.length;
-    needed.memoryBytes += request.resources.memoryBytes * running.length;
+    needed.cpuMillis += request.resources.cpuMillis * count;
+    needed.memoryBytes += request.resources.memoryBytes * count;
     if (needed.cpuMillis > free.cpuMillis) return refused("has too little free CPU for all the replicas");
     if (needed.memoryBytes > free.memoryBytes)
       return refused("has too little free memory for all the replicas");
-    needed.diskBytes += (request.resources.diskBytes ?? 0) * running.length;
+    needed.diskBytes += (request.resources.diskBytes ?? 0) * count;
     if (needed.diskBytes > (free.diskBytes ?? Infinity))
       return refused("has too little free disk for all the replicas");
     offers.push(response.offer);
@@ -75,8 +97,10 @@ export async function offersOf(
  * Returns a deployment's scheduling requirements, without the two that the move itself satisfies: the
  * location of the deployment's volumes, and co-location with the other moving deployments.
  */
-function needsAmong({ spec }: DeploymentView, { views }: Plan) {
-  const { volumes: _volumes, place, ...needs } = callNeedsOf(spec);
+function needsAmong({ spec }: DeploymentView, { views }: Pick<Plan, "views">) {
+  const { volumes: _volumes, guestVolumes, place, ...own } = callNeedsOf(spec);
+  const hasOwner = guestVolumes?.some(({ name }) => views.some((one) => one.name === name)) === true;
+  const needs = { ...own, ...omitUndefined({ guestVolumes: hasOwner ? undefined : guestVolumes }) };
   if (place?.on === undefined) return { ...needs, ...omitUndefined({ place }) };
   const { on, ...rest } = place;
   const left = on.filter((constraint) => !views.some((one) => constraint === `runs=${deploymentName(one)}`));

@@ -109,6 +109,11 @@ export class VolumeMoves {
     });
   }
 
+  /** Forgets that these slots and volumes once moved away from this node. */
+  dropForwardings(keys: readonly string[]): Promise<void> {
+    return this.#ledger.take({ kind: "begun-anew", keys });
+  }
+
   #cleanUp(): void {
     const { clock, logger } = this.#ports;
     this.#cancelCleanup = clock.at(clock.now() + cleanupIntervalMs, () => this.#cleanUp());

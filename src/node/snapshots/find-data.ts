@@ -58,11 +58,18 @@ export async function findData(ports: FindDataPorts, ref: DataRef, layout?: Layo
   const shared = mounts.flatMap((mount) => (mount.shared === true ? `${namespace}/${mount.volume}` : []));
   const users = shared.length === 0 ? [view] : await sharersOf(ports, namespace, shared);
   const own = mounts.length > shared.length ? await ownNodes(ports, view, replica) : [];
-  return {
-    ...found,
-    users,
-    ...(await locate(ports, found.ref, [...own, ...(await sharedNodes(ports, shared))])),
-  };
+  const { node, lost } = await locate(ports, found.ref, [...own, ...(await sharedNodes(ports, shared))]);
+  if (node === undefined) return { ...found, users, lost };
+  if (lost.length === 0) return { ...found, users, node, lost };
+  const volumes: string[] = [];
+  for (const mount of mounts) {
+    // Without `perReplica`, another replica on the node has the same directory.
+    const homes = mount.perReplica === true ? [] : (view.homes ?? []).map((home) => home.node);
+    const nodes =
+      mount.shared === true ? await sharedNodes(ports, [`${namespace}/${mount.volume}`]) : [...own, ...homes];
+    if (nodes.includes(node) && !volumes.includes(mount.volume)) volumes.push(mount.volume);
+  }
+  return { ...found, users, lost, intact: { node, volumes } };
 }
 
 async function activeView(
@@ -284,7 +291,7 @@ async function ownNodes(
   return place === undefined ? [] : [place.node];
 }
 
-async function sharedNodes(
+export async function sharedNodes(
   { volumeLocations }: FindDataPorts,
   shared: readonly string[],
 ): Promise<readonly NodeId[]> {
@@ -296,7 +303,7 @@ async function locate(ports: FindDataPorts, ref: DataRef, nodes: readonly NodeId
   const lost = await downAmong(ports, nodes);
   const node = nodes.find((one) => !lost.includes(one));
   if (node === undefined) return { lost };
-  if (nodes.every((one) => one === node)) return { node, lost };
+  if (nodes.every((one) => one === node || lost.includes(one))) return { node, lost };
   const names = [...new Set(nodes)].map((one) => ports.discovery.known(one)?.name ?? "a lost node");
   throw new ProblemError({
     code: "conflict",
@@ -305,7 +312,10 @@ async function locate(ports: FindDataPorts, ref: DataRef, nodes: readonly NodeId
   });
 }
 
-async function downAmong({ discovery }: FindDataPorts, nodes: readonly NodeId[]): Promise<readonly NodeId[]> {
+export async function downAmong(
+  { discovery }: Pick<FindDataPorts, "discovery">,
+  nodes: readonly NodeId[],
+): Promise<readonly NodeId[]> {
   const down: NodeId[] = [];
   for (const node of new Set(nodes)) {
     const located = await discovery.locate(node);

@@ -40,7 +40,7 @@ export type PlansPorts = SnapshotRequestsPorts & {
     checkExcess(namespace: string, bytes: number): Promise<void>;
   };
   readonly activePromises: () => readonly PromiseTerms[];
-  readonly refuseMoving: (volume: OwnedVolume) => void;
+  readonly moves: { refuseMoving(volume: OwnedVolume): void };
 };
 
 export class Plans {
@@ -159,8 +159,8 @@ export class Plans {
 
   /** A copy can take long, during which the target may get other volumes, another node, or host access. */
   #recheck(before: Data, now: Data, requester: SnapshotRequester): Pick<SnapshotRecord, "isOperatorOnly"> {
-    const identityOf = ({ volumes, slot, node }: Data): string =>
-      JSON.stringify([[...volumes.values()].map(({ key }) => key), slot, node]);
+    const identityOf = ({ volumes, slot, node, intact }: Data): string =>
+      JSON.stringify([[...volumes.values()].map(({ key }) => key), slot, node, intact]);
     if (identityOf(before) !== identityOf(now) || now.lost.some((node) => !before.lost.includes(node)))
       throw changed(now.ref);
     const { isOperatorOnly } = this.#authorize(now, requester);
@@ -200,14 +200,14 @@ export class Plans {
     data: Data,
     { isConfined }: SnapshotRequester,
   ): Pick<Plan, "of" | "volumes" | "isOperatorOnly" | "check"> {
-    const { peers, refuseMoving } = this.#ports;
+    const { peers, moves } = this.#ports;
     if ((data.node ?? peers.self) !== peers.self) throw changed(data.ref);
     return {
       of: data.ref,
       volumes: keysOf(data),
       isOperatorOnly: isConfined !== true,
       check() {
-        for (const volume of data.volumes.values()) refuseMoving(volume);
+        for (const volume of data.volumes.values()) moves.refuseMoving(volume);
       },
     };
   }

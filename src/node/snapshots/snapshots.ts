@@ -14,6 +14,7 @@ import { checkReader } from "./checks.ts";
 import { copyPlain, freezeProblem, type CopyPlainPorts } from "./copy-plain.ts";
 import { copyReplicated, replicatedSize, type CopyReplicatedPorts } from "./copy-replicated.ts";
 import { Imports } from "./imports.ts";
+import { Installs, type InstallsPorts } from "./install.ts";
 import { Operations, type OperationsPorts, type Plan } from "./operations.ts";
 import { Plans, type PlansPorts } from "./plans.ts";
 import { beginTimeoutMs, SnapshotRequests, type SnapshotRequestsPorts } from "./requests.ts";
@@ -25,9 +26,10 @@ import { Restores, type RestoresPorts } from "./restore/restores.ts";
 export type SnapshotsPorts = SnapshotRequestsPorts &
   OperationsPorts &
   CopyPlainPorts &
+  InstallsPorts &
   RestoresPorts &
   CopyReplicatedPorts &
-  Pick<PlansPorts, "quota" | "refuseMoving"> & {
+  Pick<PlansPorts, "quota" | "moves"> & {
     readonly promiseTable: PromiseTableDriver;
     readonly copier: Pick<VolumeCopier, "sizeOf">;
   };
@@ -38,6 +40,7 @@ const planTimeoutMs = beginTimeoutMs - 5_000;
 export class Snapshots {
   readonly requests: SnapshotRequests;
   readonly restores: Restores;
+  readonly installs: Installs;
   readonly #ports: SnapshotsPorts;
   readonly #operations: Operations;
   readonly #transfers: Transfers;
@@ -45,6 +48,7 @@ export class Snapshots {
 
   constructor(ports: SnapshotsPorts) {
     this.#ports = ports;
+    this.installs = new Installs(ports);
     this.restores = new Restores(ports);
     const mounter = new SnapshotMounter({
       snapshots: ports.snapshots,
@@ -61,8 +65,9 @@ export class Snapshots {
     this.#serve(new Plans({ ...ports, requests, transfers, imports, activePromises, steps: this.#steps() }));
   }
 
-  /** Removes the drafts of earlier agents, in the background. */
+  /** Completes the installations of earlier agents and removes their drafts, in the background. */
   open(): void {
+    this.installs.open();
     const { snapshots, logger } = this.#ports;
     snapshots
       .removeLeftovers()
@@ -72,6 +77,7 @@ export class Snapshots {
   }
 
   close(): void {
+    this.installs.close();
     this.#operations.close();
   }
 
@@ -90,14 +96,12 @@ export class Snapshots {
   /** Throws ProblemError during a snapshot or a restore of the volume. */
   refuseBusy(volume: OwnedVolume): void {
     this.#ports.restoreRecovery.refuseUnfinished();
+    this.installs.refuseUnfinished(volumeKey(volume));
     this.#operations.refuseBusy(volumeKey(volume));
   }
 
   #steps(): Steps {
     const ports = this.#ports;
-    const missing = (): never => {
-      throw new ProblemError({ code: "unsupported", message: "this step is not built yet" });
-    };
     return {
       async measure(data) {
         if (data.slot !== undefined) return replicatedSize(ports, data);
@@ -117,7 +121,7 @@ export class Snapshots {
       checkReplace: (data, bytes) => this.restores.check(data, bytes).then(() => 0),
       replace: (data, replaced, work) => this.restores.replace(data, replaced, work),
 
-      install: missing,
+      install: (...args) => this.installs.install(...args),
     };
   }
 
@@ -166,6 +170,7 @@ export class Snapshots {
       const check = (): void => {
         plan.check();
         this.#ports.restoreRecovery.refuseUnfinished();
+        for (const key of plan.volumes) this.installs.refuseUnfinished(key);
         if (clock.now() > deadline)
           throw new ProblemError({
             code: "unreachable",

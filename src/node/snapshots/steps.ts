@@ -20,6 +20,8 @@ export interface Data {
   readonly node?: NodeId;
   /** Without `node`: the nodes for which the users wait, because they are down or their copy is unusable. */
   readonly lost: readonly NodeId[];
+  /** If only some volumes are lost: the others, which a restore leaves alone, and their node. */
+  readonly intact?: { readonly node: NodeId; readonly volumes: readonly string[] };
 }
 
 /** A running operation. Its draft exists, and is removed if a step rejects. `signal` also aborts on a full disk. */

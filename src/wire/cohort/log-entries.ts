@@ -165,6 +165,12 @@ const keepCopyChange = {
   node: idSchema,
   mayLoseWrites: v.exactOptional(v.literal(true)),
 };
+const restoreDataChange = {
+  kind: v.literal("restore-data"),
+  node: idSchema,
+  slots: slotsSchema,
+  lost: v.array(idSchema),
+};
 const holdChange = { kind: v.literal("hold"), epoch: countSchema };
 
 /** A user's change to an existing deployment, forwarded to the cohort's leader. */
@@ -173,6 +179,7 @@ export const userChangeSchema = v.variant("kind", [
   v.object(scaleChange),
   v.object(restartChange),
   v.object(forgetDataChange),
+  v.object(restoreDataChange),
   v.object(moveChange),
   v.object(movePrimaryChange),
   v.object(verifyCopiesChange),
@@ -195,6 +202,7 @@ export const cohortCommandSchema = v.variant("kind", [
   v.object({ ...scaleChange, ...request }),
   v.object({ ...restartChange, ...request }),
   v.object({ ...forgetDataChange, ...request }),
+  v.object({ ...restoreDataChange, ...request }),
   v.object({ ...moveChange, ...request }),
   v.object({ ...movePrimaryChange, ...request }),
   v.object({ ...verifyCopiesChange, ...request }),

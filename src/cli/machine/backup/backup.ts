@@ -107,7 +107,7 @@ export function registerBackup(program: Program, context: CliContext): void {
       const result: BackupResult = {
         path: isStream ? file : resolve(file),
         bytes: bytes.byteLength,
-        deployments: content.deployments.length,
+        deployments: content.deployments.filter(({ spec }) => spec.holder === undefined).length,
         ...(content.stores && { stores: content.stores.length }),
         ...(content.documents && { documents: content.documents.length }),
         ...(users && { people: users.access.length }),

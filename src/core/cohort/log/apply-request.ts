@@ -54,6 +54,7 @@ import { documentDigestOf } from "../../../model/deployment/template-document.ts
 import { applyKeepCopy, applyVerifyCopies } from "../storage/apply-verification.ts";
 import type { EmbeddedConfig } from "../../../model/storage/sources.ts";
 import { runningVersionFor } from "../shared-volumes/former-versions.ts";
+import { applyRestoreData } from "../storage/restore-data.ts";
 
 /** Applies the change idempotently: a request ID that already has a response is skipped. */
 export function applyRequest(draft: Draft, change: UserChange & RequestStamp): void {
@@ -117,8 +118,9 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
       change.kind === "keep-copy" ? applyKeepCopy(draft, change) : applyVerifyCopies(draft, change);
     return changed.ok ? receipt(draft, changed.value) : changed;
   }
-  if (change.kind === "move-primary") {
-    const problem = applyPrimaryMove(draft, change);
+  if (change.kind === "move-primary" || change.kind === "restore-data") {
+    const problem =
+      change.kind === "move-primary" ? applyPrimaryMove(draft, change) : applyRestoreData(draft, change);
     return problem === undefined ? receipt(draft, true) : refused(problem);
   }
   // The hash of a held update may already contain `specVersion + 1` (see `restartedHash`). Skip that number

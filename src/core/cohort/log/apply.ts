@@ -58,6 +58,7 @@ export function applyCommand(
     case "scale":
     case "restart":
     case "forget-data":
+    case "restore-data":
     case "move":
     case "move-primary":
     case "verify-copies":

@@ -18,7 +18,12 @@ import type { Dependencies } from "../../../model/deployment/start-order.ts";
 import type { Pin } from "../../../model/images/pin.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
-import { copyChecksSince, oldestProtocol, protocolOfSpec } from "../../../model/fleet/protocol.ts";
+import {
+  copyChecksSince,
+  snapshotsSince,
+  oldestProtocol,
+  protocolOfSpec,
+} from "../../../model/fleet/protocol.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { SpecVersion } from "../../../model/deployment/spec-version.ts";
 import type { Branch, HeldInstance } from "../../../model/cohort/ancestry.ts";
@@ -32,6 +37,7 @@ import type { Checkpoint } from "../../../model/history/chain.ts";
 import type { KeepCopy, VerifyCopies } from "../storage/apply-verification.ts";
 import type { EmbeddedConfig } from "../../../model/storage/sources.ts";
 import type { JobState } from "../../../model/jobs/job-state.ts";
+import type { RestoreData } from "../storage/restore-data.ts";
 
 /** Fields that every command has. */
 export interface CommandStamp {
@@ -87,6 +93,7 @@ type RequestedChange =
    * those nodes have. A slot with replicated volumes follows its entry in `fallbacks`.
    */
   | { readonly kind: "forget-data"; readonly node: NodeId; readonly fallbacks?: readonly CopyFallback[] }
+  | RestoreData
   | PrimaryMove
   | VerifyCopies
   | KeepCopy
@@ -135,6 +142,7 @@ type RequestedChange =
 /** Returns the protocol version that all nodes must support before this change may be logged. */
 export function protocolOfChange(change: UserChange): number {
   if (change.kind === "verify-copies" || change.kind === "keep-copy") return copyChecksSince;
+  if (change.kind === "restore-data") return snapshotsSince;
   return change.kind === "declare" ? protocolOfSpec(change.spec) : oldestProtocol;
 }
 

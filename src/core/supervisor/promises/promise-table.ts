@@ -220,6 +220,7 @@ export class PromiseTable {
   /** Returns the reason why the instance must stop and unmount, if there is one. */
   haltCauseOf(instance: Instance): Cause | undefined {
     if (this.#isHalting) return causeText("machine-shutdown");
+    if (this.isHeld("install", instance)) return causeText("stopped-for-restore");
     return this.isHeld("move", instance) ? causeText("stopped-for-move") : undefined;
   }
 

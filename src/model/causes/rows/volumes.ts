@@ -36,6 +36,7 @@ export const volumeRows = {
     stored: "the data of {replicas:text} is given up",
     shown: "the data of {replicas} was abandoned",
   },
+  "data-restored": "the data of replica {replica:number} was restored from a snapshot",
   "primary-move-started": "replica {replica:number} moves here once this copy is current",
   "primary-move-failed": "replica {replica:number} does not move: {cause:cause}",
   "primary-moves": "it moves to {node}",

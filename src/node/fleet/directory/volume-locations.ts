@@ -102,16 +102,32 @@ export class VolumeLocations {
 
   /**
    * Registers this node as the home of a volume that already exists on its disk, unless the volume has a
-   * directory record.
+   * directory record that does not come from a backup.
    */
   async registerExisting(volume: SharedVolume): Promise<void> {
-    if ((await this.#known(volume)) === undefined)
+    if (((await this.#known(volume))?.epoch ?? 0) === 0)
       await this.#publish({ ...this.#here(volume, 1), isMade: true });
   }
 
   /** Records that the volume has moved to this node. Rejects if the directory nodes cannot be updated. */
   async arrived(volume: SharedVolume, epoch: number): Promise<void> {
     this.#noted(await this.#publish({ ...this.#here(volume, epoch), isMade: true }));
+  }
+
+  /** Makes this node the home of restored data. Returns false if a node that is not lost has the volume. */
+  async claimRestored(volume: SharedVolume, lost: readonly NodeId[]): Promise<boolean> {
+    const { node, epoch } = await this.#claim(volume);
+    if (node !== this.#self && !lost.includes(node)) return false;
+    // A restored fleet does not know the epoch that an old machine may bring back. The time exceeds that epoch.
+    const next = Math.max(epoch + 1, Math.floor(this.#ports.clock.wallMs() / 1_000));
+    return (
+      this.#noted(await this.#publish({ ...this.#here(volume, next), isMade: true })).node === this.#self
+    );
+  }
+
+  /** Records the home from a fleet's backup. The record has epoch 0, so any other record takes precedence. */
+  async registerSaved(volume: SharedVolume, node: NodeId): Promise<void> {
+    await this.#publish({ volume, node, epoch: 0, reach: 0, isMade: true, isGivenUp: false });
   }
 
   /**

@@ -41,7 +41,7 @@ import { Admission, type AdmissionPorts, type AdmittedChange } from "../admissio
 import { specAcceptanceProblem } from "./spec-acceptance.ts";
 import { listDeployments, liveRecords } from "./list-records.ts";
 import { DeploymentReads } from "./deployment-reads.ts";
-import { restoreRequestOf, registerSavedCopies } from "./restore-request.ts";
+import { restoreRequestOf, registerSavedData } from "./restore-request.ts";
 import { runsOf } from "./job-runs.ts";
 import { DataAbandonment } from "../volumes/abandon-data.ts";
 import { absenceProblem, liveRecord, lookUp, notFound } from "./look-up.ts";
@@ -76,6 +76,8 @@ import type { PendingWrites, WithDeadline } from "../../cohorts/routing/write-de
 import { writeToCohort, writeToLeader } from "../../cohorts/routing/cohort-write.ts";
 import { holderProblem } from "../volumes/holder-guard.ts";
 import type { StorageSurveyPorts } from "../quotas/storage-survey.ts";
+import type { VolumeLocations } from "../../fleet/directory/volume-locations.ts";
+import type { VolumeStore } from "../../../ports/volume-store.ts";
 
 interface OwnPorts extends BootstrapPorts, TagsPorts, Pick<StorageSurveyPorts, "disks" | "snapshotBytesOf"> {
   readonly csiVolumes: { readonly requests: CsiVolumesApi };
@@ -89,6 +91,8 @@ interface OwnPorts extends BootstrapPorts, TagsPorts, Pick<StorageSurveyPorts, "
   readonly view: FleetView;
   readonly seal: FileSeal;
   readonly dataPlaces: DataLocations;
+  readonly volumeLocations: VolumeLocations;
+  readonly volumes: VolumeStore;
   readonly keyring: Pick<Keyring, "isForgotten">;
 }
 
@@ -310,7 +314,7 @@ export class DeploymentRequests implements DeploymentsApi {
     return this.#bootstraps.run(deployment, async () => {
       const { record: known } = await lookUp(this.#ports, deployment);
       if (known !== undefined && known.epoch > epoch) return undefined;
-      const problem = await registerSavedCopies(this.#ports.dataPlaces, saved);
+      const problem = await registerSavedData(this.#ports, saved);
       if (problem !== undefined) return refused(problem);
       return bootstrapCohort(this.#ports, restoreRequestOf(saved));
     });

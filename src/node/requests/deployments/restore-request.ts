@@ -1,5 +1,5 @@
 /** Builds the bootstrap request for a deployment from a backup. */
-import { deploymentIdOf, templateHashOf } from "../../../wire/encoding/digest.ts";
+import { deploymentIdOf, templateHashOf, volumeIdOf } from "../../../wire/encoding/digest.ts";
 import type { bootstrapCohort } from "../../bootstrap/bootstrap-node.ts";
 import type { SavedDeployment } from "../../identity/pending-restore.ts";
 import { firstPins } from "./image-tags.ts";
@@ -7,6 +7,9 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { DataLocations } from "../../fleet/directory/data-locations.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
+import { keepsOwnData, sharedVolumesOf } from "../../../model/deployment/template.ts";
+import type { VolumeLocations } from "../../fleet/directory/volume-locations.ts";
+import type { VolumeStore } from "../../../ports/volume-store.ts";
 
 export function restoreRequestOf(saved: SavedDeployment): Parameters<typeof bootstrapCohort>[1] {
   const { spec, epoch, isClosed } = saved;
@@ -26,17 +29,35 @@ export function restoreRequestOf(saved: SavedDeployment): Parameters<typeof boot
   };
 }
 
+interface SavedDataPorts {
+  readonly dataPlaces: Pick<DataLocations, "register" | "ofReplica">;
+  readonly volumeLocations: Pick<VolumeLocations, "registerSaved">;
+  readonly volumes: Pick<VolumeStore, "owners">;
+}
+
 /**
- * Enters the backup's copies in the directory, so that no replica starts empty before their machines return.
+ * Enters the backup's data locations in the directory, so that the replicas wait for their machines or a restore.
  * The entries have the time 0, so any entry from a machine itself takes precedence.
  */
-export async function registerSavedCopies(
-  dataPlaces: Pick<DataLocations, "register" | "ofReplica">,
-  { spec, copies = [] }: SavedDeployment,
+export async function registerSavedData(
+  { dataPlaces, volumeLocations, volumes }: SavedDataPorts,
+  { spec, copies = [], dataNodes = [] }: SavedDeployment,
 ): Promise<Problem | undefined> {
   const deployment = deploymentIdOf(spec.namespace, spec.name);
-  for (const { replica, node } of copies) {
-    await dataPlaces.register(deployment, { node, replica, atMs: 0, isCopy: true });
+  // A surviving machine has a new ID, and its replicas continue on its plain volumes.
+  const local = dataNodes.length === 0 ? [] : await volumes.owners();
+  const usesOf = (id: string) => local.find(({ owner }) => owner.deployment === id)?.uses;
+  const hasCopies = spec.template.copies !== undefined;
+  const [first] = hasCopies ? [] : dataNodes;
+  for (const volume of sharedVolumesOf(spec))
+    if (first !== undefined && usesOf(volumeIdOf(volume)) === undefined)
+      await volumeLocations.registerSaved(volume, first.node);
+  const own = (hasCopies || keepsOwnData(spec.template) ? dataNodes : []).filter(
+    ({ replica }) => usesOf(deployment)?.some((use) => (use.replica ?? replica) === replica) !== true,
+  );
+  for (const saved of [...own, ...copies.map((copy) => ({ ...copy, isCopy: true as const }))]) {
+    const { replica, node } = saved;
+    await dataPlaces.register(deployment, { ...saved, atMs: 0 });
     if (!(await dataPlaces.ofReplica(deployment, replica)).some((place) => place.node === node))
       return {
         code: "internal",
