@@ -54,7 +54,10 @@ export interface SnapshotStore {
 
   /** Syncs a draft, and then makes it a snapshot atomically (B3). Rejects unless each volume is a real directory. */
   finish(record: SnapshotRecord): Promise<Snapshot>;
-  /** Removes a snapshot or a draft, also on a full disk. Keeps a draft that a committed restore needs. */
+  /**
+   * Removes a snapshot or a draft, also on a full disk. Keeps a draft that a committed restore needs. No copy may
+   * be reading the snapshot. The space of a large snapshot may become free only later.
+   */
   remove(id: string): Promise<void>;
   /** Removes the drafts of earlier agents, with the same exception, and completes interrupted removals. */
   removeLeftovers(): Promise<void>;

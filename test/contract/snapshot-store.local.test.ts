@@ -4,16 +4,7 @@ import { join } from "node:path";
 import type { SnapshotStore } from "../../src/ports/snapshot-store.ts";
 import { canRun } from "../integration/machine-needs.ts";
 import { localMachine, type LocalMachine } from "./local-copier-machine.ts";
-import {
-  control,
-  data,
-  first,
-  recordOf,
-  renamed,
-  runSnapshotStoreSuite,
-  second,
-  takeSnapshot,
-} from "./snapshot-store-suite.ts";
+import { data, first, recordOf, runSnapshotStoreSuite, second } from "./snapshot-store-suite.ts";
 
 const isRoot = canRun("snapshot child processes", []);
 if (isRoot) runSnapshotStoreSuite("local", () => localMachine());
@@ -45,15 +36,5 @@ describe.skipIf(!isRoot)("snapshot files", () => {
     const snapshot = await store.finish(recordOf(second, []));
     await machine.openSnapshots().removeLeftovers();
     expect([await store.list(), await store.directory(first)]).toEqual([[snapshot], directory]);
-  });
-
-  test("a snapshot cannot be removed while it is copied", async () => {
-    await takeSnapshot(store);
-    await store.createDraft(second);
-    const copied = store.copySnapshot(second, first, renamed, control);
-    expect(await store.remove(first).catch(String)).toContain("is reading the snapshot");
-    await copied;
-    await store.remove(first);
-    expect(machine.readSnapshot(second, "files")).toEqual({ a: "one" });
   });
 });

@@ -112,4 +112,12 @@ for (const system of ["ext4", "xfs"])
       for (const id of [first, second]) await store.remove(id);
       expect(fs.readdirSync(join(volume, "../../.snapshots"))).toEqual([]);
     });
+
+    test.if(system === "ext4")("a disk with free space but without free inodes has no room", async () => {
+      await using machine = await machineOn(system);
+      const { store, volume } = machine;
+      for (let left = fs.statfsSync(volume).ffree; left > 100; left -= 1)
+        fs.writeFileSync(join(volume, String(left)), "");
+      expect(await store.room()).toBeLessThan(0);
+    });
   });

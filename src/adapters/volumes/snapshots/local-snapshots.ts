@@ -24,6 +24,9 @@ import { recordSchema, snapshotIds, snapshotPaths, volumeDirectory, volumePath }
  */
 const reserveShare = 0.1;
 const reserveBytesMax = 16 * 2 ** 30;
+const inodeReserveShare = 0.05;
+/** Deleting many files can take minutes, so `remove` lets the rest continue in the background. */
+const removeWaitMs = 10_000;
 const measureTimeoutMs = 3_600_000;
 
 const storedSchema = v.object({ ...recordSchema.entries, bytes: v.number() });
@@ -33,8 +36,6 @@ export class LocalSnapshots implements SnapshotStore {
   readonly #command: readonly string[];
   /** The drafts that this agent has created. */
   readonly #drafts = new Set<string>();
-  /** The snapshots that are being copied. A removal would make the copy incomplete without an error. */
-  readonly #reads = new Set<{ readonly id: string }>();
   /** Serializes the changes of each snapshot. */
   readonly #changes = new KeyedMutex();
 
@@ -58,8 +59,9 @@ export class LocalSnapshots implements SnapshotStore {
 
   room(): Promise<number> {
     return wrapErrors("the free disk space cannot be measured", "", async () => {
-      const { bavail, blocks, bsize } =
+      const { bavail, blocks, bsize, files, ffree } =
         (await ifExists(statfs(this.#root))) ?? (await statfs(dirname(this.#root)));
+      if (ffree < files * inodeReserveShare) return -1;
       return bavail * bsize - Math.min(Math.floor(blocks * reserveShare) * bsize, reserveBytesMax);
     });
   }
@@ -121,7 +123,6 @@ export class LocalSnapshots implements SnapshotStore {
     return this.#change(from, "the snapshot cannot be moved", async () => {
       const { top, record, marker } = snapshotPaths(this.#root, from);
       await this.#checkFinished(from);
-      this.#checkNotRead(from);
       if (await exists(marker)) throw new Error("a restore still needs the snapshot");
       const renames: [string, string][] = [];
       for (const [name, source] of mapping)
@@ -162,7 +163,7 @@ export class LocalSnapshots implements SnapshotStore {
     return this.#change(id, `snapshot ${record.name} cannot be saved`, async () => {
       const paths = snapshotPaths(this.#root, id);
       for (const volume of record.volumes) await volumeDirectory(this.#root, id, volume);
-      await rm(paths.scratch, { recursive: true, force: true });
+      await deleteTree(paths.scratch);
       await programOutput(["sync", "-f", paths.top]);
       const bytes = (await diskUsage([paths.data], measureTimeoutMs)).get(paths.data);
       if (bytes === undefined) throw new Error(`du cannot measure ${paths.data}`);
@@ -174,10 +175,12 @@ export class LocalSnapshots implements SnapshotStore {
   }
 
   remove(id: string): Promise<void> {
-    return this.#change(id, "the snapshot cannot be removed", async () => {
-      this.#checkNotRead(id);
-      this.#drafts.delete(id);
-      if (!(await exists(snapshotPaths(this.#root, id).marker))) await this.#discard(id);
+    return new Promise((resolve, reject) => {
+      this.#change(id, "the snapshot cannot be removed", async () => {
+        this.#drafts.delete(id);
+        if (await exists(snapshotPaths(this.#root, id).marker)) return;
+        await this.#discard(id, () => setTimeout(resolve, removeWaitMs).unref());
+      }).then(resolve, reject);
     });
   }
 
@@ -196,12 +199,13 @@ export class LocalSnapshots implements SnapshotStore {
   }
 
   /** Deletes the record first, so that an interrupted removal leaves a draft. */
-  async #discard(id: string): Promise<void> {
+  async #discard(id: string, onUnlisted?: () => void): Promise<void> {
     const { top, record } = snapshotPaths(this.#root, id);
     if (!(await exists(top))) return;
     await rm(record, { force: true });
     await syncDirectory(top);
-    await rm(top, { recursive: true, force: true });
+    onUnlisted?.();
+    await deleteTree(top);
   }
 
   async #target(draft: string, volume: string): Promise<Omit<CopiedTree, "from">> {
@@ -214,18 +218,8 @@ export class LocalSnapshots implements SnapshotStore {
       throw new Error("this node has no such snapshot");
   }
 
-  #checkNotRead(id: string): void {
-    if ([...this.#reads].some((read) => read.id === id))
-      throw new Error("a restore or a clone is reading the snapshot; try again when that has finished");
-  }
-
   #read(id: string, work: () => Promise<void>): Promise<void> {
-    const read = { id };
-    this.#reads.add(read);
-    return wrapErrors("the snapshot cannot be copied", "", async () => {
-      await this.#changes.run(id, () => this.#checkFinished(id));
-      await work();
-    }).finally(() => this.#reads.delete(read));
+    return wrapErrors("the snapshot cannot be copied", "", () => this.#checkFinished(id).then(work));
   }
 
   #change<T>(id: string, what: string, work: () => Promise<T>): Promise<T> {
@@ -235,4 +229,9 @@ export class LocalSnapshots implements SnapshotStore {
 
 async function exists(path: string): Promise<boolean> {
   return (await ifExists(lstat(path))) !== undefined;
+}
+
+/** Uses a child process, because fs.rm would occupy one of the agent's few I/O threads until the end. */
+async function deleteTree(path: string): Promise<void> {
+  await programOutput(["rm", "-rf", "--", path]);
 }
