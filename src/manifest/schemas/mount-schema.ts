@@ -91,7 +91,7 @@ const longMount = v.pipe(
       field(parsedText("the ID of a snapshot", parseSnapshotId), {
         type: "ID",
         meaning:
-          "For an operator's job: a snapshot of the same namespace, with one directory for each volume. Use `place` to run the job on the snapshot's node. Needs `readOnly`, except during the snapshot's import. Device files and setuid bits have no effect.",
+          "For an operator's job: a snapshot of the same namespace, with one directory for each volume. Use `place` to run the job on the snapshot's node. Needs `readOnly`, except during the snapshot's import. Device files and setuid bits have no effect. Not available with `runtime: docker`.",
         example: "3f9c1a7be2d04c58",
       }),
     ),

@@ -28,9 +28,15 @@ export class SnapshotMounter implements VolumeMounter {
   }
 
   async mount(terms: PromiseTerms): Promise<void> {
+    const mayRun = this.#uses.has(terms.id);
     // The use counts before the checks, so that no removal can begin after them.
     this.#addUses(terms);
-    for (const mount of snapshotMountsOf(terms.template)) await this.directory(terms, mount);
+    try {
+      for (const mount of snapshotMountsOf(terms.template)) await this.directory(terms, mount);
+    } catch (error) {
+      if (!mayRun) this.#uses.delete(terms.id);
+      throw error;
+    }
   }
 
   async directory(
