@@ -55,8 +55,8 @@ export function localDestination(snapshots: OwnSnapshots, keep: number): Destina
   return {
     open: async () => {},
     async save({ of }) {
-      const { name, atMs, bytes } = await snapshots.take(of, "backup");
-      return { id: name, atMs, bytes };
+      const { name, atMs, bytes, volumes } = await snapshots.take(of, "backup");
+      return { id: name, atMs, bytes, volumes: [...volumes] };
     },
     async expire(saved) {
       const all = await snapshots.list("backup");
@@ -111,7 +111,7 @@ export function repositoryDestination(
         const backup = await withRepository({ node, snapshot: { id, readOnly: true } }, (repository) =>
           repository.save({ of, atMs, bytes, volumes, sharedVolumes, addOn: self.name, lineage, node }),
         );
-        return { id: shortBackupId(backup), atMs, bytes };
+        return { id: shortBackupId(backup), atMs, bytes, volumes: [...volumes] };
       } finally {
         // The next round removes a snapshot that remains.
         await snapshots.remove(snapshot).catch(() => undefined);

@@ -1,12 +1,11 @@
 /** The column BACKUP of `muster volume ls`. */
 import type { MusterClient } from "../../client/muster-client.ts";
 import { readBackups } from "../../client/queries/backup-status.ts";
-import { backupOfData } from "../../client/queries/backup-summaries.ts";
+import { backupOfData, type DataVolume } from "../../client/queries/backup-summaries.ts";
 import type { BackupSummary } from "../../format/backup-summary.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { localVolumeMountsOf, volumeName } from "../../model/deployment/template.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
-import type { DataRef } from "../../model/storage/snapshot.ts";
 import type { DeploymentView, VolumeView } from "../../model/views.ts";
 
 interface VolumeRow extends Pick<VolumeView, "namespace" | "name" | "volume"> {
@@ -35,7 +34,7 @@ export async function withBackups<Row extends VolumeRow>(
 }
 
 /** Returns undefined for a volume that its deployment's backups omit: a cache, a CSI volume or a leftover. */
-function dataOf(row: VolumeRow, deployments: readonly DeploymentView[]): DataRef | undefined {
+function dataOf(row: VolumeRow, deployments: readonly DeploymentView[]): DataVolume | undefined {
   const { namespace, name, volume, node, copy } = row;
   if (name === undefined) return { namespace, volume };
   const view = deployments.find((one) => one.namespace === namespace && one.name === name);
@@ -49,6 +48,8 @@ function dataOf(row: VolumeRow, deployments: readonly DeploymentView[]): DataRef
   const mounts = localVolumeMountsOf(template).filter(({ cache, shared }) => (cache ?? shared) === undefined);
   const users =
     copy === undefined ? [...homes, ...replicas].filter(({ nodeName }) => nodeName === node) : [copy];
-  const user = users.find(({ replica }) => mounts.some((mount) => volumeName(mount, replica) === volume));
-  return user && { namespace, name, replica: user.replica };
+  for (const { replica } of users)
+    for (const mount of mounts)
+      if (volumeName(mount, replica) === volume) return { namespace, name, replica, volume: mount.volume };
+  return undefined;
 }

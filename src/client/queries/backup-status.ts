@@ -22,7 +22,13 @@ const dataStatusSchema = v.object({
   sharedVolumes: v.array(v.string()),
   /** The last good backup. `atMs` is the time of its content. The schedule uses `beganMs`, which is on the add-on's clock. */
   last: v.optional(
-    v.object({ id: v.string(), atMs: v.number(), bytes: v.number(), beganMs: v.optional(v.number()) }),
+    v.object({
+      id: v.string(),
+      atMs: v.number(),
+      bytes: v.number(),
+      volumes: v.optional(v.array(v.string())),
+      beganMs: v.optional(v.number()),
+    }),
   ),
   /** The last attempt, if it failed. `count` is the number of failures in a row. */
   failure: v.optional(v.object({ atMs: v.number(), message: v.string(), count: v.number() })),

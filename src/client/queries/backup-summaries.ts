@@ -1,6 +1,6 @@
 /** Sums up the status of the backup add-ons for a volume or a deployment. */
 import type { BackupSummary } from "../../format/backup-summary.ts";
-import { allVolumeMountsOf, keepsOwnData } from "../../model/deployment/template.ts";
+import { allVolumeMountsOf, localVolumeMountsOf } from "../../model/deployment/template.ts";
 import { isHeld } from "../../model/storage/guest-volume.ts";
 import type { DataRef } from "../../model/storage/snapshot.ts";
 import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
@@ -16,20 +16,28 @@ const worstFirst: readonly BackupSummary["state"][] = [
   "ok",
 ];
 
+/** One volume of the data, by the name in its mount. */
+export interface DataVolume extends DataRef {
+  readonly volume: string;
+}
+
 /** Prefers an add-on with a repository, so that fresh local snapshots do not hide its failure. */
 export function backupOfData(
   installed: readonly InstalledBackup[],
-  data: DataRef,
+  data: DataVolume,
   nowMs: number,
 ): BackupSummary {
   const entries = backupsOf(installed, data);
   const entry = entries.find(({ hasRepository }) => hasRepository) ?? entries[0];
-  if (entry !== undefined)
+  if (entry !== undefined) {
+    // The volume may be newer than the last backup.
+    const last = entry.last?.volumes?.includes(data.volume) === false ? undefined : entry.last;
     return {
-      state: backupState(entry, nowMs),
-      ...(entry.last && { atMs: entry.last.atMs }),
+      state: backupState({ ...entry, last }, nowMs),
+      ...(last && { atMs: last.atMs }),
       isOffSite: entry.hasRepository,
     };
+  }
   const isUnknown = installed.some(
     ({ addOn, status }) => addOn.namespace === data.namespace && status === undefined,
   );
@@ -53,15 +61,17 @@ export function backupOfDeployment(
   };
 }
 
-function dataOf({ namespace, name, spec, desired }: DeploymentView): readonly DataRef[] {
+function dataOf({ namespace, name, spec, homes = [], copies = [] }: DeploymentView): readonly DataVolume[] {
   const { template } = spec;
   const held = heldVolumeOf(spec);
   if (held !== undefined) return [{ namespace, volume: held }];
   if (template.oneOff !== undefined) return [];
   const shared = allVolumeMountsOf(template).filter((mount) => mount.shared === true || isHeld(mount));
-  const length = keepsOwnData(template) ? Math.max(1, desired) : 0;
+  const own = localVolumeMountsOf(template).filter((mount) => (mount.cache ?? mount.shared) === undefined);
   return [
-    ...Array.from({ length }, (_, replica) => ({ namespace, name, replica })),
+    ...[...homes, ...copies].flatMap(({ replica }) =>
+      own.map(({ volume }) => ({ namespace, name, replica, volume })),
+    ),
     ...shared.map(({ volume }) => ({ namespace, volume })),
   ];
 }
