@@ -57,3 +57,15 @@ test("a job's next try gets the volume after a power loss", async () => {
   const { name } = await fleet.holder();
   expect([fleet.attached, fleet.storage.state.violations]).toEqual([[[name]], []]);
 });
+
+test("a storage quota needs a size, and counts the volumes of earlier versions and deleted deployments", async () => {
+  const csi = { driver: "disks", sizeBytes: 2 ** 30 };
+  await using fleet = await started(true, dbSpec({ csi }));
+  await fleet.call((agent) => agent.quotas.set("default", { storageBytes: csi.sizeBytes }));
+  await expect(fleet.declare(dbSpec({ volume: "other" }))).rejects.toThrow("without a size");
+  await expect(fleet.declare(dbSpec({ csi, volume: "other" }))).rejects.toThrow("1Gi more");
+  await deleteDb(fleet);
+  await expect(fleet.declare(dbSpec({ csi }, { name: "next" }))).rejects.toThrow("1Gi in use (db 1Gi)");
+  expect(await remove(fleet)).toBe("removed");
+  await fleet.declare(dbSpec({ csi }, { name: "next" }));
+});

@@ -47,7 +47,7 @@ test("restore keeps quotas, even exceeded or unused ones, and an open namespace 
     const ports = { clock: node.world.clock, logger, access, quotas, addSearchAddresses: async () => {} };
     const saved = {
       deployments: [{ epoch: 1, spec: { ...key, replicas: 2, template: singleContainer({ image: "web" }) } }],
-      quotas: ["blog", "shop"].map((name) => ({ name, quota: { replicas: 1 } })),
+      quotas: ["blog", "shop"].map((name) => ({ name, quota: { replicas: 1, storageBytes: 0 } })),
       missing: [],
       addresses: [],
     };
@@ -64,8 +64,8 @@ test("restore keeps quotas, even exceeded or unused ones, and an open namespace 
     // Wait for the leader to publish the cohort record, and with it the namespace.
     for (let polls = 0; polls < 100 && namespaces.open?.length !== 1; polls++) await pause(ports.clock, 100);
     expect(await quotas.namespaces()).toMatchObject([
-      { name: "blog", isOpen: false, quota: { replicas: 1 } },
-      { name: "shop", isOpen: true, quota: { replicas: 1 }, use: { replicas: 2 } },
+      { name: "blog", isOpen: false, quota: { replicas: 1, storageBytes: 0 } },
+      { name: "shop", isOpen: true, quota: { replicas: 1, storageBytes: 0 }, use: { replicas: 2 } },
     ]);
     expect(await namespaces.set("blog", true)).toMatchObject({ ok: true });
   } finally {

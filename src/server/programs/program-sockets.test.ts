@@ -133,6 +133,8 @@ test("an editor may write only the pause key, and only in the store of a program
 test("a program scales itself only under a quota, and the history names it", async () => {
   await must("run web --name grows -n shop --api self --wait");
   expect((await as("grows", "scale grows 2")).errors).toContain("muster namespace quota shop");
+  await must("namespace quota shop --storage 1Gi");
+  expect((await as("grows", "scale grows 2")).errors).toContain("a quota of CPU, memory or replicas");
   await must("namespace quota shop --replicas 7");
   expect(await as("grows", "scale grows 2 --wait")).toMatchObject({ code: 0 });
   expect((await as("grows", "scale grows 3")).errors).toContain(

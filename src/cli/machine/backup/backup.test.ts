@@ -154,10 +154,10 @@ test("the backup lists current and revoked users, and omits the field if there n
 test("the backup contains the quotas, and omits the field if there are none", async () => {
   await backup(file);
   expect(readFileSync(file, "utf8")).not.toContain('"quotas"');
-  await node.muster("namespace quota shop --cpu 4");
+  await node.muster("namespace quota shop --cpu 4 --storage 1G");
   await backup(`${file} --force`);
   expect(readBackup(readFileSync(file), file, undefined).quotas).toEqual([
-    { name: "shop", quota: { cpuMillis: 4_000 } },
+    { name: "shop", quota: { cpuMillis: 4_000, storageBytes: 1e9 } },
   ]);
 });
 
