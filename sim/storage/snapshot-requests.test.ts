@@ -169,3 +169,17 @@ test("a request must name data that has snapshots, and one replica if their data
   expect(await refused({ name: "nfs" })).toMatch(/^unsupported: .* the network volume data /);
   expect((await done(api().take({ of: { ...key, replica: 1 } }, {}))).of.replica).toBe(1);
 });
+
+test("a clone cannot create the volumes that the holder of a shared volume would import", async () => {
+  fleet = await OneVolume.start(plainSpec());
+  const request = { snapshot: await done(take()), into: { ...key, name: "volume--data" } };
+  expect(await refusal(api().restore(request, editor))).toStartWith("not-found: there is no deployment");
+});
+
+test("a draft whose removal has failed is removed without a restart", async () => {
+  fleet = await OneVolume.start(plainSpec());
+  const { snapshots } = fleet.primary.volumes;
+  snapshots.set("a".repeat(16), { volumes: new Map() });
+  await fleet.world.run(61_000);
+  expect(snapshots.size).toBe(0);
+});

@@ -14,7 +14,7 @@ import type { NodeId } from "../../model/ids.ts";
 import { advise } from "../../model/problems/advice-text.ts";
 import { availableCopies } from "../../model/problems/copies-diagnosis.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
-import { guestVolumesOf, holderNameOf } from "../../model/storage/guest-volume.ts";
+import { guestVolumesOf, holderNameOf, volumeOfHolderName } from "../../model/storage/guest-volume.ts";
 import { heldVolumesOf } from "../../model/storage/guest.ts";
 import { usesCopies } from "../../model/storage/replication.ts";
 import { formatData, type DataRef, type SnapshotRecord } from "../../model/storage/snapshot.ts";
@@ -112,7 +112,8 @@ async function futureData(
   layout: Layout | undefined,
 ): Promise<Data> {
   const ref = { namespace, name, replica };
-  if (layout === undefined)
+  // A holder would import volumes under its name instead of the shared volume.
+  if (layout === undefined || volumeOfHolderName(name) !== undefined)
     throw new ProblemError({
       code: "not-found",
       message: `there is no deployment ${namespace}/${name}`,

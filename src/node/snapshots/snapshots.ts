@@ -4,6 +4,7 @@ import { errorMessage } from "../../model/error-message.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { outcomeOf, ProblemError, type Problem } from "../../model/problems/problem.ts";
 import type { DataRef, SnapshotKey, SnapshotOperation } from "../../model/storage/snapshot.ts";
+import { pause } from "../../ports/clock.ts";
 import { VolumeError } from "../../ports/volume-store.ts";
 import type { OwnedVolume, VolumeCopier } from "../../ports/volume-copier.ts";
 import { volumeKey } from "../../core/moving/move-records.ts";
@@ -36,6 +37,7 @@ export type SnapshotsPorts = SnapshotRequestsPorts &
 
 /** An operation must not start after its caller has reported a timeout. */
 const planTimeoutMs = beginTimeoutMs - 5_000;
+const sweepIntervalMs = 60_000;
 
 export class Snapshots {
   readonly requests: SnapshotRequests;
@@ -45,6 +47,7 @@ export class Snapshots {
   readonly #operations: Operations;
   readonly #transfers: Transfers;
   readonly #imports: Imports;
+  readonly #closed = new AbortController();
 
   constructor(ports: SnapshotsPorts) {
     this.#ports = ports;
@@ -68,15 +71,11 @@ export class Snapshots {
   /** Completes the installations of earlier agents and removes their drafts, in the background. */
   open(): void {
     this.installs.open();
-    const { snapshots, logger } = this.#ports;
-    snapshots
-      .removeLeftovers()
-      .catch((error: unknown) =>
-        logger.warn("failed to remove unfinished snapshots", { error: errorMessage(error) }),
-      );
+    void this.#sweep();
   }
 
   close(): void {
+    this.#closed.abort();
     this.installs.close();
     this.#operations.close();
   }
@@ -123,6 +122,17 @@ export class Snapshots {
 
       install: (...args) => this.installs.install(...args),
     };
+  }
+
+  /** Repeats, because a removal fails while a job still writes to an aborted import. */
+  async #sweep(): Promise<void> {
+    const { snapshots, clock, logger } = this.#ports;
+    for (const { signal } = this.#closed; !signal.aborted; await pause(clock, sweepIntervalMs, signal))
+      await snapshots
+        .removeLeftovers()
+        .catch((error: unknown) =>
+          logger.warn("failed to remove unfinished snapshots", { error: errorMessage(error) }),
+        );
   }
 
   #serve(plans: Plans): void {
