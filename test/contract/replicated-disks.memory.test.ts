@@ -11,6 +11,7 @@ import { runDiskSnapshotsSuite } from "./replicated-snapshots-suite.ts";
 
 function machineOn(network: MemoryLinkNetwork, name: string): DiskMachine {
   const host = new MemoryDiskHost(network, name);
+  host.snapshotMs = 200;
   const plain = new Map<string, Map<string, string>>();
   const open = (): MemoryDisks =>
     new MemoryDisks({

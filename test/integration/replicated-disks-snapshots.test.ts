@@ -1,9 +1,10 @@
-/** Snapshots of real replicated disks, beside other operations and faults. Only the long run has time for them. */
+/** Snapshots of real replicated disks, beside other operations and faults. The normal run has only the first test. */
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "bun:test";
 import { RunDirectory } from "../../src/adapters/replicated-disks/qemu/run-directory.ts";
+import { timing } from "../../src/core/replication/protocol.ts";
 import { programOutput } from "../../src/linux/run-program.ts";
 import { diskPrograms, QemuMachine, qemuPair } from "../contract/qemu-disk-machine.ts";
 import { id, metadata, rejection, sizeBytes, type DiskPair } from "../contract/replicated-disks-suite.ts";
@@ -80,7 +81,15 @@ async function startedPair(writeThrough = false): Promise<DiskPair<QemuMachine>>
   return pair;
 }
 
-if (isLong && canRun("snapshots of replicated disks", [...diskPrograms, "fsfreeze"])) {
+const hasPrograms = canRun("snapshots of replicated disks", [...diskPrograms, "fsfreeze"]);
+
+if (hasPrograms)
+  test("a snapshot has the earlier content of a file whose first half is overwritten", async () => {
+    await using pair = await startedPair();
+    expect(await heldSnapshot(pair.a, () => overwrite(pair))).toBe(true);
+  });
+
+if (isLong && hasPrograms) {
   test.each([false, true])(
     "a snapshot outlasts an unlink, a resync, a drain and growth (write-through: %p)",
     async (mode) => {
@@ -161,14 +170,37 @@ if (isLong && canRun("snapshots of replicated disks", [...diskPrograms, "fsfreez
       await using _ = await freeze(scratch);
       await overwrite(pair);
       await a.disks.probe(id);
+      const sinceMs = Date.now();
       await a.disks.unlink(id);
       await pair.link();
       await a.disks.resync(id, "first");
+      // The agent would soon take the volume's own disk for hung.
+      expect(Date.now() - sinceMs).toBeLessThan(0.75 * timing.hungMs);
       await pair.expectEqualAfterUnmount();
       await a.disks.mount(id, "second");
     });
     await rejection(held);
     expect((await snapshotOf(a))["early"] === (await a.read(pair.data, "early"))).toBe(true);
+  });
+
+  test("a scratch disk that responds after the timeout fails only the snapshot", async () => {
+    await using pair = await startedPair();
+    const held = heldSnapshot(pair.a, async (scratch) => {
+      await using _ = await freeze(scratch);
+      await overwrite(pair);
+    });
+    expect(await rejection(held)).toContain("too slow");
+    await pair.expectEqualAfterUnmount();
+  });
+
+  test("an agent that stops during a snapshot leaves nothing of it", async () => {
+    await using pair = await startedPair();
+    const { a } = pair;
+    const stop = async (): Promise<void> => {
+      await a.disks.close();
+      expect(await a.snapshotLeftovers()).toEqual([]);
+    };
+    expect(await rejection(snapshotOf(a, stop))).toContain("stopping");
   });
 
   test("a snapshot waits for a silent link, and does not hold up its end", async () => {

@@ -350,7 +350,7 @@ export class QemuDisks implements ReplicatedDisks {
 
   /** No connection outlasts its call. */
   async close(): Promise<void> {
-    for (const { snapshots } of this.#copies.values()) snapshots.interrupt("the agent is stopping");
+    await Promise.all(this.#copies.values().map(({ snapshots }) => snapshots.close()));
   }
 
   #copy(id: CopyId): Copy {

@@ -8,6 +8,7 @@ import type { SnapshotControl, VolumeDirectories } from "../../../../ports/repli
 import type { CopyDirectory } from "../image/copy-directory.ts";
 import { type CacheMode, isDirect, spanOf } from "../image/image-file.ts";
 import type { PrimaryMount } from "../primary/primary-mount.ts";
+import { waitForRelease } from "../tools.ts";
 import { SnapshotFilter } from "./snapshot-filter.ts";
 import { SnapshotMount } from "./snapshot-mount.ts";
 
@@ -64,6 +65,12 @@ export class ImageSnapshots {
   /** Makes a running snapshot fail, so the caller can change the image at once. */
   interrupt(reason: string): void {
     this.#active?.abort(new InterruptedError(reason));
+  }
+
+  /** Waits briefly for the cleanup, because no agent may follow, or one of an older release. */
+  async close(): Promise<void> {
+    this.interrupt("the agent is stopping");
+    await waitForRelease(() => this.#active === undefined);
   }
 
   async removeLeftovers(): Promise<void> {
