@@ -50,9 +50,20 @@ export class WrittenDatabase {
       manifest,
       JSON.stringify({ name: "db", image: `${registryHost}/db:1`, env, mounts, place }),
     );
-    await fleet.text("n1", "apply", "-f", manifest, "--wait");
-    await database.untilWritten();
+    await database.apply({});
     return database;
+  }
+
+  /** Applies the manifest with additional fields. */
+  async apply(fields: Readonly<Record<string, unknown>>): Promise<void> {
+    const manifest = join(this.#fleet.directory, "db.json");
+    writeFileSync(manifest, JSON.stringify({ ...JSON.parse(readFileSync(manifest, "utf8")), ...fields }));
+    await this.#fleet.text("n1", "apply", "-f", manifest, "--wait", "--timeout=5m");
+    await this.untilWritten();
+  }
+
+  get rowCount(): number {
+    return this.#rows().length;
   }
 
   /** The machines that run the database. More than one is a bug. */
@@ -89,6 +100,8 @@ export class WrittenDatabase {
   /** Returns the result of SQLite's integrity check, and the acknowledged rows that the database lacks. */
   async check(machine: string): Promise<{ readonly integrity: string; readonly missing: readonly string[] }> {
     const acknowledged = this.#rows();
+    // The check reads single pages without readahead, which is slow unless they are cached.
+    await this.#fleet.text(machine, "exec", "db", "--", "dd", "if=/data/db", "of=/dev/null", "bs=1M");
     const statements = ["PRAGMA integrity_check", "SELECT token FROM written"];
     const sqlite = ["sqlite3", "-cmd", ".timeout 10000", "/data/db", ...statements];
     const [integrity = "", ...tokens] = (
