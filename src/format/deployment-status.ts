@@ -367,6 +367,8 @@ function formatFix(key: Key, help: SuggestedFix): string {
       return `muster stats ${name} shows its usage; raise the limit and apply again`;
     case "start-node":
       return `start ${help.nodeName} again`;
+    case "restore-backup":
+      return `or restore its backup: muster volume restore ${help.data} --backup latest --forget-lost`;
     case "fit-node":
       return `change ${help.nodeName} or the spec so that they match`;
     case "mend-awaited":

@@ -1,5 +1,5 @@
 /** Decides which data a backup add-on covers, and which volumes it snapshots together. No I/O. */
-import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import {
   allVolumeMountsOf,
   dataVolumesOf,
@@ -12,6 +12,7 @@ import { usesCopies } from "../../model/storage/replication.ts";
 import type { DataRef } from "../../model/storage/snapshot.ts";
 import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
 import type { DeploymentView } from "../../model/views.ts";
+import { isBackupAddOn } from "./backup-status.ts";
 
 /** The parameters `of` and `except`: comma-separated lists of `NAME` and `volume:NAME`. */
 export interface Selection {
@@ -137,8 +138,8 @@ function replicaDataOf(view: DeploymentView): readonly CoveredData[] {
 }
 
 /**
- * Returns whether `addOn` is a backup add-on with a repository, whose parameters select all local and replicated
- * volumes of `spec`. `others` holds the namespace's specs, through which `of` can select a shared volume.
+ * Returns whether `addOn` is a backup add-on with a repository, whose parameters select the own volumes of `spec`
+ * or, if it has none, a shared one. `others` holds the namespace's specs, through which `of` can select a shared volume.
  */
 export function specCovers(
   addOn: DeploymentSpec,
@@ -160,8 +161,16 @@ export function specCovers(
   };
   const held = heldVolumeOf(spec);
   if (held !== undefined) return isSelected(held);
-  return (
-    (!keepsOwnData(spec.template) || selects(selection, spec.name)) &&
-    sharedVolumeNamesOf(spec).every(isSelected)
+  return keepsOwnData(spec.template)
+    ? selects(selection, spec.name)
+    : localSharedVolumesOf(spec).some(isSelected);
+}
+
+/** Returns `NAMESPACE/NAME` of the deployments whose data an add-on among `views` sends to a repository. */
+export function offSiteCovered(views: readonly DeploymentView[]): ReadonlySet<string> {
+  const specs = views.map(({ spec }) => spec);
+  const addOns = views.filter(isBackupAddOn);
+  return new Set(
+    specs.filter((spec) => addOns.some((addOn) => specCovers(addOn.spec, spec, specs))).map(deploymentName),
   );
 }

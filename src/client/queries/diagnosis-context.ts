@@ -6,13 +6,18 @@ import { portsOf } from "../../model/deployment/template.ts";
 import type { DiagnosisContext } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../muster-client.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
+import { offSiteCovered } from "./backup-coverage.ts";
 
 export async function diagnosisContextOf(
   client: MusterClient,
   views: readonly DeploymentView[],
 ): Promise<DiagnosisContext> {
   const network = await fleetNetworkView(client, { isNeeded: views.some(({ spec }) => isPublished(spec)) });
-  return { others: views, network, nowMs: Date.now() };
+  const [only] = views.length === 1 ? views : [];
+  const awaitsData = only?.obstacles?.some(({ kind }) => kind === "data-away") === true;
+  const around = awaitsData ? (await client.deployments(only.namespace)).filter(isKnown) : views;
+  return { others: views, network, backedUp: offSiteCovered(around), nowMs: Date.now() };
 }
 
 export function isPublished({ template }: Pick<DeploymentSpec, "template">): boolean {

@@ -26,6 +26,8 @@ export type ManualStep =
   /** The fix (`next`) that a program suggests for a problem that it reports. */
   | { readonly kind: "follow-program"; readonly text: string }
   | { readonly kind: "start-node" | "fit-node"; readonly nodeName: string }
+  /** `data` is an argument of `volume restore`. */
+  | { readonly kind: "restore-backup"; readonly data: string }
   | { readonly kind: "mend-awaited"; readonly names: readonly DeploymentName[] };
 
 export type Help = Advice | ManualStep;

@@ -47,6 +47,8 @@ export interface DiagnosisContext {
   readonly network?: NetworkView | undefined;
   /** Other deployments that the diagnosed deployment may wait for. */
   readonly others?: readonly Pick<Diagnosed, "namespace" | "name" | "awaits">[];
+  /** The deployments whose data has off-site backups. */
+  readonly backedUp?: ReadonlySet<DeploymentName>;
 }
 
 /**
@@ -196,13 +198,13 @@ function missingProblems({ outline: { missing }, job, desired }: Diagnosed): rea
 
 function startProblems(
   view: Diagnosed,
-  { others = [], nowMs }: DiagnosisContext,
+  { others = [], nowMs, backedUp }: DiagnosisContext,
 ): readonly DeploymentProblem[] {
   const { awaits, unplaced: reasons } = view;
   if (awaits === undefined) {
     const untold: readonly Obstacle[] =
       reasons.length === 0 ? [] : [{ kind: "no-place", reasons, isLasting: false }];
-    return (view.obstacles ?? untold).map((obstacle) => obstacleProblem(view, obstacle));
+    return (view.obstacles ?? untold).map((obstacle) => obstacleProblem(view, obstacle, backedUp));
   }
   const awaited = new Map([...others, view].map((one) => [deploymentName(one), one.awaits ?? {}]));
   const circle = cycleThrough(deploymentName(view), (name) => Object.keys(awaited.get(name) ?? {}));
@@ -216,7 +218,11 @@ function startProblems(
   ];
 }
 
-function obstacleProblem(view: Diagnosed, obstacle: Obstacle): DeploymentProblem {
+function obstacleProblem(
+  view: Diagnosed,
+  obstacle: Obstacle,
+  backedUp: DiagnosisContext["backedUp"],
+): DeploymentProblem {
   if (obstacle.kind === "no-place")
     return problem(obstacle, obstacle.isLasting ? "person" : "attention", { kind: "make-room" });
   if (obstacle.kind === "no-image")
@@ -234,11 +240,21 @@ function obstacleProblem(view: Diagnosed, obstacle: Obstacle): DeploymentProblem
       found,
       "attention",
       { kind: "start-node", nodeName },
+      ...(backedUp?.has(deployment) === true ? [restoreHelp(view, found.replicas)] : []),
       { kind: "forget-data", deployment, nodeName },
     );
   const need = found.isLasting ? "person" : "attention";
   const move = view.homes === undefined ? [] : [{ kind: "move-data", deployment } as const];
   return problem(found, need, { kind: "fit-node", nodeName }, ...move, { kind: "remove-data", nodeName });
+}
+
+function restoreHelp(view: Diagnosed, [replica = 0]: readonly number[]): Help {
+  const { namespace, outline, homes = [] } = view;
+  const data =
+    outline.isHolder === true
+      ? `${namespace}/volume:${outline.dataVolumes[0]}`
+      : `${deploymentName(view)}${homes.length > 1 ? `/${replica}` : ""}`;
+  return { kind: "restore-backup", data };
 }
 
 /**

@@ -9,6 +9,7 @@ import { createFleet } from "../../../node/identity/bootstrap-fleet.ts";
 import { saveIdentity, type Identity } from "../../../node/identity/identity.ts";
 import { readBackup } from "../../../backup/backup-file.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
+import { unknownDataNode } from "../../../backup/saved-data.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "muster-backup-"));
 const data = join(directory, "data");
@@ -57,7 +58,7 @@ test("the backup contains a deployment's sleep policy", async () => {
 test("a restored shared replicated volume is unchanged, and waits for its copies", async () => {
   const manifests = `{volume: uploads, copies: 2, place: {on: [zone!=x]}}\n---\n{name: web, image: web, mounts: [{volume: uploads, target: /data, shared: true}]}`;
   expect(await node.muster("apply -f - --wait", manifests)).toMatchObject({ code: 0 });
-  await backup(file);
+  expect((await backup(file)).out).toContain(": 1 deployment and");
   const { deployments } = readBackup(readFileSync(file), file, undefined);
   expect(deployments.find(({ spec }) => spec.holder)?.copies).toHaveLength(1);
   await node.close();
@@ -198,4 +199,30 @@ test("mount options are encrypted in the backup, and the restored deployment mou
   const { mounted } = node.world.node(1).remoteVolumes;
   expect(await waitFor("the share is mounted", async () => [...mounted.values()][0])).toEqual(remote);
   expect((await node.muster("apply -f -", manifest)).out).toContain("unchanged");
+});
+
+test("only data with off-site backups waits after a restore, even if it is newer than the file", async () => {
+  // `muster add` would open the repository.
+  const { out } = await node.muster("add backup except=cache --manifest --json");
+  const addOn = JSON.stringify(JSON.parse(out)[0]).replace('"except=cache"', '$&, "repository=s3:unused"');
+  expect(await node.muster("apply -f -", addOn)).toMatchObject({ code: 0 });
+  for (const flags of ["--name old --wait", "--name db --replicas 0", "--name cache", "--name other -n shop"])
+    expect(await node.muster(`run web -v data:/data ${flags}`)).toMatchObject({ code: 0 });
+  await backup(file);
+  const waiting = readBackup(readFileSync(file), file, undefined).deployments.filter((one) => one.dataNodes);
+  expect(waiting.map(({ spec, dataNodes }) => [spec.name, dataNodes])).toEqual([
+    ["db", [{ replica: 0, node: unknownDataNode }]],
+    ["old", [{ replica: 0, node: node.world.node(1).id }]],
+  ]);
+  await node.close();
+  node = await createMemoryNode();
+  for (const one of readBackup(readFileSync(file), file, undefined).deployments)
+    await node.agent.deployments.restore(one);
+  await node.muster("scale db 1");
+  const advice = /volume restore default\/db --backup latest --forget-lost.*volume forget/s;
+  for (const command of ["ps", "inspect db"])
+    await waitFor(`${command} suggests the restore first`, async () =>
+      advice.test((await node.muster(command)).out),
+    );
+  expect(await node.muster("scale cache 1 --wait")).toMatchObject({ code: 0 });
 });

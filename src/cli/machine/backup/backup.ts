@@ -31,6 +31,8 @@ import { savedStores } from "../../../backup/saved-stores.ts";
 import type { CopiesView } from "../../../model/storage/replication.ts";
 import type { SavedDocument } from "../../../model/storage/document.ts";
 import { savedDocuments } from "../../../backup/saved-documents.ts";
+import { dataNodesField } from "../../../backup/saved-data.ts";
+import { offSiteCovered } from "../../../client/queries/backup-coverage.ts";
 
 /**
  * How long to wait for a deployment's leader. An election takes a second or two, so a longer delay needs an
@@ -73,7 +75,7 @@ export function registerBackup(program: Program, context: CliContext): void {
     )
     .addHelpText(
       "after",
-      "\nIncluded: the fleet's keys, user access, quotas, stores, documents, and the specs of all deployments in all namespaces.\nNot included: volume data, images, logs and events.\n",
+      "\nIncluded: the fleet's keys, user access, quotas, stores, documents, and the specs of all deployments in all namespaces.\nNot included: volume data (see muster add backup), images, logs and events.\n",
     )
     .action(async (file, options, command) => {
       const flags = command.optsWithGlobals();
@@ -216,14 +218,17 @@ async function collectSpecs(client: MusterClient, isPartial: boolean): Promise<B
   const namespaces = await client.namespaces();
   const closed = new Set(namespaces.filter(({ isOpen }) => !isOpen).map(({ name }) => name));
   const quotas = namespaces.flatMap(({ name, quota }) => (quota === undefined ? [] : [{ name, quota }]));
+  const known = living.filter(isKnown);
+  const covered = offSiteCovered(known);
   return {
-    deployments: living.filter(isKnown).map(({ epoch, spec, pins, job, copies }) => ({
-      epoch,
-      spec,
-      ...pinsField(pins),
-      ...lastRunOf(job),
-      ...(copies === undefined ? {} : { copies: copies.flatMap(currentCopiesOf) }),
-      ...(closed.has(spec.namespace) ? { isClosed: true } : {}),
+    deployments: known.map((view) => ({
+      epoch: view.epoch,
+      spec: view.spec,
+      ...pinsField(view.pins),
+      ...lastRunOf(view.job),
+      ...(view.copies === undefined ? {} : { copies: view.copies.flatMap(currentCopiesOf) }),
+      ...(covered.has(nameOf(view)) ? dataNodesField(view, known) : {}),
+      ...(closed.has(view.namespace) ? { isClosed: true } : {}),
     })),
     stale: stale.map(nameOf),
     missing: missing.map(nameOf),

@@ -1,5 +1,5 @@
 /**
- * Tracks voters and replica nodes that are unknown to the membership protocol. They will never be declared
+ * Tracks voters, replica nodes and data nodes that are unknown to the membership protocol. They will never be declared
  * dead, so they count as lost after a grace period.
  */
 import type { NodeId } from "../../../model/ids.ts";
@@ -28,14 +28,17 @@ export class UnknownNodes {
   advance({ state, fleet, config, options, now }: LeaderStep): void {
     const relevant = new Set(config?.voters);
     for (const promise of state.promises.values()) if (isOccupying(promise)) relevant.add(promise.node);
-    // After a restore, no partial view may remember a node with data. The slot must still report why it waits.
-    if (fleet.partial !== undefined) for (const node of state.homes.values()) relevant.add(node);
+    // After a restore, no member may remember a node with data. The slot must still report why it waits.
+    const dataOnly = new Set(state.homes.values()).difference(relevant);
+    for (const node of dataOnly) relevant.add(node);
+    const isRestored = state.historyOrigin === "backup" && state.copies.size === 0;
     for (const node of this.#lostAt.keys())
       if (!relevant.has(node) || !isUnknown(fleet, node)) this.#lostAt.delete(node);
     this.#deadline = undefined;
     for (const node of relevant) {
       if (node === this.#self || !isUnknown(fleet, node)) continue;
-      const lostAt = this.#lostAt.get(node) ?? now + options.unknownGraceMs;
+      const graceMs = isRestored && dataOnly.has(node) ? 0 : options.unknownGraceMs;
+      const lostAt = this.#lostAt.get(node) ?? now + graceMs;
       this.#lostAt.set(node, lostAt);
       if (lostAt > now) this.#deadline = earlier(this.#deadline, lostAt);
     }
