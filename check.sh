@@ -29,7 +29,7 @@ declare -A part_pattern=(
   [vm]='[/.](vm|warm|unikernel)[.-]'
   [runtime]='/(container|daemon|wasm|oci|image|node-images|process|runtime|guard|prober|apparmor|systemd|exec|spec|several|streams)'
   [soak]='/soak\.'
-  [mediawiki]='/mediawiki\.'
+  [mediawiki]='/mediawiki[.-]'
   [commands]='.'
 )
 names=(quick sample package servers "${checks[@]}" "${parts[@]}")
