@@ -1,0 +1,200 @@
+/** Tests of the add-on without restic. The long run has test/integration/backup-repository.test.ts and a lab. */
+import { afterAll, beforeAll, expect, test } from "bun:test";
+import { createMemoryNode } from "../../../test/memory-node.ts";
+import { userAt } from "../../../test/callers.ts";
+import { programCaller } from "../../model/permissions/program.ts";
+import { MusterClient } from "../../client/muster-client.ts";
+import { coverageOf, type Selection } from "../../client/queries/backup-coverage.ts";
+import { backupStatusKey, type BackupStatus } from "../../client/queries/backup-status.ts";
+import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
+import { errorMessage } from "../../model/error-message.ts";
+import { formatData } from "../../model/storage/snapshot.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { Controller } from "./controller.ts";
+import { localDestination, ownSnapshots } from "./destinations.ts";
+import { reportOf } from "./report.ts";
+import { acceptKey, runKey } from "./requests.ts";
+import { expired } from "./schedule.ts";
+
+const node = await createMemoryNode();
+const self = { namespace: "default", name: "backup" };
+const db = { namespace: "default", name: "db" };
+const hourMs = 3_600_000;
+let views: readonly DeploymentView[] = [];
+afterAll(() => node.close());
+
+beforeAll(async () => {
+  const shared = (volume: string) => ({ volume, target: `/${volume}`, shared: true });
+  const manifests = [
+    { name: "db", mounts: ["data:/data", shared("dumps")] },
+    { name: "web", replicas: 2, mounts: [shared("uploads"), { volume: "tmp", target: "/tmp", cache: true }] },
+    { name: "worker", mounts: [shared("uploads")] },
+    { name: "copier", mounts: [shared("dumps")] },
+    { name: "split", mounts: [shared("tables"), shared("wal")] },
+    { name: "queue", replicas: 2, mounts: [{ volume: "data", target: "/data", perReplica: true }] },
+    { name: "media", replicas: 0, mounts: [{ volume: "films", target: "/films", remote: { type: "nfs", device: "nas.example:/films" } }] },
+  ];
+  const text = manifests.map((one) => JSON.stringify({ image: "web", ...one })).join("\n---\n");
+  expect(await node.muster("apply -f - --wait", text)).toMatchObject({ code: 0 });
+  views = (await new MusterClient(node.socketPath).deployments("default")).filter(isKnown);
+});
+
+test.each<[Selection, string]>([
+  [{}, "db queue queue/1 split volume:uploads"],
+  [{ of: "web,copier" }, "volume:dumps volume:uploads"],
+  [{ of: "volume:wal" }, "volume:wal"],
+  [{ except: "db,queue,web,volume:wal" }, "volume:dumps volume:tables volume:uploads"],
+])("the selection %j covers each of its volumes once", (selection, names) => {
+  const covered = coverageOf(views, selection).data.map(({ of }) => formatData(of).replace("default/", ""));
+  expect(covered.toSorted().join(" ")).toBe(names);
+});
+
+test("a network volume is a problem until it is excluded", () => {
+  const problems = (selection: Selection) => reportOf(self, { hasRepository: true, data: [] }, coverageOf(views, selection), 0).problems;
+  expect(problems({})).toMatchObject([{ id: "external media films" }]);
+  expect(problems({ except: "volume:films" })).toEqual([]);
+});
+
+test.each([
+  ["add backup repository=/srv/backups password=x", "expected an address"],
+  ["add backup repository=rest:https://ann:sesame@backups.test password=x", "must not contain credentials"],
+  ["add backup repository=s3:backups.test/shop", "requires password="],
+  ["add backup password=sesame", "require repository="],
+  ["add backup keys=sesame", "line 1 is not NAME=VALUE"],
+  ["add backup keep=0", "from 1 to 999"],
+  ["add backup schedule=daily", "schedule:"],
+  ["add backup of=bd", "of=bd matches no"],
+  ["volume backup", "no backup add-on"],
+  ["volume restore db --backup yesterday", "must be latest"],
+  ["volume restore db --all --backup latest", "name one snapshot or backup"],
+  ["volume restore --backup latest", "name one snapshot or backup"],
+])("muster %s is refused", async (words, message) => {
+  const { errors } = await node.muster(words);
+  expect(errors).toContain(message);
+  expect(errors).not.toContain("sesame");
+});
+
+/** A controller for daily backups of `db`, with a destination that records its calls. */
+function controlled() {
+  const state = {
+    nowMs: 12 * hourMs,
+    error: "",
+    keys: [] as string[],
+    listed: views as readonly ListedDeployment[],
+    stored: { hasRepository: true, data: [] } as BackupStatus,
+  };
+  const calls: string[] = [];
+  const controller = new Controller(
+    {
+      signal: new AbortController().signal,
+      lineage: "new",
+      now: () => state.nowMs,
+      log: () => {},
+      describe: errorMessage,
+      deployments: async () => state.listed,
+      requests: async () => state.keys.map((key, version) => ({ key, version })),
+      removeRequest: async ({ key }) => void (state.keys = state.keys.filter((one) => one !== key)),
+      save: async (status) => void (state.stored = status),
+      removeLeftovers: async () => {},
+      destination: {
+        open: async ({ mayCreate }) => void calls.push(mayCreate ? "create" : "open"),
+        async save(_data, isAccepted) {
+          calls.push(isAccepted ? "force" : "save");
+          if (state.error !== "") throw new Error(state.error);
+          // The node with the data has a clock that is behind.
+          return { id: "1", atMs: state.nowMs - 60_000, bytes: 1 };
+        },
+        expire: async () => void calls.push("expire"),
+      },
+    },
+    { of: "db", schedule: "0 0 * * *" },
+    state.stored,
+  );
+  const roundAt = async (hours: number): Promise<string> => {
+    state.nowMs = hours * hourMs;
+    await controller.round();
+    return calls.splice(0).join(" ");
+  };
+  const problemsAt = (hours: number) => reportOf(self, state.stored, undefined, hours * hourMs).problems.map(({ id }) => id);
+  return { state, roundAt, problemsAt };
+}
+
+test("a backup runs at the installation, on schedule, once after downtime, and on request", async () => {
+  const { state, roundAt, problemsAt } = controlled();
+  expect(await roundAt(12)).toBe("create save expire");
+  expect(await roundAt(23)).toBe("");
+  expect([problemsAt(29), problemsAt(30)]).toEqual([[], ["overdue default/db"]]);
+  for (const hours of [24, 200]) expect([await roundAt(hours), await roundAt(hours)]).toEqual(["open save expire", ""]);
+  state.keys = [runKey(db)];
+  expect(await roundAt(201)).toBe("open save expire");
+  expect(state.keys).toEqual([]);
+});
+
+test("a failure is stored, removes no backup, and is retried with a backoff", async () => {
+  const { state, roundAt, problemsAt } = controlled();
+  await roundAt(12);
+  state.error = "full";
+  expect([await roundAt(24), await roundAt(24.02), await roundAt(24.04)]).toEqual(["open save", "open save", ""]);
+  expect(problemsAt(24)).toEqual(["failed default/db"]);
+  expect(state.stored.data).toMatchObject([{ last: { id: "1" }, failure: { message: "full", count: 2 } }]);
+  state.error = "";
+  await roundAt(25);
+  expect(problemsAt(25)).toEqual([]);
+});
+
+test("only an acceptance of this lineage causes a retry, and only one", async () => {
+  const { state, roundAt } = controlled();
+  state.error = "refused";
+  state.keys = [acceptKey(db, "old")];
+  expect(await roundAt(12)).toBe("create save");
+  state.keys.push(acceptKey(db, "new"));
+  expect([await roundAt(12), await roundAt(12)]).toEqual(["create force", ""]);
+});
+
+test("a deployment that does not respond keeps its status, and a deleted one loses it", async () => {
+  const { state, roundAt } = controlled();
+  await roundAt(12);
+  state.listed = views.map((view) => ({ ...view, freshness: { ...view.freshness, source: "charter" } }));
+  await roundAt(13);
+  expect(state.stored.data).toHaveLength(1);
+  state.listed = [];
+  await roundAt(14);
+  expect(state.stored.data).toEqual([]);
+});
+
+test("retention keeps the new backup even if its time is the oldest", () => {
+  const backups = [1, 2, 3].map((atMs) => ({ id: String(atMs), atMs }));
+  expect(expired(backups, "1", 2)).toEqual([{ id: "2", atMs: 2 }]);
+});
+
+test("local retention spares a user's snapshot with a name like the add-on's", async () => {
+  const program = userAt(node, programCaller({ deployment: "default/backup", replica: 0, api: "fleet" }));
+  const local = localDestination(ownSnapshots(program.client, self, 5_000, new AbortController().signal), 1);
+  await node.muster("volume snapshot db --name backup-1");
+  await local.save({ of: db, sharedVolumes: [] }, false);
+  const saved = await local.save({ of: db, sharedVolumes: [] }, false);
+  await local.expire([{ ...saved, of: db }]);
+  expect((await program.client.snapshots.list({})).snapshots.map(({ name }) => name)).toEqual(["backup-1", saved.id]);
+  await program.close();
+});
+
+test("an editor cannot list, start or restore backups", async () => {
+  const editor = userAt(node, { name: "ann", role: "editor" });
+  for (const words of ["ls --backups", "backup", "restore db --backup latest", "restore --all --backup latest"])
+    expect((await editor.muster(`volume ${words}`)).errors).toContain("only an operator can");
+  await editor.close();
+});
+
+test("a viewer reads the status, but no other or secret value", async () => {
+  const { stores } = new MusterClient(node.socketPath);
+  const viewer = userAt(node, { name: "ann", role: "viewer", namespaces: ["default"] });
+  const read = (key: string, store = self) => viewer.client.stores.get(store, key).catch((error: unknown) => error);
+  const forbidden = { problem: { code: "forbidden" } };
+  await stores.put(self, backupStatusKey, "{}");
+  expect(await read(backupStatusKey)).toMatchObject({ secret: false });
+  expect(await read("other")).toMatchObject(forbidden);
+  expect(await read(backupStatusKey, { ...self, namespace: "shop" })).toMatchObject(forbidden);
+  await stores.put(self, backupStatusKey, "{}", { secret: true });
+  expect(await read(backupStatusKey)).toMatchObject(forbidden);
+  await viewer.close();
+});
