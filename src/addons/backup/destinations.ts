@@ -97,9 +97,8 @@ export function repositoryDestination(
       try {
         // A new fleet may run the application on empty volumes. Their backup would become the latest one, and
         // retention would remove the real data.
-        const related = earlier.filter(
-          (one) => isSame(one.of, of) || one.sharedVolumes.some((volume) => sharedVolumes.includes(volume)),
-        );
+        const own = earlier.filter((one) => isSame(one.of, of));
+const related = own.length > 0 ? own : earlier.filter((one) => one.sharedVolumes.some((volume) => sharedVolumes.includes(volume)));
         if (
           !isAccepted &&
           related.length > 0 &&

@@ -69,10 +69,10 @@ export async function withRepository<T>(
       if (replica?.phase === "starting") main ??= await attach(client, spec);
       return { done: replica?.phase === "running" || undefined, state };
     });
-    const restic = async (command: readonly string[], idleMs: number) => {
+    const restic = async (command: readonly string[], idleMs: number, retriesMax?: number) => {
       signal.throwIfAborted();
       const args = ["sh", "-c", launchScript, "/run/secrets/keys", ...command, ...flags];
-      const result = await readResult(await client.exec(spec, {}, { args, env: [] }), idleMs);
+      const result = await readResult(await client.exec(spec, {}, { args, env: [] }), idleMs, retriesMax);
       signal.throwIfAborted();
       return result;
     };

@@ -15,5 +15,5 @@ test.each([
   }
   const result = await readResult({ output: output(), exitCode: Promise.resolve(137), kill: () => killed.abort() }, 20);
   expect(killed.signal.aborted).toBe(true);
-  expect(formatFailure(result)).toStartWith("the repository has not responded");
+  expect(formatFailure(result)).toStartWith(stream === "stdout" ? "the repository has not responded" : "requests to the repository fail");
 });

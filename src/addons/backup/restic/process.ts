@@ -13,8 +13,8 @@ export interface ResticResult {
   readonly idleMs: number;
 }
 
-/** Runs restic with these arguments, and kills it after `idleMs` without progress. */
-export type Restic = (args: readonly string[], idleMs: number) => Promise<ResticResult>;
+/** Runs restic with these arguments, and kills it after `idleMs` without progress or after `retriesMax` failed requests. */
+export type Restic = (args: readonly string[], idleMs: number, retriesMax?: number) => Promise<ResticResult>;
 
 const stdoutLengthMax = 32 * 1024 * 1024;
 const stderrLengthMax = 8 * 1024;
@@ -25,8 +25,7 @@ const clockFields = /^\[[\d:]+\]|"seconds_\w+":\d+,|"current_files":.*/g;
 /** Rejects if the session breaks. */
 export async function readResult(
   session: Pick<ExecSession, "output" | "exitCode" | "kill">,
-  idleMs: number,
-): Promise<ResticResult> {
+  idleMs: number, retriesMax = Infinity): Promise<ResticResult> {
   const idle = Promise.withResolvers<undefined>();
   const timer = setTimeout(idle.resolve, idleMs);
   const decoder = new TextDecoder();
@@ -46,7 +45,8 @@ export async function readResult(
         partialLine = lines.pop() ?? "";
         lines.filter(Boolean).forEach(readLine);
       }
-      if (stdout.length + partialLine.length > stdoutLengthMax)
+      if (stderr.split("retrying after").length > retriesMax) idle.resolve(undefined);
+if (stdout.length + partialLine.length > stdoutLengthMax)
         throw new Error("restic printed more than 32 MiB");
     }
     return session.exitCode;
@@ -71,6 +71,7 @@ const causes: readonly (readonly [RegExp, string])[] = [
   [/dial tcp|no such host|connection reset/, "the repository is unreachable"],
   [/access ?denied|access key|signature|unauthorized|forbidden/i, "the storage service refuses the keys"],
   [/Save\(/, "the repository refuses writes, and may be full"],
+[/retrying after/, "requests to the repository fail"],
 ];
 
 /** Returns the cause of a failure as one line, followed by restic's own words. */

@@ -30,15 +30,17 @@ export const shortBackupId = ({ id }: Pick<Backup, "id">): string => id.slice(0,
 
 const minuteMs = 60_000;
 const openMs = 30_000;
+/** Recent versions retry for 15 minutes, even with wrong keys. */
+const openRetriesMax = 3;
 /** Longer than restic's own retries, and enough for one round of pack files on a slow link. */
 const idleMs = 20 * minuteMs;
 /** restic treats a lock as stale after 30 minutes. */
 const lockWaitMs = 35 * minuteMs;
-/** restic 0.14 prints nothing during a restore. */
+/** Before 0.16, restic prints nothing during a restore. */
 const restoreMs = 7 * 24 * 60 * minuteMs;
 /** Before 0.17, restic has no exit code for a missing repository. */
 const missingPattern =
-  /unable to open config file:.*(does not exist|no such file or directory|BlobNotFound|Object Not Found|: 404)/;
+  /config.*(specified (key|bucket|blob) does not exist|> does not exist|no such file or directory|Object Not Found|: 404)/;
 
 const snapshotSchema = v.object({
   id: v.string(),
@@ -69,7 +71,7 @@ export class Repository {
 
   /** Checks the address, the keys and the password. Returns true if it has created the repository. */
   async open({ mayCreate }: { readonly mayCreate: boolean }): Promise<boolean> {
-    const result = await this.#restic(["cat", "config", "--no-lock"], openMs);
+    const result = await this.#restic(["cat", "config", "--no-lock"], openMs, openRetriesMax);
     if (result.exitCode === 0) return false;
     if (result.exitCode !== 10 && !missingPattern.test(result.stderr)) fail(formatFailure(result));
     if (!mayCreate)
@@ -132,13 +134,10 @@ export class Repository {
 
   /** Writes each of the backup's `volumes` to the path that it was saved from. */
   async restore({ id, volumes }: Pick<Backup, "id" | "volumes">): Promise<void> {
-    const help = outputOf(await this.#restic(["restore", "--help"], openMs));
-    const flags = [
-      ...(help.includes("--sparse") ? ["--sparse"] : []),
-      ...volumes.map((volume) => `--include=${this.#directory}/${volume}`),
-    ];
-    const result = await this.#restic(["restore", id, "--no-lock", "--target=/", ...flags], restoreMs);
-    outputOf(result);
+    const isOld = /^restic 0\.1[45]\./.test(outputOf(await this.#restic(["version"], openMs)));
+    const flags = ["--no-lock", "--target=/", ...(isOld ? [] : ["--sparse"])];
+    const includes = volumes.map((volume) => `--include=${this.#directory}/${volume}`);
+    outputOf(await this.#restic(["restore", id, ...flags, ...includes], isOld ? restoreMs : idleMs));
   }
 
   /** Runs a command that takes a lock. Removes stale locks, and waits for the others. */
