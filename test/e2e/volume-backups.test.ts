@@ -134,6 +134,7 @@ describe.skipIf(!isLong || missingTools().length > 0 || !canRun("volume backups"
       await muster("volume restore db --backup latest");
       expect(await inside("db", "cat /data/table")).toBe("second");
       await muster("node uncordon n3");
+      await muster("namespace quota shop --none");
       await expectNoLeftovers();
     });
 
@@ -189,8 +190,14 @@ describe.skipIf(!isLong || missingTools().length > 0 || !canRun("volume backups"
     });
 
     test("one command restores a lost machine's data, and its repetition rolls nothing back", async () => {
+      await deploy("queue", ["data:/data"]);
+      await deploy("worker", ["data:/data", { volume: "exports", target: "/exports", shared: true }]);
+      await muster("volume backup worker");
+      await muster("volume backup queue");
       await fleet.lab("kill", "n3");
       await fleet.untilDead("n1", "n3");
+      await muster("volume forget queue n3 --yes");
+      await waitFor("the empty replica", () => fleet.containers("queue").length === 1);
       const restore = "volume restore --all --backup latest";
       expect((await attempt(restore)).errors).toContain("add --forget-lost");
       await muster(`${restore} --forget-lost`);
@@ -200,6 +207,12 @@ describe.skipIf(!isLong || missingTools().length > 0 || !canRun("volume backups"
       expect(await inside("web", "cat /uploads/file")).toBe("picture");
       expect(await muster(`${restore} --forget-lost`)).toContain("nothing was changed");
       expect(await inside("db", "cat /data/table")).toBe("third");
+      await muster("volume backup db");
+    });
+
+    test("a volume that has started empty after a loss gets a backup only by force", async () => {
+      expect((await attempt("volume backup queue")).errors).toContain("lost data was abandoned");
+      await muster("volume backup queue --force");
       await muster("volume backup");
     });
   },

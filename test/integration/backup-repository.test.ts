@@ -20,73 +20,120 @@ function setUp() {
   directories.push(root);
   mkdirSync(`${root}/data/files`, { recursive: true });
   // Without these capabilities, even root cannot read a file with mode 0.
-  const launcher = ["setpriv", "--bounding-set=-dac_override,-dac_read_search", "sh", "-c", launchScript, `${root}/keys`];
+  const launcher = [
+    "setpriv",
+    "--bounding-set=-dac_override,-dac_read_search",
+    "sh",
+    "-c",
+    launchScript,
+    `${root}/keys`,
+  ];
   writeFileSync(`${root}/keys`, "RESTIC_PASSWORD=a $(false) `b` \\c");
   const env = { PATH: process.env["PATH"], TZ: "UTC", RESTIC_REPOSITORY: `${root}/repository` };
-  const spawn = (args: readonly string[]) => Bun.spawn([...launcher, "--no-cache", ...args], { env, stdio: ["pipe", "pipe", "pipe"] });
+  const spawn = (args: readonly string[]) =>
+    Bun.spawn([...launcher, "--no-cache", ...args], { env, stdio: ["pipe", "pipe", "pipe"] });
   const restic: Restic = async (args, idleMs) => {
     const child = spawn(args);
-    const [exitCode, stdout, stderr] = await Promise.all([child.exited, new Response(child.stdout).text(), new Response(child.stderr).text()]);
+    const [exitCode, stdout, stderr] = await Promise.all([
+      child.exited,
+      new Response(child.stdout).text(),
+      new Response(child.stderr).text(),
+    ]);
     return { exitCode, stdout, stderr, idleMs };
   };
   const repository = new Repository(restic, `${root}/data`, { signal: new AbortController().signal });
-  const backUp = async ({ name = "backup", lineage = "first", node = "n1", isAccepted = false, data = db } = {}) => {
+  const backUp = async ({
+    name = "backup",
+    lineage = "first",
+    node = "n1",
+    isAccepted = false,
+    data = db,
+  } = {}) => {
     const snapshots: OwnSnapshots = {
-      take: async (of) => ({ id: "", of, name: "", atMs: Date.now(), volumes: ["files"], bytes: 1, node, nodeName: node }),
+      take: async (of) => ({
+        id: "",
+        of,
+        name: "",
+        atMs: Date.now(),
+        volumes: ["files"],
+        bytes: 1,
+        node,
+        nodeName: node,
+      }),
       list: async () => [],
       remove: async () => {},
     };
-    const destination = repositoryDestination({ self: { namespace: "shop", name }, lineage, snapshots, withRepository: (_options, work) => work(repository) }, 1);
+    const destination = repositoryDestination(
+      {
+        self: { namespace: "shop", name },
+        lineage,
+        snapshots,
+        abandonedAtMs: async () => 0,
+        withRepository: (_options, work) => work(repository),
+      },
+      1,
+    );
     await destination.open({ mayCreate: true });
     const saved = await destination.save(data, isAccepted);
     await destination.expire([{ ...saved, ...data }]);
     return saved.id;
   };
-  const listed = async () => (await repository.list("shop")).map(({ id, isComplete }) => (isComplete ? id.slice(0, 8) : "partial"));
+  const listed = async () =>
+    (await repository.list("shop")).map(({ id, isComplete }) => (isComplete ? id.slice(0, 8) : "partial"));
   return { root, spawn, restic, repository, backUp, listed };
 }
 
-describe.skipIf(!isLong || !canRun("the backup repository", ["restic", "setpriv"]))("a restic repository", () => {
-  test("a reader creates no repository, and an unreadable repository is not created again", async () => {
-    const { root, repository } = setUp();
-    expect(await repository.open({ mayCreate: false }).catch(String)).toContain("does not exist");
-    expect(await repository.open({ mayCreate: true })).toBe(true);
-    writeFileSync(`${root}/keys`, "RESTIC_PASSWORD=wrong");
-    expect(await repository.open({ mayCreate: true }).catch(String)).toContain("the password does not open");
-  });
+describe.skipIf(!isLong || !canRun("the backup repository", ["restic", "setpriv"]))(
+  "a restic repository",
+  () => {
+    test("a reader creates no repository, and an unreadable repository is not created again", async () => {
+      const { root, repository } = setUp();
+      expect(await repository.open({ mayCreate: false }).catch(String)).toContain("does not exist");
+      expect(await repository.open({ mayCreate: true })).toBe(true);
+      writeFileSync(`${root}/keys`, "RESTIC_PASSWORD=wrong");
+      expect(await repository.open({ mayCreate: true }).catch(String)).toContain(
+        "the password does not open",
+      );
+    });
 
-  test("retention of an empty volume spares other data, other add-ons and a user's snapshots", async () => {
-    const { root, restic, backUp, listed } = setUp();
-    await backUp();
-    const others = [await backUp({ name: "weekly" }), await backUp({ data: { ...db, of: { ...db.of, name: "db2" } } })];
-    await restic(["backup", "--host=shop/db", `${root}/data/files`], 0);
-    const latest = await backUp();
-    expect(await listed()).toEqual([latest, ...others.toReversed()]);
-    expect(readdirSync(`${root}/repository/snapshots`)).toHaveLength(4);
-  });
+    test("retention of an empty volume spares other data, other add-ons and a user's snapshots", async () => {
+      const { root, restic, backUp, listed } = setUp();
+      await backUp();
+      const others = [
+        await backUp({ name: "weekly" }),
+        await backUp({ data: { ...db, of: { ...db.of, name: "db2" } } }),
+      ];
+      await restic(["backup", "--host=shop/db", `${root}/data/files`], 0);
+      const latest = await backUp();
+      expect(await listed()).toEqual([latest, ...others.toReversed()]);
+      expect(readdirSync(`${root}/repository/snapshots`)).toHaveLength(4);
+    });
 
-  test("a partial backup stays incomplete, and the next success removes it despite a stale lock", async () => {
-    const { root, spawn, backUp, listed } = setUp();
-    const good = await backUp();
-    writeFileSync(`${root}/data/files/table`, "rows", { mode: 0 });
-    expect(await backUp().catch(String)).toContain("could not read every file");
-    expect(await listed()).toEqual(["partial", good]);
-    chmodSync(`${root}/data/files/table`, 0o600);
-    const killed = spawn(["backup", "--stdin"]);
-    await waitFor("the lock", () => readdirSync(`${root}/repository/locks`).some((name) => name.length === 64));
-    killed.kill("SIGKILL");
-    await killed.exited;
-    expect([await backUp()]).toEqual(await listed());
-  });
+    test("a partial backup stays incomplete, and the next success removes it despite a stale lock", async () => {
+      const { root, spawn, backUp, listed } = setUp();
+      const good = await backUp();
+      writeFileSync(`${root}/data/files/table`, "rows", { mode: 0 });
+      expect(await backUp().catch(String)).toContain("could not read every file");
+      expect(await listed()).toEqual(["partial", good]);
+      chmodSync(`${root}/data/files/table`, 0o600);
+      const killed = spawn(["backup", "--stdin"]);
+      await waitFor("the lock", () =>
+        readdirSync(`${root}/repository/locks`).some((name) => name.length === 64),
+      );
+      killed.kill("SIGKILL");
+      await killed.exited;
+      expect([await backUp()]).toEqual(await listed());
+    });
 
-  test("a new fleet replaces no backup until its data is accepted", async () => {
-    const { backUp, listed } = setUp();
-    await backUp();
-    const reinstalled = await backUp({ lineage: "second" });
-    const newFleet = { lineage: "third", node: "n9" };
-    expect(await backUp(newFleet).catch(String)).toContain("from another installation");
-    expect(await listed()).toEqual([reinstalled]);
-    await backUp({ ...newFleet, isAccepted: true });
-    expect([await backUp({ ...newFleet, node: "n8" })]).toEqual(await listed());
-  });
-});
+    test("a new fleet saves only accepted data, and removes no backup of the old fleet", async () => {
+      const { backUp, listed } = setUp();
+      const first = await backUp();
+      const reinstalled = await backUp({ lineage: "second" });
+      const newFleet = { lineage: "third", node: "n9" };
+      expect(await backUp(newFleet).catch(String)).toContain("from another installation");
+      expect(await listed()).toEqual([reinstalled, first]);
+      await backUp({ ...newFleet, isAccepted: true });
+      expect([await backUp({ ...newFleet, node: "n8" }), reinstalled, first]).toEqual(await listed());
+    });
+  },
+);

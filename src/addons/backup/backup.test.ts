@@ -10,6 +10,7 @@ import { isKnown, type ListedDeployment } from "../../model/deployment/listed-de
 import { errorMessage } from "../../model/error-message.ts";
 import { formatData } from "../../model/storage/snapshot.ts";
 import type { DeploymentView } from "../../model/views.ts";
+import { discontinuityOf } from "./continuity.ts";
 import { Controller } from "./controller.ts";
 import { localDestination, ownSnapshots } from "./destinations.ts";
 import { reportOf } from "./report.ts";
@@ -32,7 +33,11 @@ beforeAll(async () => {
     { name: "copier", mounts: [shared("dumps")] },
     { name: "split", mounts: [shared("tables"), shared("wal")] },
     { name: "queue", replicas: 2, mounts: [{ volume: "data", target: "/data", perReplica: true }] },
-    { name: "media", replicas: 0, mounts: [{ volume: "films", target: "/films", remote: { type: "nfs", device: "nas.example:/films" } }] },
+    {
+      name: "media",
+      replicas: 0,
+      mounts: [{ volume: "films", target: "/films", remote: { type: "nfs", device: "nas.example:/films" } }],
+    },
   ];
   const text = manifests.map((one) => JSON.stringify({ image: "web", ...one })).join("\n---\n");
   expect(await node.muster("apply -f - --wait", text)).toMatchObject({ code: 0 });
@@ -50,7 +55,8 @@ test.each<[Selection, string]>([
 });
 
 test("a network volume is a problem until it is excluded", () => {
-  const problems = (selection: Selection) => reportOf(self, { hasRepository: true, data: [] }, coverageOf(views, selection), 0).problems;
+  const problems = (selection: Selection) =>
+    reportOf(self, { hasRepository: true, data: [] }, coverageOf(views, selection), 0).problems;
   expect(problems({})).toMatchObject([{ id: "external media films" }]);
   expect(problems({ except: "volume:films" })).toEqual([]);
 });
@@ -115,7 +121,8 @@ function controlled() {
     await controller.round();
     return calls.splice(0).join(" ");
   };
-  const problemsAt = (hours: number) => reportOf(self, state.stored, undefined, hours * hourMs).problems.map(({ id }) => id);
+  const problemsAt = (hours: number) =>
+    reportOf(self, state.stored, undefined, hours * hourMs).problems.map(({ id }) => id);
   return { state, roundAt, problemsAt };
 }
 
@@ -124,7 +131,8 @@ test("a backup runs at the installation, on schedule, once after downtime, and o
   expect(await roundAt(12)).toBe("create save expire");
   expect(await roundAt(23)).toBe("");
   expect([problemsAt(29), problemsAt(30)]).toEqual([[], ["overdue default/db"]]);
-  for (const hours of [24, 200]) expect([await roundAt(hours), await roundAt(hours)]).toEqual(["open save expire", ""]);
+  for (const hours of [24, 200])
+    expect([await roundAt(hours), await roundAt(hours)]).toEqual(["open save expire", ""]);
   state.keys = [runKey(db)];
   expect(await roundAt(201)).toBe("open save expire");
   expect(state.keys).toEqual([]);
@@ -134,7 +142,11 @@ test("a failure is stored, removes no backup, and is retried with a backoff", as
   const { state, roundAt, problemsAt } = controlled();
   await roundAt(12);
   state.error = "full";
-  expect([await roundAt(24), await roundAt(24.02), await roundAt(24.04)]).toEqual(["open save", "open save", ""]);
+  expect([await roundAt(24), await roundAt(24.02), await roundAt(24.04)]).toEqual([
+    "open save",
+    "open save",
+    "",
+  ]);
   expect(problemsAt(24)).toEqual(["failed default/db"]);
   expect(state.stored.data).toMatchObject([{ last: { id: "1" }, failure: { message: "full", count: 2 } }]);
   state.error = "";
@@ -174,13 +186,21 @@ test("local retention spares a user's snapshot with a name like the add-on's", a
   await local.save({ of: db, sharedVolumes: [] }, false);
   const saved = await local.save({ of: db, sharedVolumes: [] }, false);
   await local.expire([{ ...saved, of: db }]);
-  expect((await program.client.snapshots.list({})).snapshots.map(({ name }) => name)).toEqual(["backup-1", saved.id]);
+  expect((await program.client.snapshots.list({})).snapshots.map(({ name }) => name)).toEqual([
+    "backup-1",
+    saved.id,
+  ]);
   await program.close();
 });
 
 test("an editor cannot list, start or restore backups", async () => {
   const editor = userAt(node, { name: "ann", role: "editor" });
-  for (const words of ["ls --backups", "backup", "restore db --backup latest", "restore --all --backup latest"])
+  for (const words of [
+    "ls --backups",
+    "backup",
+    "restore db --backup latest",
+    "restore --all --backup latest",
+  ])
     expect((await editor.muster(`volume ${words}`)).errors).toContain("only an operator can");
   await editor.close();
 });
@@ -188,7 +208,8 @@ test("an editor cannot list, start or restore backups", async () => {
 test("a viewer reads the status, but no other or secret value", async () => {
   const { stores } = new MusterClient(node.socketPath);
   const viewer = userAt(node, { name: "ann", role: "viewer", namespaces: ["default"] });
-  const read = (key: string, store = self) => viewer.client.stores.get(store, key).catch((error: unknown) => error);
+  const read = (key: string, store = self) =>
+    viewer.client.stores.get(store, key).catch((error: unknown) => error);
   const forbidden = { problem: { code: "forbidden" } };
   await stores.put(self, backupStatusKey, "{}");
   expect(await read(backupStatusKey)).toMatchObject({ secret: false });
@@ -197,4 +218,14 @@ test("a viewer reads the status, but no other or secret value", async () => {
   await stores.put(self, backupStatusKey, "{}", { secret: true });
   expect(await read(backupStatusKey)).toMatchObject(forbidden);
   await viewer.close();
+});
+
+test("the backup of a shared volume does not vouch for another deployment's own volumes", async () => {
+  const present = { of: db, sharedVolumes: ["dumps"], lineage: "new", node: "n9" };
+  const backup = { ...present, id: "", atMs: 1, bytes: 1, volumes: [], addOn: "backup", isComplete: true };
+  const earlier = [
+    { ...backup, of: { ...db, name: "web" } },
+    { ...backup, lineage: "old", node: "n1" },
+  ];
+  expect(await discontinuityOf(present, earlier, async () => 0)).toContain("another installation");
 });

@@ -4,6 +4,7 @@ import type { DataBackupStatus } from "../../client/queries/backup-status.ts";
 import { waitForOperation } from "../../client/waiting/snapshot-operation.ts";
 import { formatData, type DataRef, type SnapshotView } from "../../model/storage/snapshot.ts";
 import type { Instance } from "../addon.ts";
+import { discontinuityOf } from "./continuity.ts";
 import type { ContainerOptions } from "./restic/container.ts";
 import { shortBackupId, type Backup, type Repository } from "./restic/repository.ts";
 import { expired } from "./schedule.ts";
@@ -73,6 +74,7 @@ export interface RepositoryPorts {
   readonly self: Instance;
   readonly lineage: string;
   readonly snapshots: OwnSnapshots;
+  abandonedAtMs(data: DataRef): Promise<number>;
   withRepository<T>(
     options: Pick<ContainerOptions, "node" | "snapshot">,
     work: (repository: Repository) => Promise<T>,
@@ -80,7 +82,7 @@ export interface RepositoryPorts {
 }
 
 export function repositoryDestination(
-  { self, lineage, snapshots, withRepository }: RepositoryPorts,
+  { self, lineage, snapshots, abandonedAtMs, withRepository }: RepositoryPorts,
   keep: number,
 ): Destination {
   let earlier: readonly Backup[] = [];
@@ -95,21 +97,17 @@ export function repositoryDestination(
       const snapshot = await snapshots.take(of, "upload");
       const { id, node, atMs, bytes, volumes } = snapshot;
       try {
-        // A new fleet may run the application on empty volumes. Their backup would become the latest one, and
-        // retention would remove the real data.
-        const own = earlier.filter((one) => isSame(one.of, of));
-const related = own.length > 0 ? own : earlier.filter((one) => one.sharedVolumes.some((volume) => sharedVolumes.includes(volume)));
-        if (
-          !isAccepted &&
-          related.length > 0 &&
-          !related.some((one) => one.lineage === lineage || one.node === node)
-        )
+        const reason = isAccepted
+          ? undefined
+          : await discontinuityOf({ of, sharedVolumes, lineage, node }, earlier, abandonedAtMs);
+        if (reason !== undefined)
           throw new Error(
-            `the repository's backups are from another installation, and this data may be empty: run muster volume restore ${formatData(of)} --backup latest, or keep this data with muster volume backup ${formatData(of)} --force`,
+            `${reason}, so this data may be empty: run muster volume restore ${formatData(of)} --backup latest, or keep this data with muster volume backup ${formatData(of)} --force`,
           );
         const backup = await withRepository({ node, snapshot: { id, readOnly: true } }, (repository) =>
           repository.save({ of, atMs, bytes, volumes, sharedVolumes, addOn: self.name, lineage, node }),
         );
+        earlier = [backup, ...earlier];
         return { id: shortBackupId(backup), atMs, bytes, volumes: [...volumes] };
       } finally {
         // The next round removes a snapshot that remains.
@@ -118,7 +116,10 @@ const related = own.length > 0 ? own : earlier.filter((one) => one.sharedVolumes
     },
     expire: (saved) =>
       withRepository({}, async (repository) => {
-        const all = (await repository.list(self.namespace)).filter(({ addOn }) => addOn === self.name);
+        // Another lineage may still run, for example while this fleet is a rehearsal of a restore.
+        const all = (await repository.list(self.namespace)).filter(
+          (one) => one.addOn === self.name && one.lineage === lineage,
+        );
         const old = saved.flatMap(({ of, id }) => {
           const own = all.filter((one) => isSame(one.of, of));
           const latest = own.find((one) => one.id.startsWith(id));

@@ -5,8 +5,14 @@ const keys = "AWS_ACCESS_KEY_ID=abc\nAWS_SECRET_ACCESS_KEY=x/$y#z=";
 
 test.each([
   ["plain lines", keys],
-  ["a shell file", "# S3\nexport AWS_ACCESS_KEY_ID=\"abc\" # old\n\nexport AWS_SECRET_ACCESS_KEY='x/$y#z='\n"],
-  ["an AWS file with CRLF", "[default]\r\naws_access_key_id = abc\r\naws_secret_access_key = x/$y#z=\r\noutput = json\r\n"],
+  [
+    "a shell file",
+    "# S3\nexport AWS_ACCESS_KEY_ID=\"abc\" # old\n\nexport AWS_SECRET_ACCESS_KEY='x/$y#z='\n",
+  ],
+  [
+    "an AWS file with CRLF",
+    "[default]\r\naws_access_key_id = abc\r\naws_secret_access_key = x/$y#z=\r\noutput = json\r\n",
+  ],
 ])("keys are read from %s", (_name, text) => {
   expect(parseKeys(text)).toEqual({ ok: true, value: keys });
 });
@@ -24,5 +30,7 @@ test.each([
 });
 
 test("a message loses the password and the keys, and keeps the region", () => {
-  expect(withoutSecrets("abc x/$y#z= sesame eu", "sesame", `${keys}\nAWS_DEFAULT_REGION=eu`)).toBe("[redacted] [redacted] [redacted] eu");
+  expect(withoutSecrets("abc x/$y#z= sesame eu", "sesame", `${keys}\nAWS_DEFAULT_REGION=eu`)).toBe(
+    "[redacted] [redacted] [redacted] eu",
+  );
 });

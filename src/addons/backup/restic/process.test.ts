@@ -13,7 +13,12 @@ test.each([
       await new Promise(setImmediate);
     }
   }
-  const result = await readResult({ output: output(), exitCode: Promise.resolve(137), kill: () => killed.abort() }, 20);
+  const result = await readResult(
+    { output: output(), exitCode: Promise.resolve(137), kill: () => killed.abort() },
+    20,
+  );
   expect(killed.signal.aborted).toBe(true);
-  expect(formatFailure(result)).toStartWith(stream === "stdout" ? "the repository has not responded" : "requests to the repository fail");
+  expect(formatFailure(result)).toStartWith(
+    stream === "stdout" ? "the repository has not responded" : "requests to the repository fail",
+  );
 });

@@ -25,7 +25,9 @@ const clockFields = /^\[[\d:]+\]|"seconds_\w+":\d+,|"current_files":.*/g;
 /** Rejects if the session breaks. */
 export async function readResult(
   session: Pick<ExecSession, "output" | "exitCode" | "kill">,
-  idleMs: number, retriesMax = Infinity): Promise<ResticResult> {
+  idleMs: number,
+  retriesMax = Infinity,
+): Promise<ResticResult> {
   const idle = Promise.withResolvers<undefined>();
   const timer = setTimeout(idle.resolve, idleMs);
   const decoder = new TextDecoder();
@@ -46,7 +48,7 @@ export async function readResult(
         lines.filter(Boolean).forEach(readLine);
       }
       if (stderr.split("retrying after").length > retriesMax) idle.resolve(undefined);
-if (stdout.length + partialLine.length > stdoutLengthMax)
+      if (stdout.length + partialLine.length > stdoutLengthMax)
         throw new Error("restic printed more than 32 MiB");
     }
     return session.exitCode;
@@ -71,7 +73,7 @@ const causes: readonly (readonly [RegExp, string])[] = [
   [/dial tcp|no such host|connection reset/, "the repository is unreachable"],
   [/access ?denied|access key|signature|unauthorized|forbidden/i, "the storage service refuses the keys"],
   [/Save\(/, "the repository refuses writes, and may be full"],
-[/retrying after/, "requests to the repository fail"],
+  [/retrying after/, "requests to the repository fail"],
 ];
 
 /** Returns the cause of a failure as one line, followed by restic's own words. */

@@ -17,6 +17,8 @@ test.each([
     commands.push(command);
     return { exitCode, stdout: "", stderr, idleMs };
   };
-  await new Repository(restic, "/data", { signal: new AbortController().signal }).open({ mayCreate: true }).catch(String);
+  await new Repository(restic, "/data", { signal: new AbortController().signal })
+    .open({ mayCreate: true })
+    .catch(String);
   expect(commands.includes("init")).toBe(isCreated);
 });

@@ -1,5 +1,5 @@
 /** `muster volume restore --backup`: downloads a backup into a snapshot, and restores that snapshot. */
-import { acceptData } from "../../../addons/backup/requests.ts";
+import { acceptData, lineageOf } from "../../../addons/backup/requests.ts";
 import { withRepository } from "../../../addons/backup/restic/container.ts";
 import { shortBackupId } from "../../../addons/backup/restic/repository.ts";
 import {
@@ -15,7 +15,7 @@ import { readAll } from "../../../client/queries/known-views.ts";
 import { joined } from "../../../format/counting.ts";
 import { allKnown, isKnown } from "../../../model/deployment/listed-deployment.ts";
 import { errorMessage } from "../../../model/error-message.ts";
-import { ProblemError } from "../../../model/problems/problem.ts";
+import { ignoreRefusal, ProblemError } from "../../../model/problems/problem.ts";
 import {
   formatData,
   type DataRef,
@@ -42,7 +42,7 @@ export async function restoreBackup(
   id: string,
   consent: Consent,
 ): Promise<void> {
-  const { client, context } = invocation;
+  const { client } = invocation;
   if (!/^(latest|[\da-f]{8,64})$/.test(id))
     throw usageFailure(
       "--backup must be latest, or the ID of a backup",
@@ -53,7 +53,7 @@ export async function restoreBackup(
   const data = canonicalData(state, named);
   const name = formatData(data);
   refuseLost(state, [data], consent);
-  const all = await findBackups(client, context, addOns);
+  const all = await preferredBackups(invocation, addOns);
   if (data.replica === undefined && all.some(({ of }) => of.name === data.name && (of.replica ?? 0) > 0))
     throw usageFailure(
       `the replicas of ${name} have separate backups`,
@@ -90,7 +90,7 @@ export async function restoreNamespace(
     ),
   );
   refuseLost(state, allData(state, []), consent);
-  const backups = await findBackups(client, context, addOns);
+  const backups = await preferredBackups(invocation, addOns);
   if (backups.length === 0) throw noBackup({ namespace, name: "*" }, "latest");
   const restored: (SnapshotOperation & { readonly source: string })[] = [];
   const failures: Error[] = [];
@@ -114,7 +114,10 @@ export async function restoreNamespace(
       const volumes = latest.volumes.filter(
         (volume) => !latest.sharedVolumes.includes(volume) || !isPresent(volume),
       );
-      if (volumes.length === 0) continue;
+      if (volumes.length === 0) {
+        await accept(invocation, addOns, data);
+        continue;
+      }
       const done = await withDownload(invocation, { ...latest, volumes }, data, (request) =>
         runOperation(invocation, ({ snapshots }) => snapshots.restore({ ...request, ...consent })),
       );
@@ -139,6 +142,21 @@ export async function restoreNamespace(
   if (failures.length > 0) throw new SeveralFailures(failures);
   // A deployment may need the data of another, so the waits come last.
   await awaitUsers(invocation, restored, state.views);
+}
+
+/** Puts this fleet's backups first, because a rehearsal may have written newer ones. */
+async function preferredBackups(
+  { client, context, flags }: Invocation,
+  addOns: readonly AddOn[],
+): Promise<readonly FoundBackup[]> {
+  const all = await findBackups(client, context, addOns);
+  const lineages = await Promise.all(addOns.map(({ self }) => lineageOf(client, self).catch(ignoreRefusal)));
+  const own = all.filter(({ lineage }) => lineages.includes(lineage));
+  if (own.length > 0 && own[0] !== all[0])
+    await printNotes(context, flags, [
+      "another installation has newer backups; latest prefers this installation's",
+    ]);
+  return [...new Set([...own, ...all])];
 }
 
 async function stateOf(client: MusterClient, views: readonly DeploymentView[]): Promise<NamespaceState> {
@@ -188,23 +206,28 @@ async function withDownload<T>(
   const begun = await snapshots.beginImport({ of, name, atMs, bytes, volumes });
   const progress = new Progress(invocation);
   const step = `${formatData(of)} on ${begun.nodeName}: downloading ${formatSize(bytes)}`;
-  const timer = setInterval(() => void progress.show(step), 1_000);
+  // The node ends an import that fills its disk, but cannot stop restic.
+  const ended = new AbortController();
+  const problemOf = async () => (await snapshots.operation(begun).catch(() => begun)).problem;
+  const timer = setInterval(() => {
+    void progress.show(step);
+    void problemOf().then((problem) => problem && ended.abort());
+  }, 500);
   try {
     const options = {
-      signal: context.console.interrupted,
+      signal: AbortSignal.any([context.console.interrupted, ended.signal]),
       node: begun.node,
       snapshot: { id: begun.id, readOnly: false },
     };
     try {
       await withRepository(client, backup.access, options, (repository) => repository.restore(backup));
     } catch (error) {
-      if (options.signal.aborted)
+      if (context.console.interrupted.aborted)
         throw new CommandFailure({
           code: "interrupted",
           message: `cancelled; ${formatData(of)} is unchanged`,
         });
-      // The node ends an import that fills its disk.
-      const { problem } = await snapshots.operation(begun).catch(() => begun);
+      const problem = await problemOf();
       if (problem !== undefined) throw new ProblemError(problem);
       throw new CommandFailure({
         code: "failed",

@@ -29,7 +29,7 @@ export function registerBackup(volume: VolumeCommand, context: CliContext): void
     .command("backup")
     .description("make the backup add-on back up now, and wait for the result")
     .argument("[data]", `${dataHelp} (default: all data that the namespace's add-on covers)`)
-    .option("--force", "also back up data whose earlier backups are from another installation")
+    .option("--force", "also back up data that may have started empty since its last backup")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), 6 * 3_600_000)
     .action(async (text, { force }, command) => {
       const flags = command.optsWithGlobals();
