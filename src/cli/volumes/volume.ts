@@ -33,7 +33,7 @@ import { Option } from "@commander-js/extra-typings";
 import { listBackups } from "./backups/list.ts";
 import { registerBackup } from "./backups/start.ts";
 import { listSnapshots, noteRemainingSnapshots } from "./snapshots/list.ts";
-import { snapshotToRemove } from "./snapshots/remove.ts";
+import { refuseSplitSnapshot, snapshotToRemove } from "./snapshots/remove.ts";
 import { registerClone, registerRestore } from "./snapshots/restore.ts";
 import { registerSnapshot } from "./snapshots/take.ts";
 import { withBackups } from "./backup-column.ts";
@@ -171,6 +171,7 @@ function registerRemove(volume: VolumeCommand, context: CliContext): void {
       const isOld = options.old === true;
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
+      await refuseSplitSnapshot(client, names, flags.namespace);
       const found = await Promise.all(names.map((text) => snapshotToRemove(client, text, flags.namespace)));
       const snapshots = new Map(
         found.flatMap((one) => (one === undefined ? [] : [[one.argument, one.snapshot]])),
