@@ -30,6 +30,8 @@ export interface SnapshotRecord {
   readonly volumes: readonly string[];
   /** The volumes that had `perReplica`. */
   readonly perReplica?: readonly string[];
+  /** In a snapshot of a replica: the volumes that had `shared`. */
+  readonly shared?: readonly string[];
   /** The data comes from a deployment that only operators may change. */
   readonly isOperatorOnly?: true;
   /** The caller's name. */

@@ -33,7 +33,7 @@ export interface FindDataPorts extends Pick<PlanningPorts, "deployments" | "volu
 }
 
 /** The snapshot whose volumes a deployment gets if it does not exist yet. */
-type Layout = Pick<SnapshotRecord, "of" | "volumes" | "perReplica">;
+type Layout = Pick<SnapshotRecord, "of" | "volumes" | "perReplica" | "shared">;
 type NamedMount = Pick<VolumeMount, "volume" | "perReplica" | "shared">;
 type Location = Pick<Data, "node" | "lost">;
 
@@ -119,18 +119,41 @@ async function futureData(
       message: `there is no deployment ${namespace}/${name}`,
       ...advise`${{ kind: "list-volumes" }} lists the volumes of all nodes`,
     });
-  const places = await ports.dataPlaces.of(deploymentIdOf(namespace, name));
-  // A deployment of the source's name probably has the source's spec, whose shared mounts would hide new volumes.
-  const shared = layout.of.name === name ? layout.volumes.map((volume) => `${namespace}/${volume}`) : [];
+  const isSource = layout.of.namespace === namespace && layout.of.name === name;
+  // In the source's namespace, the shared volumes of these names belong to the source.
+  const shared = isSource || layout.of.namespace !== namespace ? (layout.shared ?? []) : [];
+  const own = layout.volumes.filter((volume) => !shared.includes(volume));
+  // An import does not record which volumes were shared, and a shared mount would hide the new volume.
+  const hiding = layout.of.name === name ? own.map((volume) => `${namespace}/${volume}`) : [];
+  if ((await sharedNodes(ports, hiding)).length > 0) throw deleted(ref);
+  const places = (await ports.dataPlaces.of(deploymentIdOf(namespace, name))).filter(
+    (place) => (place.replica ?? replica) === replica,
+  );
+  const parts = await Promise.all(shared.map((volume) => sharedData(ports, namespace, volume)));
   if (
-    places.some((place) => (place.replica ?? replica) === replica) ||
-    (await sharedNodes(ports, shared)).length > 0
+    places.some(({ isCopy }) => isCopy) ||
+    parts.some(({ slot, lost }) => slot !== undefined || lost.length > 0)
   )
     throw deleted(ref);
-  const mounts = layout.volumes.map((volume): NamedMount =>
-    layout.perReplica?.includes(volume) === true ? { volume, perReplica: true } : { volume },
-  );
-  return { ref, volumes: placesOf(ref, mounts), users: [], lost: [] };
+  const ownLocation = await locate(ports, ref, own.length === 0 ? [] : places.map(({ node }) => node));
+  const locations = own.length === 0 ? parts : [...parts, ownLocation];
+  const node = locations[0]?.node;
+  // Without a spec, only the source's own snapshot shows which volumes the existing data has.
+  if (locations.some((one) => one.node !== node || one.lost.length > 0) || (node !== undefined && !isSource))
+    throw deleted(ref);
+  const mounts = layout.volumes.map((volume): NamedMount => ({
+    volume,
+    ...(layout.perReplica?.includes(volume) === true && { perReplica: true }),
+    ...(shared.includes(volume) && { shared: true }),
+  }));
+  const users = new Map(parts.flatMap((part) => part.users).map((user) => [user.id, user]));
+  return {
+    ref,
+    volumes: placesOf(ref, mounts),
+    users: [...users.values()],
+    lost: [],
+    ...(node !== undefined && { node }),
+  };
 }
 
 function deleted(ref: DataRef): ProblemError {

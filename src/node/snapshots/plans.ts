@@ -120,6 +120,7 @@ export class Plans {
       neededBytes: extraBytes + (consume && isLocal ? 0 : snapshot.bytes),
       run: async (work) => {
         noteOmissions(work);
+        noteUndeclared(data, work);
         await transfers.fill(work, snapshot, mapping, consume);
         const access = this.#recheck(whole, await findData(this.#ports, whole.ref, snapshot), request);
         work.signal.throwIfAborted();
@@ -187,10 +188,14 @@ export class Plans {
     ].find((one) => one !== undefined);
     if (problem !== undefined && isConfined === true) throw new ProblemError(problem);
     const perReplica = [...data.volumes].flatMap(([name, { volume }]) => (name === volume ? [] : name));
+    const shared = [...data.volumes].flatMap(([name, { owner }]) =>
+      owner.name === data.ref.name ? [] : name,
+    );
     return {
       of: data.ref,
       volumes: [...data.volumes.keys()],
       ...(perReplica.length > 0 && { perReplica }),
+      ...(shared.length > 0 && { shared }),
       ...(problem && { isOperatorOnly: true }),
       ...byField(by),
     };
@@ -220,6 +225,19 @@ export class Plans {
     const { snapshots } = await requests.list({ namespace: of.namespace });
     return newName(snapshots, { ...naming, of, node: peers.self, nowMs: clock.wallMs() });
   }
+}
+
+/** The target may be a typing error, and a later spec with other mounts would start without the data. */
+function noteUndeclared({ ref, users, volumes }: Data, work: Work): void {
+  if (users.some(({ name }) => name === (ref.name ?? name))) return;
+  const mounts = [...volumes].map(([name, { owner, volume }]) => {
+    const kind = owner.name === undefined ? "the shared" : name === volume ? "its own" : "the perReplica";
+    return `${kind} volume ${name}`;
+  });
+  const user = ref.name === undefined ? "a deployment" : "it";
+  work.note(
+    `${formatData(ref)} is not declared; to use the data, ${user} must mount ${mounts.join(" and ")}`,
+  );
 }
 
 function keysOf({ volumes }: Data): readonly string[] {

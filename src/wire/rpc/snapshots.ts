@@ -36,6 +36,7 @@ export function snapshotViewOf(is: ViewRules): Checked<SnapshotView> {
     atMs: v.number(),
     volumes: v.array(text),
     perReplica: optional(v.array(text)),
+    shared: optional(v.array(text)),
     isOperatorOnly: optional(v.literal(true)),
     by: optional(text),
     bytes: is.count,

@@ -27,6 +27,7 @@ export const recordSchema = v.object({
   atMs: v.number(),
   volumes: v.array(v.string()),
   perReplica: v.exactOptional(v.array(v.string())),
+  shared: v.exactOptional(v.array(v.string())),
   isOperatorOnly: v.exactOptional(v.literal(true)),
   by: v.exactOptional(v.string()),
 });

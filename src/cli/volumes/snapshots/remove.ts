@@ -39,8 +39,13 @@ export async function snapshotToRemove(
 }
 
 /** Refuses `volume rm db/data nightly`, which would remove the volume although the user means its snapshot. */
-export async function refuseSplitSnapshot(client: MusterClient, [data, name]: readonly string[], namespace: string): Promise<void> {
-  if (data === undefined || name === undefined || data.includes("@") || !snapshotNamePattern.test(name)) return;
+export async function refuseSplitSnapshot(
+  client: MusterClient,
+  [data, name]: readonly string[],
+  namespace: string,
+): Promise<void> {
+  if (data === undefined || name === undefined || data.includes("@") || !snapshotNamePattern.test(name))
+    return;
   const { snapshots = [] } = (await client.snapshots.list({}).catch(ignoreRefusal)) ?? {};
   const named = snapshots.filter((one) => one.name === name);
   const meant = named.find(({ of }) => parseData(data, namespace).some((one) => matchesData(one.data, of)));

@@ -51,6 +51,15 @@ test("a clone replaces data only with --replace", async () => {
   expect(await run("volume clone db@x staging/db --replace")).toContain("restore staging/db@before-restore-");
 });
 
+test("a clone for an undeclared deployment keeps a volume shared, except beside its source", async () => {
+  const { run, apply } = commandsIn("compose");
+  await apply(web);
+  await run("volume snapshot web --name x");
+  expect(await run("volume clone web@x copy")).toContain("must mount its own volume uploads");
+  await run("volume clone web@x trial/web");
+  expect(await commandsIn("trial").run("volume ls")).toMatch(/trial +\(shared\) +uploads/);
+});
+
 test("every form of a name selects the same data for snapshot and rm", async () => {
   const { run, apply, listed } = commandsIn("forms");
   await apply(db, web);
@@ -93,8 +102,9 @@ test("snapshots outlive their deployment and volume, and both removals say so", 
   await apply("{name: db, image: web, mounts: [data:/data], place: {on: [node=n1]}}");
   await run("volume snapshot db --name x");
   expect(await run("delete db --wait")).toMatch(/1 snapshot of gone\/db .* remains/);
+  expect(await run("volume restore db@x")).toContain("to undo this");
   expect(await exitsWith(2, "volume rm db/data x")).toContain("write gone/db@x");
-  expect(await run("volume rm db/data")).toMatch(/1 snapshot of gone\/db .* remains/);
+  expect(await run("volume rm db/data")).toMatch(/2 snapshots of gone\/db .* remain/);
   expect(await run("volume restore db@x")).toContain("restored from gone/db@x");
   expect(await run("volume rm db@x")).toContain("removed");
 });
