@@ -256,3 +256,11 @@ test.each(["primary", "secondary"] as const)(
     expect(await rig.serves(layouts.replicated)).toBe("v2");
   },
 );
+
+test("a snapshot refuses an image with an unfinished restore, whose volumes may be half swapped", async () => {
+  await using rig = await RestoredFleet.start(layouts.replicated);
+  rig.failing.add("copyOut");
+  await rig.restore("v2");
+  const begun = await rig.fleet.world.settle(agentOf(rig.fleet).snapshots.take({ of: key }, {}), 5_000);
+  expect(await rig.reach(defined(begun, "the operation"))).toMatchObject(failed("unfinished restore"));
+});

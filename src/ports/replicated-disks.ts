@@ -40,10 +40,10 @@ export interface SnapshotControl extends CopyControl {
   readonly captured: () => void;
 }
 
-/** `extract` has found the marker of a restore (volume-swaps.ts), so the volumes may be half swapped. */
+/** `extract` or `snapshot` has found the marker of a restore, so the volumes may be half swapped. */
 export class UnfinishedRestoreError extends VolumeError {
   constructor() {
-    const detail = "the image has an unfinished restore, which the next start of its replica completes";
+    const detail = "the image has an unfinished restore";
     super(detail, { code: "failed", volume: "", detail });
   }
 }

@@ -135,13 +135,7 @@ export class MemoryDisks implements ReplicatedDisks {
   async extract(id: CopyId, into: VolumeDirectories): Promise<void> {
     for (const [volume, path] of into) {
       const { image } = await this.#slowly(() => this.#intactCopy(this.#unusedCopy(id).id));
-      if (
-        image
-          .filesOf(".snapshots")
-          .keys()
-          .some((name) => name.endsWith("/restore.json"))
-      )
-        throw new UnfinishedRestoreError();
+      refuseUnfinishedRestore(image);
       const files = this.#filesAt(id, path);
       files.clear();
       for (const [name, text] of image.filesOf(volume)) await this.#slowly(() => files.set(name, text));
@@ -173,6 +167,7 @@ export class MemoryDisks implements ReplicatedDisks {
     await mount?.flush();
     checkSource();
     checkFileSystem(id, image, false);
+    refuseUnfinishedRestore(image);
     const volumes = [...into].map(([volume, path]) => [path, image.filesOf(volume)] as const);
     control.captured();
     await pause(this.#ports.clock, this.#host.snapshotMs, control.signal);
@@ -522,4 +517,14 @@ function encode(value: unknown): Uint8Array {
 
 function decode(bytes: Uint8Array): unknown {
   return JSON.parse(new TextDecoder().decode(bytes));
+}
+
+function refuseUnfinishedRestore(image: MemoryImage): void {
+  if (
+    image
+      .filesOf(".snapshots")
+      .keys()
+      .some((name) => name.endsWith("/restore.json"))
+  )
+    throw new UnfinishedRestoreError();
 }

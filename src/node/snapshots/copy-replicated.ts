@@ -9,6 +9,7 @@ import type { Clock } from "../../ports/clock.ts";
 import {
   DamagedFileSystemError,
   SnapshotInterruptedError,
+  UnfinishedRestoreError,
   type ReplicatedDisks,
   type StoredCopy,
 } from "../../ports/replicated-disks.ts";
@@ -70,6 +71,12 @@ async function copyOf({ disks }: CopyReplicatedPorts, { ref, slot }: Data): Prom
 function explain({ ref }: Data, error: VolumeError): ProblemError {
   const detail = error.info.code === "failed" ? error.info.detail : error.message;
   const message = `the snapshot of ${formatData(ref)} failed: ${detail}`;
+  if (error instanceof UnfinishedRestoreError)
+    return new ProblemError({
+      code: "conflict",
+      message,
+      next: "try again when the replica runs, and its node has had room to save the replaced data",
+    });
   if (error instanceof SnapshotInterruptedError)
     return new ProblemError({
       code: "conflict",

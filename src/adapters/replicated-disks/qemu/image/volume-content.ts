@@ -1,5 +1,5 @@
 /** Copies plain volumes into and out of an image that no daemon has open. */
-import { lstat, mkdir, readdir, realpath } from "node:fs/promises";
+import { lstat, mkdir, realpath } from "node:fs/promises";
 import { join } from "node:path";
 import { isErrno } from "../../../../linux/files.ts";
 import { runWithFreeDevice } from "../../../../linux/loop-device.ts";
@@ -54,8 +54,8 @@ export async function exportVolumes(copy: string, into: VolumeDirectories): Prom
 }
 
 /** Looks for the marker that adapters/volumes/restore writes. */
-async function refuseUnfinishedRestore(root: string): Promise<void> {
-  if (!(await readdir(root)).includes(".snapshots")) return;
+export async function refuseUnfinishedRestore(root: string): Promise<void> {
+  if (!(await runTool("ls", "-A", root)).split("\n").includes(".snapshots")) return;
   if ((await runTool("find", join(root, ".snapshots"), "-maxdepth", "2", "-name", "restore.json")) !== "")
     throw new UnfinishedRestoreError();
 }

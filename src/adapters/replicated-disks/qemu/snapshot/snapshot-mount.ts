@@ -16,7 +16,7 @@ import type { VolumeDirectories } from "../../../../ports/replicated-disks.ts";
 import { awaitJob, jobId } from "../block-job.ts";
 import { startDaemon, startRelay } from "../daemon-start.ts";
 import { checkBeforeMount } from "../image/ext4.ts";
-import { childPath, copyCommand } from "../image/volume-content.ts";
+import { childPath, copyCommand, refuseUnfinishedRestore } from "../image/volume-content.ts";
 import { BlockDevice } from "../primary/block-device.ts";
 import { RunDirectory } from "../run-directory.ts";
 import { removeMountPoint, runTool, toolCommand } from "../tools.ts";
@@ -104,6 +104,7 @@ export class SnapshotMount {
 
   /** A volume that no container has used yet is empty. */
   async copy(into: VolumeDirectories, signal: AbortSignal): Promise<void> {
+    await refuseUnfinishedRestore(this.#root);
     const listing = await runTool("find", this.#root, "-mindepth", "1", "-maxdepth", "1", "-printf", "%y%f/");
     const types = new Map(listing.split("/").map((entry) => [entry.slice(1), entry[0]]));
     for (const [volume, target] of into) {
