@@ -9,7 +9,7 @@ const cases = isLong
       faults.slice(0, kind.includes("plain") ? 2 : 3).map((fault) => [fault, kind] as const),
     )
   : ([
-      ["a killed agent", "plain shared"],
+      ["a killed agent", "plain"],
       ["a failover", "replicated"],
     ] as const);
 
@@ -26,7 +26,7 @@ test.each([...cases])("%s during a restore leaves %s volumes all old or all new"
     const next = `v${round + 2}`;
     const begun = await rig.begin(next);
     if (!isLong && round > 0) await rig.reach(begun, "swapping");
-    await world.run(round * (isLong ? 1 : 11));
+    await world.run(round * (isLong ? 1 : 13));
     isDone = fleet.lines.some((line) => line.includes("restore finished") && line.includes(begun.id));
     fleet.lines.length = 0;
     if (fault === "a killed agent") world.killAgent(node);

@@ -10,7 +10,10 @@ import { kinds, layouts, RestoredFleet } from "./restore-harness.ts";
 import { plain, users } from "./shared-copies-harness.ts";
 import { problemsOf } from "../../src/model/problems/diagnosis.ts";
 import { outcomeOf } from "../../src/model/problems/problem.ts";
+import { isLong } from "../../test/rounds.ts";
 
+/** The normal run has only the last variant of a scenario. */
+const variants = <const T>(all: readonly T[]): T[] => all.slice(isLong ? 0 : -1);
 const cause = "stopped while its data is restored";
 const both = ["plain", "replicated"] as const;
 const done = { stage: "done" };
@@ -35,7 +38,7 @@ function jobSpec(name: string, mount: VolumeMount): DeploymentSpec {
 const running = (fleet: OneVolume, name: string) =>
   fleet.world.running().find(({ deployment }) => deployment.endsWith(name));
 
-test.each([...kinds])(
+test.each(variants(kinds))(
   "a restore of %s volumes stops all users gracefully, and counts no restart",
   async (kind) => {
     const specs = layouts[kind];
@@ -79,7 +82,7 @@ test("a slow stop shows its cause, and neither rolls an update back nor needs at
   expect((await fleet.view())?.spec.template.stopTimeoutMs).toBe(1);
 });
 
-test.each(["cancellation", "killed agent"])(
+test.each(variants(["cancellation", "killed agent"]))(
   "a %s during the stop restarts a replica with restart: never",
   async (fault) => {
     const spec = { ...plainSpec(), template: { ...plainSpec().template, restart: "never" as const } };
@@ -97,7 +100,7 @@ test.each(["cancellation", "killed agent"])(
   },
 );
 
-test.each([...both])("a restore ends the backoff of a crash loop on %s volumes", async (kind) => {
+test.each(variants(both))("a restore ends the backoff of a crash loop on %s volumes", async (kind) => {
   let program = waitingProgram;
   await using rig = await RestoredFleet.start(layouts[kind], { programOf: () => program });
   const { world, primary } = rig.fleet;
@@ -110,7 +113,7 @@ test.each([...both])("a restore ends the backoff of a crash loop on %s volumes",
   expect(rig.versions()).toEqual(["v2"]);
 });
 
-test.each(["stop", "freeze"] as const)(
+test.each(variants(["freeze", "stop"]))(
   "a replica that sleeps in the mode %s gets the new directory",
   async (mode) => {
     const template = singleContainer({
@@ -129,30 +132,29 @@ test.each(["stop", "freeze"] as const)(
   },
 );
 
-test.each([
-  ["plain shared", plain],
-  ["replicated", { ...data, from: "db" }],
-] as const)(
-  "a restore of %s volumes waits for an active run, and a new run waits for it",
-  async (kind, mount) => {
-    await using rig = await RestoredFleet.start(layouts[kind]);
-    const { fleet } = rig;
-    await fleet.declare(jobSpec("early", mount));
-    await fleet.until("the run", () => running(fleet, "early") !== undefined);
-    const early = defined(fleet.primary.machine.all().at(-1), "the run's container");
-    expect((await rig.restore("v2")).problem?.next).toContain("muster runs end default/early");
-    const begun = await rig.begin("v3");
-    await fleet.world.run(1_000);
-    await fleet.declare(jobSpec("late", mount));
-    await fleet.world.run(20_000);
-    expect([running(fleet, "late"), early.signals, rig.versions()]).toEqual([undefined, undefined, ["v1"]]);
-    fleet.primary.machine.end(early.spec.id, 0);
-    expect(await rig.reach(begun)).toMatchObject(done);
-    await fleet.until("the only try of the new run", () => running(fleet, "late") !== undefined);
-    expect(rig.versions()).toEqual(["v3"]);
-    await rig.isClean();
-  },
-);
+test.each(
+  variants([
+    ["plain shared", plain],
+    ["replicated", { ...data, from: "db" }],
+  ]),
+)("a restore of %s volumes waits for an active run, and a new run waits for it", async (kind, mount) => {
+  await using rig = await RestoredFleet.start(layouts[kind]);
+  const { fleet } = rig;
+  await fleet.declare(jobSpec("early", mount));
+  await fleet.until("the run", () => running(fleet, "early") !== undefined);
+  const early = defined(fleet.primary.machine.all().at(-1), "the run's container");
+  expect((await rig.restore("v2")).problem?.next).toContain("muster runs end default/early");
+  const begun = await rig.begin("v3");
+  await fleet.world.run(1_000);
+  await fleet.declare(jobSpec("late", mount));
+  await fleet.world.run(20_000);
+  expect([running(fleet, "late"), early.signals, rig.versions()]).toEqual([undefined, undefined, ["v1"]]);
+  fleet.primary.machine.end(early.spec.id, 0);
+  expect(await rig.reach(begun)).toMatchObject(done);
+  await fleet.until("the only try of the new run", () => running(fleet, "late") !== undefined);
+  expect(rig.versions()).toEqual(["v3"]);
+  await rig.isClean();
+});
 
 test("a stopped deployment is restored, including a volume that does not exist yet", async () => {
   await using rig = await RestoredFleet.start([plainSpec()]);
@@ -199,26 +201,29 @@ test("staging leaves room for the application, also if the application writes me
   expect([rig.versions(), mount.image.filesOf(".snapshots").size]).toEqual([["v1"], 0]);
 });
 
-test.each([...both])("the users of %s volumes wait while the result of a swap is unknown", async (kind) => {
-  await using rig = await RestoredFleet.start(layouts[kind]);
-  rig.failing.add("swap");
-  expect(await rig.restore("v2")).toMatchObject(failed("the data is unchanged"));
-  expect(await rig.serves(layouts[kind])).toBe("v1");
-  const { world, primary } = rig.fleet;
-  rig.failing.add("recover");
-  expect(await rig.restore("v2")).toMatchObject(failed("all old or all restored"));
-  await world.run(5_000);
-  expect(rig.versions()).toEqual([]);
-  world.killAgent(primary);
-  await world.settle(world.startAgent(primary), 10_000);
-  await rig.fleet.shows("Input/output error");
-  expect(rig.versions()).toEqual([]);
-  rig.failing.clear();
-  expect(await rig.serves(layouts[kind])).toBe("v1");
-  await rig.isClean();
-});
+test.each(variants(both))(
+  "the users of %s volumes wait while the result of a swap is unknown",
+  async (kind) => {
+    await using rig = await RestoredFleet.start(layouts[kind]);
+    rig.failing.add("swap");
+    expect(await rig.restore("v2")).toMatchObject(failed("the data is unchanged"));
+    expect(await rig.serves(layouts[kind])).toBe("v1");
+    const { world, primary } = rig.fleet;
+    rig.failing.add("recover");
+    expect(await rig.restore("v2")).toMatchObject(failed("all old or all restored"));
+    await world.run(5_000);
+    expect(rig.versions()).toEqual([]);
+    world.killAgent(primary);
+    await world.settle(world.startAgent(primary), 10_000);
+    await rig.fleet.shows("Input/output error");
+    expect(rig.versions()).toEqual([]);
+    rig.failing.clear();
+    expect(await rig.serves(layouts[kind])).toBe("v1");
+    await rig.isClean();
+  },
+);
 
-test.each(["free space", "a failover", "the removal of copies"])(
+test.each(variants(["free space", "a failover", "the removal of copies"]))(
   "replaced data that did not fit on the disk becomes a snapshot after %s",
   async (event) => {
     await using rig = await RestoredFleet.start(layouts.replicated);
@@ -240,7 +245,7 @@ test.each(["free space", "a failover", "the removal of copies"])(
   },
 );
 
-test.each(["primary", "secondary"] as const)(
+test.each(variants(["secondary", "primary"]))(
   "a restore ends if the %s's disk hangs during the swap",
   async (role) => {
     await using rig = await RestoredFleet.start(layouts.replicated);
