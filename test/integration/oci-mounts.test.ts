@@ -181,6 +181,14 @@ for (const program of ociProgramsOfRun()) {
       expect(await outputOf(script, changes)).toBe("0\n0\n0\n0\nwritten\n");
     });
 
+    test.if(!isSandbox)("an untrusted mount has nosuid and nodev, also in a user namespace", async () => {
+      const mounts = [{ ...bind(folder("snapshot"), "/a"), isUntrusted: true } as const];
+      for (const more of [{}, { userNamespace: true, runtime: "crun" }])
+        expect(await outputOf("busybox grep ' /a ' /proc/mounts", { mounts, ...more })).toContain(
+          "rw,nosuid,nodev",
+        );
+    });
+
     test("mounting the host's root does not multiply mounts on the host", async () => {
       const inner = folder("inner");
       const growth = async (id: string, outer: string): Promise<number> => {

@@ -268,9 +268,13 @@ function idMappedTree(
       shifted.withLayers(spec.layers, (layers) =>
         mountOverlay(mounts, paths.merged, { layers, upper: paths.upper, work: paths.work }),
       );
-      const own = (spec.mounts ?? []).map((mount, index) =>
-        mount.kind === "bind" ? { ...mount, source: shifted.source(mount.source, index) } : mount,
-      );
+      const own = (spec.mounts ?? []).map((mount, index) => {
+        if (mount.kind !== "bind") return mount;
+        const source = shifted.source(mount.source, index);
+        // In a user namespace, crun ignores `nosuid` and `nodev` for a writable bind mount.
+        if (mount.isUntrusted === true) mounts.sealFile(source, false);
+        return { ...mount, source };
+      });
       return { root: shifted.root(paths.merged), mounts: own };
     } catch (error) {
       if (!(error instanceof SystemCallError)) throw error;

@@ -100,7 +100,7 @@ export class KernelMounts {
     this.#change(`cannot make ${target} read-only`, "none", target, remountFlag | bindFlag | readOnlyFlag);
   }
 
-  /** Remounts a bind-mounted file with nosuid and nodev, and optionally read-only. */
+  /** Remounts a bind-mounted file or directory with nosuid and nodev, and optionally read-only. */
   sealFile(target: string, isReadOnly: boolean): void {
     const flags = noSetUserId | noDevices | (isReadOnly ? readOnlyFlag : 0);
     this.#change(
