@@ -1,5 +1,5 @@
 /** The storage quota of a namespace, with volumes that outlive their deployments, snapshots and dead nodes. */
-import { afterEach, expect, test } from "bun:test";
+import { afterEach, expect, spyOn, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { outcomeOf } from "../../src/model/problems/problem.ts";
@@ -9,6 +9,7 @@ import { muster } from "./command-line.ts";
 import { agent, agentOf, bootWorld, closeWorld, codeOf, world } from "./harness.ts";
 import { data, key, plainSpec, replicatedSpec } from "./one-volume.ts";
 import { isLong } from "../../test/rounds.ts";
+import { MemorySnapshots } from "../../src/adapters/volumes/snapshots/memory-snapshots.ts";
 
 afterEach(closeWorld);
 
@@ -161,4 +162,13 @@ test("a full quota and a dead node block neither a backup nor an operator's rest
   ]);
   expect(await result(agent().snapshots.take({ of: key, ignoreQuota: true }, {}))).toBe("done");
   expect(await result(agent().snapshots.restore(restore, {}))).toBe("done");
+});
+
+test("a hung disk refuses more storage, and blocks no later request", async () => {
+  await start(4 * gi);
+  {
+    using _hung = spyOn(MemorySnapshots.prototype, "list").mockReturnValue(new Promise(() => {}));
+    expect(await declare(sized("db", 1))).toBe("no-quorum");
+  }
+  expect(await declare(sized("db", 1))).toBe("ok");
 });
