@@ -55,7 +55,7 @@ function manifestWith(field: FieldManual): string {
       if (depth === keys.length - 1 && below.test(field.path))
         for (const [name, value] of Object.entries(beside)) members.set(name, value);
     if (keys[depth] === "remote") members.set("volume", "data");
-    if (field.path.endsWith("mounts.from") && depth === 0) members.set("job", "{}");
+    if (/mounts\.(from|snapshot)$/.test(field.path) && depth === 0) members.set("job", "{}");
     if (field.path.endsWith("mounts.from") && keys[depth] === "from") members.set("volume", "data");
     if (depth > 0 && keys[depth] === "csi") members.set("volume", "data");
     if (depth === 0 && keys[0] === "scale")
