@@ -10,6 +10,7 @@ import { formatData, type DataRef, type SnapshotOperation } from "../../model/st
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { CommandFailure } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
+import { Settling } from "./settling.ts";
 import { poll, type WaitOptions } from "./wait.ts";
 
 /** For this long, a replica whose status has not changed may be stopped without its leader knowing. */
@@ -20,7 +21,7 @@ const problemMaxMs = 30_000;
 /** Resolves with the names of the services that run. `before` is the namespace before the restore. */
 export function waitForUsers(
   client: Pick<MusterClient, "deployments">,
-  { of }: SnapshotOperation,
+  { of }: Pick<SnapshotOperation, "of">,
   before: readonly ListedDeployment[],
   options: WaitOptions & { readonly onPoll: (state: string) => Promise<void> },
 ): Promise<readonly string[]> {
@@ -29,8 +30,10 @@ export function waitForUsers(
   const names = servicesUsing(of, earlier).map(({ name }) => name);
   if (names.length === 0) return Promise.resolve([]);
   const unchanged = new Set(earlier.flatMap(({ replicas }) => replicas.map(statusKey)));
+  // The containers may have started before the wait, so their startup time is unknown.
+  const settling = new Settling(-Infinity);
   const isReady = (one: ReplicaView): boolean =>
-    (one.ready || one.phase === "completed") &&
+    ((settling.remainingMs(one, performance.now()) ?? Infinity) <= 0 || one.phase === "completed") &&
     (!unchanged.has(statusKey(one)) || performance.now() - beganAt > reportDelayMs);
   const runs = ({ name, replicas, desired }: DeploymentView): boolean =>
     name === of.name && (of.replica ?? 0) < desired
@@ -43,6 +46,7 @@ export function waitForUsers(
     const views = (await client.deployments(of.namespace)).filter(
       ({ name, status }) => names.includes(name) && status === "active",
     );
+    for (const view of views.filter(isKnown)) settling.observe(view, performance.now());
     const pending = views.find((view) => !isKnown(view) || !runs(view));
     if (pending === undefined) {
       const running = views.filter(isKnown).filter(({ replicas }) => replicas.some(({ ready }) => ready));

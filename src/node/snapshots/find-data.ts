@@ -11,7 +11,6 @@ import {
 } from "../../model/deployment/template.ts";
 import { isUp } from "../../model/fleet/member.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { advise } from "../../model/problems/advice-text.ts";
 import { availableCopies } from "../../model/problems/copies-diagnosis.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { guestVolumesOf, holderNameOf, volumeOfHolderName } from "../../model/storage/guest-volume.ts";
@@ -25,6 +24,7 @@ import type { DataLocations } from "../fleet/directory/data-locations.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { PlanningPorts } from "../moving/planning.ts";
 import { sharedOwner, type VolumePlace } from "../promises/spec/volume-locations.ts";
+import { notFound } from "../requests/deployments/look-up.ts";
 import type { Data } from "./steps.ts";
 
 export interface FindDataPorts extends Pick<PlanningPorts, "deployments" | "volumeLocations"> {
@@ -113,15 +113,11 @@ async function futureData(
 ): Promise<Data> {
   const ref = { namespace, name, replica };
   // A holder would import volumes under its name instead of the shared volume.
-  if (layout === undefined || volumeOfHolderName(name) !== undefined)
-    throw new ProblemError({
-      code: "not-found",
-      message: `there is no deployment ${namespace}/${name}`,
-      ...advise`${{ kind: "list-volumes" }} lists the volumes of all nodes`,
-    });
+  if (layout === undefined || volumeOfHolderName(name) !== undefined) throw new ProblemError(notFound(ref));
   const isSource = layout.of.namespace === namespace && layout.of.name === name;
+  const wasShared = layout.of.name === undefined ? layout.volumes : (layout.shared ?? []);
   // In the source's namespace, the shared volumes of these names belong to the source.
-  const shared = isSource || layout.of.namespace !== namespace ? (layout.shared ?? []) : [];
+  const shared = isSource || layout.of.namespace !== namespace ? wasShared : [];
   const own = layout.volumes.filter((volume) => !shared.includes(volume));
   // An import does not record which volumes were shared, and a shared mount would hide the new volume.
   const hiding = layout.of.name === name ? own.map((volume) => `${namespace}/${volume}`) : [];
@@ -243,7 +239,11 @@ function replicaOf(view: DeploymentView, mounts: readonly NamedMount[], wanted: 
   const deployment = deploymentName(view);
   const replicas = [...new Set([...homes, ...(view.copies ?? [])].map(({ replica }) => replica))];
   if (wanted !== undefined && desired > 0 && wanted >= desired && !replicas.includes(wanted))
-    throw new ProblemError({ code: "not-found", message: `${deployment} has no replica ${wanted}` });
+    throw new ProblemError({
+      code: "not-found",
+      message: `${deployment} has no replica ${wanted}`,
+      next: `name a replica below ${desired}`,
+    });
   const isSeparate =
     usesCopies(view) ||
     mounts.some(({ perReplica }) => perReplica) ||

@@ -25,7 +25,7 @@ export async function snapshotToRemove(
       path.endsWith(`/${one.volume}`),
   );
   if (volume === undefined) {
-    const pending = findSnapshot(client, text, namespace);
+    const pending = findSnapshot(client, text, namespace, "snapshot or CSI volume");
     return csi.some((one) => one.driver === driver) ? pending.catch(ignoreRefusal) : pending;
   }
   const fullName = `${volume.namespace}/${volume.name}/${volume.volume}@${driver}`;

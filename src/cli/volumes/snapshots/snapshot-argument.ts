@@ -37,6 +37,7 @@ export async function findSnapshot(
   client: MusterClient,
   text: string,
   namespace: string,
+  noun = "snapshot",
 ): Promise<FoundSnapshot> {
   const [data = "", name = "", extra] = text.split("@");
   if (name === "" || extra !== undefined)
@@ -60,7 +61,7 @@ export async function findSnapshot(
     const similar = named.map((one) => snapshotArgument(one, snapshots));
     throw new ProblemError({
       code: "not-found",
-      message: `there is no snapshot ${data.includes("/") ? text : `${namespace}/${text}`}${unreachable.length === 0 ? "" : `, unless it is on a node that does not respond: ${joined(unreachable)}`}`,
+      message: `there is no ${noun} ${data.includes("/") ? text : `${namespace}/${text}`}${unreachable.length === 0 ? "" : `, unless it is on a node that does not respond: ${joined(unreachable)}`}`,
       next:
         similar.length === 0
           ? "muster volume ls --snapshots lists the snapshots"

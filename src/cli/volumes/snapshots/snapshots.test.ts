@@ -3,6 +3,9 @@ import { afterAll, expect, test } from "bun:test";
 import { userAt } from "../../../../test/callers.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
+import { waitForUsers } from "../../../client/waiting/restored-users.ts";
+import { isKnown } from "../../../model/deployment/listed-deployment.ts";
+import { MusterClient } from "../../../client/muster-client.ts";
 
 const node = await createMemoryNode({ nodes: 3 });
 afterAll(() => node.close());
@@ -39,6 +42,21 @@ test("a restore waits for the deployment, and prints a command that undoes it", 
     source: undo.split(" ").at(-1),
     replaced: expect.stringContaining("undo/db@before-restore-"),
   });
+});
+
+test("a replica that keeps restarting on restored data does not count as running", async () => {
+  await commandsIn("crash").apply(db);
+  const before = (await new MusterClient(node.socketPath).deployments("crash")).filter(isKnown);
+  let restarts = 0;
+  const deployments = async () =>
+    before.map((view) => ({
+      ...view,
+      replicas: view.replicas.map((one) => ({ ...one, restarts: ++restarts })),
+    }));
+  const options = { timeoutMs: 100, signal: new AbortController().signal, async onPoll() {} };
+  await expect(
+    waitForUsers({ deployments }, { of: { namespace: "crash", name: "db" } }, before, options),
+  ).rejects.toThrow("is still not ready");
 });
 
 test("a clone replaces data only with --replace", async () => {
@@ -80,6 +98,7 @@ test("a deployment stands for its shared replicated volume", async () => {
   await waitFor("two copies", async () => /n\d\+n\d .*ok\n/.test(await run("ps --volumes")));
   expect(await run("volume snapshot web --name x")).toStartWith("held/volume:uploads@x:");
   expect(await run("volume restore web@x")).toContain("held/web: running");
+  expect(await run("volume clone web@x other/web")).toContain("must mount the shared volume uploads");
 });
 
 test("a name that several snapshots have is refused, and the listed names are unique", async () => {
