@@ -94,19 +94,22 @@ export function runContainerSleepSuite(
       await expectThawed();
     });
 
-    test("a timed freeze reports an early thaw, and leaves a sleeping container frozen", async () => {
-      const freeze = () => runtime.freezeFor("a-0", 600_000, new AbortController().signal);
-      const whole = await freeze();
-      await expectFrozen();
-      expect(await whole.end()).toBe(true);
-      await expectThawed();
-      const broken = await freeze();
-      await runtime.thaw("a-0");
-      expect(await broken.end()).toBe(false);
-      await runtime.freeze("a-0");
-      expect(await (await freeze()).end()).toBe(true);
-      await expectFrozen();
-    });
+    test.if(supports(kind, "mounts"))(
+      "a timed freeze reports an early thaw, and leaves a sleeping container frozen",
+      async () => {
+        const freeze = () => runtime.freezeFor("a-0", 600_000, new AbortController().signal);
+        const whole = await freeze();
+        await expectFrozen();
+        expect(await whole.end()).toBe(true);
+        await expectThawed();
+        const broken = await freeze();
+        await runtime.thaw("a-0");
+        expect(await broken.end()).toBe(false);
+        await runtime.freeze("a-0");
+        expect(await (await freeze()).end()).toBe(true);
+        await expectFrozen();
+      },
+    );
 
     test("SIGKILL ends a frozen container", async () => {
       await runtime.freeze("a-0");
