@@ -246,3 +246,32 @@ test("an unknown runtime is refused only while it runs", async () => {
   await world.run(10_000);
   expect(await resultOf(await take())).toBe("done");
 });
+
+test("a writer is frozen if its own volume has become the shared volume of the snapshot", async () => {
+  await start();
+  const sharing = { ...own, shared: true } as const;
+  await declare({ template: server({ mounts: [sharing, shared] }) });
+  await declare({ name: "other", template: server({ mounts: [sharing] }) });
+  await world.run(15_000);
+  await declare({ template });
+  await world.run(15_000);
+  for (const of of [key, { namespace: "default", volume: "data" }]) {
+    onFreeze = () => write(2_000);
+    const begun = defined(await world.settle(agent().snapshots.take({ of }, {}), 5_000), "a response");
+    await world.until(() => frozen().length === 2, 5_000);
+    expect(frozen().toSorted()).toEqual(["other", "web"]);
+    expect(await resultOf(begun)).toBe("done");
+  }
+});
+
+test("a volume that no container has created yet is left out, with a note", async () => {
+  await start();
+  await declare({
+    template: server({ mounts: [own, { ...own, volume: "new", target: "/new" }] }),
+    replicas: 0,
+  });
+  await world.run(10_000);
+  const begun = await take();
+  expect(await resultOf(begun)).toBe("done");
+  expect((await stateOf(begun)).notes).toEqual([expect.stringContaining("the volume new")]);
+});

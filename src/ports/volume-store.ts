@@ -74,6 +74,11 @@ export interface VolumeStore {
   /** Returns the owners of all volumes on this node. Fast regardless of volume size. */
   owners(): Promise<readonly OwnedData[]>;
   /**
+   * Maps `DEPLOYMENT/VOLUME` of each existing volume to the same kind of key for its directory. The two differ
+   * after `share`.
+   */
+  directoryKeys(): Promise<ReadonlyMap<string, string>>;
+  /**
    * Converts a deployment's own volume into the shared volume with the same name. Returns false if the
    * deployment has no such volume or the shared volume already exists. The deployment still finds the volume
    * through `directory`, and open files remain valid.

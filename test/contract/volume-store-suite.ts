@@ -86,7 +86,11 @@ export function runVolumeStoreSuite(name: string, open: () => Promise<VolumeStor
       const owners = async () => (await harness.volumes.owners()).map(({ owner }) => owner);
       expect(await owners()).toEqual(expect.arrayContaining([another, shared]));
       expect(await harness.volumes.share(another.deployment, "data", shared)).toBe(false);
+      const keyOf = async (id: string) => (await harness.volumes.directoryKeys()).get(`${id}/data`);
+      expect(await keyOf(one.deployment)).toBe(`${shared.deployment}/data`);
+      expect(await keyOf(another.deployment)).toBe(`${another.deployment}/data`);
       expect(await harness.volumes.remove(shared.deployment, "data")).toBe(true);
+      expect(await keyOf(one.deployment)).toBeUndefined();
       expect((await harness.volumes.directory(one, "data", user)).path).not.toBe(path);
       expect(await owners()).toEqual(expect.arrayContaining([one, another]));
     });

@@ -5,6 +5,7 @@ import {
   readdir,
   readFile,
   readlink,
+  realpath,
   rename,
   rm,
   stat,
@@ -179,6 +180,16 @@ export class LocalVolumes implements VolumeStore {
       for (const { replica, promise, atMs } of previousUsers) users[replica] = { promise, atMs };
       await writeDurably(join(parent, ownerFile), JSON.stringify({ namespace, name, users }));
     });
+  }
+
+  async directoryKeys(): Promise<ReadonlyMap<string, string>> {
+    const keys = new Map<string, string>();
+    for (const deployment of (await namesIn(this.#root)).filter((name) => idPattern.test(name)))
+      for (const volume of (await namesIn(join(this.#root, deployment))).filter(isVolumeName)) {
+        const path = await ifExists(realpath(join(this.#root, deployment, volume)));
+        if (path !== undefined) keys.set(`${deployment}/${volume}`, path.split("/").slice(-2).join("/"));
+      }
+    return keys;
   }
 
   async share(deployment: DeploymentId, volume: string, owner: VolumeOwner): Promise<boolean> {

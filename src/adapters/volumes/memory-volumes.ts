@@ -114,6 +114,14 @@ export class MemoryVolumes implements VolumeStore {
     }));
   }
 
+  async directoryKeys(): Promise<ReadonlyMap<string, string>> {
+    const keyOf = (path: string): string => path.split("/").slice(-2).join("/");
+    const paths = [...this.#shared, ...this.#held.keys().map((path) => [path, path] as const)];
+    return new Map(
+      paths.filter(([, to]) => this.#held.has(to)).map(([from, to]) => [keyOf(from), keyOf(to)]),
+    );
+  }
+
   async share(deployment: DeploymentId, volume: string, owner: VolumeOwner): Promise<boolean> {
     checkVolumePath(deployment, volume);
     const [from, to] = [pathOf(deployment, volume), pathOf(owner.deployment, volume)];

@@ -149,6 +149,10 @@ export class RegisteredVolumes implements VolumeStore {
     return this.#store.owners();
   }
 
+  directoryKeys(): Promise<ReadonlyMap<string, string>> {
+    return this.#store.directoryKeys();
+  }
+
   async share(deployment: DeploymentId, volume: string, owner: VolumeOwner): Promise<boolean> {
     const own = (await this.#store.owners()).find((one) => one.owner.deployment === deployment);
     const shared = `${owner.namespace}/${volume}`;

@@ -3,11 +3,13 @@ import { type Problem, ProblemError } from "../../model/problems/problem.ts";
 import { formatData } from "../../model/storage/snapshot.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { LiveCopy, SnapshotStore } from "../../ports/snapshot-store.ts";
+import type { VolumeStore } from "../../ports/volume-store.ts";
 import { FrozenWriters, type FrozenWritersPorts } from "./frozen-writers.ts";
 import type { Data, Work } from "./steps.ts";
 
 export interface CopyPlainPorts extends FrozenWritersPorts {
   readonly snapshots: Pick<SnapshotStore, "copyVolumes">;
+  readonly volumes: Pick<VolumeStore, "directoryKeys">;
 }
 
 const livePassesMax = 5;
@@ -16,9 +18,25 @@ const shortPassMs = 100;
 /** The passes no longer converge once a pass takes this share of the previous one's time. */
 const steadyShare = 0.75;
 
-/** Returns why the data's running writers cannot be frozen. */
-export function freezeProblem(ports: FrozenWritersPorts, data: Data): Problem | undefined {
-  return new FrozenWriters(ports, data).refusal();
+/**
+ * Returns the data without the volumes that no container has created yet. Rejects if none is left, or if a running
+ * writer cannot be frozen.
+ */
+export async function checkPlain(ports: CopyPlainPorts, whole: Data): Promise<Data> {
+  const directoryKeys = await ports.volumes.directoryKeys();
+  const data = {
+    ...whole,
+    volumes: new Map([...whole.volumes].filter(([, { key }]) => directoryKeys.has(key))),
+  };
+  if (data.volumes.size === 0)
+    throw new ProblemError({
+      code: "conflict",
+      message: `the node of ${formatData(data.ref)} has none of its volumes`,
+      next: "take the snapshot after a container has started with them",
+    });
+  const problem = new FrozenWriters(ports, data, directoryKeys).refusal();
+  if (problem !== undefined) throw new ProblemError(problem);
+  return data;
 }
 
 /** Fills the draft, and returns the wall-clock time at which the volumes had its content. */
@@ -28,7 +46,7 @@ export async function copyPlain(
   work: Work,
   withinMs: number,
 ): Promise<number> {
-  const writers = new FrozenWriters(ports, data);
+  const writers = new FrozenWriters(ports, data, await ports.volumes.directoryKeys());
   const subject = `the snapshot of ${formatData(data.ref)}`;
   work.enter("copying");
   const copy = await ports.snapshots.copyVolumes(work.id, data.volumes, work);

@@ -8,7 +8,7 @@ import { pauseLimitMaxMs } from "../../model/storage/snapshot.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
 import { type ContainerRuntime, reasonOf, type TimedFreeze } from "../../ports/container-runtime.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
-import { placeOfVolume } from "../promises/spec/volume-locations.ts";
+import { placeOfVolume, type VolumePlace } from "../promises/spec/volume-locations.ts";
 import type { Data, Work } from "./steps.ts";
 
 export interface FrozenWritersPorts {
@@ -33,12 +33,18 @@ export class FrozenWriters {
   readonly #ports: FrozenWritersPorts;
   readonly #roleOf: RoleOf;
 
-  constructor(ports: FrozenWritersPorts, data: Pick<Data, "volumes">) {
+  /** `directoryKeys` comes from the VolumeStore. */
+  constructor(
+    ports: FrozenWritersPorts,
+    data: Pick<Data, "volumes">,
+    directoryKeys: ReadonlyMap<string, string>,
+  ) {
     this.#ports = ports;
-    const keys = new Set(data.volumes.values().map(({ key }) => key));
+    const resolve = ({ key }: VolumePlace): string => directoryKeys.get(key) ?? key;
+    const keys = new Set(data.volumes.values().map(resolve));
     this.#roleOf = (terms) => {
       const mounts = localVolumeMountsOf(terms.template).filter((one) =>
-        keys.has(placeOfVolume(terms, one).key),
+        keys.has(resolve(placeOfVolume(terms, one))),
       );
       if (mounts.length === 0) return undefined;
       return mounts.every(({ readOnly }) => readOnly) ? "reader" : "writer";

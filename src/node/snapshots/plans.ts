@@ -52,11 +52,13 @@ export class Plans {
 
   async take(request: SnapshotRequest & SnapshotRequester): Promise<Plan> {
     const { view, steps, snapshots, quota } = this.#ports;
-    const data = await findData(this.#ports, request.of);
-    nodeOf(view, data);
+    const whole = await findData(this.#ports, request.of);
+    nodeOf(view, whole);
+    // The caller's access is checked before any other refusal.
+    this.#authorize(whole, request);
+    const data = await steps.checkCopy(whole);
     const record = this.#authorize(data, request);
     const name = await this.#newName(data.ref, { wanted: request.name });
-    steps.checkCopy(data);
     if (request.ignoreQuota === true && request.isConfined === true)
       throw new ProblemError({ code: "forbidden", message: "only an operator can set ignoreQuota" });
     const [size, isExempt] = [await steps.measure(data), request.ignoreQuota === true];
@@ -68,6 +70,8 @@ export class Plans {
       name,
       async run(work) {
         for (const volume of externalOf(data)) work.note(`the snapshot does not contain ${volume}`);
+        for (const volume of whole.volumes.keys().filter((one) => !data.volumes.has(one)))
+          work.note(`the snapshot does not contain the volume ${volume}, which does not exist yet`);
         const atMs = await steps.copy(data, work, request.withinMs ?? defaultPauseLimitMs);
         work.signal.throwIfAborted();
         work.enter("syncing");

@@ -12,7 +12,7 @@ import { methods } from "../../wire/rpc/methods.ts";
 import { unfinished } from "../moving/fence.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { checkReader } from "./checks.ts";
-import { copyPlain, freezeProblem, type CopyPlainPorts } from "./copy-plain.ts";
+import { checkPlain, copyPlain, type CopyPlainPorts } from "./copy-plain.ts";
 import { copyReplicated, replicatedSize, type CopyReplicatedPorts } from "./copy-replicated.ts";
 import { Imports } from "./imports.ts";
 import { Installs, type InstallsPorts } from "./install.ts";
@@ -110,10 +110,7 @@ export class Snapshots {
         return { bytes: sizes.includes(undefined) ? undefined : neededBytes, neededBytes };
       },
 
-      checkCopy(data) {
-        const problem = data.slot === undefined ? freezeProblem(ports, data) : undefined;
-        if (problem !== undefined) throw new ProblemError(problem);
-      },
+      checkCopy: async (data) => (data.slot === undefined ? checkPlain(ports, data) : data),
       copy: (data, work, withinMs) =>
         data.slot === undefined ? copyPlain(ports, data, work, withinMs) : copyReplicated(ports, data, work),
 

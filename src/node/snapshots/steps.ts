@@ -40,7 +40,8 @@ export interface Work extends CopyControl {
 export interface Steps {
   /** Returns the data's size, if measuring is quick, and the disk space that `copy` needs at its peak. */
   measure(data: Data): Promise<{ readonly bytes: number | undefined; readonly neededBytes: number }>;
-  checkCopy(data: Data): void;
+  /** Returns the part of the data that exists. */
+  checkCopy(data: Data): Promise<Data>;
   /** Fills the draft, and returns the wall-clock time of its content. */
   copy(data: Data, work: Work, withinMs: number): Promise<number>;
   /** Returns the disk space that `replace` needs besides the draft. */

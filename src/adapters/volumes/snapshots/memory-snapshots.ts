@@ -53,7 +53,8 @@ export class MemorySnapshots implements SnapshotStore {
     // Time passes between two volumes, so a writer that is not frozen makes the copies inconsistent.
     const pass = async (): Promise<void> => {
       for (const [name, { owner, volume }] of volumes) {
-        const files = this.#volumes.files(owner.deployment, volume);
+        const key = (await this.#volumes.directoryKeys()).get(`${owner.deployment}/${volume}`);
+        const files = this.#volumes.filesAt(`/volumes/${key}`);
         if (files === undefined) throw failure("this machine has no such volume");
         await this.#copy(copies, name, files, control);
       }

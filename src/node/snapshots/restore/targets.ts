@@ -6,7 +6,7 @@ import type { ReplicatedDisks } from "../../../ports/replicated-disks.ts";
 import type { VolumeStore } from "../../../ports/volume-store.ts";
 import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import { placesOf } from "../../moving/fence.ts";
-import { sharedOwner, type VolumePlace } from "../../promises/spec/volume-locations.ts";
+import type { VolumePlace } from "../../promises/spec/volume-locations.ts";
 import { copyIdOf, type Slot } from "../../replication/local-copies.ts";
 import type { Data } from "../steps.ts";
 import type { PromiseFilter } from "./holds.ts";
@@ -26,14 +26,8 @@ export async function plainTargets(
   const directories = new Map<string, string>();
   for (const [name, { owner, volume }] of data.volumes)
     directories.set(name, (await store.directory(owner, volume, user)).path);
-  const existing = new Set(
-    (await store.owners()).flatMap(({ owner, volumes }) =>
-      volumes.map((one) => `${owner.deployment}/${one}`),
-    ),
-  );
-  // A volume without a directory of its own may be the symlink that `share` leaves.
-  const resolve = ({ key, owner, volume }: VolumePlace): string =>
-    existing.has(key) ? key : `${sharedOwner(owner.namespace, volume).deployment}/${volume}`;
+  const directoryKeys = await store.directoryKeys();
+  const resolve = ({ key }: VolumePlace): string => directoryKeys.get(key) ?? key;
   const keys = new Set(data.volumes.values().map(resolve));
   return { directories, isUser: (terms) => placesOf(terms).some((place) => keys.has(resolve(place))) };
 }
