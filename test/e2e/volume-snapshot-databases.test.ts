@@ -86,10 +86,7 @@ describe.skipIf(count === 0 || !canReplicate("snapshots of databases")).each(["p
     test(`${count} snapshots have every earlier commit, and correct balances`, async () => {
       const pauses: number[] = [];
       for (let round = 0; round < count; round++) pauses.push(await expectCorrectSnapshot());
-      console.log(
-        `${kind}: pauses of ${pauses.toSorted((a, b) => a - b).join(", ")} ms; commits:`,
-        bank.commits(),
-      );
+      if (kind === "plain") console.log(`pauses: ${pauses.toSorted((a, b) => a - b).join(", ")} ms`);
     });
 
     test.if(kind === "plain")("a copy without a freeze fails the same check in every database", async () => {
