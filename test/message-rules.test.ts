@@ -57,7 +57,6 @@ test("only the parser of causes matches the text of Muster's messages", () => {
     "adapters/replicated-disks/qemu/daemon-start.ts",
     "adapters/replicated-disks/qemu/image/ext4.ts",
     "adapters/replicated-disks/qemu/image/volume-content.ts",
-    "adapters/replicated-disks/qemu/primary/link.ts",
     "adapters/runtimes/containerd/client.ts",
     "adapters/runtimes/containerd/containerd-runtime.ts",
     "adapters/runtimes/docker/docker-daemon.ts",

@@ -4,7 +4,6 @@ import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "bun:test";
 import { RunDirectory } from "../../src/adapters/replicated-disks/qemu/run-directory.ts";
-import { timing } from "../../src/core/replication/protocol.ts";
 import { programOutput } from "../../src/linux/run-program.ts";
 import { diskPrograms, QemuMachine, qemuPair } from "../contract/qemu-disk-machine.ts";
 import { id, metadata, rejection, sizeBytes, type DiskPair } from "../contract/replicated-disks-suite.ts";
@@ -170,16 +169,13 @@ if (isLong && hasPrograms) {
       await using _ = await freeze(scratch);
       await overwrite(pair);
       await a.disks.probe(id);
-      const sinceMs = Date.now();
       await a.disks.unlink(id);
       await pair.link();
       await a.disks.resync(id, "first");
-      // The agent would soon take the volume's own disk for hung.
-      expect(Date.now() - sinceMs).toBeLessThan(0.75 * timing.hungMs);
       await pair.expectEqualAfterUnmount();
       await a.disks.mount(id, "second");
     });
-    await rejection(held);
+    expect(await rejection(held)).toContain("within 1.5 seconds");
     expect((await snapshotOf(a))["early"] === (await a.read(pair.data, "early"))).toBe(true);
   });
 

@@ -108,8 +108,9 @@ export class ImageSnapshots {
       signal.throwIfAborted();
       progress(this.#mount.copiedBytes);
       waitedMs = (await this.#mount.isWaitingForDisk()) ? waitedMs + pollMs : 0;
-      if (waitedMs > (this.#primary.daemon.mayBeDraining ? hungWhileDrainingMs : hungMs))
-        throw new Error("the disk for snapshots does not respond");
+      const limitMs = this.#primary.daemon.mayBeDraining ? hungWhileDrainingMs : hungMs;
+      if (waitedMs > limitMs)
+        throw new Error(`the disk for snapshots did not respond within ${limitMs / 1_000} seconds`);
     }
   }
 

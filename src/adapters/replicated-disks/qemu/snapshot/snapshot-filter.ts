@@ -10,7 +10,6 @@
 import { symlinkSync } from "node:fs";
 import * as v from "valibot";
 import type { Qmp } from "../../../../linux/qmp.ts";
-import { errorMessage } from "../../../../model/error-message.ts";
 import type { PrimaryMount } from "../primary/primary-mount.ts";
 import { blockNodes } from "../primary/storage-daemon.ts";
 
@@ -19,6 +18,7 @@ const saveTimeoutSeconds = 2;
 /** The unit in which QEMU saves blocks to an NBD target. */
 const filterBlockBytes = 65_536;
 const exportPollMs = 10;
+const versionSchema = v.object({ qemu: v.object({ major: v.number(), minor: v.number() }) });
 const exportsSchema = v.array(v.object({ id: v.string(), "shutting-down": v.boolean() }));
 
 /**
@@ -98,21 +98,21 @@ export class SnapshotFilter {
 }
 
 async function addFilter(qmp: Qmp): Promise<void> {
+  const { major, minor } = v.parse(versionSchema, await qmp.execute("query-version")).qemu;
+  if (major === 7 && minor === 0)
+    throw new Error(
+      "a mounted volume needs qemu-storage-daemon 7.1 or later; upgrade it, and restart the replica",
+    );
   const server = { type: "unix", path: "saved" };
   await qmp.execute("blockdev-add", { driver: "nbd", "node-name": "saved", server, export: "saved" });
-  try {
-    await qmp.execute("blockdev-add", {
-      driver: "copy-before-write",
-      "node-name": "filter",
-      file: "disk",
-      target: "saved",
-      "on-cbw-error": "break-snapshot",
-      "cbw-timeout": saveTimeoutSeconds,
-    });
-  } catch (cause) {
-    if (!/on-cbw-error|cbw-timeout/.test(errorMessage(cause))) throw cause;
-    throw new Error("a snapshot of a mounted volume needs qemu-storage-daemon 7.1 or later", { cause });
-  }
+  await qmp.execute("blockdev-add", {
+    driver: "copy-before-write",
+    "node-name": "filter",
+    file: "disk",
+    target: "saved",
+    "on-cbw-error": "break-snapshot",
+    "cbw-timeout": saveTimeoutSeconds,
+  });
 }
 
 /** Returns whether the export still existed. QEMU removes it in the background. */
