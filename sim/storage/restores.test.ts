@@ -70,16 +70,20 @@ test("a slow stop shows its cause, and neither rolls an update back nor needs at
   await using rig = await RestoredFleet.start([quick, slow], ignoresSignals);
   const { fleet } = rig;
   const update = { readyWithinMs: 5_000, watchMs: 60_000 };
-  await fleet.apply({ ...db, update, template: { ...db.template, stopTimeoutMs: 1 } });
+  await fleet.apply({ ...db, update, template: { ...db.template, stopTimeoutMs: 25_000 } });
   const begun = await rig.begin("v2");
-  await fleet.world.run(30_000);
-  const view = defined(await fleet.view(), "the view");
-  expect(problemsOf(view, { nowMs: fleet.world.clock.wallMs() })).toMatchObject([
-    { needs: "time", message: cause },
-  ]);
+  // The container first takes its stop timeout, and then waits for `web`.
+  for (const phase of ["running", "starting"]) {
+    await fleet.world.run(18_000);
+    const view = defined(await fleet.view(), "the view");
+    expect(problemsOf(view, { nowMs: fleet.world.clock.wallMs() })).toMatchObject([
+      { needs: "time", message: cause },
+    ]);
+    expect(view.replicas).toMatchObject([{ phase, ready: false }]);
+  }
   await rig.reach(begun);
   expect(await rig.serves([db, web])).toBe("v2");
-  expect((await fleet.view())?.spec.template.stopTimeoutMs).toBe(1);
+  expect((await fleet.view())?.spec.template.stopTimeoutMs).toBe(25_000);
 });
 
 test.each(variants(["cancellation", "killed agent"]))(
@@ -173,7 +177,7 @@ test("the refusal for a stopped deployment with copies names the command that st
   await rig.fleet.declare({ ...layouts.replicated[0], replicas: 0 });
   await world.run(3_000);
   expect(await outcomeOf(rig.begin("v2", primary))).toMatchObject({
-    error: { next: expect.stringContaining("run muster start db --namespace default") },
+    error: { next: expect.stringContaining("run muster scale db -n default 1") },
   });
 });
 

@@ -2,16 +2,14 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { createRng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
 import { snapshotStages, type SnapshotOperation } from "../../src/model/storage/snapshot.ts";
-import { isLong, runSeed } from "../rounds.ts";
+import { isLong } from "../rounds.ts";
 import { deadlineMs, notYet, waitFor } from "../wait-for.ts";
 import { Fleet } from "./fleet.ts";
 import { canReplicate, continuesWithout, labOf, untilCurrent } from "./replicated-lab.ts";
 
 const volumes = ["a", "b", "c", "d"];
-const rng = createRng(runSeed);
 /** Prints the versions of the volumes in the working directory, and fails if a file is damaged. */
 const readScript = `for v in ${volumes.join(" ")}; do (cd $v; md5sum -c sum >/dev/null; ls -d version-*); done`;
 let fleet: Fleet;
@@ -111,6 +109,17 @@ describe.skipIf(!isLong || !canReplicate("faults during restores"))("faults duri
       await fleet.text("n1", "volume", "snapshot", name, "--name=new");
     });
 
+    test("a stopped deployment is restored, or the refusal names a command that allows it", async () => {
+      await write(name, "version-old");
+      await fleet.text("n1", "stop", name, "--wait");
+      const { code, errors } = await fleet.on("n1", "volume", "restore", `${name}@new`);
+      expect(code).toBe(isReplicated ? 1 : 0);
+      const start = isReplicated ? `${/run muster (.*?),/.exec(errors)?.[1]}` : `scale ${name} 1`;
+      await fleet.text("n1", ...start.split(" "), "--wait");
+      if (isReplicated) await fleet.text("n1", "volume", "restore", `${name}@new`);
+      expect(await exec(name, `cd /; ${readScript}`)).toBe("version-new");
+    });
+
     test.each([
       ...["syncing", "swapping", "marker", "marker", "saving", "done"].map((moment) => [
         "a power cut",
@@ -132,7 +141,6 @@ describe.skipIf(!isLong || !canReplicate("faults during restores"))("faults duri
       const begun = await beginRestore(name);
       const { nodeName } = begun;
       let stage = await reach(begun, moment);
-      if (moment === "syncing" || moment === "saving") await Bun.sleep(rng.int(100));
       if (fault === "a killed agent") await lab.killAgent(nodeName).then(() => lab.startAgent(nodeName));
       else if (fault === "a power cut of both") await lab.kill(nodeName, secondary);
       else if (fault === "the secondary's loss")

@@ -6,7 +6,15 @@ import { findCause, isCause } from "../../model/causes/parse.ts";
 import { counted, joined } from "../counting.ts";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { PromiseId } from "../../model/ids.ts";
-import { previousExit, formatExit, hasEndedBadly, isNodeLoss, isRestart, isDeath } from "./causes.ts";
+import {
+  previousExit,
+  formatExit,
+  hasEndedBadly,
+  isNodeLoss,
+  isRestart,
+  isDeath,
+  isStoppedForData,
+} from "./causes.ts";
 import type { Incident, Lane, NodeNames } from "./incident.ts";
 import type { EventGroup } from "./event-groups.ts";
 import { formatStep } from "./steps.ts";
@@ -224,5 +232,8 @@ function ofRest(
     lastOf(events, "broken") ??
     (lastOf(events, "awarded", "promised") === undefined ? last : undefined) ??
     first;
-  return { isBad: shown.kind === "unready" || shown.kind === "limited", words: formatStep(shown, names) };
+  return {
+    isBad: (shown.kind === "unready" && !isStoppedForData(shown)) || shown.kind === "limited",
+    words: formatStep(shown, names),
+  };
 }

@@ -40,7 +40,6 @@ export const adviceCommands: Readonly<Record<Advice["kind"], string>> = {
   restart: "restart",
   resume: "rollout resume",
   stop: "stop",
-  start: "start",
   delete: "delete",
   recover: "recover",
   "recover-exclusive": "recover",
@@ -133,7 +132,6 @@ function argumentsOf(advice: Advice): readonly string[] {
     case "end-run":
       return advice.deployment === undefined ? [] : [advice.deployment];
     case "stop":
-    case "start":
       return inNamespace(advice.deployment, "--namespace");
     case "recover-exclusive":
       return [...inNamespace(advice.deployment), "--may-run-twice"];

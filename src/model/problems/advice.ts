@@ -40,7 +40,6 @@ export const deploymentAdviceKinds = [
   "restart",
   "resume",
   "stop",
-  "start",
   "delete",
   "recover",
   "recover-exclusive",

@@ -173,6 +173,8 @@ function mustBeLogged(promise: PromiseRecord, report: InstanceReport): boolean {
   if (report.phase === "stopped" || promise.stage === "awarded") return true;
   if (promise.stage !== "promised") return false;
   if (report.sleep !== promise.sleep || !areSameProblems(report.problems, promise.problems)) return true;
+  if (isCause(report.message, "stopped-for-restore") !== isCause(promise.message, "stopped-for-restore"))
+    return true;
   if (mountFailureKey(report) !== mountFailureKey(promise)) return true;
   const isSame =
     report.phase === promise.phase &&

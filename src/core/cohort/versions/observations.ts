@@ -6,6 +6,7 @@
 import type { PromiseId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import { isAvailable, isServing, type CohortState, type PromiseRecord } from "../state.ts";
+import { isCause } from "../../../model/causes/parse.ts";
 
 export interface Observation {
   /** `waiting` means that the replica has not started or has stopped serving. `well` means healthy. */
@@ -58,6 +59,7 @@ function observationOf(promise: PromiseRecord, before: Observation | undefined, 
 
 function standingOf(promise: PromiseRecord): Observation["standing"] {
   if (isAvailable(promise)) return "well";
+  if (isCause(promise.message, "stopped-for-restore")) return "waiting";
   return isServing(promise) && hasBegun(promise) ? "unwell" : "waiting";
 }
 

@@ -34,7 +34,7 @@ export function stopForRestore(instance: Instance, isHeld: boolean, now: Instant
 /** Sets or clears the replica's status message. */
 export function explainRestore(instance: Instance, isHeld: boolean): void {
   if (isHeld && instance.entry.desired === "running" && !isCompleted(instance)) setMessage(instance, cause);
-  else if (isStoppedForRestore(instance)) setMessage(instance, undefined);
+  else if (isStoppedForRestore(instance) && !isStoppingForSleep(instance)) setMessage(instance, undefined);
 }
 
 export function isStoppedForRestore({ entry }: Instance): boolean {

@@ -178,6 +178,7 @@ export function updateReport(
   }
   const ready =
     !instance.isWithdrawn &&
+    !isStoppedForRestore(instance) &&
     !awaitsPorts(instance) &&
     (isAsleepOrWaking(instance.entry) || isReady(instance.entry));
   if (ready !== instance.entry.ready) updateEntry(instance, { ready });

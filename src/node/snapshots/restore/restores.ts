@@ -1,6 +1,6 @@
 /** Replaces existing data with a draft (B4 in docs/internals/protocols/snapshots.md). */
 import { defined } from "../../../model/assert.ts";
-import { isStopped } from "../../../model/deployment/replica-count.ts";
+import type { Advice } from "../../../model/problems/advice.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
@@ -164,13 +164,17 @@ export class Restores {
     const hasEnded = owner.replicas.some(
       ({ replica, phase }) => replica === slot.replica && phase === "completed",
     );
-    const kind = isStopped(owner.spec) ? "start" : hasEnded ? "restart" : undefined;
+    const replicas = slot.replica + 1;
+    const isStopped = owner.spec.replicas < replicas;
+    const start: Advice = isStopped
+      ? { kind: "scale", deployment, replicas }
+      : { kind: "restart", deployment };
     throw new ProblemError({
       code: "conflict",
       message: `${formatData(ref)} has copies, which a restore can change only while they are mounted; the data is unchanged`,
-      ...(kind === undefined || ref.name === undefined
+      ...(!(isStopped || hasEnded) || ref.name === undefined
         ? advise`try again when they are mounted; ${{ kind: "list-volumes" }} shows their state`
-        : advise`run ${{ kind, deployment }}, and then the restore, which stops and starts the containers by itself`),
+        : advise`run ${start}, and then the restore, which stops and starts the containers by itself`),
     });
   }
 }
