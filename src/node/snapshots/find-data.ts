@@ -24,7 +24,7 @@ import type { DataLocations } from "../fleet/directory/data-locations.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { PlanningPorts } from "../moving/planning.ts";
 import { sharedOwner, type VolumePlace } from "../promises/spec/volume-locations.ts";
-import { notFound } from "../requests/deployments/look-up.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 import type { Data } from "./steps.ts";
 
 export interface FindDataPorts extends Pick<PlanningPorts, "deployments" | "volumeLocations"> {
@@ -113,7 +113,12 @@ async function futureData(
 ): Promise<Data> {
   const ref = { namespace, name, replica };
   // A holder would import volumes under its name instead of the shared volume.
-  if (layout === undefined || volumeOfHolderName(name) !== undefined) throw new ProblemError(notFound(ref));
+  if (layout === undefined || volumeOfHolderName(name) !== undefined)
+    throw new ProblemError({
+      code: "not-found",
+      message: `there is no deployment ${namespace}/${name}`,
+      ...advise`${{ kind: "find-deployment", name }} lists the deployments of all namespaces`,
+    });
   const isSource = layout.of.namespace === namespace && layout.of.name === name;
   const wasShared = layout.of.name === undefined ? layout.volumes : (layout.shared ?? []);
   // In the source's namespace, the shared volumes of these names belong to the source.
