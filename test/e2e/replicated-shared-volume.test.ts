@@ -74,4 +74,15 @@ describe.skipIf(!canReplicate("shared replicated volumes"))("shared replicated v
     expect(await exec("worker", "cat /uploads/first /uploads/second")).toBe("first\nsecond");
     expect(await exec("worker", "grep ' /uploads ' /proc/self/mountinfo")).toContain("/volumes/");
   });
+
+  test("a restore brings back a deleted file, and a clone of the replaced data has the later one", async () => {
+    const volume = (...args: readonly string[]) => fleet.text("n1", "volume", ...args);
+    await volume("snapshot", "web", "--name=good", "--within=1m");
+    await exec("web", "rm /uploads/first; echo third >/uploads/third");
+    const { replaced }: { replaced: string } = JSON.parse(await volume("restore", "web@good", "--json"));
+    expect(await exec("worker", "cat /uploads/first /uploads/third || true")).toBe("first");
+    await volume("clone", replaced, "copy");
+    await fleet.text("n1", "run", "--name=copy", "-v", "uploads:/uploads", "--wait", fleet.image);
+    expect(await exec("copy", "cat /uploads/first /uploads/third || true")).toBe("third");
+  });
 });
