@@ -164,6 +164,16 @@ test("a full quota and a dead node block neither a backup nor an operator's rest
   expect(await result(agent().snapshots.restore(restore, {}))).toBe("done");
 });
 
+test("with a dead node, the snapshots on the other nodes decide whether a snapshot fits", async () => {
+  await start(1_500);
+  await declare({ ...plainSpec(), place: { on: ["node=n1"] } });
+  fill(1_000);
+  world.powerOff(world.node(3));
+  await world.run(10_000);
+  const take = () => result(agent().snapshots.take({ of: key }, editor));
+  expect([await take(), await take()]).toEqual(["done", "over-quota"]);
+});
+
 test("a hung disk refuses more storage, and blocks no later request", async () => {
   await start(4 * gi);
   {

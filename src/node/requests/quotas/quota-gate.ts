@@ -32,6 +32,7 @@ import { withNodeCount } from "../../cohorts/find-nodes.ts";
 import { reservesMore } from "../../../model/quota/storage.ts";
 import { UseCount } from "./use-count.ts";
 import { StorageSurvey, type PendingRequest, type StorageSurveyPorts } from "./storage-survey.ts";
+import { nodeNameOf } from "../../cohorts/views/deployment-views.ts";
 
 export interface QuotaGatePorts extends NamespaceUsePorts {
   readonly directory: NamespaceUsePorts["directory"] & Pick<Directory, "confirm">;
@@ -48,7 +49,7 @@ export type GatedChange =
 type Written = Outcome<WriteResponse, Problem>;
 
 export class QuotaGate {
-  readonly #ports: QuotaGatePorts;
+  readonly #ports: QuotaGatePorts & StorageSurveyPorts;
   readonly #survey: StorageSurvey;
   /** Serializes the changes that increase quota use, per namespace. */
   readonly #growing = new KeyedMutex();
@@ -96,16 +97,18 @@ export class QuotaGate {
     addedBytes: number | undefined,
     begin: () => Promise<T>,
   ): Promise<T> {
-    const quota = await this.#ports.quotas.of(namespace);
+    const { quotas, view, peers } = this.#ports;
+    const quota = await quotas.of(namespace);
     if (quota?.storageBytes === undefined) return begin();
     // A full quota also refuses data that is empty, or whose size is unknown.
     const snapshotBytes = addedBytes || 1;
     return this.#withStorage(namespace, { snapshotBytes }, (count) => {
-      const problem = problemOf(namespace, quota, count, {
-        ...noUse("this request"),
-        storageBytes: snapshotBytes,
-      });
-      if (problem !== undefined) throw new ProblemError(problem);
+      const wanted = [{ ...noUse("this request"), storageBytes: snapshotBytes }];
+      // Users need snapshots most while machines are down, so only this node must respond.
+      const missing = count.missingFor(quota, wanted).filter((name) => name === nodeNameOf(view, peers.self));
+      if (missing.length > 0) throw new ProblemError(unknownUseProblem(namespace, missing));
+      const breaches = breachesOf(quota, count.held(), wanted);
+      if (breaches.length > 0) throw new ProblemError(overQuotaProblem(namespace, breaches));
       return begin();
     });
   }
