@@ -121,6 +121,7 @@ test("an editor copies nothing into or out of an operator-only deployment, even 
   expect(await refusal(restore(open, editor))).toStartWith("forbidden");
   const replaced = await done(restore(open));
   await fleet.delete();
+  expect(await refusal(restore(open, editor))).toStartWith("forbidden");
   for (const snapshot of [closed, replaced]) {
     expect(await refusal(api().restore({ snapshot, into: { ...key, name: "other" } }, editor))).toStartWith(
       "forbidden",

@@ -5,7 +5,7 @@ import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { machineProblem, viewProblem } from "../../model/permissions/confinement.ts";
 import { machineAccessOf } from "../../model/permissions/machine-access.ts";
-import { ProblemError, ignoreRefusal } from "../../model/problems/problem.ts";
+import { ProblemError, ignoreRefusal, type Problem } from "../../model/problems/problem.ts";
 import {
   defaultPauseLimitMs,
   formatData,
@@ -188,6 +188,8 @@ export class Plans {
       );
     const problem = [
       ...data.users.map(viewProblem),
+      // The deleted deployment that left this data may have been operator-only.
+      data.node === undefined || isDeclared(data) ? undefined : undeclaredProblem(data.ref),
       ...running.map((terms) => machineProblem(deploymentName(terms), machineAccessOf(terms.template))),
     ].find((one) => one !== undefined);
     if (problem !== undefined && isConfined === true) throw new ProblemError(problem);
@@ -232,8 +234,9 @@ export class Plans {
 }
 
 /** The target may be a typing error, and a later spec with other mounts would start without the data. */
-function noteUndeclared({ ref, users, volumes }: Data, work: Work): void {
-  if (users.some(({ name }) => name === (ref.name ?? name))) return;
+function noteUndeclared(data: Data, work: Work): void {
+  if (isDeclared(data)) return;
+  const { ref, volumes } = data;
   const mounts = [...volumes].map(([name, { owner, volume }]) => {
     const kind = owner.name === undefined ? "the shared" : name === volume ? "its own" : "the perReplica";
     return `${kind} volume ${name}`;
@@ -242,6 +245,18 @@ function noteUndeclared({ ref, users, volumes }: Data, work: Work): void {
   work.note(
     `${formatData(ref)} is not declared; to use the data, ${user} must mount ${mounts.join(" and ")}`,
   );
+}
+
+function isDeclared({ ref, users }: Data): boolean {
+  return users.some(({ name }) => name === (ref.name ?? name));
+}
+
+function undeclaredProblem(ref: DataRef): Problem {
+  return {
+    code: "forbidden",
+    message: `no deployment declares ${formatData(ref)}, so only an operator can copy or replace its data`,
+    next: "apply its manifest first",
+  };
 }
 
 function keysOf({ volumes }: Data): readonly string[] {
