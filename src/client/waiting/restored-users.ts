@@ -17,6 +17,7 @@ import { poll, type WaitOptions } from "./wait.ts";
 const reportDelayMs = 3_000;
 /** A problem that needs a user's action ends the wait after this long. Until then, it may predate the restore. */
 const problemMaxMs = 30_000;
+const restartsMax = 3;
 
 /** Resolves with the names of the services that run. `before` is the namespace before the restore. */
 export function waitForUsers(
@@ -54,6 +55,12 @@ export function waitForUsers(
     }
     const [problem] = isKnown(pending) ? problemsOf(pending, { nowMs: Date.now() }) : [];
     const state = `${deploymentName(pending)}: ${problem === undefined ? "starting" : formatSymptom(problem)}`;
+    if (isKnown(pending) && pending.replicas.some((one) => settling.restartsOf(one) > restartsMax))
+      throw new CommandFailure({
+        code: "failed",
+        message: `${deploymentName(pending)} keeps restarting with the new data`,
+        next: `muster logs ${deploymentName(pending)} shows its output`,
+      });
     if (problem?.needs === "person" && performance.now() - beganAt > problemMaxMs)
       throw new CommandFailure({ code: "failed", message: state, next });
     await options.onPoll(state);

@@ -53,10 +53,10 @@ test("a replica that keeps restarting on restored data does not count as running
       ...view,
       replicas: view.replicas.map((one) => ({ ...one, restarts: ++restarts })),
     }));
-  const options = { timeoutMs: 100, signal: new AbortController().signal, async onPoll() {} };
+  const options = { timeoutMs: 30_000, signal: new AbortController().signal, async onPoll() {} };
   await expect(
     waitForUsers({ deployments }, { of: { namespace: "crash", name: "db" } }, before, options),
-  ).rejects.toThrow("is still not ready");
+  ).rejects.toThrow("keeps restarting");
 });
 
 test("a clone replaces data only with --replace", async () => {
