@@ -229,3 +229,9 @@ test("the backup of a shared volume does not vouch for another deployment's own 
   ];
   expect(await discontinuityOf(present, earlier, async () => 0)).toContain("another installation");
 });
+
+test("two add-ons with the same schedule both get a snapshot", async () => {
+  const { take } = ownSnapshots(new MusterClient(node.socketPath), self, 5_000, new AbortController().signal);
+  const taken = await Promise.all([take(db, "backup"), take(db, "upload")]);
+  expect(taken).toMatchObject([{ of: db }, { of: db }]);
+});

@@ -24,7 +24,7 @@ const listFault = expecting(
 function repositoryFault(address: string): string | undefined {
   // A local path would be inside a container that is removed after each backup.
   if (!/^(s3|rest|b2|azure|swift):\S+$/.test(address))
-    return "expected an address such as s3:https://HOST/BUCKET/FOLDER; rest:, b2:, azure: and swift: also work";
+    return "expected an address such as s3:https://HOST/BUCKET/FOLDER; rest:, b2:, azure: and swift: are also accepted";
   return /[@?]/.test(address)
     ? "the address must not contain credentials, because other users can see it: pass them with keys=@FILE"
     : undefined;

@@ -1,8 +1,17 @@
 /** The two places for backups: snapshots on the data's node, and a restic repository. */
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { DataBackupStatus } from "../../client/queries/backup-status.ts";
+import { sleep } from "../../client/sleep.ts";
 import { waitForOperation } from "../../client/waiting/snapshot-operation.ts";
-import { formatData, type DataRef, type SnapshotView } from "../../model/storage/snapshot.ts";
+import { hasCode } from "../../model/problems/problem.ts";
+import {
+  formatData,
+  isFinished,
+  type DataRef,
+  type SnapshotOperation,
+  type SnapshotRequest,
+  type SnapshotView,
+} from "../../model/storage/snapshot.ts";
 import type { Instance } from "../addon.ts";
 import { discontinuityOf } from "./continuity.ts";
 import type { ContainerOptions } from "./restic/container.ts";
@@ -18,6 +27,8 @@ export interface Destination {
   expire(saved: readonly (Saved & { readonly of: DataRef })[]): Promise<void>;
 }
 
+const busyMaxMs = 30 * 60_000;
+
 const isSame = (one: DataRef, other: DataRef): boolean => formatData(one) === formatData(other);
 
 /** Returns the snapshots of one add-on. The agent records who took a snapshot, so no user's snapshot is among them. */
@@ -28,11 +39,24 @@ export async function snapshotsOfAddOn(client: MusterClient, { namespace, name }
 
 export function ownSnapshots(client: MusterClient, self: Instance, withinMs: number, signal: AbortSignal) {
   const { namespace } = self;
+  /** Waits for other operations on the data, such as the snapshot of a second add-on with the same schedule. */
+  async function begin(request: SnapshotRequest): Promise<SnapshotOperation> {
+    const untilMs = performance.now() + busyMaxMs;
+    for (let isBusy = true; ; await sleep(1_000, signal)) {
+      try {
+        return await client.snapshots.take(request);
+      } catch (error) {
+        if (!hasCode(error, "conflict") || !isBusy || signal.aborted || performance.now() > untilMs)
+          throw error;
+      }
+      isBusy = !(await client.snapshots.list({ namespace })).operations.every(isFinished);
+    }
+  }
   return {
     /** `kind` starts the name: `backup` for a snapshot that stays, and `upload` for a temporary one. */
     async take(of: DataRef, kind: "backup" | "upload"): Promise<SnapshotView> {
       const time = new Date().toISOString().replaceAll(/[-:Z]/g, "").replace("T", "-");
-      const begun = await client.snapshots.take({
+      const begun = await begin({
         of,
         name: `${kind}-${time}`,
         withinMs,
