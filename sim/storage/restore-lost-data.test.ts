@@ -123,7 +123,7 @@ test.each(["before", "after"])(
   },
 );
 
-test.each(isLong ? kinds : kinds.slice(1, 3))(
+test.each(isLong ? kinds : kinds.slice(2, 3))(
   "a restore replaces $kind of lost machines, which keep their data when they return",
   async ({ specs, into }) => {
     await using fleet = await OneVolume.empty({ nodes: 5 });
@@ -157,7 +157,7 @@ async function restoreFleet(
   expect(fleet.world.running()).toEqual([]);
 }
 
-test.each(kinds)(
+test.each(isLong ? kinds : kinds.slice(0, 2))(
   "a restored fleet waits for the restore of $kind, which outranks a returning machine",
   async ({ specs, into }) => {
     await using fleet = await OneVolume.empty({ nodes: 2 });
@@ -194,7 +194,7 @@ test.each(kinds.slice(0, 3))("volume forget ends a restored fleet's wait for $ki
   expect(await firstFiles(fleet)).toEqual([]);
 });
 
-test("the volumes of a group are restored on one node", async () => {
+test.if(isLong)("the volumes of a group are restored on one node", async () => {
   await using fleet = await OneVolume.empty();
   await restoreFleet(fleet, group());
   const first = await restore(fleet, { namespace, volume: "logs" }, plant(fleet.world.nodes[1]));
@@ -297,21 +297,24 @@ test.each([plainSpec, replicatedSpec])(
   },
 );
 
-test("an interrupted installation is discarded if the lost machine has returned and runs the replica", async () => {
-  await using fleet = await OneVolume.empty({ nodes: 5 });
-  const { world } = fleet;
-  const lost = await loseData(fleet, [plainSpec([logs, data])]);
-  const [node] = await untilStaging(fleet);
-  cutOff(fleet, node);
-  await world.run(500);
-  world.powerOff(node);
-  for (const one of lost) await world.startAgent(one);
-  expect(await firstFiles(fleet)).toEqual(["first"]);
-  for (const other of world.nodes) world.net.heal(node.id, other.id);
-  await world.startAgent(node);
-  await fleet.until("the discard", () => fleet.lines.some((line) => line.includes("discarded restored")));
-  expect([fleet.files(), await node.volumes.owners()]).toEqual([["first"], []]);
-});
+test.if(isLong)(
+  "an interrupted installation is discarded if the lost machine has returned and runs the replica",
+  async () => {
+    await using fleet = await OneVolume.empty({ nodes: 5 });
+    const { world } = fleet;
+    const lost = await loseData(fleet, [plainSpec([logs, data])]);
+    const [node] = await untilStaging(fleet);
+    cutOff(fleet, node);
+    await world.run(500);
+    world.powerOff(node);
+    for (const one of lost) await world.startAgent(one);
+    expect(await firstFiles(fleet)).toEqual(["first"]);
+    for (const other of world.nodes) world.net.heal(node.id, other.id);
+    await world.startAgent(node);
+    await fleet.until("the discard", () => fleet.lines.some((line) => line.includes("discarded restored")));
+    expect([fleet.files(), await node.volumes.owners()]).toEqual([["first"], []]);
+  },
+);
 
 test("a restore succeeds on the node from which the data had moved to the lost one", async () => {
   await using fleet = await OneVolume.start(plainSpec());
@@ -345,5 +348,83 @@ test.if(isLong).each([0, 1, 2])(
     expect(await firstFiles(fleet)).toEqual(["restored"]);
     await fleet.hasCurrent(2);
     expect([await fleet.failOver(), await hasFirst(secondary)]).toEqual([["restored"], true]);
+  },
+);
+
+test.if(isLong).each(kinds)(
+  "an update survives a long wait for $kind, because the old image may be lost",
+  async ({ specs, into }) => {
+    await using fleet = await OneVolume.empty({ nodes: 2 });
+    await restoreFleet(fleet, specs);
+    for (const spec of specs.filter(({ holder }) => holder === undefined))
+      await fleet.declare({ ...spec, template: { ...spec.template, labels: { build: "new" } } });
+    await fleet.world.run(1_200_000);
+    await restore(fleet, into);
+    expect(await firstFiles(fleet)).toEqual(["restored"]);
+    await fleet.world.run(30_000);
+    expect((await fleet.view())?.spec.template.labels).toEqual({ build: "new" });
+  },
+);
+
+test.if(isLong).each(kinds)("a restored fleet with partial views restores $kind", async ({ specs, into }) => {
+  await using fleet = await OneVolume.empty({ nodes: 14, viewSize: 10 });
+  await fleet.world.run(45_000);
+  await restoreFleet(fleet, specs);
+  await restore(fleet, into);
+  expect(await firstFiles(fleet)).toEqual(["restored"]);
+});
+
+test.each([data, plain])(
+  "a fleet that is restored on a surviving machine uses that machine's volume (%#)",
+  async (mount) => {
+    await using old = await OneVolume.start(plainSpec([mount]), { nodes: 1 });
+    await using fleet = await OneVolume.empty({ nodes: 1 });
+    for (const { owner } of await old.primary.volumes.owners())
+      fleet.world
+        .node(1)
+        .volumes.put(
+          { owner, volume: "data" },
+          new Map([["first", "x"]]),
+          [{ replica: 0, promise: "old", atMs: 1 }],
+          1,
+        );
+    const saved = { epoch: 1, spec: plainSpec([mount]), dataNodes: [{ replica: 0, node: unknownDataNode }] };
+    await fleet.request(async (agent) => (await agent.deployments.restore(saved)) ?? { ok: false });
+    expect(await firstFiles(fleet)).toEqual(["first"]);
+  },
+);
+
+test.each(["restore", "forget"])(
+  "a user of two lost shared volumes waits for the %s of the second",
+  async (end) => {
+    await using fleet = await OneVolume.empty();
+    await restoreFleet(fleet, [plainSpec([plain, { ...logs, shared: true }])]);
+    await restore(fleet, shared);
+    await fleet.world.run(5_000);
+    expect(fleet.replica).toBeUndefined();
+    if (end === "restore") await restore(fleet, { namespace, volume: "logs" }, plant(fleet.world.nodes[0]));
+    else await fleet.request((agent, options) => agent.deployments.forgetData(key, unknownDataNode, options));
+    expect(await firstFiles(fleet)).toEqual(["restored"]);
+  },
+);
+
+test.if(isLong)(
+  "an installation on a failing disk reports the error, and finishes once the disk works",
+  async () => {
+    let isFull = true;
+    const copier: Doubles["copier"] = (inner) => {
+      const take = inner.takeIntoUse.bind(inner);
+      inner.takeIntoUse = (...args) =>
+        isFull ? Promise.reject(new Error("the disk is full")) : take(...args);
+      return inner;
+    };
+    await using fleet = await OneVolume.empty({ doubles: { copier } });
+    await restoreFleet(fleet, [plainSpec()]);
+    const operation = await begin(fleet, key, plant(fleet.world.nodes[1]));
+    await fleet.world.run(400_000);
+    expect((await resultOf(fleet, operation)).problem?.message).toContain("not finished: the disk is full");
+    expect(fleet.replica).toBeUndefined();
+    isFull = false;
+    expect(await firstFiles(fleet)).toEqual(["restored"]);
   },
 );
