@@ -16,6 +16,10 @@ import type { DeploymentProblem } from "../../model/problems/deployment-problem.
 import { mayBeRebooting } from "../../model/fleet/maintenance.ts";
 import { isHolderName, withVolumeNames, wordedFor } from "../../format/volume-names.ts";
 import { volumeOfHolderName } from "../../model/storage/guest-volume.ts";
+import type { BackupStatus } from "../../client/queries/backup-status.ts";
+import { shortList } from "../../model/short-list.ts";
+import { formatData } from "../../model/storage/snapshot.ts";
+import { commandOf } from "../../model/problems/advice-text.ts";
 
 export interface Finding {
   readonly about: "machine" | "deployment" | "volume" | "store";
@@ -75,7 +79,11 @@ export function findingsOf(
       view === undefined
         ? [{ kind: "no-member", needs: "attention", helps: [{ kind: "recover", deployment: name }] }]
         : problemsOfWatched(view, source, { nowMs, others });
-    const finding = deploymentFinding(name, problems, view?.job);
+    const own = deploymentFinding(name, problems, view?.job);
+    const finding =
+      own.state === "well" && state.isStoppedBackup(name)
+        ? withOverdue(own, state.stoppedBackups.get(name), nowMs)
+        : own;
     found.set(
       name,
       (view === undefined ? isHolderName(name) : view.outline.isHolder) ? asVolumeFinding(finding) : finding,
@@ -93,6 +101,23 @@ export function findingsOf(
   for (const store of state.stores ?? [])
     found.set(storeSubjectPrefix + storeName(store), storeFinding(store));
   return found;
+}
+
+/** A stop must not look like the recovery from a failed backup, so the add-on is never `well`. */
+function withOverdue(finding: Finding, status: BackupStatus | undefined, nowMs: number): Finding {
+  const overdue = status?.data.filter(({ overdueAtMs }) => nowMs >= overdueAtMs) ?? [];
+  if (overdue.length === 0) return { ...finding, state: "unsettled" };
+  const { name: deployment } = finding;
+  return {
+    ...finding,
+    state: "unwell",
+    marks: [`${backgroundMark}stopped`],
+    headline: `${deployment} is stopped, and these backups are overdue: ${shortList(
+      overdue.map(({ of }) => formatData(of)),
+      8,
+    )}`,
+    details: [`next: ${commandOf({ kind: "scale", deployment, replicas: 1 })}`],
+  };
 }
 
 function asVolumeFinding({ name, headline, details: lines, ...finding }: Finding): Finding {

@@ -4,6 +4,7 @@ import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { DeploymentName, NodeId } from "../../model/ids.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { WatchedDeployment, WatchLine } from "../../model/watch/stream.ts";
+import type { BackupStatus } from "../../client/queries/backup-status.ts";
 
 /** Number of events to keep per deployment, which is enough for a node's death and all its consequences. */
 export const eventsKept = 200;
@@ -19,6 +20,7 @@ export class FleetState {
   unsure: ReadonlySet<DeploymentName> | undefined;
   /** Undefined until the first poll. */
   stores: readonly StoreView[] | undefined;
+  readonly stoppedBackups = new Map<DeploymentName, BackupStatus>();
   fleetSize: number | undefined;
   readonly #namespaces: readonly string[] | undefined;
 
@@ -45,6 +47,11 @@ export class FleetState {
       if (history.push(line.is) > eventsKept) history.shift();
       this.histories.set(line.event, history);
     }
+  }
+
+  isStoppedBackup(name: DeploymentName): boolean {
+    const view = this.deployments.get(name);
+    return view?.status === "active" && view.desired === 0 && view.labels["muster.program"] === "backup";
   }
 
   #isWanted(name: DeploymentName): boolean {

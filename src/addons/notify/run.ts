@@ -14,6 +14,7 @@ import { onlyFor, enqueue, dequeue, type Outbox } from "./outbox.ts";
 import { eventsKept, FleetState } from "./fleet-state.ts";
 import { postOf, verdictOf, type WebhookResponse, type Post, type Receiver } from "./services.ts";
 import { Notifier, type Ledger, type Timing } from "./notifier.ts";
+import { pollStoppedBackups } from "./stopped-backups.ts";
 
 export interface Settings extends Timing {
   readonly receivers: readonly Receiver[];
@@ -56,23 +57,9 @@ export async function notify(running: RunContext, settings: Settings): Promise<v
   let notifier: Notifier | undefined;
   let outbox = onlyFor(saved?.outbox ?? { letters: [], dropped: {} }, ids);
 
-  const reporter = new ProblemReporter(client, { signal, log });
-  const problems = new Map<string, ProgramProblem>();
-  /** Reports why a receiver gets no messages. An undefined cause clears the problem. */
-  function reportReceiver({ service }: Receiver, cause: string | undefined): void {
-    const next = `check the receiver and the add-on's ${service} parameter`;
-    if (cause === undefined) problems.delete(service);
-    else
-      problems.set(service, {
-        id: service,
-        message: `cannot send notifications: ${service} ${cause}`,
-        next,
-      });
-    reporter.report([...problems.values()]);
-  }
-
+  const reportReceiver = receiverReporter(new ProblemReporter(client, { signal, log }));
+  const state = new FleetState(settings.namespaces);
   async function watch(): Promise<void> {
-    const state = new FleetState(settings.namespaces);
     const stores = new StorePoller({ client }, (line) => state.apply(line));
     const request = { kinds: ["deployment", "node", "event"], tail: eventsKept } as const;
     for await (const line of watchFleet(client, narrowedTo(settings.namespaces, request), { signal })) {
@@ -145,11 +132,29 @@ export async function notify(running: RunContext, settings: Settings): Promise<v
 
   const saving = saveLoop();
   try {
-    await Promise.all([watch(), ...[...receivers].map(([id, one]) => deliver(id, one))]);
+    await Promise.all([
+      watch(),
+      pollStoppedBackups(client, state, signal),
+      ...[...receivers].map(([id, one]) => deliver(id, one)),
+    ]);
   } finally {
     failed.abort();
     await Promise.race([saving, delay(2_000, undefined, { ref: false })]);
   }
+}
+
+/** Returns a function that reports why a receiver gets no messages. An undefined cause clears the problem. */
+function receiverReporter(
+  reporter: ProblemReporter,
+): (receiver: Receiver, cause: string | undefined) => void {
+  const problems = new Map<string, ProgramProblem>();
+  return ({ service }, cause) => {
+    const next = `check the receiver and the add-on's ${service} parameter`;
+    if (cause === undefined) problems.delete(service);
+    else
+      problems.set(service, { id: service, message: `cannot send notifications: ${service} ${cause}`, next });
+    reporter.report([...problems.values()]);
+  };
 }
 
 /** Returns the receiver's ID. A changed URL counts as a new receiver, which gets a test message. */
