@@ -7,7 +7,7 @@ import type { Work } from "./steps.ts";
 
 export interface ImportsPorts {
   readonly clock: Clock;
-  readonly snapshots: Pick<SnapshotStore, "finish">;
+  readonly snapshots: Pick<SnapshotStore, "finish" | "room">;
   readonly isMounted: (id: string) => boolean;
 }
 
@@ -32,13 +32,14 @@ export class Imports {
     this.#open.delete(id);
   }
 
-  async run(record: SnapshotRecord, work: Work): Promise<void> {
+  async run(record: SnapshotRecord, bytes: number, work: Work): Promise<void> {
     const { clock, snapshots, isMounted } = this.#ports;
     const { id, signal } = work;
     this.#open.set(id, record.of);
     work.enter("importing");
     try {
       let usedAt = clock.now();
+      const roomBefore = await snapshots.room();
       while (this.#open.has(id) || isMounted(id)) {
         if (isMounted(id)) usedAt = clock.now();
         if (clock.now() > usedAt + idleMinutesMax * 60_000)
@@ -46,6 +47,8 @@ export class Imports {
             code: "conflict",
             message: `no job has used the import for ${idleMinutesMax} minutes`,
           });
+        // The progress is an estimate, because other programs write to the disk too.
+        work.progress(Math.min(bytes, Math.max(0, roomBefore - (await snapshots.room()))));
         await pause(clock, pollMs, signal);
         signal.throwIfAborted();
       }

@@ -158,7 +158,7 @@ export class Plans {
       volumes: [],
       isOperatorOnly: true,
       check() {},
-      run: (work) => this.#ports.imports.run({ ...record, id: work.id }, work).then(() => true),
+      run: (work) => this.#ports.imports.run({ ...record, id: work.id }, bytes, work).then(() => true),
     };
   }
 

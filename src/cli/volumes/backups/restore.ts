@@ -23,10 +23,9 @@ import {
   type SnapshotOperation,
 } from "../../../model/storage/snapshot.ts";
 import type { DeploymentView } from "../../../model/views.ts";
-import { formatSize } from "../../images/image-format.ts";
 import { show } from "../../root.ts";
 import { SeveralFailures, usageFailure } from "../../terminal/failure.ts";
-import { printNotes, Progress, runOperation, type Invocation } from "../snapshots/progress.ts";
+import { printNotes, Progress, runOperation, type Invocation, formatCopied } from "../snapshots/progress.ts";
 import { awaitUsers, runRestore } from "../snapshots/run-restore.ts";
 import { findAddOns, findBackups, formatTaken, type AddOn, type FoundBackup } from "./list.ts";
 
@@ -205,12 +204,13 @@ async function withDownload<T>(
   const name = `download-${crypto.randomUUID().slice(0, 8)}`;
   const begun = await snapshots.beginImport({ of, name, atMs, bytes, volumes });
   const progress = new Progress(invocation);
-  const step = `${formatData(of)} on ${begun.nodeName}: downloading ${formatSize(bytes)}`;
+  const step = `${formatData(of)} on ${begun.nodeName}: downloading the backup`;
   // The node ends an import that fills its disk, but cannot stop restic.
   const ended = new AbortController();
-  const problemOf = async () => (await snapshots.operation(begun).catch(() => begun)).problem;
+  let latest = begun;
+  const problemOf = async () => (latest = await snapshots.operation(begun).catch(() => latest)).problem;
   const timer = setInterval(() => {
-    void progress.show(step);
+    void progress.show(step, formatCopied(latest));
     void problemOf().then((problem) => problem && ended.abort());
   }, 500);
   try {
