@@ -38,7 +38,14 @@ const copyCauses: ReadonlySet<Risk["cause"]> = new Set([
 
 /** Returns the lines for each application. Deployments outside applications are mentioned only with a risk. */
 export function formatMachineLoss({ losses, sourceOf }: LossAnswer): string {
-  const applications = [...Map.groupBy(losses, ({ spec }) => applicationOf(spec))];
+  const atRisk = new Set(
+    losses.flatMap(({ spec, risks }) =>
+      spec.application === undefined && risks.some(({ cause }) => cause !== "one-machine")
+        ? spec.namespace
+        : [],
+    ),
+  );
+  const applications = [...Map.groupBy(losses, ({ spec }) => applicationOf(spec, atRisk))];
   const named = applications
     .filter(([, [first]]) => first?.spec.application !== undefined)
     .map(([name]) => name);
@@ -109,9 +116,11 @@ function jsonOf({ risks, isDown, lease, lacksFloatingIp }: MachineLoss, sourceOf
   };
 }
 
-function applicationOf({ namespace, application }: DeploymentSpec): string {
+/** The namespaces in `atRisk` have lines of their own. */
+function applicationOf({ namespace, application }: DeploymentSpec, atRisk: ReadonlySet<string>): string {
   if (application === undefined) return `the namespace ${namespace}`;
-  return application === namespace ? application : `${namespace}/${application}`;
+  if (application !== namespace) return `${namespace}/${application}`;
+  return atRisk.has(namespace) ? `the application ${application}` : application;
 }
 
 function withVerb(names: readonly string[], singular: string, plural: string): string {

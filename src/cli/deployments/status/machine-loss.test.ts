@@ -58,6 +58,14 @@ test("an application with a service that is down is not said to survive", () => 
   expect(answer([running("db"), running("web", "", { ...healthy(), running: 0 })])).toBe("");
 });
 
+test("an application is told apart from its namespace, if both have an answer", () => {
+  const db = running("db", "mounts: [data:/data]");
+  const { application: _application, ...spec } = db.spec;
+  expect(answer([{ ...db, spec }, running("web")])).toMatch(
+    /^if the namespace shop .*\nthe application shop survives /s,
+  );
+});
+
 test("a fleet of one gets one line", () => {
   expect(answer([running("db", replicated), running("web")], { nodes: nodes.slice(0, 1) })).toBe(
     "shop stops if the fleet's only machine is lost\n",
