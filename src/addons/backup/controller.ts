@@ -1,4 +1,4 @@
-/** One round of the backup add-on: finds the data, backs up the data that is due, and saves each result. */
+/** The backup add-on's controller. Each round finds the data, backs up the data that is due, and saves each result. */
 import { coverageOf, type Coverage, type Selection } from "../../client/queries/backup-coverage.ts";
 import type { BackupStatus, DataBackupStatus } from "../../client/queries/backup-status.ts";
 import { formatBytes } from "../../format/bytes.ts";

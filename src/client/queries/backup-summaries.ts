@@ -16,7 +16,7 @@ const worstFirst: readonly BackupSummary["state"][] = [
   "ok",
 ];
 
-/** One volume of the data, by the name in its mount. */
+/** A volume of the data, by the name in its mount. */
 export interface DataVolume extends DataRef {
   readonly volume: string;
 }

@@ -12,7 +12,7 @@ import { parseNameArgument } from "../../terminal/target.ts";
 
 export const dataHelp = "[NAMESPACE/]DEPLOYMENT[/REPLICA], or a shared volume, as NAME or volume:NAME";
 
-/** One possible meaning of an argument. */
+/** The data that an argument may name. */
 export interface Candidate {
   readonly data: DataRef;
   /** Set for `DEPLOYMENT/VOLUME`. */
