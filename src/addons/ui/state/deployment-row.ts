@@ -21,7 +21,7 @@ import type { NodeView, ReplicaView } from "../../../model/views.ts";
 import type { WatchedDeployment } from "../../../model/watch/stream.ts";
 import { formatPublishedPorts } from "../../../format/published-ports.ts";
 import { jobRow, type JobRow } from "./job-row.ts";
-import type { DashboardState } from "./dashboard-state.ts";
+import type { Application, DashboardState } from "./dashboard-state.ts";
 import { formatReason } from "../../../format/event-cause.ts";
 import { phaseWithSleep, sleepStateOf, formatPhaseAge } from "../../../format/sleep-status.ts";
 import { formatVmStarts } from "../../../format/runtimes.ts";
@@ -44,6 +44,7 @@ export interface DeploymentRow extends ResourceUsage {
   readonly key: { readonly namespace: string; readonly name: string };
   /** The display name, such as `web` or `shop/mailer`. */
   readonly label: string;
+  readonly application: Application | undefined;
   /** Set if the row shows a shared replicated volume. Such a row has no replicas and no images. */
   readonly volume: { readonly name: string; readonly users: readonly string[] } | undefined;
   /** The deployment's state. Undefined if no member of its cohort has ever responded. */
@@ -186,6 +187,7 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
     name,
     key,
     label,
+    application: state.applications[name],
     volume,
     is,
     isUnsure,

@@ -46,7 +46,6 @@ export class FleetWatcher {
     return {
       viewModel: viewModelOf(this.#state, nowMs),
       stories: this.#state,
-      applications: this.#state.applications,
       self: this.#self,
       namespace,
       silence: disconnect,

@@ -98,7 +98,7 @@ function factsOf(fleet: Fleet): ReadonlyMap<string, Fact> {
     });
   for (const row of viewModel.rows) {
     facts.set(`deployment ${row.name}`, deploymentFact(row, withTarget));
-    const application = formatApplication(fleet, row);
+    const application = formatApplication(row);
     if (application !== undefined)
       facts.set(`application ${row.name}`, plain(`${row.label} is part of ${sanitize(application)}.`));
     const [incident] = stories.timeline(row.name);

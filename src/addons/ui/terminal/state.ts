@@ -2,8 +2,8 @@
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { SelfView } from "../../../model/permissions/caller.ts";
 import type { Incident } from "../../../format/timeline/incident.ts";
-import { canOpenShell, type DeploymentRow, type ReplicaRow } from "../state/deployment-row.ts";
-import type { Applications } from "../state/dashboard-state.ts";
+import { byName, canOpenShell, type DeploymentRow, type ReplicaRow } from "../state/deployment-row.ts";
+import { groupsOf, type Group } from "../state/groups.ts";
 import type { FleetViewModel } from "../state/view-model.ts";
 import { patternOf } from "./logs/log.ts";
 import type { PagerState } from "./logs/pager.ts";
@@ -23,7 +23,6 @@ export interface Fleet {
     timeline(deployment: DeploymentName): readonly Incident[];
     hasGap(deployment: DeploymentName): boolean;
   };
-  readonly applications: Applications;
   readonly self: SelfView;
   /** The watched namespace, or undefined for all namespaces. */
   readonly namespace: string | undefined;
@@ -188,21 +187,34 @@ export function withFleet(state: State, fleet: Fleet): State {
 const applicationKinds = { files: "", helm: " (Helm)", gitops: " (GitOps)" } as const;
 
 /** Returns the deployment's application, such as `shop (Helm)`. The text is not sanitized. */
-export function formatApplication({ applications }: Fleet, { name }: DeploymentRow): string | undefined {
-  const application = applications[name];
+export function formatApplication({ application }: DeploymentRow): string | undefined {
   return application && `${application.name}${applicationKinds[application.kind]}`;
 }
 
+/**
+ * Returns the list's groups, with those that need attention first. A sorted or filtered list ranks all
+ * deployments together and has no groups, and neither has a fleet without applications.
+ */
+export function listedGroups({ fleet: { viewModel }, find, sort }: State): readonly Group[] | undefined {
+  if (find !== "" || sort !== undefined || viewModel.rows.every((row) => row.application === undefined))
+    return undefined;
+  const groups = groupsOf(viewModel.rows);
+  const needing = groups.filter(({ rows }) => rows[0]?.needsAttention);
+  return [...needing, ...groups.slice(needing.length).toSorted((a, b) => byName(a.key, b.key))];
+}
+
 /** Returns the deployments that match `find` by name, application, image, label, node or host. */
-export function listedRows({ fleet, find, sort }: State): readonly DeploymentRow[] {
+export function listedRows(state: State): readonly DeploymentRow[] {
+  const { fleet, find, sort } = state;
   const pattern = patternOf(find);
-  if (pattern === undefined) return sorted(fleet.viewModel.rows, sort);
+  if (pattern === undefined)
+    return listedGroups(state)?.flatMap(({ rows }) => rows) ?? sorted(fleet.viewModel.rows, sort);
   const named = fleet.viewModel.rows.filter(({ label }) => pattern.test(label));
   const others = fleet.viewModel.rows.filter(
     (row) =>
       !pattern.test(row.label) &&
       [
-        formatApplication(fleet, row) ?? "",
+        formatApplication(row) ?? "",
         ...row.images,
         ...row.labels,
         ...row.on,

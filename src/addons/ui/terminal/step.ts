@@ -15,6 +15,7 @@ import {
   selectedReplica,
   selectedRow,
   enterable,
+  listedGroups,
   listedRows,
   type Change,
   isChange,
@@ -136,10 +137,12 @@ function clamp(value: number, most: number): number {
   return Math.max(0, Math.min(most, value));
 }
 
+/** Moves the selection by screen lines, so that a page key skips no deployment. A heading cannot be selected. */
 function moved(state: State, by: number): State {
-  const rows = listedRows(state);
+  const lines = listedGroups(state)?.flatMap(({ rows }) => [undefined, ...rows]) ?? listedRows(state);
   const chosen = selectedRow(state);
-  const next = rows[clamp(rows.findIndex((row) => row === chosen) + by, rows.length - 1)];
+  const at = clamp(lines.findIndex((row) => row === chosen) + by, lines.length - 1);
+  const next = lines[at] ?? lines[at + Math.sign(by)] ?? lines[1];
   return next === undefined || next === chosen
     ? state
     : { ...state, selected: next.name, replica: undefined };

@@ -7,6 +7,7 @@ import { manifestOf } from "./screens/manifest.ts";
 import { undoOf } from "./undo.ts";
 import type { DeploymentView, ReplicaView } from "../../../model/views.ts";
 import type { WatchedDeployment, WatchLine } from "../../../model/watch/stream.ts";
+import type { FleetLine } from "../page-messages.ts";
 import { DashboardState } from "../state/dashboard-state.ts";
 import { viewModelOf } from "../state/view-model.ts";
 import { truncate, textOf, widthOf } from "./line.ts";
@@ -73,17 +74,16 @@ class Harness {
   size: Size = { columns: 80, rows: 24 };
   state;
 
-  constructor(lines: readonly WatchLine[], more: Partial<Fleet> = {}) {
+  constructor(lines: readonly FleetLine[], more: Partial<Fleet> = {}) {
     this.state = firstState({ ...this.#fleet([...lines, { synced: true, unsure: [] }]), ...more });
   }
 
-  #fleet(lines: readonly WatchLine[]): Fleet {
+  #fleet(lines: readonly FleetLine[]): Fleet {
     for (const line of lines) this.#state.apply(line);
     const self = { caller: "root", role: "operator", node: "n1" } as const;
     return {
       viewModel: viewModelOf(this.#state, nowMs),
       stories: this.#state,
-      applications: {},
       self,
       namespace: undefined,
       silence: undefined,
@@ -432,10 +432,28 @@ test("at 80x24 the list has twelve rows, and ports and volumes come before the v
 });
 
 test("the filter finds the deployments of an application, and both modes name it", () => {
-  const harness = new Harness(usual, { applications: { "default/web": { name: "shop", kind: "helm" } } });
+  const harness = new Harness([
+    ...usual,
+    { applications: { "default/web": { name: "shop", kind: "helm" } } },
+  ]);
   expect(harness.press(..."/shop").atCursor).toBe("/shop");
   expect(harness.text).toContain("part of  shop (Helm)");
   expect(new ChangeReporter().changes(harness.state.fleet)).toContain("web is part of shop (Helm).");
+});
+
+const shop = { name: "shop", kind: "files" } as const;
+const grouped = [...usual, { applications: { "default/web": shop, "default/mailer": shop } }];
+
+test("the list is grouped by application unless it is sorted, and the selection skips the headings", () => {
+  const harness = new Harness(grouped);
+  const names = () => harness.lines.slice(3, 8).map((line) => line.slice(0, 14).trim());
+  expect(names()).toEqual(["default / shop", "! mailer", "web", "default  1 hea", "api"]);
+  const selected = ["up", "down", "down", "down", "up", "g"].map(
+    (key) => harness.press(key).atCursor?.match(/\w+/)?.[0],
+  );
+  expect(selected).toEqual(["mailer", "web", "api", "api", "web", "mailer"]);
+  harness.press("N");
+  expect(names().slice(0, 3)).toEqual(["api", "! mailer", "web"]);
 });
 
 test("a sort key sorts, reverses and restores the order, with unknown values last", () => {

@@ -81,7 +81,7 @@ function fact(name: string, values: readonly string[], columns: number): readonl
 
 function factLines({ fleet }: State, row: DeploymentRow, columns: number): readonly Line[] {
   const { job, ports, names, volume, dataText } = row;
-  const application = formatApplication(fleet, row);
+  const application = formatApplication(row);
   return [
     ...(job === undefined ? [] : jobLines(job, columns)),
     ...fact("ports", ports, columns),

@@ -10,11 +10,12 @@ import {
   type ReplicaRow,
   mountedVolumes,
 } from "../../state/deployment-row.ts";
+import { applicationKinds, formatGroupHealth, formatGroupName, type Group } from "../../state/groups.ts";
 import type { NodeRow } from "../../state/view-model.ts";
 import { justify, bad, bold, dim, fit, gap, span, styled, widthOf, type Line, type Span } from "../line.ts";
 import type { Frame, Size } from "../screen.ts";
 import type { SortColumn } from "../sorting.ts";
-import { selectedRow, listedRows, type State } from "../state.ts";
+import { selectedRow, listedGroups, listedRows, type State } from "../state.ts";
 import { formatUsers } from "../../../../format/copies-status.ts";
 
 const dotsMax = 3;
@@ -37,7 +38,7 @@ const marks: Readonly<Record<ReplicaRow["mark"], Span>> = {
 };
 
 /**
- * Returns how many deployments fit on the screen. The result does not depend on the selection, so the table
+ * Returns how many deployments and headings fit on the screen. The result does not depend on the selection, so the table
  * does not jump.
  */
 export function tableCapacity({ page }: State, { rows }: Size): number {
@@ -190,20 +191,24 @@ export function fleetTable(state: State, size: Size): Frame {
   const rows = listedRows(state);
   const chosen = selectedRow(state);
   const available = tableCapacity(state, size);
+  const entries = listedGroups(state)?.flatMap((group) => [group, ...group.rows]) ?? rows;
   const at = Math.max(
     0,
-    rows.findIndex((row) => row === chosen),
+    entries.findIndex((entry) => entry === chosen),
   );
   // Scroll by whole pages, so that moving the selection usually redraws only two rows. Small redraws matter
   // on a slow connection.
-  const from = Math.max(0, Math.min(at - (at % available), rows.length - available));
-  const lines = rows.slice(from, from + available).map((row) => {
+  const from = Math.max(0, Math.min(at - (at % available), entries.length - available));
+  const lines = entries.slice(from, from + available).map((row) => {
+    if ("rows" in row) return groupHeading(row);
     const own = leadOf((column) => column.of(row));
     const sign = row.needsAttention ? bad("! ") : gap(2);
     return [sign, ...(row === chosen ? styled(own, "chosen") : own), gap(2), ...restOf(row)];
   });
   const places = [
-    ...(rows.length > available ? [`${at + 1} of ${rows.length}`] : []),
+    ...(entries.length > available
+      ? [`${rows.findIndex((row) => row === chosen) + 1} of ${rows.length}`]
+      : []),
     ...(hasMatrix && count < machines.length
       ? [`←→ nodes ${first + 1}-${first + count} of ${machines.length}`]
       : []),
@@ -231,6 +236,15 @@ export function fleetTable(state: State, size: Size): Frame {
     ],
     cursor: { row: 1 + at - from, column: 1 },
   };
+}
+
+function groupHeading(group: Group): Line {
+  const { application, rows } = group;
+  return [
+    bold(formatGroupName(group)),
+    dim(application === undefined ? "  " : `  ${applicationKinds[application.kind]}, `),
+    span(formatGroupHealth(group), rows[0]?.needsAttention === true ? "bad" : "dim"),
+  ];
 }
 
 function machineHeading({ name, isUnresponsive }: NodeRow): Line {

@@ -2,7 +2,7 @@
 import { formatRunState } from "../../state/run-state.ts";
 import type { DeploymentRow } from "../../state/deployment-row.ts";
 import { usePropose } from "../changes.tsx";
-import { formatApplication } from "../fleet/groups.ts";
+import { formatApplication } from "../../state/groups.ts";
 import type { Live } from "../live.ts";
 import { fleetHref, hrefOf, type Route, type Tab } from "../route.ts";
 import { ProblemItem } from "../problem.tsx";
@@ -29,8 +29,7 @@ export function DeploymentPage({ live, row, route }: Props) {
   const propose = usePropose();
   if (row.volume !== undefined) return <VolumePage live={live} row={row} />;
   const tab = route.tab === "shell" && propose === undefined ? "story" : route.tab;
-  const { name: deployment, is, images } = row;
-  const application = live.state.applications[deployment];
+  const { name: deployment, is, images, application } = row;
   const link = (to: Tab, text: string, key: string) => (
     <a href={hrefOf(deployment, to)} data-key={key} aria-current={tab === to ? "page" : undefined}>
       {text}
@@ -84,9 +83,8 @@ export function DeploymentPage({ live, row, route }: Props) {
 }
 
 function VolumePage({ live: { state, viewModel }, row }: Omit<Props, "route">) {
-  const { is, key, volume } = row;
+  const { is, key, volume, application } = row;
   const { nowMs, machines } = viewModel;
-  const application = state.applications[row.name];
   return (
     <>
       <h1 tabIndex={-1}>

@@ -16,7 +16,7 @@ interface Props {
   readonly onFind: (find: string) => void;
 }
 
-export function FleetPage({ live: { viewModel, state }, find, onFind }: Props) {
+export function FleetPage({ live: { viewModel }, find, onFind }: Props) {
   const { headline, runningText, unresponsiveText, rows, machines, nodeCount } = viewModel;
   const layout = layoutOf(machines, useIsNarrow(), nodeCount);
   const aimed = useWithTarget();
@@ -39,7 +39,7 @@ export function FleetPage({ live: { viewModel, state }, find, onFind }: Props) {
           <Command text={aimed("muster run nginx --name web -p 8080:80")} />
         </p>
       ) : (
-        <Matrix rows={rows} applications={state.applications} layout={layout} find={find} onFind={onFind} />
+        <Matrix rows={rows} layout={layout} find={find} onFind={onFind} />
       )}
       <IngressTable viewModel={viewModel} />
       {(rows.length === 0 || !layout.hasMeters) && <Machines machines={machines} nodeCount={nodeCount} />}

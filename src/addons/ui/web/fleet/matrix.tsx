@@ -3,17 +3,21 @@ import { useMemo, useState } from "preact/hooks";
 import { formatByteSize } from "../../../../format/bytes.ts";
 import { counted } from "../../../../format/counting.ts";
 import { formatCpuPercent } from "../../../../format/cpu.ts";
-import type { Applications } from "../../state/dashboard-state.ts";
-import { type DeploymentRow, type ReplicaRow, countRows } from "../../state/deployment-row.ts";
+import { byName, type DeploymentRow, type ReplicaRow, countRows } from "../../state/deployment-row.ts";
 import { hrefOf, nodeHref } from "../route.ts";
 import { More, Name } from "../widgets.tsx";
-import { applicationKinds, formatGroupHealth, groupsOf, type Group } from "./groups.ts";
+import {
+  applicationKinds,
+  formatGroupHealth,
+  formatGroupName,
+  groupsOf,
+  type Group,
+} from "../../state/groups.ts";
 import type { Column, Layout } from "./layout.ts";
 import { Meters, nodeTitle } from "./nodes.tsx";
 
 interface Props {
   readonly rows: readonly DeploymentRow[];
-  readonly applications: Applications;
   readonly layout: Layout;
   readonly find: string;
   readonly onFind: (find: string) => void;
@@ -22,14 +26,19 @@ interface Props {
 /** With more deployments than this, the groups start collapsed. An open group shows this many at first. */
 const rowsFew = 100;
 
-export function Matrix({ rows, applications, layout, find, onFind }: Props) {
+export function Matrix({ rows, layout, find, onFind }: Props) {
   const wanted = find.trim().toLowerCase();
-  const found = rows.filter(({ name, images, labels, on, names }) =>
-    [name, applications[name]?.name ?? "", ...images, ...labels, ...on, ...names.map((one) => one.name)].some(
+  const found = rows.filter(({ name, application, images, labels, on, names }) =>
+    [name, application?.name ?? "", ...images, ...labels, ...on, ...names.map((one) => one.name)].some(
       (one) => one.toLowerCase().includes(wanted),
     ),
   );
-  const groups = groupsOf(found, applications);
+  // Sort by name only, so that a row does not move from under the pointer or the focus when its health changes.
+  const groups = groupsOf(
+    found.toSorted(
+      (a, b) => Number(a.volume !== undefined) - Number(b.volume !== undefined) || byName(a.name, b.name),
+    ),
+  ).toSorted((a, b) => byName(a.key, b.key));
   return (
     <>
       <div class="scrolls">
@@ -117,7 +126,7 @@ interface GroupProps {
 const groupStoragePrefix = "muster.group ";
 
 function GroupRows({ group, layout, startsOpen, isSearch }: GroupProps) {
-  const { key, namespace, application, rows } = group;
+  const { key, application, rows } = group;
   const [choice, setChoice] = useState(() =>
     isSearch ? null : sessionStorage.getItem(groupStoragePrefix + key),
   );
@@ -135,7 +144,7 @@ function GroupRows({ group, layout, startsOpen, isSearch }: GroupProps) {
       <tr class="group">
         <th scope="rowgroup" colSpan={span}>
           <button type="button" data-row={isOpen ? undefined : true} aria-expanded={isOpen} onClick={toggle}>
-            <Name text={application === undefined ? namespace : `${namespace} / ${application.name}`} />{" "}
+            <Name text={formatGroupName(group)} />{" "}
             <small>
               {application !== undefined && `${applicationKinds[application.kind]}, `}
               <span class={rows.some(({ needsAttention }) => needsAttention) ? "bad" : undefined}>

@@ -1,7 +1,7 @@
-/** Groups the overview's deployments by namespace and application. */
-import { sanitize } from "../../../../model/sanitize.ts";
-import type { Application, Applications } from "../../state/dashboard-state.ts";
-import { byName, type DeploymentRow, countRows } from "../../state/deployment-row.ts";
+/** Groups deployments by namespace and application. */
+import { sanitize } from "../../../model/sanitize.ts";
+import type { Application } from "./dashboard-state.ts";
+import { type DeploymentRow, countRows } from "./deployment-row.ts";
 
 export interface Group {
   readonly key: string;
@@ -20,19 +20,21 @@ export function formatApplication({ kind, name }: Application): string {
   return `${applicationKinds[kind]} ${sanitize(name)}`;
 }
 
-/** Sorts by name only, so that a row does not move from under the pointer or the focus when its health changes. */
-export function groupsOf(rows: readonly DeploymentRow[], applications: Applications): readonly Group[] {
+/** Keeps the order of the rows. The groups are in the order of their first rows. */
+export function groupsOf(rows: readonly DeploymentRow[]): readonly Group[] {
   const groups = new Map<string, Group & { readonly rows: DeploymentRow[] }>();
-  for (const row of rows.toSorted(
-    (a, b) => Number(a.volume !== undefined) - Number(b.volume !== undefined) || byName(a.name, b.name),
-  )) {
-    const [{ namespace }, application] = [row.key, applications[row.name]];
+  for (const row of rows) {
+    const [{ namespace }, application] = [row.key, row.application];
     const key = [namespace, application?.name, application?.kind].join(" ");
     const group = groups.get(key) ?? { key, namespace, application, rows: [] };
     group.rows.push(row);
     groups.set(key, group);
   }
-  return [...groups.values()].toSorted((a, b) => byName(a.key, b.key));
+  return [...groups.values()];
+}
+
+export function formatGroupName({ namespace, application }: Group): string {
+  return sanitize(application === undefined ? namespace : `${namespace} / ${application.name}`);
 }
 
 export function formatGroupHealth(group: Group): string {
