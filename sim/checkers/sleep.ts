@@ -5,7 +5,7 @@
 import { asCause } from "../../src/model/causes/cause.ts";
 import type { MemoryContainer } from "../../src/adapters/runtimes/memory-machine.ts";
 import { createRng, type Rng } from "../../src/core/rng.ts";
-import { promiseLabel } from "../../src/core/supervisor/containers/container-ids.ts";
+import { promiseLabel } from "../../src/model/container/labels.ts";
 import type { Doubles, SimulatedNode, World } from "../world/world.ts";
 
 export interface Client {

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { deploymentLabel, replicaLabel } from "../../src/core/supervisor/containers/container-ids.ts";
+import { deploymentLabel, replicaLabel } from "../../src/model/container/labels.ts";
 import { assert, defined } from "../../src/model/assert.ts";
 import type { ReplicaEndpoint } from "../../src/model/network/endpoints.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";

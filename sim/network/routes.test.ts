@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { deploymentLabel, replicaLabel } from "../../src/core/supervisor/containers/container-ids.ts";
+import { deploymentLabel, replicaLabel } from "../../src/model/container/labels.ts";
 import { assert, defined } from "../../src/model/assert.ts";
 import type { Programs } from "../../src/model/deployment/programs.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";

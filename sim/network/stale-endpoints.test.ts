@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { replicaLabel } from "../../src/core/supervisor/containers/container-ids.ts";
+import { replicaLabel } from "../../src/model/container/labels.ts";
 import { assert, defined } from "../../src/model/assert.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";

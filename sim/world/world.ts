@@ -31,7 +31,7 @@ import { MemoryRuntime } from "../../src/adapters/runtimes/memory-runtime.ts";
 import { MemoryDisk, MemoryStore } from "../../src/adapters/stores/memory-store.ts";
 import { MemoryNetwork, type LinkConditions } from "../../src/adapters/transports/memory-network.ts";
 import { MemoryTransport } from "../../src/adapters/transports/memory-transport.ts";
-import { containerLabel, promiseLabel } from "../../src/core/supervisor/containers/container-ids.ts";
+import { containerLabel, promiseLabel } from "../../src/model/container/labels.ts";
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
 import { formatIpv4, type Ipv4Range } from "../../src/model/network/ipv4-range.ts";
@@ -404,6 +404,7 @@ export class World {
         connect: async (_addresses, port) => doubles?.connect?.(port, node) ?? echoSession(port),
         volumes: node.volumes,
         scratch: node.scratch,
+        logArchive: node.machine.logArchive,
         remoteVolumes: node.remoteVolumes,
         swaps: (doubles?.swaps ?? ((real) => real))(new MemorySwaps({ ...node, clock })),
         copier: doubles?.copier?.(copier) ?? copier,

@@ -25,6 +25,7 @@ import type { Keyring } from "./identity/keyring.ts";
 import type { MachineNetwork } from "./network/machine-network.ts";
 import type { RemoteVolumes } from "../ports/remote-volumes.ts";
 import type { CsiHost } from "../ports/csi.ts";
+import type { LogArchive } from "../ports/log-archive.ts";
 import type { ScratchStore } from "../ports/scratch-store.ts";
 import type { VolumeSwaps } from "../ports/volume-swaps.ts";
 
@@ -46,6 +47,7 @@ export interface AgentPorts {
   readonly copier: VolumeCopier;
   readonly snapshots: SnapshotStore;
   readonly swaps: VolumeSwaps;
+  readonly logArchive: LogArchive;
   readonly scratch: ScratchStore;
   readonly remoteVolumes: RemoteVolumes;
   /** Undefined if this machine cannot keep copies of replicated volumes. */

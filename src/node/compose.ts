@@ -303,6 +303,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       entropy,
       logger,
       runtime,
+      logArchive: { list: async () => [], async *read() {} },
       detectRuntimes: runtimeDetector(logger, options),
       guard: openGuard(options, parts),
       images: imagesOf(options, { clock, entropy, log: logger, pruneDerived: () => runtime.prune() }),

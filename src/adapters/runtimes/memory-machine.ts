@@ -7,6 +7,7 @@ import type { LogLine } from "../../model/container/log-line.ts";
 import type { LimitCounts } from "../../model/problems/limit-hits.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ContainerSpec, ContainerStatus } from "../../ports/container-runtime.ts";
+import { MemoryLogArchive } from "./log-archive/memory-log-archive.ts";
 
 /** The scripted behavior of a container's main process or of an exec process. */
 export interface MemoryProgram {
@@ -73,6 +74,7 @@ const killSignal = 9;
 
 export class MemoryMachine {
   readonly clock: Clock;
+  readonly logArchive = new MemoryLogArchive();
   readonly #options: MemoryMachineOptions;
   readonly #containers = new Map<string, MemoryContainer>();
   readonly #listeners = new Set<(status: ContainerStatus) => void>();
@@ -188,6 +190,8 @@ export class MemoryMachine {
     if (container === undefined) return;
     this.end(id, 137);
     this.#containers.delete(id);
+    const isInherited = this.all().some(({ spec }) => spec.replaces === id);
+    if (!isInherited) this.logArchive.add(container.spec, container.lines);
     wake(container);
   }
 

@@ -1,10 +1,6 @@
 /** Current resource usage of the containers on this node, and on all nodes. */
-import {
-  containerLabel,
-  deploymentLabel,
-  replicaLabel,
-  endpointIdOf,
-} from "../../core/supervisor/containers/container-ids.ts";
+import { endpointIdOf } from "../../core/supervisor/containers/container-ids.ts";
+import { containerLabel, deploymentLabel, replicaLabel } from "../../model/container/labels.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { mainContainerName, isHolderTemplate } from "../../model/deployment/template.ts";
 import type {

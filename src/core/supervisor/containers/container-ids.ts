@@ -2,14 +2,17 @@
  * IDs and labels of containers and network endpoints. A restarted agent uses these IDs and labels to find the
  * promise that owns each container and endpoint.
  */
+import {
+  containerLabel,
+  deploymentLabel,
+  logLabels,
+  promiseLabel,
+  replicaLabel,
+} from "../../../model/container/labels.ts";
 import type { PromiseId } from "../../../model/ids.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 
-export const promiseLabel = "muster.promise";
 export const attemptLabel = "muster.attempt";
-export const deploymentLabel = "muster.deployment";
-export const replicaLabel = "muster.replica";
-export const containerLabel = "muster.container";
 
 const nameCharactersMax = 63;
 
@@ -49,6 +52,7 @@ export function containerLabels(
     [attemptLabel]: String(attempt),
     [deploymentLabel]: `${terms.namespace}/${terms.name}`,
     [replicaLabel]: String(terms.replica),
+    ...logLabels(terms, container),
   };
 }
 

@@ -1,6 +1,6 @@
 /** The invariants that must hold after the faults have ended and a simulated node has converged. */
 import { assert, defined } from "../../../model/assert.ts";
-import { containerLabel, promiseLabel } from "../containers/container-ids.ts";
+import { containerLabel, promiseLabel } from "../../../model/container/labels.ts";
 import type { SimulatedNode } from "./simulated-node.ts";
 import { canEnd } from "./simulated-terms.ts";
 

@@ -6,13 +6,8 @@ import { assert, defined } from "../../../model/assert.ts";
 import type { Rng } from "../../rng.ts";
 import type { Probe } from "../../../model/container/probe.ts";
 import type { PromiseId } from "../../../model/ids.ts";
-import {
-  attemptLabel,
-  containerLabel,
-  containerLabels,
-  promiseLabel,
-  replicaLabel,
-} from "../containers/container-ids.ts";
+import { attemptLabel, containerLabels } from "../containers/container-ids.ts";
+import { containerLabel, promiseLabel, replicaLabel } from "../../../model/container/labels.ts";
 import type {
   ObservedContainer,
   ObservedEndpoint,
