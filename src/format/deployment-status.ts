@@ -21,6 +21,7 @@ import { formatHealthy } from "./sleep-status.ts";
 import { formatDifference, formatOneCopy, formatOutdatedOn } from "./copies-status.ts";
 import type { Symptom, Help, DeploymentProblem } from "../model/problems/deployment-problem.ts";
 import { isHolderName, volumePrefix, wordedFor } from "./volume-names.ts";
+import { formatFreeDisk, formatResourceSymptom } from "./resource-warnings.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
 
@@ -244,11 +245,7 @@ export function formatSymptom(symptom: Symptom): string {
     case "updating":
       return `updating: ${symptom.updated} of ${counted(symptom.desired, "replica")} up to date`;
     case "version-failed":
-      if (symptom.wasHeld === true)
-        return `update to version ${symptom.version} cancelled: ${formatReason(symptom.cause)}`;
-      if (symptom.isRetried === true)
-        return `version ${symptom.version} failed and is still being tried: ${formatReason(symptom.cause)}`;
-      return `version ${symptom.version} failed and ${symptom.isTakenBack ? "was rolled back" : "is paused"}: ${formatReason(symptom.cause)}`;
+      return formatVersionFailure(symptom);
     case "lost":
     case "backoff":
     case "failed":
@@ -268,6 +265,9 @@ export function formatSymptom(symptom: Symptom): string {
         ...symptom,
         message: formatLimitHits(symptom),
       });
+    case "throttled":
+    case "volume-nearly-full":
+      return formatResourceSymptom(symptom);
     case "port-taken":
       return `port ${formatHostPort(symptom)} on ${symptom.nodeName} is in use by ${symptom.holder}`;
     case "firewall": {
@@ -280,6 +280,14 @@ export function formatSymptom(symptom: Symptom): string {
     default:
       return unreachable(symptom);
   }
+}
+
+function formatVersionFailure(symptom: Extract<Symptom, { readonly kind: "version-failed" }>): string {
+  if (symptom.wasHeld === true)
+    return `update to version ${symptom.version} cancelled: ${formatReason(symptom.cause)}`;
+  if (symptom.isRetried === true)
+    return `version ${symptom.version} failed and is still being tried: ${formatReason(symptom.cause)}`;
+  return `version ${symptom.version} failed and ${symptom.isTakenBack ? "was rolled back" : "is paused"}: ${formatReason(symptom.cause)}`;
 }
 
 /**
@@ -365,6 +373,10 @@ function formatFix(key: Key, help: SuggestedFix): string {
       return "raise scale.max, or give each replica more CPU";
     case "raise-limit":
       return `muster stats ${name} shows its usage; raise the limit and apply again`;
+    case "free-disk":
+      return formatFreeDisk(help.nodeName);
+    case "free-volume":
+      return "delete files in the volume, or enlarge it";
     case "start-node":
       return `start ${help.nodeName} again`;
     case "restore-backup":

@@ -21,6 +21,7 @@ import type { CsiVolumeView } from "./storage/csi.ts";
 import type { VolumeCopyView } from "./storage/volume-copy.ts";
 import type { Outages } from "./fleet/outages.ts";
 import type { Page } from "./fleet/listing.ts";
+import type { ResourceWarning } from "./usage/warnings.ts";
 
 export interface NodeView extends RuntimesView {
   readonly id: NodeId;
@@ -70,6 +71,8 @@ export interface NodeView extends RuntimesView {
   readonly taints?: readonly string[];
   /** A host firewall drops traffic that is forwarded for replicas. The network view has the details. */
   readonly hasFirewall?: true;
+  /** Absent if there are none, or if the node is down. */
+  readonly warnings?: readonly ResourceWarning[];
   /** Whether this is the responding node. */
   readonly self: boolean;
 }
@@ -152,6 +155,8 @@ export interface ReplicaView {
   readonly ipv4?: string;
   /** The problems that the replica reports through its API socket. Absent if there are none. */
   readonly problems?: readonly ReportedProblem[];
+  /** Absent if there are none. */
+  readonly warnings?: readonly ResourceWarning[];
   /**
    * Init containers come first. Empty until the node has reported the containers, and while they are being
    * stopped.

@@ -2,6 +2,7 @@
 import type { LabelsAndTaints } from "./labels-and-taints.ts";
 import type { Outages } from "./outages.ts";
 import type { Maintenance } from "./maintenance.ts";
+import type { ResourceWarning } from "../usage/warnings.ts";
 
 /**
  * `suspect`: a probe failed, and the node has not refuted the suspicion yet. `dead`: the suspicion timed out.
@@ -91,6 +92,8 @@ export interface MemberMeta extends Maintenance {
    * field.
    */
   readonly hasFirewall?: true;
+  /** Gossiped only while every node supports the field. */
+  readonly warnings?: readonly ResourceWarning[];
   /**
    * The `host:port` to which the metrics server is bound. Gossiped only while every node supports the field.
    */

@@ -20,12 +20,12 @@ export type Need = (typeof needs)[number];
 /** A suggested fix that is not a single command. */
 export type ManualStep =
   | { readonly kind: "declare-anew" | "declare-working" | "make-room" | "raise-limit" | "raise-max" }
-  | { readonly kind: "apply-again" | "add-copy-node" | "apply-missing" | "verify-again" }
+  | { readonly kind: "apply-again" | "add-copy-node" | "apply-missing" | "verify-again" | "free-volume" }
   /** Finds the intact one of two differing copies. `swap` makes the replica read the other copy. */
   | { readonly kind: "check-data"; readonly swap?: Advice }
   /** The fix (`next`) that a program suggests for a problem that it reports. */
   | { readonly kind: "follow-program"; readonly text: string }
-  | { readonly kind: "start-node" | "fit-node"; readonly nodeName: string }
+  | { readonly kind: "start-node" | "fit-node" | "free-disk"; readonly nodeName: string }
   /** `data` is an argument of `volume restore`. */
   | { readonly kind: "restore-backup"; readonly data: string }
   | { readonly kind: "mend-awaited"; readonly names: readonly DeploymentName[] };
@@ -87,6 +87,19 @@ export type CopiesSymptom =
   | { readonly kind: "new-copy"; readonly replica: number; readonly nodeName: string; readonly cause: string }
   | { readonly kind: "copies-differ"; readonly replica: number; readonly difference: DifferenceView };
 
+/** A warning about a replica that still works. */
+export type ResourceSymptom = Pick<OfReplica, "replica" | "nodeName"> &
+  (
+    | { readonly kind: "throttled"; readonly container?: string }
+    | {
+        readonly kind: "volume-nearly-full";
+        readonly volume: string;
+        readonly resource: "space" | "inodes";
+        /** The volume is a directory on the node's disk. */
+        readonly isNodeDisk: boolean;
+      }
+  );
+
 export type RunAtWork = Pick<Run, "number" | "begunMs" | "completed" | "completions" | "skipped">;
 
 export type RunSymptom =
@@ -103,6 +116,7 @@ export type Symptom =
   | OpenRun
   | ReportedSymptom
   | CopiesSymptom
+  | ResourceSymptom
   | { readonly kind: "no-member" | "no-steward" | "deleting" | "changing" | "paused" }
   | { readonly kind: "overloaded"; readonly max: number }
   | { readonly kind: "circle"; readonly circle: readonly DeploymentName[] }

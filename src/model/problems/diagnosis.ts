@@ -157,6 +157,7 @@ export function problemsOfWatched(
     ...copiesProblems(deployment, view, around.nowMs),
     ...problemsOfReports(deployment, view.replicas.filter(mayReport)),
     ...view.replicas.flatMap((replica) => limitProblems(replica, around.nowMs)),
+    ...view.replicas.filter(mayReport).flatMap(resourceProblems),
     ...(view.scale?.isOverloaded === true
       ? [problem({ kind: "overloaded", max: view.scale.max }, "attention", { kind: "raise-max" })]
       : []),
@@ -385,6 +386,25 @@ function limitProblems(replica: ReplicaView, nowMs: number): readonly Deployment
     const agoMs = Math.abs(nowMs - atMs);
     const symptom = { kind: "limited", ...about(replica, container), ...counts, agoMs } as const;
     return agoMs < limitHitsOverMs ? [problem(symptom, "attention", { kind: "raise-limit" })] : [];
+  });
+}
+
+function resourceProblems(view: ReplicaView): readonly DeploymentProblem[] {
+  const { replica, nodeName, containers, warnings = [] } = view;
+  return warnings.flatMap(({ kind, subject = "", isNodeDisk = false }) => {
+    if (kind === "throttled") {
+      const container = containers.length > 1 && { container: subject };
+      return problem({ kind: "throttled", replica, nodeName, ...container }, "attention", {
+        kind: "raise-limit",
+      });
+    }
+    const resource = (["space", "inodes"] as const).find((one) => one === kind);
+    if (resource === undefined) return [];
+    return problem(
+      { kind: "volume-nearly-full", replica, nodeName, volume: subject, resource, isNodeDisk },
+      "attention",
+      isNodeDisk ? { kind: "free-disk", nodeName } : { kind: "free-volume" },
+    );
   });
 }
 

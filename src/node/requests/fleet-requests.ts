@@ -7,7 +7,7 @@ import type {
   NodesQuery,
   PromisesView,
 } from "../../api/fleet.ts";
-import { isRestarting, type MemberRecord } from "../../model/fleet/member.ts";
+import { isRestarting, isUp, type MemberRecord } from "../../model/fleet/member.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import type { NodeView, PromiseView, StatusView } from "../../model/views.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -194,11 +194,12 @@ export class FleetRequests implements FleetApi {
     const { labelsAndTaints, membership, runtimes } = this.#ports;
     return this.#listed(members && withUniqueNames(members))
       .map((member) => {
-        const { condition, hasFirewall, keepsCopies, shutdown } = member.meta;
+        const { condition, hasFirewall, keepsCopies, shutdown, warnings } = member.meta;
         const view = {
           ...nodeView(withEffectiveStatus(member, id), id, labelsAndTaints.current),
           ...runtimesView(member.id === id ? runtimes.current : advertisedBy(member.meta).runtimes),
           ...(hasFirewall && { hasFirewall }),
+          ...(warnings && isUp(member) && { warnings }),
           ...(isRestarting(member) && { isRestarting: true as const }),
           ...(keepsCopies && { keepsCopies }),
           ...(shutdown && { isShuttingDown: true as const }),

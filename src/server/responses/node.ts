@@ -17,6 +17,7 @@ import { accelerations } from "../../model/runtimes/vm.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { Checked } from "../../wire/schemas/template.ts";
 import { outagesFields } from "../../wire/schemas/outages.ts";
+import { warningFields } from "../../wire/schemas/warnings.ts";
 
 export function nodeViewOf(count: Checked<number>, resources: Checked<Resources>): Checked<NodeView> {
   const texts = array(string());
@@ -92,6 +93,9 @@ export function nodeViewOf(count: Checked<number>, resources: Checked<Resources>
     ),
     hasFirewall: exactOptional(
       pipe(literal(true), description("A firewall on the machine drops forwarded replica traffic.")),
+    ),
+    warnings: exactOptional(
+      pipe(array(strictObject(warningFields)), description("Nearly full disks and saturated resources.")),
     ),
     self: pipe(boolean(), description("True for the responding node.")),
   });

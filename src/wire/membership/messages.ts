@@ -10,6 +10,7 @@ import {
 import { countSchema, idSchema, millisSchema, nameSchema } from "../schemas/scalars.ts";
 import { outagesSchema } from "../schemas/outages.ts";
 import { stayingMax, stayingPrefixLength } from "../../model/fleet/maintenance.ts";
+import { warningsSchema } from "../schemas/warnings.ts";
 
 const addressSchema = v.pipe(v.string(), v.minLength(3), v.maxLength(280));
 const statusSchema = v.picklist(memberStatuses);
@@ -70,6 +71,7 @@ export const memberMetaSchema = v.object({
   wireguard: v.exactOptional(wireguardSchema),
   hasLoadedImages: v.exactOptional(v.literal(true)),
   hasFirewall: v.exactOptional(v.literal(true)),
+  warnings: v.exactOptional(warningsSchema),
   metricsListen: v.exactOptional(addressSchema),
   relays: v.exactOptional(v.pipe(v.array(idSchema), v.maxLength(4))),
   keys: v.exactOptional(v.pipe(v.string(), v.maxLength(64))),

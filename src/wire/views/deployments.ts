@@ -35,6 +35,7 @@ import { accelerations } from "../../model/runtimes/vm.ts";
 import { copiesViewOf, volumeCopyViewOf } from "./copies.ts";
 import { obstacleOf, schedulingReasonOf } from "./obstacles.ts";
 import type { ViewRules } from "./view-rules.ts";
+import { warningFields } from "../schemas/warnings.ts";
 
 const optional = v.exactOptional;
 const text = v.string();
@@ -137,6 +138,9 @@ function replicaViewOf(is: ViewRules): Checked<ReplicaView> {
         v.array(is.object({ id: text, message: text, next: optional(text), sinceMs: is.count })),
         "The problems that the replica reports about itself through the API.",
       ),
+    ),
+    warnings: optional(
+      described(v.array(is.object(warningFields)), "Nearly full volumes and throttled containers."),
     ),
     containers: v.array(containerViewOf(is)),
   } satisfies FieldsOf<ReplicaView>);

@@ -1,0 +1,41 @@
+/** The texts of resource warnings. */
+import type { ResourceSymptom } from "../model/problems/deployment-problem.ts";
+import type { ResourceWarning } from "../model/usage/warnings.ts";
+
+export interface NodeWarningText {
+  /** Two or three words for a table cell. */
+  readonly brief: string;
+  readonly what: string;
+  readonly next: string;
+}
+
+export function formatNodeWarning(nodeName: string, { kind, subject }: ResourceWarning): NodeWarningText {
+  const disk = `the disk of ${nodeName}${subject === undefined ? "" : ` (${subject} directory)`}`;
+  const next = `muster stats -A shows the replicas on ${nodeName}; limit or move the busiest, or add a machine`;
+  switch (kind) {
+    case "space":
+      return { brief: "disk nearly full", what: `${disk} is nearly full`, next: formatFreeDisk(nodeName) };
+    case "inodes":
+      return { brief: "few inodes", what: `${disk} is nearly out of inodes`, next: formatFreeDisk(nodeName) };
+    case "cpu":
+      return { brief: "CPU saturated", what: `${nodeName} is saturated: processes wait for a CPU`, next };
+    case "memory":
+      return { brief: "low memory", what: `${nodeName} is short of memory`, next };
+    case "io":
+      return { brief: "I/O saturated", what: `${nodeName} is saturated: processes wait for a disk`, next };
+    default:
+      return { brief: kind, what: `${nodeName} has the warning "${kind}"`, next: "" };
+  }
+}
+
+export function formatFreeDisk(nodeName: string): string {
+  return `run muster image prune on ${nodeName}, delete other files there, or enlarge the disk`;
+}
+
+export function formatResourceSymptom(symptom: ResourceSymptom): string {
+  const replica = `replica ${symptom.replica} on ${symptom.nodeName}`;
+  if (symptom.kind === "throttled")
+    return `throttled by its CPU limit (${symptom.container === undefined ? "" : `${symptom.container} of `}${replica})`;
+  const state = symptom.resource === "inodes" ? "nearly out of inodes" : "nearly full";
+  return `${symptom.isNodeDisk ? "the disk of " : ""}volume ${symptom.volume} is ${state} (${replica})`;
+}
