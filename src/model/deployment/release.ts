@@ -1,0 +1,53 @@
+/** Releases. One `apply` or undo of an application is one release, and a document holds the latest ones. */
+
+export interface ApplicationKey {
+  readonly namespace: string;
+  readonly application: string;
+}
+
+export interface GitCommit {
+  readonly id: string;
+  readonly subject?: string | undefined;
+  /** Tracked files had uncommitted changes. */
+  readonly isDirty?: boolean | undefined;
+}
+
+/**
+ * `incomplete`: the command is still writing, or was killed. `replaced`: another change came before the rollout
+ * ended.
+ */
+export const releaseOutcomes = ["incomplete", "in-progress", "succeeded", "failed", "replaced"] as const;
+export type ReleaseOutcome = (typeof releaseOutcomes)[number];
+
+export interface Release {
+  readonly number: number;
+  readonly atMs: number;
+  /** Absent from the entry that stands for the state before the first recorded release. */
+  readonly author?: string | undefined;
+  readonly commit?: GitCommit | undefined;
+  readonly outcome: ReleaseOutcome;
+  /** Names the part that failed. Contains no output of a container. */
+  readonly cause?: string | undefined;
+  /** For an undo: the release that it returns to, or 0 for the state before the first installation. */
+  readonly undoTo?: number | undefined;
+  readonly undoneBy?: number | undefined;
+  /** The names of the deployments and Kubernetes objects that the release changed. */
+  readonly changed: readonly string[];
+}
+
+export interface UndoPlan extends ApplicationKey {
+  /** The newest release when the plan was made. */
+  readonly from: number;
+  readonly to: number;
+  /** Empty if the application is already in the state of `to`. `text` follows the name: `returns to web:1`. */
+  readonly steps: readonly { readonly name: string; readonly text: string }[];
+  /** The changes that stay. `isBlocked` marks a service that cannot return, unlike a migration, which never does. */
+  readonly kept: readonly { readonly name: string; readonly text: string; readonly isBlocked: boolean }[];
+}
+
+/** No Kubernetes object has a document with this prefix. */
+export const releasesPrefix = "muster-releases:";
+
+export function isReleaseHistory({ name }: { readonly name: string }): boolean {
+  return name.startsWith(releasesPrefix);
+}
