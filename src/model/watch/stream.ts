@@ -3,6 +3,7 @@
  * one line of JSON, and replaces the state that the client (the "reader") has for that object.
  * docs/internals/protocols/watch.md has the rules.
  */
+import type { Dependencies } from "../deployment/start-order.ts";
 import type { Programs } from "../deployment/programs.ts";
 import type { RouteLine } from "./route.ts";
 import type { HistoryEvent } from "../cohort/event.ts";
@@ -69,6 +70,9 @@ export interface WatchedDeployment extends Omit<DeploymentView, "spec" | "epoch"
   readonly labels: Readonly<Record<string, string>>;
   readonly programs?: Programs;
   readonly outline: Outline;
+  /** The spec's fields of the same names. Absent if the leader runs release 0.3.0. */
+  readonly application?: string;
+  readonly after?: Dependencies;
   /** An opaque text that changes with every change of the spec. Absent if the leader runs an older release. */
   readonly specTag?: string;
 }

@@ -36,7 +36,7 @@ export function statusUpdateOf(
     images: containers.map(({ image }) => image),
     ports: containers.flatMap(({ ports }) => ports),
     labels,
-    ...omitUndefined({ programs: spec.programs }),
+    ...omitUndefined({ programs: spec.programs, application: spec.application, after: spec.after }),
     outline: outlineOf(spec.template),
     specTag: digestOf([state.declaredMs, state.specVersion, versionTag(fullView)]),
   };

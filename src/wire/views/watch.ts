@@ -24,6 +24,8 @@ export function watchedDeploymentOf(is: ViewRules): Checked<WatchedDeployment> {
     ports: v.array(is.port),
     labels: v.record(v.string(), v.string()),
     programs: v.exactOptional(programsSchema),
+    application: v.exactOptional(v.string()),
+    after: fields.awaits,
     specTag: v.exactOptional(v.string()),
     outline: is.object({
       images: v.array(is.object({ container: v.string(), image: v.string(), isAlwaysPulled: v.boolean() })),

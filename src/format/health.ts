@@ -1,0 +1,105 @@
+/** Formats severities, causes, and the sentences that say whether applications serve. All texts are sanitized. */
+import type { DeploymentName } from "../model/ids.ts";
+import { ingressProgram } from "../model/ingress/site.ts";
+import { groupByCause, type ApplicationHealth, type CauseGroup } from "../model/problems/health-groups.ts";
+import { needsAttention, severities, type Health, type RatedDeployment } from "../model/problems/health.ts";
+import { sanitize } from "../model/sanitize.ts";
+import { shortList } from "../model/short-list.ts";
+import { joined } from "./counting.ts";
+import { withVolumeNames } from "./volume-names.ts";
+
+/** Returns a label such as `down` or `serving, at risk`. */
+export function formatSeverity({ severity, serving }: Health): string {
+  if (severity === "in-progress") return "in progress";
+  if (severity !== "at-risk") return severity;
+  return serving === "yes" ? "serving, at risk" : "needs attention";
+}
+
+/** Returns why a deployment with ready replicas does not serve, such as `needs shop/db, which is not serving`. */
+export function formatBlocked({ blockedBy, serving }: Health): string | undefined {
+  const state = serving === "unknown" ? "whose state is unknown" : "which is not serving";
+  return blockedBy && `needs ${shortName(blockedBy)}, ${state}`;
+}
+
+/** Returns the heading of a group, such as `machine n2 is down`. Names in `namespace` are shown without it. */
+export function formatCause({ cause, members, severity }: CauseGroup, namespace?: string): string {
+  if (cause.kind === "node") return `machine ${sanitize(cause.name)} is down`;
+  const name = shortName(cause.name, namespace);
+  const root = members.find((one) => one.name === cause.name);
+  if (root !== undefined) return `${name} ${formatFault(root)}`;
+  if (severity === "unknown") return `${name} has no leader`;
+  return `${name} ${severity === "down" ? "is not serving" : "has blocked an update"}`;
+}
+
+function formatFault({ view, problems, health }: RatedDeployment): string {
+  const kinds = new Set(problems.map(({ kind }) => kind));
+  if (view === undefined || kinds.has("no-steward")) return "has no leader";
+  if (health.severity === "down") return view.running === 0 ? "has no ready replica" : "is unreachable";
+  if (kinds.has("run-failed") || (kinds.has("failed") && health.serving === "idle")) return "has failed";
+  if (kinds.has("version-failed")) return "has a failed update";
+  if (health.serving === "yes" && view.running < view.desired)
+    return `has ${view.running} of ${view.desired} replicas ready`;
+  return kinds.has("one-copy") ? "has only one current copy" : "has a problem";
+}
+
+/** Returns one line for each severity among the members, worst first, such as `down: shop/db, shop/web`. */
+export function formatAffected({ members }: CauseGroup): readonly string[] {
+  const sorted = severities
+    .toReversed()
+    .flatMap((one) => members.filter(({ health }) => health.severity === one));
+  return [...Map.groupBy(sorted, ({ health }) => formatSeverity(health))].map(
+    ([label, same]) => `${label}: ${formatNames(same, 8)}`,
+  );
+}
+
+export function formatApplicationName({ namespace, application }: ApplicationHealth): string {
+  if (application === undefined) return sanitize(`the namespace ${namespace}`);
+  return sanitize(application === namespace ? application : `${namespace}/${application}`);
+}
+
+/** Returns the words that follow "is", such as `partly down` or `serving, at risk`. */
+export function formatServing({ serving, severity }: ApplicationHealth): string {
+  if (serving === "unknown") return "in an unknown state";
+  if (serving === "idle") return "idle";
+  if (serving === "no") return severity === "down" ? "down" : "not serving yet";
+  if (severity === "down") return "partly down";
+  if (severity === "unknown") return "in an unknown state";
+  if (serving === "partly") return "partly serving";
+  return needsAttention(severity) ? "serving, at risk" : "serving";
+}
+
+/** Returns a sentence such as `shop is serving, at risk: machine n2 is down`. */
+export function formatApplicationHealth(application: ApplicationHealth): string {
+  const { members, namespace, serving, severity } = application;
+  const causes = groupByCause(members)
+    .filter((group) => group.severity === severity)
+    .map((group) => formatCause(group, namespace));
+  const stopped = serving === "partly" ? members.filter(({ health }) => health.serving === "no") : [];
+  const which = stopped.length === 0 ? "" : ` (not serving: ${formatNames(stopped, 3, namespace)})`;
+  const why = causes.length === 0 ? "" : `: ${shortList(causes, 3)}`;
+  return `${formatApplicationName(application)} is ${formatServing(application)}${which}${why}`;
+}
+
+/** Returns a sentence such as `shop is down; blog and wiki are serving`, or undefined if nothing is meant to serve. */
+export function formatFleetHealth(applications: readonly ApplicationHealth[]): string | undefined {
+  const shown = applications.filter(
+    ({ serving, severity, namespace }) =>
+      serving !== "idle" && (!ingressProgram.startsWith(`${namespace}/`) || severity === "down"),
+  );
+  const parts = [...Map.groupBy(shown, formatServing)].map(
+    ([state, same]) =>
+      `${joined(same.map(formatApplicationName))} ${same.length === 1 ? "is" : "are"} ${state}`,
+  );
+  return parts.join("; ") || undefined;
+}
+
+function formatNames(members: readonly RatedDeployment[], max: number, namespace?: string): string {
+  const names = members.map(({ name }) => shortName(name, namespace));
+  return shortList(names.toSorted(), max);
+}
+
+function shortName(name: DeploymentName, namespace?: string): string {
+  if (name === ingressProgram) return "the ingress";
+  const isLocal = namespace !== undefined && name.startsWith(`${namespace}/`);
+  return sanitize(withVolumeNames(isLocal ? name.slice(namespace.length + 1) : name));
+}

@@ -1,0 +1,95 @@
+/** Groups rated deployments by cause and by application. src/format/health.ts formats the groups. */
+import { namespaceOf } from "../ingress/owners.ts";
+import {
+  dependencyNames,
+  hasHosts,
+  severities,
+  worstOf,
+  type Health,
+  type RatedDeployment,
+  type RootCause,
+  type Severity,
+} from "./health.ts";
+
+interface Group {
+  /** The worst severity of the members. */
+  readonly severity: Severity;
+  readonly members: readonly RatedDeployment[];
+}
+
+export interface CauseGroup extends Group {
+  readonly cause: RootCause;
+}
+
+export interface ApplicationHealth extends Group {
+  readonly namespace: string;
+  /** Undefined for the namespace's deployments that belong to no application. */
+  readonly application: string | undefined;
+  readonly serving: Health["serving"] | "partly";
+}
+
+/** Groups the deployments that need attention. The most severe group comes first. */
+export function groupByCause(rated: Iterable<RatedDeployment>): readonly CauseGroup[] {
+  return [...Map.groupBy(rated, ({ health }) => health.cause?.name).values()]
+    .flatMap((members) => {
+      const cause = members[0]?.health.cause;
+      return cause === undefined ? [] : { cause, ...groupOf(members) };
+    })
+    .toSorted(bySeverity);
+}
+
+/**
+ * Returns the health of each application, most severe first. A shared volume belongs to the applications of its
+ * users. A deployment without a known spec may belong to any application of its namespace, so it counts in each.
+ */
+export function groupByApplication(
+  rated: Iterable<RatedDeployment>,
+  applicationOf = (one: RatedDeployment): string | undefined => one.view?.application,
+): readonly ApplicationHealth[] {
+  return [...Map.groupBy(rated, ({ name }) => namespaceOf(name))]
+    .flatMap(([namespace, all]) => {
+      const used = new Set(all.flatMap(dependencyNames));
+      const shared = all.filter((one) =>
+        one.view === undefined
+          ? applicationOf(one) === undefined
+          : one.view.outline.isHolder && used.has(one.name),
+      );
+      const own = all.filter((one) => !shared.includes(one) && one.view?.outline.isOneOff !== true);
+      const groups = Map.groupBy(own, applicationOf);
+      if (groups.size === 0 && shared.length > 0) groups.set(undefined, []);
+      return [...groups].map(([application, group]) => {
+        const needed = new Set(group.flatMap(dependencyNames));
+        const members = [
+          ...group,
+          ...shared.filter(({ name, view }) => view === undefined || needed.has(name)),
+        ];
+        return { namespace, application, serving: servingOf(members), ...groupOf(members) };
+      });
+    })
+    .toSorted(bySeverity);
+}
+
+/** An application is down if none of its entry points serves, even while its database does. */
+function servingOf(members: readonly RatedDeployment[]): ApplicationHealth["serving"] {
+  const services = members.filter(({ health, view }) => health.serving !== "idle" && !view?.outline.isHolder);
+  const states = new Set(services.map(({ health }) => health.serving));
+  const needed = new Set(members.flatMap(dependencyNames));
+  const entryPoints = [
+    members.filter(hasHosts),
+    members.filter(({ view }) => view?.ports.some(({ published }) => published !== undefined)),
+    services.filter(({ name }) => !needed.has(name)),
+    services,
+  ].find((some) => some.length > 0);
+  const entryStates = new Set(entryPoints?.map(({ health }) => health.serving));
+  if (states.has("no")) return entryStates.has("yes") || entryStates.has("unknown") ? "partly" : "no";
+  if (states.has("unknown")) return "unknown";
+  return entryStates.has("yes") ? "yes" : "idle";
+}
+
+function groupOf(members: readonly RatedDeployment[]): Group {
+  return { severity: worstOf(members.map(({ health }) => health.severity)), members };
+}
+
+function bySeverity(a: Group, b: Group): number {
+  return severities.indexOf(b.severity) - severities.indexOf(a.severity);
+}

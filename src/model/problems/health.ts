@@ -1,0 +1,215 @@
+/**
+ * Rates deployments by whether they serve, and traces their problems to a cause. `ps`, the dashboards, the
+ * metrics and the notify add-on share these rules. docs/reference/statuses.md is the manual.
+ */
+import { findCause } from "../causes/parse.ts";
+import { deploymentName } from "../deployment/spec.ts";
+import { portsOf } from "../deployment/template.ts";
+import type { DeploymentName } from "../ids.ts";
+import { ingressProgram } from "../ingress/site.ts";
+import { omitUndefined } from "../omit-undefined.ts";
+import { holderNameOf } from "../storage/guest-volume.ts";
+import type { NodeView } from "../views.ts";
+import type { WatchedDeployment } from "../watch/stream.ts";
+import type { DeploymentProblem } from "./deployment-problem.ts";
+import type { DiagnosedDeployment } from "./diagnosis.ts";
+import { outlineOf } from "./template-outline.ts";
+
+/** Least severe first. */
+export const severities = ["ok", "in-progress", "at-risk", "unknown", "down"] as const;
+export type Severity = (typeof severities)[number];
+
+/** A node that is down, or the deployment in which a problem starts. */
+export interface RootCause {
+  readonly kind: "node" | "deployment";
+  readonly name: string;
+}
+
+export interface Health {
+  readonly severity: Severity;
+  /** `idle`: the deployment is not meant to serve, because it is stopped, has finished or is a job. */
+  readonly serving: "yes" | "no" | "unknown" | "idle";
+  /** Set if the severity is `at-risk` or worse. */
+  readonly cause?: RootCause;
+  /** The dependency without which the deployment's ready replicas cannot serve. */
+  readonly blockedBy?: DeploymentName;
+}
+
+export interface HealthInput {
+  readonly name: DeploymentName;
+  /** Undefined if no member of the cohort responds. */
+  readonly view: Omit<WatchedDeployment, "images" | "labels"> | undefined;
+  readonly problems: readonly DeploymentProblem[];
+}
+
+export interface RatedDeployment extends HealthInput {
+  readonly health: Health;
+}
+
+type Nodes = readonly Pick<NodeView, "id" | "name" | "status">[];
+
+export function healthInputOf(view: DiagnosedDeployment): HealthInput {
+  const { template, application, after, programs } = view.spec;
+  const fromSpec = {
+    outline: outlineOf(template),
+    ports: portsOf(template),
+    ...omitUndefined({ application, after, programs }),
+  };
+  return {
+    name: deploymentName(view),
+    view: view.freshness.source === "charter" ? undefined : { ...view, ...fromSpec },
+    problems: view.troubles,
+  };
+}
+
+export function worstOf(all: readonly Severity[]): Severity {
+  return severities.findLast((one) => all.includes(one)) ?? "ok";
+}
+
+export function needsAttention(severity: Severity): boolean {
+  return severity !== "ok" && severity !== "in-progress";
+}
+
+/** Rates each deployment. A dependency that is not among `inputs` is assumed to serve. */
+export function rateDeployments(
+  inputs: readonly HealthInput[],
+  nodes: Nodes,
+): ReadonlyMap<DeploymentName, RatedDeployment> {
+  const tasks = new Set(
+    inputs.flatMap(({ view }) =>
+      Object.entries({ ...view?.after, ...view?.awaits, ...view?.heldUpdate?.awaits }).flatMap(
+        ([name, condition]) => (condition === "ended" ? name : []),
+      ),
+    ),
+  );
+  const down = nodes.filter(({ status }) => status === "dead" || status === "left");
+  const up = new Set(nodes.flatMap(({ name, status }) => (status === "alive" ? name : [])));
+  const own = new Map(
+    inputs.map((one) => [one.name, { ...one, health: ownHealth(one, tasks.has(one.name), { down, up }) }]),
+  );
+  return new Map(own.values().map((one) => [one.name, { ...one, health: withDependencies(one, own) }]));
+}
+
+interface NodeStates {
+  readonly down: Nodes;
+  /** Node names. */
+  readonly up: ReadonlySet<string>;
+}
+
+function ownHealth(input: HealthInput, isTask: boolean, nodes: NodeStates): Health {
+  const { name, problems } = input;
+  const serving = isTask ? "idle" : servingOf(input, nodes);
+  const serious = problems.filter(({ needs }) => needs !== "time");
+  if (serious.length === 0)
+    return { severity: problems.length > 0 || serving === "no" ? "in-progress" : "ok", serving };
+  const severity = serving === "no" ? "down" : serving === "unknown" ? "unknown" : "at-risk";
+  // A lost second copy or a cancelled update does not explain why a replica keeps crashing.
+  const isCrashing = serious.some(({ kind }) => ["backoff", "failed", "cannot-start"].includes(kind));
+  const [cause] = isCrashing ? [] : serious.flatMap((one) => causeOf(one, input, nodes) ?? []);
+  return { severity, serving, cause: cause ?? { kind: "deployment", name } };
+}
+
+function servingOf(input: HealthInput, { down, up }: NodeStates): Health["serving"] {
+  const { view, problems } = input;
+  if (view === undefined) return "unknown";
+  const { replicas, desired } = view;
+  const has = (kind: DeploymentProblem["kind"]): boolean => problems.some((one) => one.kind === kind);
+  if (view.status !== "active" || view.job !== undefined || view.outline.isOneOff === true) return "idle";
+  if (desired === 0) return has("missing") ? "no" : "idle";
+  if (replicas.length > 0 && replicas.every(({ phase }) => phase === "completed"))
+    return has("failed") && (view.ports.length > 0 || hasHosts(input)) ? "no" : "idle";
+  if (!replicas.some(({ ready, node }) => ready && !down.some(({ id }) => id === node))) return "no";
+  if (has("no-steward")) return "unknown";
+  return isUnreachable(input, up) ? "no" : "yes";
+}
+
+/** Returns whether the deployment has only published ports for its clients, and no node serves any of them. */
+function isUnreachable(input: HealthInput, up: NodeStates["up"]): boolean {
+  const { view, problems } = input;
+  const isClosed = (port: number, nodeName: string): boolean =>
+    problems.some((one) => {
+      if (one.kind === "firewall") return one.stopsIn && one.nodeName === nodeName;
+      if (one.kind === "port-taken") return one.port === port && one.nodeName === nodeName;
+      return one.kind === "port-nowhere" && one.port === port;
+    });
+  const ports = view?.ports.flatMap(({ published }) => published ?? []) ?? [];
+  if (ports.length === 0 || up.size === 0 || hasHosts(input)) return false;
+  return ports.every((port) => up.values().every((nodeName) => isClosed(port, nodeName)));
+}
+
+/** Returns the problem's cause, if that lies outside the deployment. */
+function causeOf(
+  problem: DeploymentProblem,
+  { view }: HealthInput,
+  nodes: NodeStates,
+): RootCause | undefined {
+  const node = (name?: string): RootCause | undefined =>
+    name === undefined || nodes.up.has(name) ? undefined : { kind: "node", name };
+  const deployment = (name?: string): RootCause | undefined =>
+    name === undefined ? undefined : { kind: "deployment", name };
+  if (problem.kind === "lost" || problem.kind === "data-away") return node(problem.nodeName);
+  if (problem.kind === "no-steward")
+    return node(nodes.down.find(({ id }) => view?.voters?.includes(id))?.name);
+  if (problem.kind === "one-copy") {
+    const slot = view?.copies?.find(({ replica }) => replica === problem.replica);
+    return node(slot?.copies.find(({ isNodeUp }) => !isNodeUp)?.nodeName);
+  }
+  if (problem.kind !== "version-failed") return undefined;
+  return deployment(findCause(problem.cause, "dependency-failed", "dependency-rolled-back")?.fields.name);
+}
+
+export function hasHosts({ view }: HealthInput): boolean {
+  return view?.programs?.[ingressProgram] !== undefined;
+}
+
+/** Returns the services in `after`, the shared replicated volumes, and the tasks that the start still awaits. */
+export function dependencyNames({ view }: HealthInput): readonly DeploymentName[] {
+  if (view === undefined) return [];
+  const { after = {}, awaits = {}, namespace, outline } = view;
+  return [
+    ...Object.keys(after).filter((name) => after[name] !== "ended"),
+    ...Object.keys(awaits),
+    ...(outline.heldVolumes ?? []).map((volume) => `${namespace}/${holderNameOf(volume)}`),
+  ];
+}
+
+export function isStoppedService({ view }: HealthInput): boolean {
+  return view?.desired === 0 && view.job === undefined;
+}
+
+/** `all` has the health that each deployment has without regard to its dependencies. */
+function withDependencies(rated: RatedDeployment, all: ReadonlyMap<DeploymentName, RatedDeployment>): Health {
+  const { name, view, health } = rated;
+  const needed = new Set([rated]);
+  // Iterating over a Set also visits the entries added during the loop.
+  for (const one of needed)
+    if (one === rated || one.health.serving !== "idle")
+      for (const other of dependencyNames(one).flatMap((key) => all.get(key) ?? [])) needed.add(other);
+  // Services reach each other without the ingress, so only a deployment's own hosts count.
+  const ingress = hasHosts(rated) && health.serving === "yes" ? all.get(ingressProgram) : undefined;
+  const effects = [...(ingress === undefined ? [] : [ingress]), ...[...needed].slice(1)].flatMap(
+    (other): Health | [] => {
+      const { name: blockedBy, health: theirs } = other;
+      const cause = theirs.cause ?? { kind: "deployment", name: blockedBy };
+      const isAwaited = view?.awaitsInVain === true && view.awaits?.[blockedBy] !== undefined;
+      if (isStoppedService(other) || (isAwaited && theirs.serving === "idle" && theirs.cause !== undefined))
+        return { severity: "down", serving: "no", cause, blockedBy };
+      // Services also reach each other without published ports.
+      const isReachable = other !== ingress && theirs.serving === "no" && (other.view?.running ?? 0) > 0;
+      return theirs.serving === "yes" || theirs.serving === "idle" || isReachable
+        ? []
+        : { ...theirs, blockedBy };
+    },
+  );
+  const worst = worstOf(effects.map(({ severity }) => severity));
+  // The last dependency is the most distant one, and so the closest to the cause.
+  const effect = effects.findLast(({ severity }) => severity === worst);
+  if (effect === undefined) return health;
+  const severity = worstOf([health.severity, worst]);
+  if (health.serving === "yes") return { ...health, ...effect, severity };
+  const isExplained = health.cause !== undefined && health.cause.name !== name;
+  if (worst !== "down" || isExplained) return health;
+  const cause = omitUndefined({ cause: effect.cause });
+  if (health.serving === "idle") return health.cause === undefined ? health : { ...health, ...cause };
+  return health.serving === "no" ? { ...health, ...cause, severity } : effect;
+}
