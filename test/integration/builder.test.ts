@@ -25,9 +25,23 @@ function build(builder: Builder, architecture: string): Promise<string> {
   );
 }
 
-/** Returns a docker of this version whose images are all for amd64. */
+/**
+ * Returns a docker of this version whose images are all for amd64, and whose archives contain the argument of
+ * `save`. From version 23, the builder is a container, which exports an image only with `--load`.
+ */
 function fakeDocker(version: string): Promise<Builder> {
-  const script = `#!/bin/sh\ncase $1 in version) echo " Version: ${version}";; inspect) echo amd64;; esac\n`;
+  const hasBuildx = Number.parseInt(version, 10) >= 23;
+  const script = `#!/bin/sh
+case "$*" in
+  version) echo " Version: ${version}";;
+  "build --help") echo "Options: ${hasBuildx ? "--load" : ""} --pull";;
+  build*--load*) ${hasBuildx} && printf sha256:new >image-id;;
+  build*) ${hasBuildx} || printf sha256:new >image-id;;
+  inspect*.Id*) cat image-id;;
+  inspect*) echo amd64;;
+  save*) printf %s "$3" >image.tar;;
+esac
+`;
   writeFileSync(join(directory, "docker"), script, { mode: 0o755 });
   return findBuilder("docker", { env });
 }
@@ -35,6 +49,10 @@ function fakeDocker(version: string): Promise<Builder> {
 test("BuildKit is enabled only in a Docker that has it built in", async () => {
   expect((await fakeDocker("20.10.24")).env["DOCKER_BUILDKIT"]).toBe("1");
   expect((await fakeDocker("27.5.1")).env["DOCKER_BUILDKIT"]).toBeUndefined();
+});
+
+test.each(["20.10.24", "27.5.1"])("Docker %s saves the image that it has just built", async (version) => {
+  expect(await Bun.file(await build(await fakeDocker(version), "amd64")).text()).toBe("sha256:new");
 });
 
 test("an image of the wrong architecture is refused", async () => {

@@ -75,7 +75,10 @@ export function makeBuildDirectory(builder: Builder): string {
   return mkdtempSync(join(parent, "muster-build-"));
 }
 
-/** Builds an image, and returns the path of its archive. Creates `folder`, which the caller must delete. */
+/**
+ * Builds an image, and returns the path of its archive, which may lack the image's name. Creates `folder`,
+ * which the caller must delete.
+ */
 export async function buildArchive(
   builder: Builder,
   build: ImageBuild,
@@ -99,7 +102,7 @@ export async function buildArchive(
       for await (const chunk of stream) await console.writeError(chunk);
     };
     const [out = ""] = await Promise.all([
-      args[0] === "build" ? show(child.stdout) : child.stdout.text(),
+      args[0] === "build" && args[1] !== "--help" ? show(child.stdout) : child.stdout.text(),
       show(child.stderr),
     ]);
     const code = await child.exited;
@@ -133,9 +136,22 @@ export async function buildArchive(
     await run("build", "--iidfile=id", ...flags, ...common);
     return readFileSync(join(folder, "id"), "utf8");
   };
-  let id = image;
-  if (builder.name === "docker") await run("build", ...(pullsBase ? ["--pull"] : []), ...common);
-  else {
+  let id: string;
+  if (builder.name === "docker") {
+    // Without `--load`, a container or remote builder leaves the image in its cache. Only Buildx has the flag.
+    const hasLoad = /\s--load\s/.test(await run("build", "--help"));
+    // A temporary tag identifies the result, because `--iidfile` is wrong with Docker's containerd image store.
+    const tag = `muster-build:${crypto.randomUUID()}`;
+    await run(
+      "build",
+      `--tag=${tag}`,
+      ...(hasLoad ? ["--load"] : []),
+      ...(pullsBase ? ["--pull"] : []),
+      ...common,
+    );
+    id = await run("inspect", "--type=image", "--format={{.Id}}", tag);
+    await run("rmi", "--no-prune", tag);
+  } else {
     // buildah has no cache without `--layers`, and its default format drops HEALTHCHECK.
     id = await buildWith("--layers", "--format=docker", ...(pullsBase ? ["--pull-always"] : []));
     // After `FROM scratch`, the cache of buildah 1.28 ignores the platform. The label lets an unchanged build
@@ -152,7 +168,8 @@ export async function buildArchive(
       message: `${builder.name} built ${image} for linux/${other} instead of linux/${architecture}`,
       next: "check build.platforms and the Dockerfile's last FROM, and use BuildKit with Docker; nothing was loaded or applied",
     });
-  if (builder.name === "docker") await run("save", `--output=${archiveName}`, image);
+  // Another build on this computer may have moved the tag.
+  if (builder.name === "docker") await run("save", `--output=${archiveName}`, id);
   else await run("push", "--quiet", id, `docker-archive:${archiveName}:${image}`);
   return join(folder, archiveName);
 }

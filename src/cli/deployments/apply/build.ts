@@ -49,7 +49,7 @@ export async function buildImages(
         archives.push({ image, path: await buildArchive(builder, build, { architecture, folder }, context) });
       }
     for (const [at, { image, path }] of archives.entries()) {
-      const loaded = await loadArchive(client, { path, label: image }, {}, context);
+      const loaded = await loadArchive(client, { path, label: image }, { name: image }, context);
       await context.console.writeError(loaded.map((one) => `loaded ${formatImage(one)}`).join(""));
       // An earlier load would warn about the architectures that are still to come.
       if (archives[at + 1]?.image !== image) await printLoadWarnings(loaded, context);
