@@ -12,6 +12,8 @@ export interface LoadOptions {
   readonly name?: string;
   /** Loads the images for this node alone. */
   readonly local?: boolean;
+  /** The caller pins the images in its own deployments. Other deployments keep their images. */
+  readonly build?: boolean;
 }
 
 /**

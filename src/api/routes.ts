@@ -174,8 +174,11 @@ interface ImageRoutes {
   "GET /v1/images/details": WithQuery<Reference, ImageDetails>;
   "POST /v1/images/pull": WithBody<Reference & { pull: PullPolicy }, ImageEvents>;
   "POST /v1/images/tags": WithBody<{ references: readonly string[] }, readonly ResolvedTag[]>;
-  "POST /v1/images/load": WithBody<{ path: string; name?: string; local?: boolean }, ImageEvents>;
-  "POST /v1/images/upload": WithArchive<{ name?: string; local?: boolean }, ImageEvents>;
+  "POST /v1/images/load": WithBody<
+    { path: string; name?: string; local?: boolean; build?: boolean },
+    ImageEvents
+  >;
+  "POST /v1/images/upload": WithArchive<{ name?: string; local?: boolean; build?: boolean }, ImageEvents>;
   "POST /v1/images/save": WithBody<{ references: readonly string[] }, AsyncIterable<Uint8Array>>;
   "POST /v1/images/push": WithBody<Reference & { destination?: string }, ImageEvents>;
   "POST /v1/images/prune": WithBody<{ all: boolean }, PruneReport>;

@@ -131,13 +131,13 @@ export class NodeImages implements ImagesApi {
     });
   }
 
-  async *load(path: string, { name, local = false }: LoadOptions): AsyncGenerator<ImageEvent> {
+  async *load(path: string, { name, local = false, build = false }: LoadOptions): AsyncGenerator<ImageEvent> {
     yield* withProgress(this.#clock, async (signal, onProgress) => {
       const results: ImageResult[] = [];
       const forwarding = local ? undefined : this.#loaded?.forwarding;
       const onForeign =
         forwarding &&
-        (async (image: ForeignImage) => void results.push(await forwarding.forward(image, signal)));
+        (async (image: ForeignImage) => void results.push(await forwarding.forward(image, build, signal)));
       const images = await this.#images.load(path, {
         signal,
         onProgress,
@@ -145,7 +145,7 @@ export class NodeImages implements ImagesApi {
       });
       this.#recordAdded(images);
       for (const image of images) {
-        const distribution = await this.#loaded?.publish(image, local, signal);
+        const distribution = await this.#loaded?.publish(image, { local, build }, signal);
         results.push({ image, ...omitUndefined({ distribution }) });
       }
       return results;

@@ -401,8 +401,13 @@ export const loadSchema = closedObject({
   path: absolutePath,
   name: v.exactOptional(text),
   local: v.exactOptional(flag),
+  build: v.exactOptional(flag),
 });
-export const uploadQuery = closedObject({ name: v.exactOptional(text), local: v.exactOptional(queryFlag) });
+export const uploadQuery = closedObject({
+  name: v.exactOptional(text),
+  local: v.exactOptional(queryFlag),
+  build: v.exactOptional(queryFlag),
+});
 export const saveSchema = closedObject({
   references: v.pipe(texts, v.minLength(1, "expected an image")),
 });

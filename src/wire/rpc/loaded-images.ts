@@ -39,7 +39,7 @@ export const loadedImageMethods = {
   /** Asks a node to load an image from the caller's archive. The caller repeats the call while the response is empty. */
   forwardLoadedImage: {
     name: "loaded-image.forward",
-    request: v.object({ ...image, startedMs: countSchema }),
+    request: v.object({ ...image, startedMs: countSchema, isBuild: v.exactOptional(v.boolean()) }),
     response: v.object({ loaded: v.exactOptional(loadedSchema), failure: v.exactOptional(v.string()) }),
   },
   /** Asks a node to delete its unused copies of a tag that was removed from the record. */

@@ -18,7 +18,7 @@ export interface LoadForwardingPorts {
   readonly clock: Clock;
   readonly fleet: () => Members;
   readonly refusal: (reference: string) => string | undefined;
-  readonly publish: (image: Image, signal: AbortSignal) => Promise<ImageDistribution>;
+  readonly publish: (image: Image, isBuild: boolean, signal: AbortSignal) => Promise<ImageDistribution>;
 }
 
 interface Loaded {
@@ -44,11 +44,11 @@ export class LoadForwarding {
   constructor(ports: LoadForwardingPorts) {
     this.#ports = ports;
     const { peers, clock } = ports;
-    peers.handle(methods.forwardLoadedImage, (from, { reference, digest, startedMs }) => {
+    peers.handle(methods.forwardLoadedImage, (from, { reference, digest, startedMs, isBuild = false }) => {
       const key = [from, reference, digest, startedMs].join();
       let loading = this.#incoming.get(key);
       if (loading === undefined) {
-        loading = this.#load(from, reference, digest);
+        loading = this.#load(from, reference, digest, isBuild);
         this.#incoming.set(key, loading);
         void loading
           .then(() => pause(clock, callTimeoutMs, this.#closing.signal))
@@ -63,7 +63,7 @@ export class LoadForwarding {
   }
 
   /** Resolves once a member has loaded the image. Rejects with ProblemError. */
-  async forward(image: ForeignImage, signal: AbortSignal): Promise<Loaded> {
+  async forward(image: ForeignImage, isBuild: boolean, signal: AbortSignal): Promise<Loaded> {
     const { fleet, peers, discovery } = this.#ports;
     const refuse = (next: string): never => {
       throw new ProblemError({ code: "image-failed", message: image.reason, next });
@@ -85,7 +85,7 @@ export class LoadForwarding {
       );
     const failures: string[] = [];
     for (const { id, name } of nodes.slice(0, attemptsMax)) {
-      const { loaded, failure } = await this.#send(id, image, signal);
+      const { loaded, failure } = await this.#send(id, image, isBuild, signal);
       if (loaded !== undefined) return loaded;
       failures.push(`${name}: ${failure}`);
     }
@@ -96,9 +96,14 @@ export class LoadForwarding {
     });
   }
 
-  async #send(node: NodeId, { reference, digest }: ForeignImage, signal: AbortSignal): Promise<Result> {
+  async #send(
+    node: NodeId,
+    { reference, digest }: ForeignImage,
+    isBuild: boolean,
+    signal: AbortSignal,
+  ): Promise<Result> {
     const { peers, clock } = this.#ports;
-    const request = { reference, digest, startedMs: Math.floor(clock.wallMs()) };
+    const request = { reference, digest, isBuild, startedMs: Math.floor(clock.wallMs()) };
     for (;;) {
       signal.throwIfAborted();
       const result = await peers
@@ -108,7 +113,7 @@ export class LoadForwarding {
     }
   }
 
-  async #load(sender: NodeId, reference: string, digest: string): Promise<Result> {
+  async #load(sender: NodeId, reference: string, digest: string, isBuild: boolean): Promise<Result> {
     const { images, publish } = this.#ports;
     const { signal } = this.#closing;
     const refusal = this.#ports.refusal(reference);
@@ -119,7 +124,7 @@ export class LoadForwarding {
         digest,
         from: { nodes: [sender], isTagged: true },
       });
-      return { loaded: { image, distribution: await publish(image, signal) } };
+      return { loaded: { image, distribution: await publish(image, isBuild, signal) } };
     } catch (error) {
       return { failure: errorMessage(error) };
     }

@@ -92,13 +92,13 @@ export class LoadRecord {
    * Points the tag to an image that this node has. `pinned` returns the images that deployments need, as
    * `NAME@DIGEST`, and rejects if they are unknown.
    */
-  async add(load: Load, pinned: () => Promise<readonly string[]>): Promise<LoadEntry> {
+  async add(load: Load, isBuild: boolean, pinned: () => Promise<readonly string[]>): Promise<LoadEntry> {
     await this.#record.read();
     // The responses to a broadcast may reveal a load with a higher version.
     for (let attempt = 0; attempt < writeAttemptsMax; attempt += 1) {
       const same = this.#currentLike(load);
       const written = same ?? (await this.#newEntry(load, pinned));
-      const loadedAtMs = Math.floor(this.#ports.clock.wallMs());
+      const loadedAtMs = isBuild ? (same?.loadedAtMs ?? 0) : Math.floor(this.#ports.clock.wallMs());
       await this.#write([{ ...written, loadedAtMs, revision: written.revision + 1 }]);
       const entry = this.#currentLike(load);
       if (entry !== undefined) return entry;

@@ -1,4 +1,5 @@
 /** The fleet-wide part of the image requests: publishing, listing and removing loaded images. */
+import type { LoadOptions } from "../../../api/images.ts";
 import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
 import { allKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
@@ -56,7 +57,7 @@ export class LoadedImages {
     this.forwarding = new LoadForwarding({
       ...ports,
       refusal: (reference) => this.holders.refusal({ reference }),
-      publish: (image, signal) => this.publish(image, false, signal),
+      publish: (image, build, signal) => this.publish(image, { build }, signal),
     });
     ports.discovery.serve(methods.deleteLoadedImage, ({ bytes }) => bytes > 0);
     ports.peers.handle(methods.deleteLoadedImage, async (_from, { reference }) => ({
@@ -80,11 +81,15 @@ export class LoadedImages {
     this.record.close();
   }
 
-  /** Makes an image that this node has just loaded available to the fleet, unless `isLocal` is set. */
-  async publish(image: Image, isLocal: boolean, signal: AbortSignal): Promise<ImageDistribution> {
+  /** Makes an image that this node has just loaded available to the fleet, unless `local` is set. */
+  async publish(
+    image: Image,
+    { local = false, build = false }: LoadOptions,
+    signal: AbortSignal,
+  ): Promise<ImageDistribution> {
     const { clock, membership } = this.#ports;
     const { reference, digest, sizeBytes } = image;
-    if (isLocal) return this.#keepLocal(reference, []);
+    if (local) return this.#keepLocal(reference, []);
     if (!digestReference(image).endsWith(digest))
       return this.#keepLocal(reference, [
         "other machines cannot fetch the image by this name; load it under a tag",
@@ -92,7 +97,7 @@ export class LoadedImages {
     while (!membership.isSettled && !signal.aborted) await pause(clock, settlePollMs);
     signal.throwIfAborted();
     const architecture = image.config.isWasm === true ? wasmArchitecture : this.#options.architecture;
-    const entry = await this.record.add({ reference, digest, architecture, sizeBytes }, () =>
+    const entry = await this.record.add({ reference, digest, architecture, sizeBytes }, build, () =>
       this.#pinnedImages(),
     );
     await this.record.setOverridden(reference, false);
