@@ -13,6 +13,7 @@ import type { Projects } from "./projects.ts";
 import { formatMessage, resolveObjects } from "./resolved.ts";
 import { resolveVolumes } from "./volumes/resolve.ts";
 import { holdersOf } from "../model/storage/held-mounts.ts";
+import { sleepNotes } from "./deployments/notes/sleep.ts";
 
 /** How a deployment or document differs from its declaration. */
 export interface Drift extends Pick<SyncStatus, "has" | "fields"> {
@@ -102,6 +103,7 @@ export async function compare(
       ...withPorts
         .flatMap(({ notes }) => notes)
         .flatMap((one) => (one.kind === "host-port" ? one.reason : [])),
+      ...specs.flatMap((spec) => sleepNotes(spec).map(({ reason }) => `${spec.name}: ${reason}`)),
       ...note.map(formatMessage),
     ],
     resolved,

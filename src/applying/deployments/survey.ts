@@ -28,6 +28,7 @@ import { guestNotes } from "./notes/guests.ts";
 import { refuseChangedOwners } from "./volume-owners.ts";
 import { allVolumeMountsOf, imagesOf } from "../../model/deployment/template.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
+import { sleepNotes } from "./notes/sleep.ts";
 
 export interface Survey {
   /** The specs, adapted to the current state of the fleet. */
@@ -91,6 +92,7 @@ export async function survey(
     ...portNotes(spec, network),
     ...csiNotes(spec, before(spec), csiDrivers),
     ...scrapeNotes(spec),
+    ...sleepNotes(spec, before(spec)),
     ...networkVolumeNotes(spec, before(spec)),
     ...conversionNotes(spec, there),
     ...copiesNotes(spec, before(spec), nodes),

@@ -21,6 +21,7 @@ export function formatNote(key: Key, note: Note): string {
     case "unnamed-data":
     case "not-known":
     case "not-scraped":
+    case "sleeps-without-ports":
     case "host-port":
       return note.reason;
     case "no-entrance":

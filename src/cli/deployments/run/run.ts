@@ -14,6 +14,7 @@ import { runOneOff } from "../one-off/runner.ts";
 import { oneOffOf } from "../one-off/spec.ts";
 import { errorCode } from "../../../model/error-message.ts";
 import { ownVolumeNotes } from "../../../applying/volumes/messages.ts";
+import { sleepNotes } from "../../../applying/deployments/notes/sleep.ts";
 
 export function registerRun(program: Program, context: CliContext): void {
   runCommand(program).action(async (image, args, options, command) => {
@@ -69,6 +70,7 @@ export function registerRun(program: Program, context: CliContext): void {
     const notes = [
       ...portNotes(spec, await networkFor(client, [spec])),
       ...scrapeNotes(spec),
+      ...sleepNotes(spec),
       ...(await surveyHosts(client, [spec])).notesOf(spec),
     ];
     const outlastsJobs = command.getOptionValueSource("timeout") === "default";

@@ -141,3 +141,14 @@ test("an editor can set the policy, and a viewer sees it", async () => {
     await Promise.all([editor.close(), viewer.close()]);
   }
 });
+
+test.each(["plan", "apply"])(
+  "%s warns about a sleeping worker that no connection would wake",
+  async (command) => {
+    const worker = { image: "web", "x-muster-scale": { min: 0 } };
+    const services = { worker, web: { ...worker, ports: ["8080:80"] }, awake: { image: "web" } };
+    const { out, errors } = await node.muster(`${command} -n shop -f -`, JSON.stringify({ services }));
+    expect(`${out}${errors}`.match(/declares no port/g)).toHaveLength(1);
+    expect(`${out}${errors}`).toMatch(/worker[^]*declares no port/);
+  },
+);
