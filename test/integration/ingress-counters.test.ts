@@ -10,15 +10,21 @@ import { readCounters } from "../../src/addons/ingress/counters.ts";
 import { serveStatus } from "../../src/addons/ingress/status-server.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
+import { formatCounters } from "../../src/client/ingress/cells.ts";
 
 const hasProxy = canRun("HAProxy counters", ["haproxy"]);
 
 test.skipIf(!hasProxy)("each backend's requests, errors and times are read", async () => {
   const directory = mkdtempSync(join(tmpdir(), "counters-"));
   const at = (name: string): string => join(directory, name);
+  const impatient = new AbortController();
   const replica = Bun.serve({
     unix: at("replica.sock"),
     async fetch(request) {
+      if (request.url.includes("slow")) {
+        impatient.abort();
+        await new Promise((resolve) => request.signal.addEventListener("abort", resolve));
+      }
       // The time that the proxy is to measure.
       await Bun.sleep(30);
       return new Response("", { status: Number(new URL(request.url).pathname.slice(1)) });
@@ -30,6 +36,7 @@ test.skipIf(!hasProxy)("each backend's requests, errors and times are read", asy
   stats socket ${at("admin.sock")} level admin
 defaults
   mode http
+  option abortonclose
   timeout connect 1h
   timeout client 1h
   timeout server 1h
@@ -41,6 +48,8 @@ frontend passed
   bind ${at("tcp.sock")}
   default_backend mail
 backend shop
+  server r0 ${at("replica.sock")}
+backend slow
   server r0 ${at("replica.sock")}
 backend empty
 backend locked
@@ -62,13 +71,19 @@ backend mail
     for (const url of ["shop/200", "shop/200", "shop/404", "shop/500", "empty/200", "locked/200"])
       await (await fetch(`http://${url}`, { unix: at("web.sock") })).text();
     await text(connect(at("tcp.sock"))).catch(() => "");
+    await fetch("http://slow/200", { unix: at("web.sock"), signal: impatient.signal }).catch(() => "");
+    await waitFor(
+      "the proxy counts the abandoned request",
+      async () => (await readCounters(ask)).byBackend.get("slow")?.abandoned === 1,
+    );
     const { byBackend, countedMs } = await readCounters(ask);
     expect(Object.fromEntries(byBackend)).toMatchObject({
-      shop: { requests: 4, clientErrors: 1, errors: 1 },
+      shop: { requests: 4, clientErrors: 1, errors: 1, abandoned: 0 },
       empty: { requests: 1, clientErrors: 0, errors: 1 },
       locked: { requests: 1, clientErrors: 1, errors: 0 },
       mail: { requests: 1, errors: 1 },
     });
+    expect(formatCounters(byBackend.get("slow")).slice(2)).toEqual(["0", "", "", "1"]);
     const { meanMs = 0, longestMs = 0 } = byBackend.get("shop") ?? {};
     expect(meanMs).toBeGreaterThanOrEqual(25);
     expect(longestMs).toBeGreaterThanOrEqual(meanMs);

@@ -39,6 +39,8 @@ function statusOf(machine: number): IngressControllerStatus {
   const counters = {
     requests: 100 * machine,
     clientErrors: 1,
+    // The first machine runs the ingress of 0.3.0.
+    ...(machine === 1 ? {} : { abandoned: 4 }),
     errors: machine,
     meanMs: 10 * machine,
     longestMs: 700 * machine,
@@ -157,7 +159,7 @@ describe("a fleet of two", () => {
   test("the table sums all machines, and each problem has a hint", async () => {
     await apply({ ...ingressKey, place: { everywhere: true } });
     const listed = await out("entrance");
-    expect(listed).toMatch(/\nshop.example.org shop\/web:80 1\/1 until \S+ \(60d\) 300 2 3 17 ms 1.4 s\n/);
+    expect(listed).toMatch(/\nshop.example.org shop\/web:80 1\/1 until \S+ \(60d\) 300 2 3 17 ms 1.4 s 4\n/);
     for (const words of [
       "shop.example.org:993 shop/web:993 1/1 (1 down) served by the replica 2 ",
       "on n2 the proxy reaches no replica of shop/web for shop.example.org:993: timed out",
@@ -176,7 +178,9 @@ describe("a fleet of two", () => {
 
   test("a single name is shown per machine, however it is spelled", async () => {
     const shown = await out("entrance HTTPS://Shop.Example.org./cart?id=1 -n shop");
-    expect(shown).toMatch(/\nn1 1 until .* 100 1 1 10 ms 700 ms 5m\nn2 1 until .* 200 1 2 20 ms 1.4 s 10m\n/);
+    expect(shown).toMatch(
+      /\nn1 1 until .* 100 1 1 10 ms 700 ms - 5m\nn2 1 until .* 200 1 2 20 ms 1.4 s 4 10m\n/,
+    );
     expect(shown).toMatch(/\n0 n1 10.0.0.2:993 up n1\n0 n1 10.0.0.2:993 down: timed out\S* n2\n/);
     expect(shown).not.toContain("\u001b");
     expect(shown).not.toMatch(/blog|new\.example/);

@@ -34,6 +34,8 @@ export async function readCounters(send: (command: string) => Promise<string>): 
       requests: count("stot"),
       clientErrors: count("hrsp_4xx"),
       errors: count(isHttp ? "hrsp_5xx" : "econ"),
+      // HAProxy counts some disconnects twice, for example on a Unix socket in version 2.6.
+      ...(isHttp ? { abandoned: Math.min(count("cli_abrt"), count("stot")) } : {}),
       meanMs: count(isHttp ? "rtime" : "ctime"),
       longestMs: count(isHttp ? "rtime_max" : "ctime_max"),
     });

@@ -4,7 +4,7 @@ import type { Counters } from "../../model/ingress/status.ts";
 import { formatAge } from "../../format/duration.ts";
 import type { Certificate, NameRow } from "./overview.ts";
 
-export const counterTitles = ["Requests", "4xx", "Errors", "Mean", "Longest"] as const;
+export const counterTitles = ["Requests", "4xx", "Errors", "Mean", "Longest", "Abandoned"] as const;
 
 export function formatTarget({ kind, deployment, port, redirectTo, takenBy }: NameRow): string {
   if (takenBy !== undefined) return `nowhere (${deployment}): ${takenBy} has it`;
@@ -50,10 +50,12 @@ export function formatCertificate(
 /** Returns one cell for each of `counterTitles`. Cells with unknown values are empty. */
 export function formatCounters(counters: Counters | undefined): readonly string[] {
   if (counters === undefined) return counterTitles.map(() => "");
-  const { requests, clientErrors, errors, meanMs, longestMs } = counters;
+  const { requests, clientErrors, errors, abandoned, meanMs, longestMs } = counters;
+  // HAProxy records no time for a request that was abandoned before its response began.
+  const isUnmeasured = longestMs === 0 && requests <= (abandoned ?? 0);
   const time = (ms: number): string =>
-    requests === 0 ? "" : ms < 1_000 ? `${ms} ms` : `${(ms / 1_000).toFixed(1)} s`;
-  return [`${requests}`, `${clientErrors}`, `${errors}`, time(meanMs), time(longestMs)];
+    isUnmeasured ? "" : ms < 1_000 ? `${ms} ms` : `${(ms / 1_000).toFixed(1)} s`;
+  return [`${requests}`, `${clientErrors}`, `${errors}`, time(meanMs), time(longestMs), `${abandoned ?? ""}`];
 }
 
 /**

@@ -37,7 +37,14 @@ const statusSchema: v.GenericSchema<unknown, IngressControllerStatus> = v.object
       reserved: v.exactOptional(v.string()),
       isExclusive: v.exactOptional(v.literal(true)),
       counters: v.exactOptional(
-        v.object({ requests: count, clientErrors: count, errors: count, meanMs: count, longestMs: count }),
+        v.object({
+          requests: count,
+          clientErrors: count,
+          errors: count,
+          abandoned: v.exactOptional(count),
+          meanMs: count,
+          longestMs: count,
+        }),
       ),
     }),
   ),

@@ -250,6 +250,7 @@ function sumOf(all: readonly Counters[]): Counters | undefined {
     requests,
     clientErrors: sum((one) => one.clientErrors),
     errors: sum((one) => one.errors),
+    ...(all.some((one) => "abandoned" in one) ? { abandoned: sum((one) => one.abandoned ?? 0) } : {}),
     meanMs: requests === 0 ? 0 : Math.round(sum((one) => one.meanMs * one.requests) / requests),
     longestMs: Math.max(...all.map((one) => one.longestMs)),
   };

@@ -148,6 +148,11 @@ export interface Counters {
    */
   readonly errors: number;
   /**
+   * Requests whose client disconnected before the end of the response. Undefined for TLS passthrough, and in
+   * the ingress of 0.3.0.
+   */
+  readonly abandoned?: number;
+  /**
    * Time to a replica's first response byte: the mean of the last 1,024 requests, and the overall maximum.
    */
   readonly meanMs: number;
