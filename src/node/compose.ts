@@ -10,12 +10,22 @@ import { HostFabric, hostFabricDefaults } from "../adapters/fabrics/host/host-fa
 import { HostOverlay, hostOverlayDefaults } from "../adapters/fabrics/host/host-overlay.ts";
 import { interfacePrefix, wireguardLink } from "../adapters/fabrics/host/kernel-names.ts";
 import { HostNameServer, hostNameServerDefaults } from "../adapters/names/host-name-server.ts";
-import { OciImageStore, ociImageStoreDefaults } from "../adapters/images/oci/oci-image-store.ts";
+import {
+  OciImageStore,
+  ociImageStoreDefaults,
+  type OciImageStorePorts,
+} from "../adapters/images/oci/oci-image-store.ts";
 import { openCgroupParent } from "../adapters/runtimes/monitored/cgroups/cgroup-parent.ts";
 import { openHelperScope, type HelperScope } from "../adapters/runtimes/monitored/cgroups/helper-scope.ts";
 import { systemdDefaults } from "../adapters/runtimes/monitored/cgroups/systemd-scope.ts";
 import { ProcessGuard } from "../adapters/runtimes/guard/process-guard.ts";
 import type { PreparedMachine, PrepareOptions } from "../adapters/runtimes/vm/prepare/prepare-machine.ts";
+import { DiskSpace } from "../adapters/images/oci/disk-space.ts";
+import {
+  deleteLogArchive,
+  FileLogArchive,
+  fileLogArchiveDefaults,
+} from "../adapters/runtimes/log-archive/file-log-archive.ts";
 import { openRuntimes } from "../adapters/runtimes/open-runtimes.ts";
 import { openDisks } from "../adapters/replicated-disks/open-disks.ts";
 import { NetworkProber } from "../adapters/probers/network-prober.ts";
@@ -127,12 +137,15 @@ export async function startNode(options: NodeOptions, fleet?: PendingFleet): Pro
   );
   // Open and lock the local database first, so that two agents cannot both create an identity.
   const store = openStore(options.dataDirectory);
+  let logArchive: FileLogArchive | undefined;
   try {
     const { isFounder, ...own } = await identityFor({ dial: requestJoin, logger }, options, fleet);
     if (own.identity.viewSize !== undefined) store.excludeEarlierReleases();
     const processMetrics = new ProcessMetrics();
     const groups = await openCgroups(logger, options, shortId(own.identity.id));
+    logArchive = openLogArchive({ clock, log: logger }, options, shortId(own.identity.id));
     const agent = compose(options, {
+      logArchive,
       clock,
       logger,
       store,
@@ -184,6 +197,7 @@ export async function startNode(options: NodeOptions, fleet?: PendingFleet): Pro
       cancelReserve();
       processMetrics.close();
       await agent.close();
+      await logArchive?.close();
       await groups.close();
       if (agent.shouldForget) await forgetMembership(dataDirectory);
       logger.info("agent stopped");
@@ -197,6 +211,7 @@ export async function startNode(options: NodeOptions, fleet?: PendingFleet): Pro
       undo: () => close().then(forgetFleet),
     };
   } catch (error) {
+    await logArchive?.close();
     await store.close();
     throw startProblem(error, options);
   }
@@ -236,6 +251,7 @@ export async function forgetMembership(dataDirectory: string): Promise<void> {
   try {
     // Delete the keys last. They are how a membership is detected, so a retry after an interruption would
     // otherwise skip the remaining files.
+    await deleteLogArchive(join(dataDirectory, "containers"));
     store.removeFiles();
     deleteIdentity(dataDirectory);
   } finally {
@@ -261,6 +277,7 @@ interface Parts extends Omit<OwnIdentity, "isFounder"> {
   readonly clock: SystemClock;
   readonly logger: Logger;
   readonly store: SqliteStore;
+  readonly logArchive: FileLogArchive;
   readonly processMetrics: ProcessMetrics;
   /** Parent cgroup of all containers. */
   readonly cgroupParent: string;
@@ -284,7 +301,7 @@ function openGuard(
 
 function compose(options: NodeOptions, parts: Parts): Agent {
   const replicaRange = parseIpv4Range(options.replicaRange ?? "");
-  const { clock, logger, store, identity, seeds, processMetrics, cgroupParent } = parts;
+  const { clock, logger, store, identity, seeds, processMetrics, cgroupParent, logArchive } = parts;
   const { dataDirectory, refuseImages, refuseNamespaces, refuseAccess, refuseRuntimes } = options;
   const entropy = new SystemEntropy();
   // The transport needs the agent to answer join requests, but is created before it. `agent` is set below.
@@ -294,7 +311,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
     { clock, log: logger },
     { ...hostNameServerDefaults, holderPath: holderPathOf(dataDirectory) },
   );
-  const runtime = openRuntimes({ clock, log: logger }, { ...options, cgroupParent });
+  const runtime = openRuntimes({ clock, log: logger }, { ...options, cgroupParent, logArchiver: logArchive });
   const agent = new Agent(
     {
       transport,
@@ -303,10 +320,10 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       entropy,
       logger,
       runtime,
-      logArchive: { list: async () => [], async *read() {} },
+      logArchive,
       detectRuntimes: runtimeDetector(logger, options),
       guard: openGuard(options, parts),
-      images: imagesOf(options, { clock, entropy, log: logger, pruneDerived: () => runtime.prune() }),
+      images: imagesOf(options, parts, { entropy, pruneDerived: () => runtime.prune() }),
       ...networkOf(options, { clock, logger, names, key: shortId(identity.id) }),
       nameServer: names,
       machineNetwork,
@@ -346,7 +363,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       },
       residentBytes: () => process.memoryUsage.rss(),
       machineUsage: readMachineUsage,
-      processMetrics: () => processMetrics.families(),
+      processMetrics: () => [...processMetrics.families(), ...logArchive.metrics()],
     },
     {
       id: identity.id,
@@ -381,10 +398,27 @@ function compose(options: NodeOptions, parts: Parts): Agent {
   return agent;
 }
 
+/** The archive is below `containers`, because release 0.3.0 refuses a data directory with an unknown entry. */
+function openLogArchive(
+  ports: { readonly clock: SystemClock; readonly log: Logger },
+  options: NodeOptions,
+  node: string,
+): FileLogArchive {
+  const { imageDiskHighPercent: diskHighPercent, imageDiskLowPercent: diskLowPercent } = options;
+  const root = join(options.dataDirectory, "containers");
+  const disk = new DiskSpace(root, { diskHighPercent, diskLowPercent });
+  return new FileLogArchive(
+    { ...ports, wouldOverflow: (bytes) => disk.wouldOverflow(bytes) },
+    { ...fileLogArchiveDefaults, root, node, ageMaxMs: options.oldLogsAgeMs, bytesMax: options.oldLogsBytes },
+  );
+}
+
 function imagesOf(
   options: NodeOptions,
-  ports: ConstructorParameters<typeof OciImageStore>[0],
+  { clock, logger, logArchive }: Parts,
+  more: Pick<OciImageStorePorts, "entropy" | "pruneDerived">,
 ): OciImageStore {
+  const ports = { ...more, clock, log: logger, dropLogs: (bytes: number) => logArchive.trim(bytes) };
   return new OciImageStore(ports, {
     ...ociImageStoreDefaults,
     root: join(options.dataDirectory, "images"),

@@ -43,6 +43,9 @@ export interface NodeOptions extends NodePolicy, RuntimePaths {
   /** Disk usage at which unused images are deleted (high), and at which the deletion stops (low). */
   readonly imageDiskHighPercent: number;
   readonly imageDiskLowPercent: number;
+  /** Limits on the logs of removed containers. If either is 0, no logs are kept. */
+  readonly oldLogsAgeMs: number;
+  readonly oldLogsBytes: number;
   /** Whether this node exchanges the layers of registry images with other nodes. */
   readonly layerSharing: "on" | "off";
   /** Path of a CNI configuration list. Its plugins give each replica an additional interface. */

@@ -252,7 +252,7 @@ export interface ContainerRuntime {
    * even through an open descriptor.
    */
   rewrite(id: string, index: number, file: FileSpec): Promise<void>;
-  /** Kills any remaining processes, unmounts the file system, and deletes the container and its logs. */
+  /** Kills any remaining processes, unmounts the file system, archives the log and deletes the container. */
   remove(id: string): Promise<void>;
   /** Returns all containers in this runtime's directory, including exited ones. */
   list(): Promise<readonly ContainerStatus[]>;

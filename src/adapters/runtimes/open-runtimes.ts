@@ -6,6 +6,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { ContainerRuntime } from "../../ports/container-runtime.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { DaemonOptions } from "./daemon/daemon.ts";
+import type { LogArchiver } from "./monitored/options.ts";
 import { ociRuntime, ociRuntimeDefaults } from "./oci/oci-runtime.ts";
 import { processRuntime, processRuntimeDefaults } from "./process/process-runtime.ts";
 import { RuntimeRouter } from "./runtime-router.ts";
@@ -16,15 +17,17 @@ export interface RuntimesOptions extends RuntimePaths {
   /** The command line that starts this program. */
   readonly selfCommand: readonly string[];
   readonly cgroupParent: string;
+  readonly logArchiver: LogArchiver;
 }
 
 export function openRuntimes(
   ports: { readonly clock: Clock; readonly log: Logger },
   options: RuntimesOptions,
 ): RuntimeRouter {
-  const { dataDirectory, selfCommand, cgroupParent } = options;
+  const { dataDirectory, selfCommand, cgroupParent, logArchiver } = options;
   const shared = {
     cgroupParent,
+    logArchiver,
     reclaimCommand: [...selfCommand, "internal-reclaim"],
     copyCommand: [...selfCommand, "internal-copy"],
     bundleCommand: [...selfCommand, "internal-bundle"],

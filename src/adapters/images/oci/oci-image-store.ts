@@ -57,6 +57,8 @@ export interface OciImageStorePorts {
   readonly log: Logger;
   /** Called after layers were removed, to remove the files that runtimes derived from those layers. */
   readonly pruneDerived?: () => Promise<void>;
+  /** Drops old logs until the disk has room for `bytes` more. Called before any image is removed. */
+  readonly dropLogs?: (bytes: number) => Promise<void>;
 }
 
 export interface OciImageStoreOptions extends RegistryOptions {
@@ -153,8 +155,11 @@ export class OciImageStore implements ImageStore, ImageExchange {
     this.#registries = new RegistryProcess(ports, options.registryCommand, options);
     const stores = { index: this.#index, blobs: this.#blobs, layers: this.#layers, holds, disk, log };
     this.#sweeper = new ImageSweep({ ...ports, ...stores });
-    const freeUpSpace = (bytes: number) =>
-      this.#sweeper.freeUpSpace(bytes, this.#unused("needed"), negated(this.#unused()));
+    const freeUpSpace = async (bytes: number): Promise<void> => {
+      await ports.dropLogs?.(bytes);
+      if (await disk.wouldOverflow(bytes))
+        await this.#sweeper.freeUpSpace(bytes, this.#unused("needed"), negated(this.#unused()));
+    };
     this.#puller = new ImagePull({ ...stores, freeUpSpace, wallMs: () => ports.clock.wallMs() }, options);
     this.#exchange = new OciImageExchange(
       { ...stores, puller: this.#puller, registries: this.#registries, served: this.#served },

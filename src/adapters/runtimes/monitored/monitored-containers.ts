@@ -414,6 +414,7 @@ export class MonitoredContainers implements ContainerRuntime {
     this.#logChanges.add(id, paths.directory);
     const meta = this.#metas.read(paths);
     if (meta === undefined) return;
+    this.#options.logArchiver?.publish(paths);
     this.#rotation.add(id, { path: paths.log, limits: meta.logs });
     const volumes = join(this.#directories.volumes, meta.volumes ?? id);
     const others = this.#open().kind.diskDirectories?.(this.#container(id)) ?? [];
@@ -448,7 +449,14 @@ export class MonitoredContainers implements ContainerRuntime {
     this.#logChanges.remove(paths.directory);
     this.#rotation.remove(id);
     this.#disk.remove(id);
-    await tearDown(container, { clock: this.#ports.clock, tree, release: () => kind.release(container) });
+    const { logArchiver } = this.#options;
+    await tearDown(container, {
+      clock: this.#ports.clock,
+      tree,
+      release: () => kind.release(container),
+      keepLog: () => logArchiver?.keep(id, paths),
+    });
+    void logArchiver?.trim();
     endAbandonedFreeze(this.#freezeTarget(id));
     this.#metas.forget(paths);
     await removeUnusedVolumes(this.#directories, this.#metas);

@@ -1,7 +1,20 @@
 /** The ports, options and defaults of `MonitoredContainers`. */
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
+import type { BundlePaths } from "./bundle/layout.ts";
 import type { ContainerKind, HostState } from "./container-kind.ts";
+
+export type LogPaths = Pick<BundlePaths, "meta" | "log">;
+
+/** Receives the containers' logs. No method fails, because a log must not prevent a start or a removal. */
+export interface LogArchiver {
+  /** Makes a container's log visible to log collectors. */
+  publish(paths: LogPaths): void;
+  /** Archives a log. Call after the last write, and before the files are removed. */
+  keep(id: string, paths: LogPaths): void;
+  /** Applies the limits. Call after the files are removed, because their space is in use until then. */
+  trim(): Promise<void>;
+}
 
 export interface MonitoredContainersPorts {
   readonly clock: Clock;
@@ -16,6 +29,8 @@ export interface MonitoredContainersPorts {
 export interface MonitoredContainersOptions {
   /** A directory used only by this runtime. */
   readonly root: string;
+  /** Without an archiver, a log is deleted with its container. */
+  readonly logArchiver?: LogArchiver;
   readonly conmonPath: string;
   /** The parent cgroup of the containers, such as `/muster/1a2b3c4d`. */
   readonly cgroupParent: string;

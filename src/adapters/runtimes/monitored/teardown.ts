@@ -37,12 +37,14 @@ export interface TeardownPorts {
   readonly tree: CgroupTree;
   /** Releases the resources outside the bundle directory. */
   readonly release: () => Promise<void>;
+  /** Called just before the bundle directory is removed. */
+  readonly keepLog: () => void;
 }
 
 /** Removes the container completely. Rejects if a process does not die or a directory cannot be removed. */
 export async function tearDown(
   container: MonitoredContainer,
-  { clock, tree, release }: TeardownPorts,
+  { clock, tree, release, keepLog }: TeardownPorts,
 ): Promise<void> {
   const { id, paths, cgroup } = container;
   const pid = readPid(paths.pid);
@@ -60,6 +62,7 @@ export async function tearDown(
   if (!(await waitUntil(clock, () => removeCgroup(tree, cgroup))))
     throw new Error(`cannot remove the cgroup of container ${id}: the cgroup is still in use`);
   await rm(paths.exit, { force: true });
+  keepLog();
   await rm(paths.directory, { recursive: true, force: true });
 }
 

@@ -12,7 +12,7 @@ import { checkDocument } from "../../../manifest/validation/errors.ts";
 import { listOf, parsedText } from "../../../manifest/schemas/text-schemas.ts";
 import { nearest } from "../../../manifest/validation/nearest.ts";
 import { parseName, parsePortNumber } from "../../../manifest/values/fields.ts";
-import { parseCpu, parseMemory, parseDisk } from "../../../manifest/values/quantity.ts";
+import { parseCpu, parseMemory, parseDisk, parseDuration } from "../../../manifest/values/quantity.ts";
 import type { Fault } from "../../../manifest/yaml/source.ts";
 import {
   defaultPort,
@@ -216,6 +216,14 @@ const entries = {
   }),
   imageDiskHigh: scalarSetting("a percentage", parsePercent),
   imageDiskLow: scalarSetting("a percentage", parsePercent),
+  oldLogsAge: scalarSetting("a duration such as 7d", parseDuration, {
+    flag: "--old-logs-age <time>",
+    help: "how long to keep the logs of removed containers (default: 7d)",
+  }),
+  oldLogsSize: scalarSetting("an amount of disk space such as 1Gi", parseDisk, {
+    flag: "--old-logs-size <amount>",
+    help: "disk space for the logs of removed containers; 0 keeps none (default: 1Gi)",
+  }),
   layerSharing: scalarSetting("on or off", parseLayerSharing, {
     flag: "--layer-sharing <mode>",
     help: "download large image layers from other machines, and serve them (default: on)",

@@ -6,6 +6,7 @@ import { hostname } from "node:os";
 import { join } from "node:path";
 import { formatBytes } from "../../../format/bytes.ts";
 import { formatCpu } from "../../../format/cpu.ts";
+import { formatDuration } from "../../../format/duration.ts";
 import { formatIpv4Range } from "../../../model/network/ipv4-range.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -46,6 +47,8 @@ const defaults = () =>
     registryMirrors: [],
     imageDiskHigh: 95,
     imageDiskLow: 85,
+    oldLogsAge: 7 * 24 * 3_600_000,
+    oldLogsSize: 1024 ** 3,
     layerSharing: "on",
     // A lab machine has a private /run, so these defaults never reach the daemons of the lab's host.
     containerdSocket: "/run/containerd/containerd.sock",
@@ -125,6 +128,8 @@ export function nodeOptions(config: UpConfig, dataDirectory: string): NodeOption
     disk,
     imageDiskHigh,
     imageDiskLow,
+    oldLogsAge,
+    oldLogsSize,
     apiPort: _apiPort,
     peopleDir: _peopleDir,
     transport: _transport,
@@ -146,6 +151,8 @@ export function nodeOptions(config: UpConfig, dataDirectory: string): NodeOption
     registryMirrors: mirrorsOf(config),
     imageDiskHighPercent: imageDiskHigh,
     imageDiskLowPercent: imageDiskLow,
+    oldLogsAgeMs: oldLogsAge,
+    oldLogsBytes: oldLogsSize,
     version,
     commit,
   };
@@ -222,6 +229,8 @@ function formatValue(setting: SettingName, config: UpConfig): string {
   if (setting === "cpu" && config.cpu !== undefined) return formatCpu(config.cpu);
   if (setting === "memory" && config.memory !== undefined) return formatBytes(config.memory);
   if (setting === "disk" && config.disk !== undefined) return formatBytes(config.disk);
+  if (setting === "oldLogsSize" && config.oldLogsSize !== undefined) return formatBytes(config.oldLogsSize);
+  if (setting === "oldLogsAge" && config.oldLogsAge !== undefined) return formatDuration(config.oldLogsAge);
   if (value === undefined) return "";
   return Array.isArray(value) ? value.join(",") : String(value);
 }

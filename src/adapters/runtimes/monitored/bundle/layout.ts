@@ -152,7 +152,7 @@ export function createBundle(
  * Reads `meta.json`, ignoring unknown fields. Returns undefined if the file is missing or was truncated by a
  * crash.
  */
-export function readMeta(paths: BundlePaths): BundleMeta | undefined {
+export function readMeta(paths: Pick<BundlePaths, "meta">): BundleMeta | undefined {
   const text = readIfExists(paths.meta);
   if (text === undefined) return undefined;
   try {

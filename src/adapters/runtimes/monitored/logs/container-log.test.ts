@@ -3,7 +3,8 @@ import { appendFileSync, mkdtempSync, renameSync, rmSync, utimesSync, writeFileS
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { readContainerLog } from "./container-log.ts";
-import { keptPath, numberedPath } from "./log-files.ts";
+import { keptPath, numberedPath, openLog } from "./log-files.ts";
+import { LogLineReader } from "./log-line.ts";
 
 let directory: string;
 let log: string;
@@ -23,7 +24,7 @@ function write(path: string, ...texts: readonly string[]): void {
 /** Reads the log, running `meanwhile` after the first line, and returns the lines' text. */
 async function textsOver(
   meanwhile: () => void,
-  range: { readonly tail?: number } = {},
+  range: { readonly tail?: number; readonly sinceMs?: number } = {},
 ): Promise<readonly string[]> {
   const texts: string[] = [];
   for await (const { text } of readContainerLog(log, {
@@ -109,4 +110,36 @@ test("follow receives a line written right after the previous one was read", asy
     setImmediate(() => appendFileSync(log, recordsOf(String(texts.length + 1))));
   }
   expect(texts).toEqual(Array.from({ length: 50 }, (_, index) => String(index + 1)));
+});
+
+const recordAt = (atMs: number, tag: string, text: string): string =>
+  `${new Date(atMs).toISOString().replace("Z", "000000+00:00")} stdout ${tag} ${text}\n`;
+
+test("since and tail select the right lines of a large file with equal times, split lines and damage", async () => {
+  const lines = Array.from({ length: 3_000 }, (_, index) => ({
+    atMs: 1 + Math.floor(index / 300),
+    start: index % 97 === 0 ? "x".repeat(8_192) : "",
+    end: String(index),
+  }));
+  const records = lines.map(
+    ({ atMs, start, end }) => (start === "" ? "" : recordAt(atMs, "P", start)) + recordAt(atMs, "F", end),
+  );
+  writeFileSync(log, records.toSpliced(700, 0, `${"\0".repeat(40_000)}\n`).join(""));
+  for (const sinceMs of [0, 2, 3, 4, 7, 10, 11])
+    for (const tail of [1, 90, 1_500, 5_000]) {
+      const expected = lines.filter(({ atMs }) => atMs >= sinceMs).slice(-tail);
+      expect(await textsOver(() => {}, { sinceMs, tail })).toEqual(
+        expected.map(({ start, end }) => start + end),
+      );
+    }
+});
+
+test("a seek to a time skips nearly all earlier lines", () => {
+  writeFileSync(log, recordAt(1, "F", "old").repeat(20_000) + recordAt(2, "F", "new"));
+  const file = openLog(log, new LogLineReader());
+  file?.goToTime(2);
+  const lines = [...(file?.lines() ?? [])];
+  file?.close();
+  expect(lines.at(-1)?.text).toBe("new");
+  expect(lines.length).toBeLessThan(400);
 });

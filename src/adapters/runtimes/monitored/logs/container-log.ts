@@ -4,13 +4,11 @@ import { dirname, join } from "node:path";
 import type { LogLine } from "../../../../model/container/log-line.ts";
 import type { LogReadOptions } from "../../../../ports/container-runtime.ts";
 import { watchDirectory } from "../watchers/watch-directory.ts";
-import { keptPath, logFiles, openLog, type LogFile, type OpenLog } from "./log-files.ts";
+import { keptPath, logFiles, openLog, tickMs, type LogFile, type OpenLog } from "./log-files.ts";
 import { LogLineReader } from "./log-line.ts";
 
 /** The file that conmon creates next to the log after its last write. */
 const exitName = "exit";
-/** An mtime has the resolution of a kernel tick, so a file can seem this much older than its last line. */
-const tickMs = 10;
 
 export async function* readContainerLog(path: string, options: LogReadOptions): AsyncIterable<LogLine> {
   if (options.follow) {
@@ -82,6 +80,7 @@ class LogReader {
     const isWanted = ({ modifiedMs }: LogFile, index: number): boolean =>
       modifiedMs + tickMs >= sinceMs || index === files.length - 1;
     this.#later = files.filter(isWanted).flatMap((file) => this.#find(file) ?? []);
+    if (sinceMs > 0) this.#later[0]?.goToTime(sinceMs);
     if (tail !== undefined) this.#skipTo(tail);
     for (let next = this.#later.shift(); next !== undefined; next = this.#later.shift()) {
       this.#open?.close();

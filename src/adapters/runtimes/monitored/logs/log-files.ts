@@ -7,9 +7,13 @@ import { fstatSync, openSync, readSync, closeSync, readdirSync, statSync } from 
 import { basename, dirname } from "node:path";
 import { isErrno } from "../../../../linux/files.ts";
 import type { LogLine } from "../../../../model/container/log-line.ts";
-import type { LogLineReader } from "./log-line.ts";
+import { headBytesMax, recordTime, type LogLineReader } from "./log-line.ts";
 
 const chunkBytes = 64 * 1024;
+/** Longer than a record, which has at most 8 KiB of output. */
+const probeBytes = 16 * 1024;
+/** An mtime has the resolution of a kernel tick, so a file can seem this much older than its last line. */
+export const tickMs = 10;
 const newline = 10;
 /** A record is `<35-character timestamp> stdout F text`. The tag F ends a line, and P marks a partial one. */
 const tagOffset = 43;
@@ -28,6 +32,7 @@ export interface LogFile {
   readonly path: string;
   readonly inode: number;
   readonly modifiedMs: number;
+  readonly bytes: number;
 }
 
 /** Lists the log files, oldest first and once per inode. `path` is the current file. */
@@ -36,7 +41,7 @@ export function logFiles(path: string): LogFile[] {
   for (const name of [...namesOf(path), path]) {
     const stat = statSync(name, { throwIfNoEntry: false });
     if (stat === undefined) continue;
-    const file = { path: name, inode: stat.ino, modifiedMs: stat.mtimeMs };
+    const file = { path: name, inode: stat.ino, modifiedMs: stat.mtimeMs, bytes: stat.size };
     // A file with two names is listed at the position of the newer name.
     files.delete(file.inode);
     files.set(file.inode, file);
@@ -71,6 +76,10 @@ export interface OpenLog {
    * `isNewest`, a trailing partial line counts as a line.
    */
   goToLast(count: number, isNewest: boolean): number;
+  /** Seeks to a record shortly before `atMs`. `goToLast` then ignores the lines before that record. */
+  goToTime(atMs: number): void;
+  /** Returns the time of the first record, or undefined if that record is damaged. */
+  firstMs(): number | undefined;
   modifiedMs(): number;
   close(): void;
 }
@@ -105,53 +114,75 @@ export function openLog(path: string, reader: LogLineReader): OpenLog | undefine
     bytes: size,
     lines,
     goToLast: (count, isNewest) => {
-      const { start, found } = lastLines(fd, size, { count, isNewest });
+      const { start, found } = lastLines(fd, size, { start: position, count, isNewest });
       position = start;
       return found;
     },
+    goToTime: (atMs) => {
+      position = offsetBefore(fd, size, atMs);
+    },
+    firstMs: () => recordTime(readRange(fd, 0, headBytesMax), 0),
     modifiedMs: () => fstatSync(fd).mtimeMs,
     close: () => closeSync(fd),
   };
 }
 
-function lastLines(
-  fd: number,
-  size: number,
-  { count, isNewest }: { readonly count: number; readonly isNewest: boolean },
-): { readonly start: number; readonly found: number } {
-  if (count === 0) return { start: size, found: 0 };
-  for (let window = chunkBytes; ; window *= 4) {
-    const from = Math.max(0, size - window);
-    const data = Buffer.alloc(size - from);
-    const bytes = readSync(fd, data, 0, data.length, from);
-    const result = scanBack(data.subarray(0, bytes), count, { isCut: from > 0, isNewest });
-    if (result.isSure || from === 0) return { start: from + result.start, found: result.found };
-  }
+function readRange(fd: number, start: number, end: number): Buffer {
+  const data = Buffer.allocUnsafe(end - start);
+  return data.subarray(0, readSync(fd, data, 0, data.length, start));
 }
 
 /**
- * Scans backwards for `count` lines. `isSure` is true if `data` also contains the end of the line before
- * them, which proves that the earliest line found is complete.
+ * Returns the offset of a record shortly before `atMs`, or 0, by binary search. A malformed record counts as
+ * a later one, so that damage makes the caller read more and not less.
  */
-function scanBack(
-  data: Buffer,
-  count: number,
-  { isCut, isNewest }: { readonly isCut: boolean; readonly isNewest: boolean },
-): { readonly start: number; readonly found: number; readonly isSure: boolean } {
-  let end = data.lastIndexOf(newline);
-  const lastTag = data[data.lastIndexOf(newline, end - 1) + 1 + tagOffset];
-  // Output without a trailing newline also counts as a line.
-  let found = isNewest && lastTag === partTag ? 1 : 0;
-  while (end > 0) {
-    const before = data.lastIndexOf(newline, end - 1);
-    if (before === -1 && isCut) break;
-    if (data[before + 1 + tagOffset] === fullTag) {
-      if (found === count) return { start: end + 1, found, isSure: true };
-      found += 1;
-    }
-    end = before;
+function offsetBefore(fd: number, size: number, atMs: number): number {
+  let [low, high] = [0, size];
+  while (high - low > probeBytes) {
+    const middle = Math.floor((low + high) / 2);
+    const data = readRange(fd, middle, Math.min(size, middle + probeBytes));
+    const start = data.indexOf(newline) + 1;
+    if (start > 0 && (recordTime(data, start) ?? Infinity) < atMs) low = middle + start;
+    else high = middle;
   }
-  return { start: 0, found, isSure: false };
+  return low;
+}
+
+/** Yields the tag and the end offset of each complete record between two offsets, last first. */
+function* recordsBackwards(
+  fd: number,
+  start: number,
+  size: number,
+): Iterable<readonly [number | undefined, number]> {
+  let end: number | undefined;
+  for (let to = size; to > start; to -= chunkBytes) {
+    const from = Math.max(start, to - chunkBytes);
+    const data = readRange(fd, from, to + tagOffset + 1);
+    for (let at = to - from; at > 0;) {
+      at = data.lastIndexOf(newline, at - 1);
+      if (at === -1) break;
+      if (end !== undefined) yield [data[at + 1 + tagOffset], end];
+      end = from + at + 1;
+    }
+    if (from === start && end !== undefined) yield [data[tagOffset], end];
+  }
+}
+
+function lastLines(
+  fd: number,
+  size: number,
+  { start, count, isNewest }: { readonly start: number; readonly count: number; readonly isNewest: boolean },
+): { readonly start: number; readonly found: number } {
+  if (count === 0) return { start: size, found: 0 };
+  let found: number | undefined;
+  for (const [tag, end] of recordsBackwards(fd, start, size)) {
+    // Output without a trailing newline also counts as a line.
+    found ??= isNewest && tag === partTag ? 1 : 0;
+    if (tag !== fullTag) continue;
+    if (found === count) return { start: end, found };
+    found += 1;
+  }
+  return { start, found: found ?? 0 };
 }
 
 function openIfExists(path: string): number | undefined {

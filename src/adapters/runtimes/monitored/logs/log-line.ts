@@ -13,7 +13,7 @@ interface Pending {
 
 const record = /^(\S+) (stdout|stderr) ([FP])(?: |$)/;
 /** Upper bound on the length of a record's header. */
-const headBytesMax = 64;
+export const headBytesMax = 64;
 
 /** Reassembles lines from partial records. Use one instance per read of a log. */
 export class LogLineReader {
@@ -85,6 +85,12 @@ export function unfinishedStreams(
     if (tag === "F") open.delete(stream);
   }
   return [...open].map(([stream, time]) => ({ stream, time }));
+}
+
+/** Returns the time of the record that starts at `offset`, or undefined if the record is malformed. */
+export function recordTime(bytes: Buffer, offset: number): number | undefined {
+  const atMs = parseTime(record.exec(bytes.toString("latin1", offset, offset + headBytesMax))?.[1] ?? "");
+  return Number.isNaN(atMs) ? undefined : atMs;
 }
 
 /** Parses an RFC 3339 time, truncated to the milliseconds that `Date.parse` reliably accepts. */
