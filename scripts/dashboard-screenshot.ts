@@ -51,7 +51,7 @@ try {
   page.setDefaultTimeout(120_000);
   await fleet.lab("kill", dying);
   await page.getByText("volume forget").first().waitFor();
-  await page.getByRole("heading", { name: "Two of six deployments need attention." }).waitFor();
+  await page.getByText("Two of six deployments need attention.").last().waitFor();
   await page.locator("tr", { hasText: "worker" }).getByText("4/4").waitFor();
   // Wait at least ten seconds after the power loss, so that the usage figures come from the rescheduled
   // replicas.

@@ -84,7 +84,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     const file = join(fleet.directory, "page.yaml");
     await Bun.write(file, documents.map((one) => JSON.stringify(one)).join("\n---\n"));
     await fleet.text("n1", "apply", "-f", file);
-    await shows(page.locator("h1"), "Two of three deployments need attention.");
+    await shows(page.locator("h1 + p"), "Two of three deployments need attention.");
     await page.getByRole("img", { name: "n1: replica 0 running" }).waitFor();
     await shows(page.locator("header [aria-live=polite]"), "Two of three deployments need attention.");
     await isAccessible();

@@ -227,7 +227,7 @@ describe("a fleet of two", () => {
     expect(narrow.join("\n")).toMatch(/\n! shop.example.org +300 +2 +3 +17 ms +1.4 s/);
     const lines = new ChangeReporter().changes(fleet).join("\n");
     expect(lines).toContain("shop.example.org routes to shop/web:80; its certificate expires on");
-    expect(lines).toContain("blog/web needs attention: shop.example.org is not routed to blog/web");
+    expect(lines).toContain("blog/web is down: shop.example.org is not routed to blog/web");
     expect(screen + lines).not.toContain("\u001b");
     expect(new ChangeReporter().changes(await watched(isRead, "blog")).join("\n")).toContain(
       "The ingress needs attention: on n1",

@@ -14,7 +14,8 @@ import {
 } from "../../../format/deployment-status.ts";
 import { joined } from "../../../format/counting.ts";
 import type { DeploymentName, NodeId, PromiseId } from "../../../model/ids.ts";
-import { problemsOfWatched, type DiagnosisContext } from "../../../model/problems/diagnosis.ts";
+import { formatBlocked } from "../../../format/health.ts";
+import { needsAttention, type Health, type RatedDeployment } from "../../../model/problems/health.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import type { ContainerRate } from "../../../model/usage/usage-rates.ts";
 import type { NodeView, ReplicaView } from "../../../model/views.ts";
@@ -51,6 +52,7 @@ export interface DeploymentRow extends ResourceUsage {
   readonly is: WatchedDeployment | undefined;
   /** Whether no leader has confirmed the state, so the row shows the last known values. */
   readonly isUnsure: boolean;
+  readonly health: Health;
   /** Whether the deployment has a problem, as opposed to a change in progress. */
   readonly needsAttention: boolean;
   /** The kind of action that the deployment's most severe problem needs. Undefined if it has no problem. */
@@ -92,7 +94,7 @@ export interface DeploymentRow extends ResourceUsage {
 }
 
 export interface ProblemRow {
-  readonly kind: DeploymentProblem["kind"] | `entrance-${IngressProblem["kind"]}`;
+  readonly kind: DeploymentProblem["kind"] | "blocked" | `entrance-${IngressProblem["kind"]}`;
   /** The ID of a problem that a program reports. */
   readonly id?: string;
   readonly needs: Need;
@@ -147,14 +149,18 @@ export interface Cell {
   readonly words: string;
 }
 
-export interface RowContext extends DiagnosisContext {
+export interface RowContext {
+  readonly nowMs: number;
   readonly state: DashboardState;
   readonly machines: readonly NodeView[];
   /** The usage rates of this deployment's containers. */
   readonly rates: readonly ContainerRate[];
 }
 
-export function deploymentRow(name: DeploymentName, context: RowContext): DeploymentRow {
+export function deploymentRow(
+  { name, problems, health }: RatedDeployment,
+  context: RowContext,
+): DeploymentRow {
   const { state } = context;
   const is = state.deployments.get(name);
   const [namespace = "", own = ""] = name.split("/");
@@ -163,11 +169,20 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
   const shortName = sanitize(namespace === "default" ? own : name);
   const label = volume === undefined ? shortName : withVolumeNames(shortName);
   const isUnsure = state.unsure.has(name);
-  const problems: readonly DeploymentProblem[] =
-    is === undefined
-      ? [{ kind: "no-member", needs: "attention", helps: [{ kind: "recover", deployment: name }] }]
-      : problemsOfWatched(is, isUnsure ? "member" : "steward", context);
-  const need = needs.findLast((one) => problems.some((problem) => problem.needs === one));
+  const blocked = formatBlocked(health);
+  const blockers: readonly ProblemRow[] =
+    blocked === undefined
+      ? []
+      : [
+          {
+            kind: "blocked",
+            needs: needsAttention(health.severity) ? "attention" : "time",
+            what: blocked,
+            next: "",
+            helps: [],
+          },
+        ];
+  const need = needs.findLast((one) => [...blockers, ...problems].some((problem) => problem.needs === one));
   const replicas = (volume === undefined ? (is?.replicas ?? []) : []).map((one) =>
     replicaRow(one, { deployment: name, label }, problems, context),
   );
@@ -187,31 +202,38 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
     name,
     key,
     label,
-    application: state.applications[name],
+    application:
+      state.applications[name] ??
+      (is?.application === undefined ? undefined : { name: is.application, kind: "files" }),
     volume,
     is,
     isUnsure,
-    needsAttention: need !== undefined && need !== "time",
+    health,
+    needsAttention: needsAttention(health.severity),
     needs: need,
     runs: volume === undefined ? formatRuns(is) : "",
     sleep: isUnsure ? undefined : sleepStateOf(is?.replicas ?? []),
     job: is?.job === undefined ? undefined : jobRow(is.job, context.nowMs),
-    status: sanitize(
-      formatStatus(
-        is ?? { ...key, desired: 0, running: 0, replicas: [] },
-        problems,
-        context.nowMs,
-        formatPlainSymptom,
+    status:
+      blocked ??
+      sanitize(
+        formatStatus(
+          is ?? { ...key, desired: 0, running: 0, replicas: [] },
+          problems,
+          context.nowMs,
+          formatPlainSymptom,
+        ),
       ),
+    problems: blockers.concat(
+      details(problems, formatPlainSymptom).map(({ problem, what }) => ({
+        ...(problem.kind === "reported" ? { id: problem.id } : {}),
+        kind: problem.kind,
+        needs: problem.needs,
+        what: sanitize(wordedFor(own, what)),
+        next: sanitize(formatProblem(key, problem).next),
+        helps: hintsOf(problem),
+      })),
     ),
-    problems: details(problems, formatPlainSymptom).map(({ problem, what }) => ({
-      ...(problem.kind === "reported" ? { id: problem.id } : {}),
-      kind: problem.kind,
-      needs: problem.needs,
-      what: sanitize(wordedFor(own, what)),
-      next: sanitize(formatProblem(key, problem).next),
-      helps: hintsOf(problem),
-    })),
     images: volume === undefined ? (is?.images ?? []).map(sanitize) : [],
     ports: is === undefined ? [] : formatPublishedPorts(is.ports, is.replicas).map(sanitize),
     names: [],
@@ -251,6 +273,12 @@ export function mountedVolumes({ is, volume }: DeploymentRow): readonly string[]
   return is === undefined || volume !== undefined
     ? []
     : [...is.outline.dataVolumes, ...(is.outline.heldVolumes ?? [])];
+}
+
+/** Omits changes in progress, unless the deployment has nothing else to show, as when it waits for a dependency. */
+export function seriousProblemsOf({ problems }: DeploymentRow): readonly ProblemRow[] {
+  const serious = problems.filter((one) => one.needs !== "time");
+  return serious.length > 0 ? serious : problems;
 }
 
 /** Formats a count such as `3 deployments and 1 volume`. */

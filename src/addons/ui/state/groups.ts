@@ -1,7 +1,10 @@
 /** Groups deployments by namespace and application. */
+import { formatServing } from "../../../format/health.ts";
+import { worstOf } from "../../../model/problems/health.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import type { Application } from "./dashboard-state.ts";
 import { type DeploymentRow, countRows } from "./deployment-row.ts";
+import type { HealthViewModel, Statement } from "./health.ts";
 
 export interface Group {
   readonly key: string;
@@ -37,7 +40,17 @@ export function formatGroupName({ namespace, application }: Group): string {
   return sanitize(application === undefined ? namespace : `${namespace} / ${application.name}`);
 }
 
-export function formatGroupHealth(group: Group): string {
+/** Says whether the whole application serves, even if a filter hides some of its rows. */
+export function groupHealth(group: Group, applications: HealthViewModel["applications"]): Statement {
+  const health = applications.find(
+    ({ namespace, application }) => namespace === group.namespace && application === group.application?.name,
+  );
+  return health === undefined || health.serving === "idle"
+    ? { text: formatCounts(group), severity: worstOf(group.rows.map((row) => row.health.severity)) }
+    : { text: formatServing(health), severity: health.severity };
+}
+
+function formatCounts(group: Group): string {
   const troubled = group.rows.filter(({ needsAttention }) => needsAttention);
   if (troubled.some(({ volume }) => volume !== undefined))
     return `${countRows(troubled)} ${troubled.length === 1 ? "needs" : "need"} attention`;

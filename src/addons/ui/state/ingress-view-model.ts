@@ -11,6 +11,7 @@ import {
 } from "../../../client/ingress/overview.ts";
 import { ingressProblems, type IngressProblem } from "../../../client/ingress/problems.ts";
 import { ingressName } from "../../../model/ingress/status.ts";
+import { worstOf, type Health } from "../../../model/problems/health.ts";
 import type { WatchedDeployment } from "../../../model/watch/stream.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { DeploymentRow, ProblemRow } from "./deployment-row.ts";
@@ -65,11 +66,33 @@ export function withIngress(
     const more = problemRows(problems.get(row.name) ?? []);
     if (more.length === 0) return named;
     const parts = more.map(({ what }) => what);
+    const health = healthOf(named);
     if (row.needsAttention)
-      return { ...named, problems: [...row.problems, ...more], status: [row.status, ...parts].join("; ") };
+      return {
+        ...named,
+        health,
+        problems: [...row.problems, ...more],
+        status: [row.status, ...parts].join("; "),
+      };
     const all = [...more, ...row.problems];
-    return { ...named, needsAttention: true, needs: "attention", problems: all, status: parts.join("; ") };
+    return {
+      ...named,
+      health,
+      needsAttention: true,
+      needs: "attention",
+      problems: all,
+      status: parts.join("; "),
+    };
   });
+}
+
+/** A deployment is down if it publishes no port, and other deployments have taken all its hosts. */
+function healthOf({ name, health, names, ports }: DeploymentRow): Health {
+  const cause = { kind: "deployment", name } as const;
+  const isUnrouted = names.length > 0 && names.every(({ takenBy }) => takenBy !== undefined);
+  return isUnrouted && ports.length === 0 && health.serving === "yes"
+    ? { severity: "down", serving: "no", cause }
+    : { cause, ...health, severity: worstOf([health.severity, "at-risk"]) };
 }
 
 /** Returns one row per kind of problem, which shows the first problem and counts the others. */

@@ -136,7 +136,8 @@ test("after a node is lost, the view model agrees with ps and contains no secret
     );
 
     state.apply({ synced: true, unsure: ["default/web"] });
-    expect(viewModelOf(state, 0).rows[1]).toMatchObject({
+    expect(viewModelOf(state, 0).rows[0]).toMatchObject({
+      health: { severity: "unknown" },
       needsAttention: true,
       leader: undefined,
       status: "no leader responds; last known: healthy",

@@ -24,14 +24,18 @@ import { formatNodeRuntimes } from "../../../format/runtimes.ts";
 import { formatOutages } from "../../../format/outages.ts";
 import { stopsWithout } from "../../../model/problems/critical-nodes.ts";
 import { formatNodeStatus } from "../../../format/node-status.ts";
+import { formatNodeWarning, type NodeWarningText } from "../../../format/resource-warnings.ts";
+import { problemsOfWatched } from "../../../model/problems/diagnosis.ts";
+import { rateDeployments, severities, type HealthInput } from "../../../model/problems/health.ts";
+import { capitalized, healthViewModel, type HealthViewModel } from "./health.ts";
 
-export interface FleetViewModel {
+export interface FleetViewModel extends HealthViewModel {
   readonly isSynced: boolean;
   /** The name of the node that the dashboard is connected to. */
   readonly connectedNode: string | undefined;
   /** The current time on the connected node's clock. */
   readonly nowMs: number;
-  /** A summary such as `Three of seven deployments need attention.` */
+  /** A summary such as `Three of seven deployments need attention.` The dashboards show it after `serving`. */
   readonly headline: string;
   /** A summary such as `11 replicas run on 2 nodes`. */
   readonly runningText: string;
@@ -39,7 +43,7 @@ export interface FleetViewModel {
   readonly unresponsiveText: string;
   /** Whether the headline names a store with too few voters. */
   readonly hasStoreProblem: boolean;
-  /** The deployments that need attention, followed by the others. Both groups are sorted by label, with volumes last. */
+  /** The deployments that need attention, most severe first, and then the others. Ties are sorted by label, with volumes last. */
   readonly rows: readonly DeploymentRow[];
   /** The number of leading rows that need attention. */
   readonly attentionCount: number;
@@ -70,6 +74,8 @@ export interface NodeRow extends ResourceUsage {
   readonly relays: string;
   /** Such as `unreliable: 2 outages, rebooted 5m ago`. Empty for a node without recent outages. */
   readonly outages: string;
+  /** Empty for a node that does not respond, because its last warnings may be outdated. */
+  readonly warnings: readonly NodeWarningText[];
   readonly version: string;
   readonly labels: readonly string[];
   readonly capacity: Resources;
@@ -106,15 +112,28 @@ export function viewModelOf(state: DashboardState, localNowMs: number): FleetVie
     .toSorted((a, b) => byName(a.name, b.name));
   const others = [...state.deployments.values()].filter(({ awaits }) => awaits !== undefined);
   const rates = Map.groupBy(state.rates?.containers ?? [], (one) => deploymentName(one));
-  const plain = [...new Set([...state.deployments.keys(), ...state.unsure])]
+  const inputs = [...new Set([...state.deployments.keys(), ...state.unsure])]
     .filter((name) => state.deployments.get(name)?.status !== "deleted")
-    .map((name) =>
-      deploymentRow(name, { state, machines: nodes, nowMs, network, others, rates: rates.get(name) ?? [] }),
-    );
+    .map((name): HealthInput => {
+      const view = state.deployments.get(name);
+      const source = state.unsure.has(name) ? "member" : "steward";
+      return {
+        name,
+        view,
+        problems:
+          view === undefined
+            ? [{ kind: "no-member", needs: "attention", helps: [{ kind: "recover", deployment: name }] }]
+            : problemsOfWatched(view, source, { nowMs, network, others }),
+      };
+    });
+  const rated = rateDeployments(inputs, [...state.nodes.values()]);
+  const plain = [...rated.values()].map((one) =>
+    deploymentRow(one, { state, machines: nodes, nowMs, rates: rates.get(one.name) ?? [] }),
+  );
   const ingress = ingressViewModel(state, nowMs);
   const rows = withIngress(plain, ingress).toSorted(
     (a, b) =>
-      Number(b.needsAttention) - Number(a.needsAttention) ||
+      urgencyOf(b) - urgencyOf(a) ||
       Number(a.volume !== undefined) - Number(b.volume !== undefined) ||
       byName(a.label, b.label),
   );
@@ -131,6 +150,7 @@ export function viewModelOf(state: DashboardState, localNowMs: number): FleetVie
   const storeProblem = formatMissingVoters(state.stores);
   const storeText = storeProblem === undefined ? "" : `${capitalized(sanitize(storeProblem))}. `;
   return {
+    ...healthViewModel(isSynced ? rows : [], rated),
     isSynced,
     hasStoreProblem: storeProblem !== undefined,
     connectedNode: connectedNode === undefined ? undefined : sanitize(connectedNode),
@@ -150,8 +170,8 @@ export function viewModelOf(state: DashboardState, localNowMs: number): FleetVie
   };
 }
 
-function capitalized(text: string): string {
-  return text.charAt(0).toUpperCase() + text.slice(1);
+function urgencyOf({ needsAttention, health }: DeploymentRow): number {
+  return needsAttention ? severities.indexOf(health.severity) : 0;
 }
 
 const numerals = ["one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten"];
@@ -206,6 +226,10 @@ export function nodeRow(
     note: status === "dead" && heardMs !== undefined ? `last seen ${formatAge(nowMs - heardMs)} ago` : "",
     runtimes: sanitize(formatNodeRuntimes(is)),
     outages: formatOutages(is, nowMs),
+    warnings: (isUnresponsive ? [] : (is.warnings ?? [])).map((warning) => {
+      const { brief, what, next } = formatNodeWarning(name, warning);
+      return { brief: sanitize(brief), what: sanitize(what).replace(/^the /, "The "), next: sanitize(next) };
+    }),
     relays: sanitize(formatRelays(is)),
     zone: sanitize(is.zone ?? ""),
     version: sanitize(is.version),

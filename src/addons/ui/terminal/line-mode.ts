@@ -5,11 +5,12 @@
 import { formatDay, formatTarget } from "../../../client/ingress/cells.ts";
 import type { NameRow } from "../../../client/ingress/overview.ts";
 import { formatElapsed } from "../../../format/duration.ts";
+import { formatSeverity } from "../../../format/health.ts";
 import { formatRunResult } from "../../../format/job-status.ts";
 import { hasFailed } from "../../../model/jobs/job-problems.ts";
 import type { JobView } from "../../../model/jobs/job.ts";
 import { sanitize } from "../../../model/sanitize.ts";
-import { type DeploymentRow, mountedVolumes } from "../state/deployment-row.ts";
+import { type DeploymentRow, mountedVolumes, seriousProblemsOf } from "../state/deployment-row.ts";
 import { formatTimeOfDay } from "./format-time.ts";
 import { formatApplication, type Fleet } from "./state.ts";
 import { FleetWatcher, type WatchOptions } from "./fleet-watcher.ts";
@@ -88,7 +89,7 @@ function factsOf(fleet: Fleet): ReadonlyMap<string, Fact> {
   const { viewModel, stories, aimed: withTarget } = fleet;
   const plain = (text: string): Fact => ({ key: text, text });
   const facts = new Map([
-    ["headline", plain(viewModel.headline)],
+    ["headline", plain([...viewModel.serving.map(({ text }) => text), viewModel.headline].join(" "))],
     ["answering", plain(`Connected to ${viewModel.connectedNode}.`)],
   ]);
   for (const { id, name, status } of viewModel.machines)
@@ -96,6 +97,15 @@ function factsOf(fleet: Fleet): ReadonlyMap<string, Fact> {
       ...plain(`Node ${name} is ${status}.`),
       removalText: `Node ${name} has left.`,
     });
+  for (const { what, next } of viewModel.machines.flatMap(({ warnings }) => warnings))
+    facts.set(`warning ${what}`, {
+      ...plain(next === "" ? `${what}.` : `${what}. Next: ${withTarget(next)}.`),
+      removalText: `No longer reported: ${what}.`,
+    });
+  for (const { cause, text, rows } of viewModel.causes.filter(({ isShared }) => isShared)) {
+    const affected = rows.map(({ label, health }) => `${label} (${formatSeverity(health)})`);
+    facts.set(`cause ${cause.name}`, plain(`${text}. Affected: ${affected.join(", ")}.`));
+  }
   for (const row of viewModel.rows) {
     facts.set(`deployment ${row.name}`, deploymentFact(row, withTarget));
     const application = formatApplication(row);
@@ -145,7 +155,7 @@ function backupFacts({ backup }: DeploymentRow): readonly string[] {
 }
 
 function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
-  const { label, is, job, on, needsAttention, problems, dataText } = row;
+  const { label, is, job, on, needsAttention, health, dataText } = row;
   const version = is?.rollout?.version ?? 1;
   const details = [
     ...(version > 1 ? [`version ${version}`] : []),
@@ -173,7 +183,7 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
     return { key: text, text, removalText };
   }
   const detailsSentence = details.charAt(0).toUpperCase() + details.slice(1);
-  const seriousProblems = problems.filter(({ needs }) => needs !== "time");
+  const seriousProblems = seriousProblemsOf(row);
   const reasons = seriousProblems.map(({ what, next }) =>
     next === "" ? what : `${what}. Next: ${aimed(next)}`,
   );
@@ -184,10 +194,14 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
       kind === "restarted" || kind === "not-ready" ? "backoff" : `${kind}${id}`,
     ),
   );
-  const key = `${[...kinds].join()} ${kinds.has("backoff") ? is?.desired : row.runs} ${is?.job?.last?.number} ${is?.job?.unmet?.number} ${details}`;
+  const state =
+    health.severity === "down" || health.serving === "yes"
+      ? `is ${formatSeverity(health)}`
+      : "needs attention";
+  const key = `${[...kinds].join()} ${kinds.has("backoff") ? is?.desired : `${row.runs} ${state}`} ${is?.job?.last?.number} ${is?.job?.unmet?.number} ${details}`;
   return {
     key,
-    text: `${label} needs attention: ${[...reasons, ...runs, detailsSentence].join(". ")}.`,
+    text: `${label} ${state}: ${[...reasons, ...runs, detailsSentence].join(". ")}.`,
     removalText,
   };
 }

@@ -135,26 +135,26 @@ class Harness {
 test("a problem is listed first with its hint, and the other deployments form a matrix", () => {
   const harness = new Harness(usual);
   expect(harness.lines.slice(0, 12)).toEqual([
-    "One of three deployments needs attention.  4 replicas run on 3 nodes      via n1",
-    "",
+    "The namespace default is partly down.                                     via n1",
+    "One of three deployments needs attention.  4 replicas run on 3 nodes",
     "  DEPLOYMENT  RUNS     CPU    MEMORY    n1    n2    n3",
-    "! mailer      0/1                      keeps restarting: exited with 1 (replica…",
+    "× mailer      0/1                      down: keeps restarting: exited with 1 (r…",
     "  api         1/1                      [  ]* [● ]  [  ]",
     "  web         3/3                      [●●]* [  ]  [● ]",
     "                                       ● replica  [ ] voter  * leader",
     "mailer  page:1",
-    "! keeps restarting: exited with 1 (replica 0 on n3)",
+    "× keeps restarting: exited with 1 (replica 0 on n3)",
     "→ press l for its logs",
     "  0  n3  restarting    6m  3 restarts  exited with 1",
     "leader n1, voters n1 n2 n3; tolerates the loss of one of them",
   ]);
-  expect(harness.atCursor).toStartWith("! mailer");
+  expect(harness.atCursor).toStartWith("× mailer");
 });
 
 test("the selection follows its deployment when rows are reordered", () => {
   const harness = new Harness(usual).press("down").hear(deployment("a", ["n1"], failing("new")));
   expect(harness.atCursor).toStartWith("  api");
-  expect(harness.hear({ deployment: "default/api", gone: true }).atCursor).toStartWith("! a ");
+  expect(harness.hear({ deployment: "default/api", gone: true }).atCursor).toStartWith("× a ");
 });
 
 test("a change needs one confirmation with y, and applies exactly what was shown", () => {
@@ -288,10 +288,10 @@ test("line mode prints the fleet once, and then only changes", () => {
   const teller = new ChangeReporter();
   const news = (...lines: readonly WatchLine[]) => teller.changes(harness.hear(...lines).state.fleet);
   expect(news().slice(0, 6)).toEqual([
-    "One of three deployments needs attention.",
+    "The namespace default is partly down. One of three deployments needs attention.",
     "Connected to n1.",
     ...["n1", "n2", "n3"].map((name) => `Node ${name} is alive.`),
-    expect.stringMatching(/^mailer needs attention: keeps restarting: exited with 1 .* Next: muster logs /),
+    expect.stringMatching(/^mailer is down: keeps restarting: exited with 1 .* Next: muster logs /),
   ]);
   expect(
     news(
@@ -300,7 +300,7 @@ test("line mode prints the fleet once, and then only changes", () => {
     ),
   ).toEqual([]);
   expect(news({ deployment: "default/api", gone: true })).toEqual([
-    "One of two deployments needs attention.",
+    "The namespace default is partly down. One of two deployments needs attention.",
     "api was deleted.",
   ]);
   expect(news(machine("n2", "dead"))).toContain("Node n2 is dead.");
@@ -447,13 +447,49 @@ const grouped = [...usual, { applications: { "default/web": shop, "default/maile
 test("the list is grouped by application unless it is sorted, and the selection skips the headings", () => {
   const harness = new Harness(grouped);
   const names = () => harness.lines.slice(3, 8).map((line) => line.slice(0, 14).trim());
-  expect(names()).toEqual(["default / shop", "! mailer", "web", "default  1 hea", "api"]);
+  expect(names()).toEqual(["default / shop", "× mailer", "web", "default  servi", "api"]);
   const selected = ["up", "down", "down", "down", "up", "g"].map(
     (key) => harness.press(key).atCursor?.match(/\w+/)?.[0],
   );
   expect(selected).toEqual(["mailer", "web", "api", "api", "web", "mailer"]);
   harness.press("N");
-  expect(names().slice(0, 3)).toEqual(["api", "! mailer", "web"]);
+  expect(names().slice(0, 3)).toEqual(["api", "× mailer", "web"]);
+});
+
+test("with a machine off, the first line says which application serves, and the cause has one line", () => {
+  const waiting = (application: string): Partial<WatchedDeployment> => ({
+    application,
+    desired: 2,
+    unplaced: ["replica 1 waits for n3"],
+    obstacles: [{ kind: "data-away", nodeName: "n3", replicas: [1] }],
+  });
+  const harness = new Harness([
+    ...three,
+    machine("n3", "dead"),
+    deployment("cart", ["n1"], {}, waiting("shop")),
+    deployment("db", [], {}, waiting("wiki")),
+    deployment("web", ["n1"], {}, { application: "wiki", after: { "default/db": "ready" } }),
+  ]);
+  expect(harness.lines[0]).toMatch(/wiki is down\. \S*shop is serving, at risk\./);
+  expect(harness.lines[2]).toBe("× Machine n3 is down (down: 2; serving, at risk: 1)");
+  expect(harness.atCursor).toStartWith("× db");
+  expect(harness.text).toMatch(/× web +1\/1 +down: needs \S*db[^]*! cart +1\/2 +serving, at risk/);
+  expect(new ChangeReporter().changes(harness.state.fleet)).toContain(
+    "Machine n3 is down. Affected: db (down), web (down), cart (serving, at risk).",
+  );
+});
+
+test("a machine's warning is shown with its fix, until the machine stops responding", () => {
+  const full = (status: "alive" | "dead"): WatchLine => {
+    const line = machine("n2", status);
+    if ("is" in line) Object.assign(line.is, { warnings: [{ kind: "space" }] });
+    return line;
+  };
+  const harness = new Harness([...usual, full("alive")]);
+  expect(harness.lines[2]).toStartWith("! The disk of n2 is nearly full");
+  expect(new ChangeReporter().changes(harness.state.fleet).join()).toContain("nearly full. Next: ");
+  expect(harness.press("n").text).toContain("muster image prune");
+  expect(harness.hear(full("dead")).text).not.toContain("nearly full");
 });
 
 test("a sort key sorts, reverses and restores the order, with unknown values last", () => {

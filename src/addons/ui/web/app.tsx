@@ -2,6 +2,7 @@
  * The root component: the header with the connection status, routing between the pages, and focus
  * management.
  */
+import { formatSeverity } from "../../../format/health.ts";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { sanitize } from "../../../model/sanitize.ts";
 import { Changes } from "./changes.tsx";
@@ -31,7 +32,7 @@ export function App() {
   const announcement =
     route === undefined
       ? fleetAnnouncement(live)
-      : `${place}: ${row === undefined ? "not found" : `${row.job?.state ?? row.sleep ?? `${row.runs} running`}${row.needsAttention ? ", needs attention" : ""}`}`;
+      : `${place}: ${row === undefined ? "not found" : `${row.job?.state ?? row.sleep ?? `${row.runs} running`}${row.needsAttention ? `, ${formatSeverity(row.health)}` : ""}`}`;
   return (
     <CommandPrefixContext.Provider value={live?.onlooker.aims ?? []}>
       <DisconnectedContext.Provider value={loss !== undefined}>
@@ -79,8 +80,9 @@ export function App() {
  * trigger another announcement.
  */
 function fleetAnnouncement(live: Live | undefined): string {
-  const { headline = "", unresponsiveText = "" } = live?.viewModel ?? {};
-  return headline.includes(unresponsiveText) ? headline : `${headline} ${unresponsiveText}.`;
+  const { serving = [], headline = "", unresponsiveText = "" } = live?.viewModel ?? {};
+  const summary = [...serving.map(({ text }) => text), headline].join(" ");
+  return headline.includes(unresponsiveText) ? summary : `${summary} ${unresponsiveText}.`;
 }
 
 function ConnectionStatus({

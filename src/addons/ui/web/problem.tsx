@@ -8,18 +8,26 @@ import { adviceCommands, commandOf } from "../../../model/problems/advice-text.t
 import type { Advice } from "../../../model/problems/advice.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import type { DeploymentRow, ProblemRow } from "../state/deployment-row.ts";
+import type { NodeRow } from "../state/view-model.ts";
 import { usePropose } from "./changes.tsx";
 import { hrefOf } from "./route.ts";
 import { capitalize, sentence } from "./sentences.ts";
 import { Command, Name, useWithTarget } from "./widgets.tsx";
 import { withVolumeNames } from "../../../format/volume-names.ts";
 
-export function ProblemItem({ row, problem }: { readonly row: DeploymentRow; readonly problem: ProblemRow }) {
+interface Props {
+  readonly row: DeploymentRow;
+  readonly problem: ProblemRow;
+  /** Whether the text starts with the deployment's name. */
+  readonly isNamed?: boolean;
+}
+
+export function ProblemItem({ row, problem, isNamed = false }: Props) {
   const helps = problem.needs === "time" ? [] : problem.helps;
   return (
     <>
-      <p>
-        <Name text={sentence(problem.what)} />
+      <p class={isNamed ? "remark" : undefined}>
+        <Name text={isNamed ? `${row.label}: ${problem.what}.` : sentence(problem.what)} />
       </p>
       {helps.length > 0 && (
         <p class="helps">
@@ -34,6 +42,19 @@ export function ProblemItem({ row, problem }: { readonly row: DeploymentRow; rea
         </p>
       )}
     </>
+  );
+}
+
+export function NodeWarnings({ warnings }: Pick<NodeRow, "warnings">) {
+  return (
+    <div class="warnings">
+      {warnings.map(({ what, next }) => (
+        <div key={what}>
+          <b class="at-risk">{what}</b>
+          <p class="helps">{next !== "" && <Hint next={next} />}</p>
+        </div>
+      ))}
+    </div>
   );
 }
 

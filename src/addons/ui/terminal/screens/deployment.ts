@@ -8,7 +8,8 @@ import type { SuggestedFix } from "../../../../format/deployment-status.ts";
 import { type DeploymentRow, type ProblemRow, mountedVolumes } from "../../state/deployment-row.ts";
 import type { JobRow } from "../../state/job-row.ts";
 import { formatTimeOrDate } from "../format-time.ts";
-import { bad, sideBySide, bold, dim, gap, paragraph, span, table, type Line } from "../line.ts";
+import { signOf, withSeverity } from "./health.ts";
+import { sideBySide, bold, dim, gap, paragraph, span, table, type Line } from "../line.ts";
 import type { Size } from "../screen.ts";
 import { formatApplication, selectedReplica, enterable, type State } from "../state.ts";
 import { formatRunState } from "../../state/run-state.ts";
@@ -109,7 +110,7 @@ function problemLines(state: State, row: DeploymentRow, columns: number): readon
     if (problem.needs === "time") return paragraph([], [span(problem.what)], columns);
     const next = formatHint(problem, state);
     return [
-      ...paragraph([bad("! ")], [bad(problem.what)], columns),
+      ...paragraph([signOf(row.health.severity)], [withSeverity(problem.what, row.health.severity)], columns),
       ...(next === "" ? [] : paragraph([span("→ ")], [span(next)], columns)),
     ];
   });

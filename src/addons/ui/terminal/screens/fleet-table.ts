@@ -10,13 +10,15 @@ import {
   type ReplicaRow,
   mountedVolumes,
 } from "../../state/deployment-row.ts";
-import { applicationKinds, formatGroupHealth, formatGroupName, type Group } from "../../state/groups.ts";
+import { applicationKinds, groupHealth, formatGroupName, type Group } from "../../state/groups.ts";
 import type { NodeRow } from "../../state/view-model.ts";
 import { justify, bad, bold, dim, fit, gap, span, styled, widthOf, type Line, type Span } from "../line.ts";
 import type { Frame, Size } from "../screen.ts";
 import type { SortColumn } from "../sorting.ts";
 import { selectedRow, listedGroups, listedRows, type State } from "../state.ts";
 import { formatUsers } from "../../../../format/copies-status.ts";
+import { formatSeverity } from "../../../../format/health.ts";
+import { causeLines, signOf, withSeverity } from "./health.ts";
 
 const dotsMax = 3;
 const machineNameMax = 16;
@@ -41,10 +43,15 @@ const marks: Readonly<Record<ReplicaRow["mark"], Span>> = {
  * Returns how many deployments and headings fit on the screen. The result does not depend on the selection, so the table
  * does not jump.
  */
-export function tableCapacity({ page }: State, { rows }: Size): number {
+export function tableCapacity(state: State, size: Size): number {
+  const [{ page }, rows] = [state, size.rows - linesAbove(state, size).length];
   const fullHeight = Math.max(1, rows - 2);
   if (page === "matrix" || rows < 10) return fullHeight;
   return Math.max(3, Math.min(fullHeight - detailRows, Math.floor(rows * 0.6)));
+}
+
+function linesAbove({ page, fleet }: State, { rows }: Size): readonly Line[] {
+  return page === "fleet" ? causeLines(fleet.viewModel, Math.floor(rows / 6)) : [];
 }
 
 interface Layout {
@@ -174,7 +181,7 @@ export function fleetTable(state: State, size: Size): Frame {
 
   const restOf = (row: DeploymentRow): Line => {
     const text = row.needsAttention
-      ? bad(row.status)
+      ? withSeverity(`${formatSeverity(row.health)}: ${row.status}`, row.health.severity)
       : dim(row.needs === undefined ? (row.sleep ?? "") : row.status);
     if (row.needsAttention && !isMatrixPage && (!hasMatrix || statusColumns < statusColumnsMin))
       return [text];
@@ -200,9 +207,9 @@ export function fleetTable(state: State, size: Size): Frame {
   // on a slow connection.
   const from = Math.max(0, Math.min(at - (at % available), entries.length - available));
   const lines = entries.slice(from, from + available).map((row) => {
-    if ("rows" in row) return groupHeading(row);
+    if ("rows" in row) return groupHeading(row, state);
     const own = leadOf((column) => column.of(row));
-    const sign = row.needsAttention ? bad("! ") : gap(2);
+    const sign = signOf(row.health.severity);
     return [sign, ...(row === chosen ? styled(own, "chosen") : own), gap(2), ...restOf(row)];
   });
   const places = [
@@ -216,8 +223,10 @@ export function fleetTable(state: State, size: Size): Frame {
   const legend = dim(hasMatrix ? "● replica  [ ] voter  * leader" : "m shows voters and leaders");
   const foot = [gap(2), dim(places.join("   "))];
   const fits = Math.max(widthOf(foot) + 3, leadWidth) + widthOf([legend]) <= size.columns;
+  const above = linesAbove(state, size);
   return {
     lines: [
+      ...above,
       [
         gap(2),
         ...styled(
@@ -234,16 +243,17 @@ export function fleetTable(state: State, size: Size): Frame {
           ? foot
           : justify([], [legend], size.columns),
     ],
-    cursor: { row: 1 + at - from, column: 1 },
+    cursor: { row: above.length + 1 + at - from, column: 1 },
   };
 }
 
-function groupHeading(group: Group): Line {
-  const { application, rows } = group;
+function groupHeading(group: Group, { fleet }: State): Line {
+  const { application } = group;
+  const { text, severity } = groupHealth(group, fleet.viewModel.applications);
   return [
     bold(formatGroupName(group)),
     dim(application === undefined ? "  " : `  ${applicationKinds[application.kind]}, `),
-    span(formatGroupHealth(group), rows[0]?.needsAttention === true ? "bad" : "dim"),
+    withSeverity(text, severity),
   ];
 }
 

@@ -10,10 +10,11 @@ import { manifestSheet } from "./manifest.ts";
 import { isChange, selectedRow, type Change, type State, type Undo } from "../state.ts";
 import { deploymentBrief, deploymentInFull } from "./deployment.ts";
 import { fleetTable } from "./fleet-table.ts";
+import { withSeverity } from "./health.ts";
 import { ingressSheet, keysSheet, machinesSheet, promisesSheet, type Sheet } from "./sheets.ts";
 import { unnamedDataWarning } from "../../../../model/storage/unnamed-data.ts";
 
-/** Returns the height of the header. A small screen omits the blank line, and a tiny one omits the header. */
+/** Returns the height of the header. A small screen omits its second line, and a tiny one omits the header. */
 function rowsAbove({ rows }: Size): number {
   return rows >= 12 ? 2 : rows >= 4 ? 1 : 0;
 }
@@ -32,7 +33,7 @@ export function frameOf(state: State, size: Size): Frame {
   const shown = body.lines
     .slice(0, available.rows)
     .map((line) => (state.fleet.silence === undefined ? line : faded(line)));
-  const all = [...[headerOf(state, size.columns), []].slice(0, above), ...shown];
+  const all = [...[...headerOf(state, size.columns), []].slice(0, above), ...shown];
   const foot = footerOf(state, size.columns, body.hasMore === true).slice(-size.rows);
   const lines = [...Array.from({ length: size.rows - foot.length }, (_, row) => all[row] ?? []), ...foot];
   const cursor =
@@ -46,17 +47,22 @@ function faded(line: Line): Line {
   return styled(line, "dim");
 }
 
-function headerOf({ fleet: { viewModel, silence, self, namespace } }: State, columns: number): Line {
+function headerOf(
+  { fleet: { viewModel, silence, self, namespace } }: State,
+  columns: number,
+): readonly Line[] {
   if (silence !== undefined)
-    return justify(
-      [
-        bad(`! No node has responded for ${formatAge(silence.forMs)}.`),
-        span(" Showing the last known state."),
-      ],
-      [dim("retrying")],
-      columns,
-    );
-  const { headline, unresponsiveText, runningText, attentionCount } = viewModel;
+    return [
+      justify(
+        [
+          bad(`! No node has responded for ${formatAge(silence.forMs)}.`),
+          span(" Showing the last known state."),
+        ],
+        [dim("retrying")],
+        columns,
+      ),
+    ];
+  const { serving, headline, unresponsiveText, runningText, attentionCount } = viewModel;
   const who = [
     ...(namespace === undefined ? [] : [`-n ${namespace}`]),
     ...(self.role === "operator" ? [] : [self.role]),
@@ -64,16 +70,22 @@ function headerOf({ fleet: { viewModel, silence, self, namespace } }: State, col
   ];
   const right = [dim(who.join(", "))];
   const isAwayShown = unresponsiveText === "" || headline.includes(unresponsiveText);
-  const left = [
-    attentionCount > 0 || viewModel.hasStoreProblem || unresponsiveText !== ""
-      ? bad(headline)
-      : bold(headline),
-    ...(isAwayShown ? [] : [bad(` ${unresponsiveText}.`)]),
-  ];
-  const more = [...left, dim(`  ${runningText}`)];
+  const summary = isAwayShown ? headline : `${headline} ${unresponsiveText}.`;
+  const isTroubled = attentionCount > 0 || viewModel.hasStoreProblem || unresponsiveText !== "";
+  const first =
+    serving.length === 0
+      ? [span(summary, isTroubled ? "bad" : "bold")]
+      : serving.map(({ text, severity }, at) => withSeverity(at === 0 ? text : ` ${text}`, severity));
+  const second =
+    serving.length === 0
+      ? []
+      : [span(`${summary}  `, viewModel.hasStoreProblem ? "bad" : isTroubled ? undefined : "dim")];
   const fits = (line: Line): boolean => widthOf(line) + widthOf(right) + 2 <= columns;
-  if (viewModel.rows.length > 0 && viewModel.isSynced && fits(more)) return justify(more, right, columns);
-  return fits(left) || columns >= 60 ? justify(left, right, columns) : left;
+  // The applications' states matter most, so a long first line moves the connection to the second line.
+  if (!fits(first)) return [first, columns >= 60 ? justify(second, right, columns) : second];
+  const more = [...second, dim(runningText)];
+  const hasMore = viewModel.rows.length > 0 && viewModel.isSynced && widthOf(more) <= columns;
+  return [justify(first, right, columns), hasMore ? more : second];
 }
 
 export function sheetOf(state: State, { columns }: Size): Sheet {

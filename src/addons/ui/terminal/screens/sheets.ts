@@ -21,7 +21,7 @@ function named(name: string, isWrong: boolean): Line {
   return [isWrong ? bad("! ") : span("  "), span(name)];
 }
 
-export function machinesSheet({ fleet: { viewModel } }: State, columns: number): Sheet {
+export function machinesSheet({ fleet: { viewModel, aimed: withTarget } }: State, columns: number): Sheet {
   const barWidth = columns < 100 ? 5 : 10;
   const bar = ({ used }: Share): Line => {
     if (used === undefined) return [];
@@ -33,7 +33,7 @@ export function machinesSheet({ fleet: { viewModel } }: State, columns: number):
     ];
   };
   const isWide = columns >= 120;
-  return tableSheet(
+  const { head, lines } = tableSheet(
     [
       "  NODE",
       "STATUS",
@@ -46,7 +46,7 @@ export function machinesSheet({ fleet: { viewModel } }: State, columns: number):
       "",
     ],
     viewModel.machines.map((one) => [
-      named(one.name, one.isUnresponsive),
+      named(one.name, one.isUnresponsive || one.warnings.length > 0),
       [span(one.status, one.isUnresponsive ? "bad" : undefined)],
       one.note === "" ? bar(one.cpuShare) : [dim(one.note)],
       bar(one.memoryShare),
@@ -70,6 +70,14 @@ export function machinesSheet({ fleet: { viewModel } }: State, columns: number):
       ],
     ]),
   );
+  const warnings = viewModel.machines
+    .flatMap((one) => one.warnings)
+    .flatMap(({ what, next }) => [
+      [],
+      ...paragraph([bold("! ")], [bold(what)], columns),
+      ...(next === "" ? [] : paragraph([span("→ ")], [span(withTarget(next))], columns)),
+    ]);
+  return { head, lines: [...lines, ...warnings] };
 }
 
 export function promisesSheet(state: State): Sheet {

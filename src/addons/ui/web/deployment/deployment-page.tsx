@@ -1,4 +1,5 @@
 /** The page of one deployment: its problems, followed by its overview, its logs or a shell. */
+import { formatSeverity } from "../../../../format/health.ts";
 import { formatRunState } from "../../state/run-state.ts";
 import type { DeploymentRow } from "../../state/deployment-row.ts";
 import { usePropose } from "../changes.tsx";
@@ -39,8 +40,7 @@ export function DeploymentPage({ live, row, route }: Props) {
   return (
     <>
       <h1 tabIndex={-1}>
-        <Name text={row.label} />{" "}
-        <span class={row.needsAttention ? "bad" : "muted"}>{formatRunState(row)}</span>
+        <Name text={row.label} /> <RunState row={row} />
       </h1>
       <p class="muted">
         <Name text={images.join(", ")} />
@@ -88,8 +88,7 @@ function VolumePage({ live: { state, viewModel }, row }: Omit<Props, "route">) {
   return (
     <>
       <h1 tabIndex={-1}>
-        <Name text={row.label} />{" "}
-        <span class={row.needsAttention ? "bad" : "muted"}>{formatRunState(row)}</span>
+        <Name text={row.label} /> <RunState row={row} />
       </h1>
       <p class="muted">
         Replicated volume{application !== undefined && `, part of the ${formatApplication(application)}`}
@@ -122,13 +121,22 @@ function VolumePage({ live: { state, viewModel }, row }: Omit<Props, "route">) {
   );
 }
 
+function RunState({ row }: Pick<Props, "row">) {
+  return (
+    <span class={`muted ${row.health.severity}`}>
+      {formatRunState(row)}
+      {row.needsAttention && ` (${formatSeverity(row.health)})`}
+    </span>
+  );
+}
+
 function Problems({ row }: Pick<Props, "row">) {
   if (row.problems.length === 0) return null;
   return (
     <ul class="troubles" aria-label="Problems">
       {row.problems.map((problem) => (
         <li key={`${problem.kind} ${problem.id}`}>
-          <i class={`dot ${problem.needs === "time" ? "starts" : "fails"}`} />
+          <i class={`dot ${problem.needs === "time" ? "starts" : row.health.severity}`} />
           <div>
             <ProblemItem row={row} problem={problem} />
           </div>

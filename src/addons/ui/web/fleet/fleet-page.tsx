@@ -1,10 +1,8 @@
-/** The start page: a summary, the deployments that need attention, and the matrix of all deployments. */
+/** The start page: the applications that serve, the problems, and the matrix of all deployments. */
 import { useLayoutEffect, useState } from "preact/hooks";
-import type { DeploymentRow } from "../../state/deployment-row.ts";
 import type { Live } from "../live.ts";
-import { hrefOf } from "../route.ts";
-import { ProblemItem } from "../problem.tsx";
-import { Command, More, Name, useWithTarget } from "../widgets.tsx";
+import { Command, useWithTarget } from "../widgets.tsx";
+import { Causes } from "./causes.tsx";
 import { layoutOf } from "./layout.ts";
 import { Machines } from "./nodes.tsx";
 import { Matrix } from "./matrix.tsx";
@@ -17,60 +15,43 @@ interface Props {
 }
 
 export function FleetPage({ live: { viewModel }, find, onFind }: Props) {
-  const { headline, runningText, unresponsiveText, rows, machines, nodeCount } = viewModel;
+  const { serving, applications, headline, runningText, unresponsiveText, rows, machines, nodeCount } =
+    viewModel;
   const layout = layoutOf(machines, useIsNarrow(), nodeCount);
   const aimed = useWithTarget();
   return (
     <>
-      <h1 tabIndex={-1}>{headline}</h1>
+      <h1 tabIndex={-1}>
+        {serving.length === 0
+          ? headline
+          : serving.map(({ text, severity }) => [
+              <span key={text} class={severity}>
+                {text}
+              </span>,
+              " ",
+            ])}
+      </h1>
       <p class="muted">
+        {serving.length > 0 && <span class={viewModel.hasStoreProblem ? "bad" : undefined}>{headline} </span>}
         {runningText}
-        {unresponsiveText !== "" && (
+        {!headline.includes(unresponsiveText) && (
           <>
             ; <span class="bad">{unresponsiveText}</span>
           </>
         )}
         .
       </p>
-      {viewModel.attentionCount > 0 && <AttentionList rows={rows.slice(0, viewModel.attentionCount)} />}
+      <Causes viewModel={viewModel} />
       {rows.length === 0 ? (
         <p class="muted">
           Deployments appear here as soon as you create one:{" "}
           <Command text={aimed("muster run nginx --name web -p 8080:80")} />
         </p>
       ) : (
-        <Matrix rows={rows} layout={layout} find={find} onFind={onFind} />
+        <Matrix rows={rows} applications={applications} layout={layout} find={find} onFind={onFind} />
       )}
       <IngressTable viewModel={viewModel} />
       {(rows.length === 0 || !layout.hasMeters) && <Machines machines={machines} nodeCount={nodeCount} />}
-    </>
-  );
-}
-
-const needsFew = 8;
-
-function AttentionList({ rows }: { readonly rows: readonly DeploymentRow[] }) {
-  const [isAll, setAll] = useState(false);
-  return (
-    <>
-      <ul class="needs" aria-label="Deployments that need attention">
-        {rows.slice(0, isAll ? undefined : needsFew).map((row) => (
-          <li key={row.name}>
-            <i class="dot fails" />
-            <a data-row href={hrefOf(row.name)}>
-              <Name text={row.label} />
-            </a>
-            <div>
-              {row.problems
-                .filter(({ needs }) => needs !== "time")
-                .map((problem) => (
-                  <ProblemItem key={`${problem.kind} ${problem.id}`} row={row} problem={problem} />
-                ))}
-            </div>
-          </li>
-        ))}
-      </ul>
-      <More count={rows.length} few={needsFew} isAll={isAll} onChange={setAll} />
     </>
   );
 }

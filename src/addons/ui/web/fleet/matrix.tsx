@@ -4,19 +4,15 @@ import { formatByteSize } from "../../../../format/bytes.ts";
 import { counted } from "../../../../format/counting.ts";
 import { formatCpuPercent } from "../../../../format/cpu.ts";
 import { byName, type DeploymentRow, type ReplicaRow, countRows } from "../../state/deployment-row.ts";
+import { formatSeverity } from "../../../../format/health.ts";
+import type { HealthViewModel, Statement } from "../../state/health.ts";
 import { hrefOf, nodeHref } from "../route.ts";
 import { More, Name } from "../widgets.tsx";
-import {
-  applicationKinds,
-  formatGroupHealth,
-  formatGroupName,
-  groupsOf,
-  type Group,
-} from "../../state/groups.ts";
+import { applicationKinds, groupHealth, formatGroupName, groupsOf, type Group } from "../../state/groups.ts";
 import type { Column, Layout } from "./layout.ts";
 import { Meters, nodeTitle } from "./nodes.tsx";
 
-interface Props {
+interface Props extends Pick<HealthViewModel, "applications"> {
   readonly rows: readonly DeploymentRow[];
   readonly layout: Layout;
   readonly find: string;
@@ -26,7 +22,7 @@ interface Props {
 /** With more deployments than this, the groups start collapsed. An open group shows this many at first. */
 const rowsFew = 100;
 
-export function Matrix({ rows, layout, find, onFind }: Props) {
+export function Matrix({ rows, applications, layout, find, onFind }: Props) {
   const wanted = find.trim().toLowerCase();
   const found = rows.filter(({ name, application, images, labels, on, names }) =>
     [name, application?.name ?? "", ...images, ...labels, ...on, ...names.map((one) => one.name)].some(
@@ -73,6 +69,7 @@ export function Matrix({ rows, layout, find, onFind }: Props) {
             <GroupRows
               key={`${group.key} ${wanted}`}
               group={group}
+              health={groupHealth(group, applications)}
               layout={layout}
               isSearch={wanted !== ""}
               startsOpen={found.length <= rowsFew || groups.length === 1}
@@ -117,6 +114,7 @@ export function Matrix({ rows, layout, find, onFind }: Props) {
 
 interface GroupProps {
   readonly group: Group;
+  readonly health: Statement;
   readonly layout: Layout;
   readonly startsOpen: boolean;
   readonly isSearch: boolean;
@@ -125,7 +123,7 @@ interface GroupProps {
 /** The prefix of the sessionStorage keys that keep a group open or closed during a visit to another page. */
 const groupStoragePrefix = "muster.group ";
 
-function GroupRows({ group, layout, startsOpen, isSearch }: GroupProps) {
+function GroupRows({ group, health, layout, startsOpen, isSearch }: GroupProps) {
   const { key, application, rows } = group;
   const [choice, setChoice] = useState(() =>
     isSearch ? null : sessionStorage.getItem(groupStoragePrefix + key),
@@ -147,9 +145,7 @@ function GroupRows({ group, layout, startsOpen, isSearch }: GroupProps) {
             <Name text={formatGroupName(group)} />{" "}
             <small>
               {application !== undefined && `${applicationKinds[application.kind]}, `}
-              <span class={rows.some(({ needsAttention }) => needsAttention) ? "bad" : undefined}>
-                {formatGroupHealth(group)}
-              </span>
+              <span class={health.severity}>{health.text}</span>
             </small>
           </button>
         </th>
@@ -216,10 +212,10 @@ function Row({ row, layout }: { readonly row: DeploymentRow; readonly layout: La
           <a data-row href={hrefOf(row.name)} title={row.label}>
             <Name text={row.volume?.name ?? row.key.name} />
           </a>
-          <small class={row.needsAttention ? "bad" : undefined}>
+          <small class={row.health.severity}>
             {row.volume === undefined ? (row.sleep ?? row.runs) : "volume"}
             {row.replicas.some(({ vm }) => vm !== "") && " VM"}
-            {row.needsAttention && <span class="unseen">, needs attention</span>}
+            {row.needsAttention && `, ${formatSeverity(row.health).replace("serving, ", "")}`}
           </small>
         </div>
       </th>

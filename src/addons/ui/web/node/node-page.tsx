@@ -6,6 +6,7 @@ import { type DeploymentRow, countRows } from "../../state/deployment-row.ts";
 import { nodeRow, type NodeRow } from "../../state/view-model.ts";
 import { Bar, formatShare } from "../fleet/nodes.tsx";
 import type { Live } from "../live.ts";
+import { NodeWarnings } from "../problem.tsx";
 import { Replicas } from "../replicas.tsx";
 import { hrefOf } from "../route.ts";
 import { sentence } from "../sentences.ts";
@@ -79,6 +80,11 @@ function KnownNode({
           .join("; ")}
         . {outages !== "" && sentence(outages)}
       </p>
+      {machine.warnings.length > 0 && (
+        <section>
+          <NodeWarnings warnings={machine.warnings} />
+        </section>
+      )}
       {status === "draining" && !isUnresponsive && (
         <DrainProgress
           node={is.name}
