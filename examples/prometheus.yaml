@@ -78,6 +78,18 @@ files:
               labels: { severity: warning }
               annotations:
                 summary: "{{ $labels.instance }} cannot be scraped by Prometheus. Check its status: muster nodes"
+            - alert: MusterDiskNearlyFull
+              # The agent has already waited before it sets a warning. The 5m windows bridge a restart of the agent.
+              expr: max by (instance) (max_over_time(muster_machine_warning{kind=~"space|inodes"}[5m]))
+              labels: { severity: warning }
+              annotations:
+                summary: "A disk of {{ $labels.instance }} is nearly full. Delete files, or run on that node: muster image prune"
+            - alert: MusterMachineSaturated
+              expr: max by (instance, kind) (max_over_time(muster_machine_warning{kind=~"cpu|memory|io"}[5m]))
+              for: 10m
+              labels: { severity: warning }
+              annotations:
+                summary: "{{ $labels.instance }} is saturated ({{ $labels.kind }}). Find its busiest replicas: muster stats -A"
             - alert: MusterNoMachines
               expr: absent(up{job="muster"})
               for: 5m
@@ -129,15 +141,18 @@ files:
               annotations:
                 summary: "The certificate of {{ $labels.host }} {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}: muster ingress '{{ $labels.host }}'"
             - alert: MusterDeploymentDown
-              # Stopped and completed deployments are excluded because they are healthy, and jobs because they usually have no replicas.
+              # The part after "or" covers a leader of release 0.3.0, which does not export muster_deployment_health.
               expr: |
-                max by (namespace, deployment) (max_over_time(muster_deployment_running_replicas[1m])) == 0
+                max by (namespace, deployment) (max_over_time(muster_deployment_health{health="down"}[1m]))
+                  unless on (namespace, deployment) max_over_time(muster_deployment_running_replicas[1m]) > 0
+                or max by (namespace, deployment) (max_over_time(muster_deployment_running_replicas[1m])) == 0
                   and min by (namespace, deployment) (min_over_time(muster_deployment_well[1m])) == 0
                   unless on (namespace, deployment) max_over_time(muster_job_last_success_timestamp_seconds[1m])
+                  unless on (namespace, deployment) max_over_time(muster_deployment_health[1m])
               for: 3m
               labels: { severity: critical }
               annotations:
-                summary: "No replica of {{ $labels.namespace }}/{{ $labels.deployment }} is ready: muster inspect {{ $labels.namespace }}/{{ $labels.deployment }}"
+                summary: "{{ $labels.namespace }}/{{ $labels.deployment }} is down, because no replica is ready: muster inspect {{ $labels.namespace }}/{{ $labels.deployment }}"
             - alert: MusterDeploymentUnwell
               # A single restart or limit hit counts as a problem for at most ten minutes. This alert is suppressed if a more specific one fires.
               expr: |
@@ -151,7 +166,7 @@ files:
               for: 15m
               labels: { severity: warning }
               annotations:
-                summary: "{{ $labels.namespace }}/{{ $labels.deployment }} has been unhealthy for 15 minutes: muster events {{ $labels.namespace }}/{{ $labels.deployment }}"
+                summary: "{{ $labels.namespace }}/{{ $labels.deployment }} has been at risk for 15 minutes: muster events {{ $labels.namespace }}/{{ $labels.deployment }}"
             - alert: MusterDeploymentNoSteward
               expr: max by (namespace, deployment) (max_over_time(muster_deployment_troubles{kind="no-steward"}[1m]))
               for: 2m

@@ -33,6 +33,8 @@ const web = (name: string, instance = "n1", more = ""): string =>
   `muster_${name}{namespace="shop",deployment="web",instance="${instance}"${more}}`;
 const problem = (kind: string, needs: string, instance = "n1"): string =>
   web("deployment_troubles", instance, `,kind="${kind}",needs="${needs}"`);
+const health = (value: string, cause = ""): string =>
+  web("deployment_health", "n1", `,health="${value}",cause="${cause}"`);
 const container = (name: string): string => web(`container_${name}`, "n1", ',replica="0",container="main"');
 const [well, running] = [web("deployment_well"), web("deployment_running_replicas")];
 const sleeping = web("deployment_sleeping_replicas");
@@ -153,7 +155,36 @@ const stories: Readonly<Record<string, Timeline>> = {
     },
     fires: { DeploymentNeedsPerson: [2, minutes] },
   },
-  "nothing runs": {
+  "a deployment is down, and the cause changes": {
+    series: {
+      [well]: always(0),
+      [running]: always(0),
+      [health("down", "node:n2")]: "1x19 stale",
+      [health("down", "deployment:shop/web")]: "_x21 1x80",
+    },
+    fires: { DeploymentDown: [3, minutes] },
+  },
+  "a shared volume, which has no replica count, is down": {
+    series: { [well]: always(0), [running]: "_", [health("down")]: always(1) },
+    fires: { DeploymentDown: [3, minutes] },
+  },
+  "a migration has failed": {
+    series: {
+      [well]: always(0),
+      [running]: always(0),
+      [health("at-risk")]: always(1),
+      [problem("failed", "person")]: always(1),
+    },
+    fires: { DeploymentNeedsPerson: [2, minutes] },
+  },
+  "a machine has a nearly full disk and a saturated CPU, and its agent restarts": {
+    series: {
+      'muster_machine_warning{instance="n1",kind="space",subject="data"}': "1x47 stale _x7 1x80",
+      'muster_machine_warning{instance="n1",kind="cpu"}': "1x47 stale _x7 1x80",
+    },
+    fires: { DiskNearlyFull: [0, minutes], MachineSaturated: [10, minutes] },
+  },
+  "nothing runs, under a leader of 0.3.0": {
     series: { [well]: always(0), [running]: always(0) },
     fires: { DeploymentDown: [3, minutes] },
   },

@@ -24,6 +24,7 @@ export function formatBlocked({ blockedBy, serving }: Health): string | undefine
 /** Returns the heading of a group, such as `machine n2 is down`. Names in `namespace` are shown without it. */
 export function formatCause({ cause, members, severity }: CauseGroup, namespace?: string): string {
   if (cause.kind === "node") return `machine ${sanitize(cause.name)} is down`;
+  if (cause.kind === "disk") return `the disk of ${sanitize(cause.name)} is nearly full`;
   const name = shortName(cause.name, namespace);
   const root = members.find((one) => one.name === cause.name);
   if (root !== undefined) return `${name} ${formatFault(root)}`;
@@ -34,11 +35,19 @@ export function formatCause({ cause, members, severity }: CauseGroup, namespace?
 function formatFault({ view, problems, health }: RatedDeployment): string {
   const kinds = new Set(problems.map(({ kind }) => kind));
   if (view === undefined || kinds.has("no-steward")) return "has no leader";
+  if (
+    health.severity === "down" &&
+    view.replicas.some(({ restarts }) => restarts > 0) &&
+    (kinds.has("backoff") || kinds.has("restarted"))
+  )
+    return "keeps restarting";
   if (health.severity === "down") return view.running === 0 ? "has no ready replica" : "is unreachable";
   if (kinds.has("run-failed") || (kinds.has("failed") && health.serving === "idle")) return "has failed";
   if (kinds.has("version-failed")) return "has a failed update";
   if (health.serving === "yes" && view.running < view.desired)
     return `has ${view.running} of ${view.desired} replicas ready`;
+  if (kinds.has("volume-nearly-full")) return "has a nearly full volume";
+  if (kinds.has("throttled")) return "is throttled";
   return kinds.has("one-copy") ? "has only one current copy" : "has a problem";
 }
 

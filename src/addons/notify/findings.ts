@@ -10,7 +10,7 @@ import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { isDeath } from "../../format/timeline/causes.ts";
 import { problemsOfWatched } from "../../model/problems/diagnosis.ts";
 import { outcomeOfDeath } from "../../format/timeline/incidents.ts";
-import type { DeploymentView, NodeView } from "../../model/views.ts";
+import type { NodeView } from "../../model/views.ts";
 import type { FleetState } from "./fleet-state.ts";
 import type { DeploymentProblem } from "../../model/problems/deployment-problem.ts";
 import { mayBeRebooting } from "../../model/fleet/maintenance.ts";
@@ -20,6 +20,15 @@ import type { BackupStatus } from "../../client/queries/backup-status.ts";
 import { shortList } from "../../model/short-list.ts";
 import { formatData } from "../../model/storage/snapshot.ts";
 import { commandOf } from "../../model/problems/advice-text.ts";
+import { formatBlocked } from "../../format/health.ts";
+import { formatNodeWarning } from "../../format/resource-warnings.ts";
+import {
+  isStoppedService,
+  rateDeployments,
+  type Health,
+  type RatedDeployment,
+} from "../../model/problems/health.ts";
+import { warningKey } from "../../model/usage/warnings.ts";
 
 export interface Finding {
   readonly about: "machine" | "deployment" | "volume" | "store";
@@ -41,6 +50,8 @@ export interface Finding {
   readonly isIncident: boolean;
   readonly headline: string;
   readonly details: readonly string[];
+  /** Set for a deployment or a volume. */
+  readonly health?: Health;
   /** The deployments affected by a node's death. */
   readonly hit?: readonly DeploymentName[];
 }
@@ -57,6 +68,9 @@ const restartsReportedMin = 3;
  */
 export const backgroundMark = "reported ";
 
+/** Marks a deployment whose only problem is a dependency. */
+export const dependencyMark = `${backgroundMark}dependency`;
+
 /** Prefix of a store's key among the findings, because a deployment may have the same name. */
 export const storeSubjectPrefix = "store ";
 
@@ -70,16 +84,10 @@ export function findingsOf(
   sinceMs: (subject: string) => number,
 ): ReadonlyMap<string, Finding> {
   const found = new Map<string, Finding>();
-  const others = [...state.deployments.values()];
-  for (const name of new Set([...state.deployments.keys(), ...(state.unsure ?? [])])) {
-    const view = state.deployments.get(name);
+  for (const rated of rateFleet(state, nowMs)) {
+    const { name, view } = rated;
     if (view?.outline.isOneOff === true) continue;
-    const source = state.unsure?.has(name) === true ? "member" : "steward";
-    const problems: readonly DeploymentProblem[] =
-      view === undefined
-        ? [{ kind: "no-member", needs: "attention", helps: [{ kind: "recover", deployment: name }] }]
-        : problemsOfWatched(view, source, { nowMs, others });
-    const own = deploymentFinding(name, problems, view?.job);
+    const own = deploymentFinding(rated);
     const finding =
       own.state === "well" && state.isStoppedBackup(name)
         ? withOverdue(own, state.stoppedBackups.get(name), nowMs)
@@ -97,10 +105,41 @@ export function findingsOf(
       machine.id,
       nodeFinding(machine, [...new Set(newDeaths.map(({ deployment }) => deployment))], nowMs),
     );
+    for (const topic of ["disk", "load"] as const)
+      found.set(`${topic} ${machine.id}`, warningFinding(machine, topic));
   }
   for (const store of state.stores ?? [])
     found.set(storeSubjectPrefix + storeName(store), storeFinding(store));
   return found;
+}
+
+/** Rates the deployments of the reported namespaces. */
+export function rateFleet(state: FleetState, nowMs: number): readonly RatedDeployment[] {
+  const { deployments, unsure } = state.unfiltered;
+  const others = [...deployments.values()];
+  const inputs = [...new Set([...deployments.keys(), ...unsure])].map((name) => {
+    const view = deployments.get(name);
+    const problems: readonly DeploymentProblem[] =
+      view === undefined
+        ? [{ kind: "no-member", needs: "attention", helps: [{ kind: "recover", deployment: name }] }]
+        : problemsOfWatched(view, unsure.has(name) ? "member" : "steward", { nowMs, others });
+    return { name, view, problems };
+  });
+  const rated = rateDeployments(inputs, [...state.machines.values()]);
+  return [...rated.values()].filter(({ name }) => state.deployments.has(name) || state.unsure?.has(name));
+}
+
+/** The topics are separate findings, so that lasting saturation does not hide a disk that fills again. */
+function warningFinding({ name, status, warnings = [] }: NodeView, topic: "disk" | "load"): Finding {
+  const own = warnings.filter(({ kind }) => ["space", "inodes"].includes(kind) === (topic === "disk"));
+  const plain = { about: "machine", name, marks: [], isIncident: false, details: [] } as const;
+  const [first, ...rest] = own.map((one) => formatNodeWarning(name, one));
+  const headline =
+    topic === "disk" ? `the disks of ${name} have room again` : `${name} is no longer saturated`;
+  if (status !== "alive") return { ...plain, state: "unsettled", headline };
+  if (first === undefined) return { ...plain, state: "well", headline };
+  const lines = [...rest.map(({ what }) => what), `next: ${first.next}`];
+  return { ...plain, state: "unwell", marks: own.map(warningKey), headline: first.what, details: lines };
 }
 
 /** A stop must not look like the recovery from a failed backup, so the add-on is never `well`. */
@@ -140,22 +179,35 @@ function storeFinding(store: StoreView): Finding {
     : { ...plain, state: "unwell", marks: ["voters"], headline, details: [`next: ${missingVotersAdvice}`] };
 }
 
-function deploymentFinding(
-  deployment: DeploymentName,
-  all: readonly DeploymentProblem[],
-  job: DeploymentView["job"],
-): Finding {
+function deploymentFinding(rated: RatedDeployment): Finding {
+  const { name: deployment, problems: all, health } = rated;
   const problems = all.filter((one) => !(one.kind === "paused" && one.needs === "attention"));
   const serious = problems.filter(
     (one) => one.needs !== "time" && !(one.kind === "restarted" && one.restarts < restartsReportedMin),
   );
-  const plain = { about: "deployment", name: deployment, marks: [], isIncident: false, details: [] } as const;
+  const plain = {
+    about: "deployment",
+    name: deployment,
+    health,
+    marks: [],
+    isIncident: false,
+    details: [],
+  } as const;
   const [first, ...rest] = details(serious, formatPlainSymptom);
+  const isOut = health.severity === "down" || health.severity === "unknown";
+  const blocked = isOut ? formatBlocked(health) : undefined;
+  if (first === undefined && blocked !== undefined)
+    return {
+      ...plain,
+      state: "unwell",
+      marks: [dependencyMark],
+      headline: `${deployment} ${blocked}`,
+    };
   if (first === undefined)
     return {
       ...plain,
-      state: problems.length > 0 ? "unsettled" : "well",
-      headline: formatRecovery(deployment, job),
+      state: problems.length > 0 || health.serving === "no" ? "unsettled" : "well",
+      headline: formatRecovery(rated),
     };
   const [namespace = "", name = ""] = deployment.split("/");
   const hintsFor = (problem: DeploymentProblem): string[] =>
@@ -165,15 +217,18 @@ function deploymentFinding(
     state: "unwell",
     marks: [...new Set(serious.map(markOf))],
     isIncident: serious.some(({ kind }) => ["run-failed", "run-missed", "version-failed"].includes(kind)),
-    headline: `${deployment}: ${first.what}`,
+    headline: blocked === undefined ? `${deployment}: ${first.what}` : `${deployment} ${blocked}`,
     details: [
+      ...(blocked === undefined ? [] : [first.what]),
       ...hintsFor(first.problem),
       ...rest.flatMap(({ what, problem }) => [what, ...hintsFor(problem)]),
     ],
   };
 }
 
-function formatRecovery(deployment: DeploymentName, job: DeploymentView["job"]): string {
+function formatRecovery(rated: RatedDeployment): string {
+  const [deployment, job] = [rated.name, rated.view?.job];
+  if (isStoppedService(rated) || job?.isStopped === true) return `${deployment} was stopped`;
   if (job === undefined) return `${deployment} is healthy again`;
   const run = job.last?.result === "ok" ? `: run ${job.last.number} succeeded` : "";
   return `${deployment} has recovered${run}`;
@@ -184,7 +239,17 @@ function markOf(problem: DeploymentProblem): string {
   if (problem.kind === "reported") return `${backgroundMark}${problem.id}`;
   if (problem.kind === "version-failed") return `version ${problem.version}`;
   if (problem.kind === "volume-warning") return `${backgroundMark}volume ${problem.warning}`;
-  if (["one-copy", "new-copy", "cannot-grow", "copies-differ", "verify-failed"].includes(problem.kind))
+  if (
+    [
+      "one-copy",
+      "new-copy",
+      "cannot-grow",
+      "copies-differ",
+      "verify-failed",
+      "throttled",
+      "volume-nearly-full",
+    ].includes(problem.kind)
+  )
     return `${backgroundMark}${problem.kind}`;
   return problem.needs;
 }

@@ -12,6 +12,11 @@ export const eventsKept = 200;
 export class FleetState {
   readonly machines = new Map<NodeId, NodeView>();
   readonly deployments = new Map<DeploymentName, WatchedDeployment>();
+  /** Also has the namespaces that are not reported, because reported deployments may depend on them. */
+  readonly unfiltered = {
+    deployments: new Map<DeploymentName, WatchedDeployment>(),
+    unsure: new Set<DeploymentName>(),
+  };
   readonly histories = new Map<DeploymentName, HistoryEvent[]>();
   /**
    * The deployments whose state may be stale, because their leader has not confirmed that state. Undefined
@@ -30,16 +35,23 @@ export class FleetState {
   }
 
   apply(line: WatchLine | StoresLine): void {
-    if ("synced" in line) this.unsure = new Set(line.unsure.filter((name) => this.#isWanted(name)));
-    else if ("stores" in line) this.stores = line.stores.filter((store) => this.#isWanted(storeName(store)));
+    if ("synced" in line) {
+      this.unfiltered.unsure = new Set(line.unsure);
+      this.unsure = new Set(line.unsure.filter((name) => this.#isWanted(name)));
+    } else if ("stores" in line)
+      this.stores = line.stores.filter((store) => this.#isWanted(storeName(store)));
     else if ("node" in line) {
       this.fleetSize = line.fleetSize;
       if ("is" in line) this.machines.set(line.is.id, line.is);
       else
         for (const { id, name } of this.machines.values()) if (name === line.node) this.machines.delete(id);
-    } else if ("deployment" in line && this.#isWanted(line.deployment)) {
-      if ("is" in line) this.deployments.set(line.deployment, line.is);
-      else this.deployments.delete(line.deployment);
+    } else if ("deployment" in line) {
+      for (const table of [
+        this.unfiltered.deployments,
+        ...(this.#isWanted(line.deployment) ? [this.deployments] : []),
+      ])
+        if ("is" in line) table.set(line.deployment, line.is);
+        else table.delete(line.deployment);
     } else if ("event" in line && this.#isWanted(line.event)) {
       if ("gone" in line) this.histories.delete(line.event);
       if (!("is" in line)) return;

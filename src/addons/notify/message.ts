@@ -4,8 +4,11 @@
  */
 import { withheld } from "../../model/permissions/redaction.ts";
 import { sanitize } from "../../model/sanitize.ts";
+import { formatSeverity } from "../../format/health.ts";
+import { causeKey, severities, worstOf, type Health, type Severity } from "../../model/problems/health.ts";
 
-export interface Item {
+/** Only a failure of a deployment or a volume has `serving` and `cause`. */
+export interface Item extends Partial<Omit<Health, "blockedBy">> {
   readonly about: "machine" | "deployment" | "volume" | "store" | "fleet";
   readonly name: string;
   readonly state: "unwell" | "well" | "greeting";
@@ -17,6 +20,10 @@ export interface Message {
   /** Unix time in milliseconds. */
   readonly atMs: number;
   readonly title: string;
+  /** The worst severity of all items. Absent in a message that release 0.3.0 has queued. */
+  readonly severity?: Severity;
+  /** Says whether the affected applications serve. */
+  readonly summary?: string;
   /** As many items as fit, with the most severe first. */
   readonly items: readonly Item[];
   /** The number of items that did not fit. */
@@ -60,12 +67,19 @@ function toLine(text: string, maxBytes: number): string {
   return `${kept}…`;
 }
 
-export function messageOf(all: readonly Item[], atMs: number): Message {
+export function messageOf(all: readonly Item[], atMs: number, applications?: string): Message {
   const rank = ({ state, about }: Item): number =>
     (state === "unwell" ? 0 : 2) + (about === "machine" ? 0 : 1);
   const items: Item[] = [];
-  let bytesLeft = textMaxBytes;
-  for (const item of all.toSorted((a, b) => rank(a) - rank(b) || (a.name < b.name ? -1 : 1))) {
+  const summary = applications && toLine(applications, lineMaxBytes);
+  let bytesLeft = textMaxBytes - sizeOf(summary ?? "");
+  const weight = ({ severity = "ok" }: Item): number => severities.indexOf(severity);
+  // The deployment that is a cause comes before those that it affects.
+  const order = ({ name, cause }: Item): string => `${causeKey(cause)} ${cause?.name === name ? "" : name}`;
+  const sorted = all.toSorted(
+    (a, b) => rank(a) - rank(b) || weight(b) - weight(a) || (order(a) < order(b) ? -1 : 1),
+  );
+  for (const item of sorted) {
     const left = item.details.length - detailsMax;
     const details = [...item.details.slice(0, detailsMax), ...(left > 0 ? [`and ${left} more`] : [])];
     const short = {
@@ -80,19 +94,33 @@ export function messageOf(all: readonly Item[], atMs: number): Message {
     items.push(short);
   }
   const others = all.length > 1 ? `, and ${all.length - 1} more` : "";
-  const title = `${toLine(items[0]?.headline ?? "", titleMaxBytes - others.length)}${others}`;
-  return { atMs, title, items, more: all.length - items.length };
+  const label = sorted.map(labelOf).find((one) => one !== "") ?? "";
+  const title = `${toLine(label + (items[0]?.headline ?? ""), titleMaxBytes - others.length)}${others}`;
+  const severity = worstOf(all.map((item) => item.severity ?? "ok"));
+  return {
+    atMs,
+    title,
+    severity,
+    ...(summary === undefined ? {} : { summary }),
+    items,
+    more: all.length - items.length,
+  };
 }
 
-function formatItem({ headline, details }: Item): string {
-  return [headline, ...details.map((one) => `  ${one}`)].join("\n");
+function labelOf({ severity, serving }: Item): string {
+  return severity === undefined || serving === undefined ? "" : `[${formatSeverity({ severity, serving })}] `;
+}
+
+function formatItem(item: Item): string {
+  return [labelOf(item) + item.headline, ...item.details.map((one) => `  ${one}`)].join("\n");
 }
 
 /**
  * Formats the message as text. `dropped` is the number of earlier messages that never reached the receiver.
  */
-export function textOf({ items, more }: Message, dropped: number): string {
+export function textOf({ summary, items, more }: Message, dropped: number): string {
   return [
+    ...(summary === undefined ? [] : [summary]),
     ...items.map(formatItem),
     ...(more > 0 ? [`and ${more} more: muster ps -A lists them`] : []),
     ...(dropped > 0 ? [`earlier messages that could not be delivered: ${dropped}`] : []),

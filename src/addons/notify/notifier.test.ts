@@ -105,7 +105,7 @@ test("a crash loop and its recovery are one message each, only for the configure
   const [all, other] = [await listen(), await listen(undefined, ["shop"])];
   await fleet.muster("apply -f -", "{name: app, image: web, entrypoint: [/job, '3']}");
   expect((await all.within(90)).slice(1)).toEqual([
-    expect.stringMatching(/^default\/app: .*with 3.*\n {2}next: muster logs/),
+    expect.stringMatching(/^\[down\] default\/app: .*with 3.*\n {2}next: muster logs/),
   ]);
   await fleet.muster("apply -f -", "{name: app, image: web}");
   expect(await all.within(40)).toEqual(["default/app is healthy again"]);
@@ -119,14 +119,14 @@ test("a rolled-back update is reported, and so is a failed run even if the next 
   await within(40);
   await fleet.muster("apply -f -", "{name: app, image: web, entrypoint: [/job, '3']}");
   expect(await within(90)).toEqual([
-    expect.stringMatching(/^default\/app: version 2 failed and was rolled back/),
+    expect.stringMatching(/^\[serving, at risk\] default\/app: version 2 failed and was rolled back/),
   ]);
 
   await fleet.muster("apply -f -", "{name: copy, image: web, entrypoint: [/job, '7'], job: {tries: 1}}");
   await within(3);
   await fleet.muster("apply -f -", "{name: copy, image: web, entrypoint: [/job], job: {tries: 1}}");
   expect(await within(40)).toEqual([
-    expect.stringMatching(/^default\/copy: run 1 failed: .*7/),
+    expect.stringMatching(/^\[needs attention\] default\/copy: run 1 failed: .*7/),
     "default/copy has recovered: run 2 succeeded",
   ]);
 });

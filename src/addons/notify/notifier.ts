@@ -9,8 +9,10 @@ import { counted, joined } from "../../format/counting.ts";
 import type { NodeId } from "../../model/ids.ts";
 import {
   death,
+  dependencyMark,
   replicaOutcomesOf,
   findingsOf,
+  rateFleet,
   backgroundMark,
   storeSubjectPrefix,
   type Finding,
@@ -18,11 +20,17 @@ import {
 import { messageOf, type Item, type Message } from "./message.ts";
 import type { FleetState } from "./fleet-state.ts";
 import { backoffMs } from "../../model/backoff.ts";
+import { formatFleetHealth } from "../../format/health.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import { groupByApplication } from "../../model/problems/health-groups.ts";
+import { causeKey, worstOf, type Severity } from "../../model/problems/health.ts";
 
 /** The last reported state of a subject, which is a node or a deployment. */
 export interface ReportedState {
   /** The identifiers of the reported problems. Empty if the subject was reported as healthy. */
   readonly marks: readonly string[];
+  /** Absent if the subject was reported as healthy or at risk. */
+  readonly severity?: Severity;
   readonly atMs: number;
   /**
    * How often the subject was reported as unhealthy, for flap damping. Resets after `quietPeriodMs` without a
@@ -41,10 +49,7 @@ export interface Ledger {
 export interface Timing {
   /** How long to wait for more changes to batch into one message. */
   readonly gatherMs: number;
-  /**
-   * How often the subject was reported as unhealthy, for flap damping. Resets after `quietPeriodMs` without a
-   * notification about the subject.
-   */
+  /** How long a problem or a recovery must last before it is reported. */
   readonly patienceMs: number;
 }
 
@@ -60,6 +65,21 @@ const batchIntervalsMax = 3;
 interface Waiting {
   readonly finding: Finding;
   readonly sinceMs: number;
+  /** How the severity differs from the one with which the subject was reported as unhealthy. */
+  readonly trend: "worse" | "better" | undefined;
+}
+
+function severityOf({ state, health }: Finding): Severity {
+  return state === "unwell" ? worstOf(["at-risk", health?.severity ?? "ok"]) : "ok";
+}
+
+/** Says whether the applications of these deployments serve. */
+function summaryOf(state: FleetState, names: ReadonlySet<string>, nowMs: number): string | undefined {
+  return formatFleetHealth(
+    groupByApplication(rateFleet(state, nowMs)).filter(
+      ({ application, members }) => application !== undefined && members.some(({ name }) => names.has(name)),
+    ),
+  );
 }
 
 export class Notifier {
@@ -122,20 +142,29 @@ export class Notifier {
     if (nowMs - (this.#dueMs ?? Infinity) < this.#timing.gatherMs * (isMoving ? batchIntervalsMax : 1))
       return undefined;
 
-    // Problems caused by a node's death go into the same message as the death, without waiting for
-    // `patienceMs`.
-    if (deaths.length > 0)
-      for (const [subject, one] of this.#waiting)
-        if (one.finding.state === "unwell" && !this.#isReportedUnhealthy(subject)) due.set(subject, one);
-    const items = [...due].map(([subject, { finding }]): Item => {
-      const { about, name, state, headline, details, hit = [] } = finding;
+    // Problems with one cause go into one message, without waiting for `patienceMs`. A node's death counts as
+    // the cause of every new problem.
+    const causes = new Set([...due.values()].flatMap(({ finding }) => causeKey(finding.health?.cause) ?? []));
+    for (const [subject, one] of this.#waiting) {
+      const { state, health } = one.finding;
+      const isNew = state === "unwell" && (one.trend === "worse" || !this.#isReportedUnhealthy(subject));
+      if (isNew && (deaths.length > 0 || causes.has(causeKey(health?.cause) ?? ""))) due.set(subject, one);
+    }
+    const items = [...due].map(([subject, waiting]): Item => {
+      // A waiting finding can be outdated, and a deployment that serves again must not be reported as down.
+      const current = found.get(subject)?.health;
+      const finding = current?.serving === "yes" ? { ...waiting.finding, health: current } : waiting.finding;
+      const { about, name, state, headline, details, health, hit = [] } = finding;
       this.#markReported(subject, finding, nowMs);
-      if (state !== "unwell") return { about, name, state: "well", headline, details };
+      const item = { about, name, headline, details, severity: severityOf(finding) };
+      if (state !== "unwell") return { ...item, state: "well" };
       const outcomes = replicaOutcomesOf(fleetState, subject as NodeId, hit);
-      return { about, name, state, headline, details: [...details, ...outcomes] };
+      const rating = omitUndefined({ serving: health?.serving, cause: health?.cause });
+      return { ...item, ...rating, state, details: [...details, ...outcomes] };
     });
     this.#dueMs = undefined;
-    return messageOf(items, nowMs);
+    const names = new Set([...due.keys(), ...deaths.flatMap(({ finding }) => finding.hit ?? [])]);
+    return messageOf(items, nowMs, summaryOf(fleetState, names, nowMs));
   }
 
   #findings(state: FleetState, nowMs: number): ReadonlyMap<string, Finding> {
@@ -150,48 +179,72 @@ export class Notifier {
   #trackChange(subject: string, finding: Finding, nowMs: number): void {
     const known = this.#reported.get(subject)?.marks ?? [];
     const before = this.#waiting.get(subject);
+    const trend = this.#trendOf(subject, finding);
     const wait = (change: Finding): void => {
-      const sinceMs = before?.finding.state === change.state ? before.sinceMs : nowMs;
-      this.#waiting.set(subject, { finding: change, sinceMs });
+      const isSame = before?.finding.state === change.state && (before.trend === trend || hasNew);
+      this.#waiting.set(subject, { finding: change, sinceMs: isSame ? before.sinceMs : nowMs, trend });
     };
     // `attention` is the generic problem identifier, used for a crash loop for example. `attention` counts as
     // new only if every known problem is a background problem, which must not mask a crash loop or an outage.
     const isNew = (mark: string): boolean =>
       mark === "attention" ? known.every((one) => one.startsWith(backgroundMark)) : !known.includes(mark);
-    if (finding.marks.some(isNew)) return wait(finding);
+    // For a deployment that is already reported, a failed dependency matters only through `trend`.
+    const isRepeated = known.length > 0 && finding.marks.includes(dependencyMark);
+    const hasNew = !isRepeated && finding.marks.some(isNew);
+    if (hasNew) return wait(finding);
     // If the node died and came back between two calls of `step`, the node's status is healthy and only the
     // deployments' event histories show the death.
     if (known.length === 0 && (finding.hit?.length ?? 0) > 0)
       return wait({ ...finding, ...death, headline: `${finding.name} was declared dead, but is back` });
     if (before?.finding.isIncident === true) return;
+    if (trend !== undefined) return wait({ ...finding, isIncident: false });
     if (finding.state === "well" && known.length > 0) return wait(finding);
     // A crash-looping deployment appears `unsettled` between crashes. Keep its entry in `#waiting`, so that
     // the `patienceMs` wait does not start over.
-    if (finding.state !== "unsettled" || before?.finding.state === "well") this.#waiting.delete(subject);
+    const isOver =
+      before?.trend === "better" || (before?.trend === "worse" && finding.health?.serving === "yes");
+    if (finding.state !== "unsettled" || before?.finding.state === "well" || isOver)
+      this.#waiting.delete(subject);
+  }
+
+  #trendOf(subject: string, finding: Finding): Waiting["trend"] {
+    if (finding.state !== "unwell" || !this.#isReportedUnhealthy(subject)) return undefined;
+    const reported = this.#reported.get(subject)?.severity ?? "at-risk";
+    if (worstOf([reported, severityOf(finding)]) !== reported) return "worse";
+    return reported !== "at-risk" && severityOf(finding) === "at-risk" && finding.health?.serving !== "no"
+      ? "better"
+      : undefined;
   }
 
   /**
    * Returns whether a change should be reported now. For flap damping, the hold time doubles each time a
    * subject is reported as unhealthy. The hold time delays the report of a recovery, and of further problems
-   * while the subject is unhealthy. The first problem after a recovery is not subject to the hold time.
+   * while the subject is unhealthy. The first problem after a recovery and a worse severity are not subject to
+   * the hold time.
    */
-  #isDue(subject: string, { finding, sinceMs }: Waiting, nowMs: number): boolean {
+  #isDue(subject: string, { finding, sinceMs, trend }: Waiting, nowMs: number): boolean {
     const { patienceMs } = this.#timing;
     const { times = 1, atMs = 0 } = this.#reported.get(subject) ?? {};
     const holdMs = Math.max(patienceMs, backoffMs(patienceMs, holdMaxMs, times - 1));
-    if (finding.state === "well") return nowMs - sinceMs >= holdMs;
+    if (finding.state === "well" || trend === "better") return nowMs - sinceMs >= holdMs;
+    if (trend === "worse" && nowMs - sinceMs >= patienceMs) return true;
     if (this.#isReportedUnhealthy(subject) && nowMs - atMs < holdMs) return false;
     return finding.isIncident || nowMs - sinceMs >= patienceMs;
   }
 
-  #markReported(subject: string, { marks }: Finding, nowMs: number): void {
+  #markReported(subject: string, finding: Finding, nowMs: number): void {
+    const [{ marks }, severity] = [finding, severityOf(finding)];
     const before = this.#reported.get(subject);
     const times = before === undefined || nowMs - before.atMs > quietPeriodMs ? 0 : before.times;
     const kept = marks.length > 0 && before?.marks.includes("person") === true ? ["person"] : [];
     this.#reported.set(subject, {
       marks: [...new Set([...marks, ...kept])],
+      ...((severity === "down" || severity === "unknown") && { severity }),
       atMs: nowMs,
-      times: Math.max(1, times + (marks.length > 0 ? 1 : 0)),
+      times: Math.max(
+        1,
+        times + (marks.length > 0 && this.#waiting.get(subject)?.trend !== "better" ? 1 : 0),
+      ),
     });
     this.#waiting.delete(subject);
   }

@@ -36,7 +36,7 @@ function formatOf(service: Service, path: string): Service {
 }
 
 export function postOf({ service, url: address, token }: Receiver, message: Message, dropped: number): Post {
-  const { title, items, more, atMs } = message;
+  const { title, severity, summary, items, more, atMs } = message;
   const text = textOf(message, dropped);
   const isBad = items.some(({ state }) => state === "unwell");
   const url = new URL(address);
@@ -74,18 +74,33 @@ export function postOf({ service, url: address, token }: Receiver, message: Mess
       // ntfy expects JSON at the server's root, with the topic in the body.
       const cut = path.lastIndexOf("/") + 1;
       url.pathname = path.slice(0, cut);
-      return post({ topic: path.slice(cut), title, message: text, priority: isBad ? 4 : 3 });
+      return post({
+        topic: path.slice(cut),
+        title,
+        message: text,
+        priority: severity === "down" ? 5 : isBad ? 4 : 3,
+      });
     }
     case "gotify":
       url.pathname = path.endsWith("/message") ? path : `${path}/message`;
       return post({
         title,
         message: text,
-        priority: isBad ? 8 : 4,
+        priority: severity === "down" ? 10 : isBad ? 8 : 4,
         extras: { "client::display": { contentType: "text/plain" } },
       });
     default:
-      return post({ id: String(atMs), at: new Date(atMs).toISOString(), title, text, items, more, dropped });
+      return post({
+        id: String(atMs),
+        at: new Date(atMs).toISOString(),
+        title,
+        text,
+        severity,
+        summary,
+        items,
+        more,
+        dropped,
+      });
   }
 }
 

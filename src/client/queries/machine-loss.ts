@@ -10,6 +10,7 @@ import { ingressKey } from "../../model/ingress/status.ts";
 import type { NetworkView } from "../../model/network/network-views.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import { csiVolumesOf } from "../../model/storage/csi.ts";
+import type { NodeView } from "../../model/views.ts";
 import type { MusterClient } from "../muster-client.ts";
 
 export interface LossQuestion {
@@ -18,23 +19,39 @@ export interface LossQuestion {
   /** The specs that are about to be applied. */
   readonly planned?: readonly DeploymentSpec[];
   readonly network: NetworkView | undefined;
+  readonly related?: RelatedState;
 }
 
-/** Omits a namespace in which a deployment has no leader, because any answer for it would be a guess. */
-export async function readMachineLoss(
+export interface RelatedState {
+  /** Undefined if the caller may not list nodes. */
+  readonly nodes: readonly NodeView[] | undefined;
+  /** The deployments of the other namespaces that the specs depend on. */
+  readonly others: readonly ListedDeployment[];
+}
+
+export async function readRelatedState(
   client: MusterClient,
-  { listed, planned = [], network }: LossQuestion,
-): Promise<LossAnswer> {
-  const asked = new Map(subjectsOf(listed).map((one) => [deploymentName(one.spec), one]));
-  for (const spec of planned)
-    asked.set(deploymentName(spec), { spec, view: asked.get(deploymentName(spec))?.view });
-  const specs = [...asked.values()].map(({ spec }) => spec);
+  specs: readonly DeploymentSpec[],
+): Promise<RelatedState> {
   // A partial view may lack the few machines that match, but a full list asks the whole fleet.
   const isSelective = specs.some(({ place, template }) => (place?.on ?? template.runtime) !== undefined);
   const [nodes, others] = await Promise.all([
     client.nodes(isSelective ? {} : { scope: "view" }).catch(ignoreRefusal),
     readDependencies(client, specs),
   ]);
+  return { nodes, others };
+}
+
+/** Omits a namespace in which a deployment has no leader, because any answer for it would be a guess. */
+export async function readMachineLoss(
+  client: MusterClient,
+  { listed, planned = [], network, related }: LossQuestion,
+): Promise<LossAnswer> {
+  const asked = new Map(subjectsOf(listed).map((one) => [deploymentName(one.spec), one]));
+  for (const spec of planned)
+    asked.set(deploymentName(spec), { spec, view: asked.get(deploymentName(spec))?.view });
+  const specs = [...asked.values()].map(({ spec }) => spec);
+  const { nodes, others } = related ?? (await readRelatedState(client, specs));
   const subjects = [...asked.values(), ...subjectsOf(others)];
   const unknown = new Set(
     listed.flatMap(({ namespace, freshness }) => (freshness.source === "steward" ? [] : namespace)),

@@ -1,6 +1,7 @@
 /** Groups rated deployments by cause and by application. src/format/health.ts formats the groups. */
 import { namespaceOf } from "../ingress/owners.ts";
 import {
+  causeKey,
   dependencyNames,
   hasHosts,
   severities,
@@ -30,7 +31,7 @@ export interface ApplicationHealth extends Group {
 
 /** Groups the deployments that need attention. The most severe group comes first. */
 export function groupByCause(rated: Iterable<RatedDeployment>): readonly CauseGroup[] {
-  return [...Map.groupBy(rated, ({ health }) => health.cause?.name).values()]
+  return [...Map.groupBy(rated, ({ health }) => causeKey(health.cause)).values()]
     .flatMap((members) => {
       const cause = members[0]?.health.cause;
       return cause === undefined ? [] : { cause, ...groupOf(members) };
@@ -63,20 +64,25 @@ export function groupByApplication(
           ...group,
           ...shared.filter(({ name, view }) => view === undefined || needed.has(name)),
         ];
-        return { namespace, application, serving: servingOf(members), ...groupOf(members) };
+        return { namespace, application, serving: servingOf(members, application), ...groupOf(members) };
       });
     })
     .toSorted(bySeverity);
 }
 
 /** An application is down if none of its entry points serves, even while its database does. */
-function servingOf(members: readonly RatedDeployment[]): ApplicationHealth["serving"] {
+function servingOf(
+  members: readonly RatedDeployment[],
+  application: string | undefined,
+): ApplicationHealth["serving"] {
   const services = members.filter(({ health, view }) => health.serving !== "idle" && !view?.outline.isHolder);
   const states = new Set(services.map(({ health }) => health.serving));
-  const needed = new Set(members.flatMap(dependencyNames));
+  const needed = new Set(services.flatMap(dependencyNames));
+  // Deployments outside applications may be unrelated, so a host of one says nothing about the others.
+  const related = application === undefined ? [] : members;
   const entryPoints = [
-    members.filter(hasHosts),
-    members.filter(({ view }) => view?.ports.some(({ published }) => published !== undefined)),
+    related.filter(hasHosts),
+    related.filter(({ view }) => view?.ports.some(({ published }) => published !== undefined)),
     services.filter(({ name }) => !needed.has(name)),
     services,
   ].find((some) => some.length > 0);

@@ -19,9 +19,9 @@ import { outlineOf } from "./template-outline.ts";
 export const severities = ["ok", "in-progress", "at-risk", "unknown", "down"] as const;
 export type Severity = (typeof severities)[number];
 
-/** A node that is down, or the deployment in which a problem starts. */
+/** A node that is down, a node whose disk is nearly full, or the deployment in which a problem starts. */
 export interface RootCause {
-  readonly kind: "node" | "deployment";
+  readonly kind: "node" | "disk" | "deployment";
   readonly name: string;
 }
 
@@ -46,6 +46,10 @@ export interface RatedDeployment extends HealthInput {
   readonly health: Health;
 }
 
+/** After this many restarts, a replica must run for `crashLoopMs` to count as serving, so a crash loop stays down. */
+const crashLoopRestarts = 3;
+const crashLoopMs = 10_000;
+
 type Nodes = readonly Pick<NodeView, "id" | "name" | "status">[];
 
 export function healthInputOf(view: DiagnosedDeployment): HealthInput {
@@ -60,6 +64,10 @@ export function healthInputOf(view: DiagnosedDeployment): HealthInput {
     view: view.freshness.source === "charter" ? undefined : { ...view, ...fromSpec },
     problems: view.troubles,
   };
+}
+
+export function causeKey(cause: RootCause | undefined): string | undefined {
+  return cause && `${cause.kind}:${cause.name}`;
 }
 
 export function worstOf(all: readonly Severity[]): Severity {
@@ -87,7 +95,7 @@ export function rateDeployments(
   const own = new Map(
     inputs.map((one) => [one.name, { ...one, health: ownHealth(one, tasks.has(one.name), { down, up }) }]),
   );
-  return new Map(own.values().map((one) => [one.name, { ...one, health: withDependencies(one, own) }]));
+  return new Map(own.values().map((one) => [one.name, { ...one, health: withDependencies(one, own, down) }]));
 }
 
 interface NodeStates {
@@ -105,7 +113,14 @@ function ownHealth(input: HealthInput, isTask: boolean, nodes: NodeStates): Heal
   const severity = serving === "no" ? "down" : serving === "unknown" ? "unknown" : "at-risk";
   // A lost second copy or a cancelled update does not explain why a replica keeps crashing.
   const isCrashing = serious.some(({ kind }) => ["backoff", "failed", "cannot-start"].includes(kind));
-  const [cause] = isCrashing ? [] : serious.flatMap((one) => causeOf(one, input, nodes) ?? []);
+  const causal = serious.filter(
+    ({ kind }) => !isCrashing || (kind !== "one-copy" && kind !== "version-failed"),
+  );
+  const causes = causal.flatMap((one) => causeOf(one, input, nodes) ?? []);
+  // The node of a lost replica comes after that of a missing voter, and is the more direct cause.
+  const isLeaderless = serious[0]?.kind === "no-steward";
+  const cause =
+    (isLeaderless ? causes.toReversed() : causes).find(({ kind }) => kind === "node") ?? causes[0];
   return { severity, serving, cause: cause ?? { kind: "deployment", name } };
 }
 
@@ -118,9 +133,20 @@ function servingOf(input: HealthInput, { down, up }: NodeStates): Health["servin
   if (desired === 0) return has("missing") ? "no" : "idle";
   if (replicas.length > 0 && replicas.every(({ phase }) => phase === "completed"))
     return has("failed") && (view.ports.length > 0 || hasHosts(input)) ? "no" : "idle";
-  if (!replicas.some(({ ready, node }) => ready && !down.some(({ id }) => id === node))) return "no";
+  if (!hasWorkingReplica(input, down)) return "no";
   if (has("no-steward")) return "unknown";
   return isUnreachable(input, up) ? "no" : "yes";
+}
+
+function hasWorkingReplica({ view, problems }: HealthInput, down: Nodes = []): boolean {
+  const crashing = problems.flatMap((one) =>
+    one.kind === "restarted" && one.restarts >= crashLoopRestarts && one.agoMs < crashLoopMs
+      ? one.replica
+      : [],
+  );
+  return (view?.replicas ?? []).some(
+    ({ ready, replica, node }) => ready && !crashing.includes(replica) && !down.some(({ id }) => id === node),
+  );
 }
 
 /** Returns whether the deployment has only published ports for its clients, and no node serves any of them. */
@@ -154,6 +180,8 @@ function causeOf(
     const slot = view?.copies?.find(({ replica }) => replica === problem.replica);
     return node(slot?.copies.find(({ isNodeUp }) => !isNodeUp)?.nodeName);
   }
+  if (problem.kind === "volume-nearly-full" && problem.isNodeDisk)
+    return { kind: "disk", name: problem.nodeName };
   if (problem.kind !== "version-failed") return undefined;
   return deployment(findCause(problem.cause, "dependency-failed", "dependency-rolled-back")?.fields.name);
 }
@@ -178,7 +206,11 @@ export function isStoppedService({ view }: HealthInput): boolean {
 }
 
 /** `all` has the health that each deployment has without regard to its dependencies. */
-function withDependencies(rated: RatedDeployment, all: ReadonlyMap<DeploymentName, RatedDeployment>): Health {
+function withDependencies(
+  rated: RatedDeployment,
+  all: ReadonlyMap<DeploymentName, RatedDeployment>,
+  down: Nodes,
+): Health {
   const { name, view, health } = rated;
   const needed = new Set([rated]);
   // Iterating over a Set also visits the entries added during the loop.
@@ -195,7 +227,7 @@ function withDependencies(rated: RatedDeployment, all: ReadonlyMap<DeploymentNam
       if (isStoppedService(other) || (isAwaited && theirs.serving === "idle" && theirs.cause !== undefined))
         return { severity: "down", serving: "no", cause, blockedBy };
       // Services also reach each other without published ports.
-      const isReachable = other !== ingress && theirs.serving === "no" && (other.view?.running ?? 0) > 0;
+      const isReachable = other !== ingress && theirs.serving === "no" && hasWorkingReplica(other, down);
       return theirs.serving === "yes" || theirs.serving === "idle" || isReachable
         ? []
         : { ...theirs, blockedBy };
@@ -210,6 +242,9 @@ function withDependencies(rated: RatedDeployment, all: ReadonlyMap<DeploymentNam
   const isExplained = health.cause !== undefined && health.cause.name !== name;
   if (worst !== "down" || isExplained) return health;
   const cause = omitUndefined({ cause: effect.cause });
-  if (health.serving === "idle") return health.cause === undefined ? health : { ...health, ...cause };
+  // A task may have failed long before its dependency went down.
+  const hasFailed = rated.problems.some(({ kind }) => kind === "failed" || kind === "run-failed");
+  if (health.serving === "idle")
+    return health.cause === undefined || hasFailed ? health : { ...health, ...cause };
   return health.serving === "no" ? { ...health, ...cause, severity } : effect;
 }

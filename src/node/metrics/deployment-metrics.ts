@@ -15,6 +15,8 @@ import { isAsleepOrWaking } from "../../model/deployment/sleep.ts";
 import { activeCopies, availableCopies, criticalNodes } from "../../model/problems/copies-diagnosis.ts";
 import { isHolder } from "../../model/storage/held-volumes.ts";
 import { shownName } from "../../format/volume-names.ts";
+import { causeKey, healthInputOf, rateDeployments } from "../../model/problems/health.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 
 interface Cohort {
   readonly state: CohortState | undefined;
@@ -63,6 +65,7 @@ export function deploymentMetrics(
       "1 if a deployment is healthy or only has work in progress, else 0.",
       ({ troubles: problems }) => Number(problems.every(({ needs }) => needs === "time")),
     ),
+    severityMetric(all, fleet),
     ...copiesMetrics(all),
     lastRunTimestamp(
       "muster_job_last_success_timestamp_seconds",
@@ -101,6 +104,26 @@ export function deploymentMetrics(
       ),
     },
   ];
+}
+
+/** Rates each deployment without its dependencies, so that the result does not depend on which node leads them. */
+function severityMetric(views: readonly DiagnosedDeployment[], fleet: FleetView): MetricFamily {
+  return {
+    type: "gauge",
+    name: "muster_deployment_health",
+    help: "1 for each deployment, with its severity and the cause of its problems.",
+    samples: views.flatMap((view) => {
+      const ids = [...(view.voters ?? []), ...view.replicas.map(({ node }) => node)];
+      const rated = rateDeployments(
+        [healthInputOf(view)],
+        ids.flatMap((id) => fleet.member(id) ?? []),
+      );
+      return [...rated.values()].map(({ health }) => {
+        const more = omitUndefined({ application: view.spec.application, cause: causeKey(health.cause) });
+        return { labels: { ...labelsOf(view), health: health.severity, ...more }, value: 1 };
+      });
+    }),
+  };
 }
 
 function gaugeOver(views: readonly DiagnosedDeployment[]) {

@@ -40,6 +40,13 @@ import { heldVolumesOf } from "../../../model/storage/guest.ts";
 import { isHolder } from "../../../model/storage/held-volumes.ts";
 import { onDeploymentOrVolume } from "../../volumes/volume-target.ts";
 import { wordedFor } from "../../../format/volume-names.ts";
+import { rateListed } from "../../../client/queries/health.ts";
+import { readRelatedState } from "../../../client/queries/machine-loss.ts";
+import { formatBlocked, formatCause, formatSeverity } from "../../../format/health.ts";
+import { defined } from "../../../model/assert.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import { groupByCause } from "../../../model/problems/health-groups.ts";
+import { causeKey, type Health, type RatedDeployment } from "../../../model/problems/health.ts";
 
 const withheldNote = `viewers see ${withheld} instead of commands, variables and file contents`;
 
@@ -61,7 +68,12 @@ export function registerInspect(program: Program, context: CliContext): void {
         await show(context, flags, shortManifest(view.spec), manifestText);
         return;
       }
-      const needsList = isHolder(view) || heldVolumesOf(view.spec.template).length > 0;
+      const isUnwell = diagnosed(view).troubles.some(({ needs }) => needs !== "time");
+      const needsList =
+        isUnwell ||
+        isHolder(view) ||
+        view.spec.after !== undefined ||
+        heldVolumesOf(view.spec.template).length > 0;
       const all = needsList ? await client.deployments(key.namespace) : [];
       if (isHolder(view)) {
         const holder = diagnosed(view);
@@ -70,11 +82,22 @@ export function registerInspect(program: Program, context: CliContext): void {
       const names = flags.json === true ? String : await nodeNames(client, key);
       const text = flags.json === true ? "" : await formatFailedVersionOutput(context, client, view);
       const diagnosisContext = await diagnosisContextOf(client, [view]);
+      const views = [...all.map(withPlaceholders), view];
+      const related = await readRelatedState(
+        client,
+        views.map(({ spec }) => spec),
+      );
+      const rated = rateListed(views, related, diagnosisContext);
+      const { health } = defined(rated.get(deploymentName(view)), "a rating");
       await show(
         context,
         flags,
-        withVolumes(withProblems(view, diagnosisContext), all.filter(isHolder).map(diagnosed), all),
-        (shown) => formatDeployment(shown, names, shown.volumes) + text,
+        {
+          ...withVolumes(withProblems(view, diagnosisContext), all.filter(isHolder).map(diagnosed), all),
+          health,
+        },
+        (shown) =>
+          formatDeployment(shown, names, healthFacts(view, health, rated.values()), shown.volumes) + text,
       );
     });
 }
@@ -102,6 +125,7 @@ function formatVolume(
 function formatDeployment(
   view: DiagnosedDeployment,
   names: NodeNames,
+  health: readonly [string, string][],
   volumes: readonly SharedVolumeView[] = [],
 ): string {
   const { template } = view.spec;
@@ -164,8 +188,23 @@ function formatDeployment(
   for (const text of formatDeclinedConfigs(template, formatReason)) facts.push(["note", text]);
   if (view.freshness.note !== undefined) facts.push(["note", view.freshness.note]);
   if (hasWithheld(view.spec)) facts.push(["note", withheldNote]);
-  facts.push(...problemFacts(view, view.troubles));
+  facts.push(...health, ...problemFacts(view, view.troubles));
   return `${formatFacts(facts)}\n${formatReplicas(view)}${formatContainers(view)}`;
+}
+
+function healthFacts(
+  view: DeploymentView,
+  health: Health,
+  all: Iterable<RatedDeployment>,
+): readonly [string, string][] {
+  const group = groupByCause(all).find(({ cause }) => causeKey(cause) === causeKey(health.cause));
+  if (group === undefined) return [];
+  const blocked = formatBlocked(health);
+  const row: [string, string] = [
+    "health",
+    `${formatSeverity(health)}${blocked === undefined ? "" : `: ${blocked}`}`,
+  ];
+  return group.cause.name === deploymentName(view) ? [row] : [row, ["cause", formatCause(group)]];
 }
 
 function copiesFacts(view: DeploymentView): readonly [string, string][] {

@@ -3,10 +3,10 @@ import { formatMissingVoters, missingVotersAdvice } from "../../../format/store-
 import { listStores } from "../../../client/queries/store-quorum.ts";
 import { formatImages, portsOf } from "../../../model/deployment/template.ts";
 import { withProblems, type DiagnosedDeployment } from "../../../model/problems/diagnosis.ts";
-import type { DeploymentView } from "../../../model/views.ts";
+import type { DeploymentView, NodeView } from "../../../model/views.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { diagnosisContextOf } from "../../../client/queries/diagnosis-context.ts";
-import { formatStatus } from "../../../format/deployment-status.ts";
+import { formatBriefProblems, formatStatus } from "../../../format/deployment-status.ts";
 import { connect, show, type Program } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { formatTable } from "../../terminal/table.ts";
@@ -15,7 +15,7 @@ import { formatDeclinedConfigs } from "../../../model/storage/config.ts";
 import { withPlaceholders } from "../../../model/deployment/listed-deployment.ts";
 import { formatVmStarts } from "../../../format/runtimes.ts";
 import { formatBriefCopies } from "../../../format/copies-status.ts";
-import { readMachineLoss } from "../../../client/queries/machine-loss.ts";
+import { readMachineLoss, readRelatedState } from "../../../client/queries/machine-loss.ts";
 import {
   formatMachineLoss,
   formatStopsWithout,
@@ -25,6 +25,22 @@ import {
 import { isGuest } from "../../../model/storage/guest.ts";
 import { formatVolumeTable, sharedVolumeView, withVolumes } from "./shared-volumes.ts";
 import { isHolder } from "../../../model/storage/held-volumes.ts";
+import { rateListed } from "../../../client/queries/health.ts";
+import {
+  formatAffected,
+  formatApplicationHealth,
+  formatBlocked,
+  formatCause,
+  formatSeverity,
+} from "../../../format/health.ts";
+import { formatNodeWarning } from "../../../format/resource-warnings.ts";
+import { defined } from "../../../model/assert.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import { groupByApplication, groupByCause } from "../../../model/problems/health-groups.ts";
+import { needsAttention, type Health, type RatedDeployment } from "../../../model/problems/health.ts";
+import { sanitize } from "../../../model/sanitize.ts";
+
+type Row = DiagnosedDeployment & { readonly health: Health };
 
 export function registerPs(program: Program, context: CliContext): void {
   program
@@ -47,18 +63,37 @@ export function registerPs(program: Program, context: CliContext): void {
           holders.map((holder) => sharedVolumeView(holder, views)),
           volumeTable,
         );
-      const loss = await readMachineLoss(client, { listed: views, network: diagnosisContext.network });
+      const related = await readRelatedState(
+        client,
+        views.map(({ spec }) => spec),
+      );
+      const loss = await readMachineLoss(client, {
+        listed: views,
+        network: diagnosisContext.network,
+        related,
+      });
+      const rated = rateListed(views, related, diagnosisContext);
+      const ratedOf = (view: DeploymentView): RatedDeployment =>
+        defined(rated.get(deploymentName(view)), "a rating");
+      const isTerminal = context.console.isOutputTerminal ?? context.console.terminal !== undefined;
       await show(
         context,
         flags,
         diagnosed
           .filter((view) => !isHolder(view))
-          .map((view) => ({ ...withVolumes(view, holders, views), ...machineLossField(loss, view) })),
-        (shown) => `${formatDeployments(shown, loss)}${holders.length === 0 ? "" : `\n${volumeTable()}`}`,
+          .map((view) => ({
+            ...withVolumes(view, holders, views),
+            ...machineLossField(loss, view),
+            health: ratedOf(view).health,
+          })),
+        (shown) =>
+          `${formatDeployments(shown, loss, isTerminal)}${holders.length === 0 ? "" : `\n${volumeTable()}`}`,
       );
       if (flags.json === true) return;
       // Standard output stays a table, for scripts.
-      await context.console.writeError(formatMachineLoss(loss));
+      await context.console.writeError(
+        formatHealth(views.map(ratedOf)) + formatWarnings(related.nodes) + formatMachineLoss(loss),
+      );
       const problem = formatMissingVoters(await listStores(client, namespace));
       if (problem !== undefined)
         await context.console.writeError(`warning: ${problem}: ${missingVotersAdvice}\n`);
@@ -67,7 +102,7 @@ export function registerPs(program: Program, context: CliContext): void {
     });
 }
 
-/** Maximum number of namespaces that the note lists. */
+/** Maximum number of namespaces or warnings that are listed after the table. */
 const namedMax = 5;
 
 /**
@@ -88,7 +123,32 @@ async function printOtherNamespaces(
   );
 }
 
-function formatDeployments(views: readonly DiagnosedDeployment[], loss: LossAnswer): string {
+/** Says whether each application with a problem serves, and lists the affected deployments by cause. */
+function formatHealth(rated: readonly RatedDeployment[]): string {
+  const applications = groupByApplication(rated).filter(
+    ({ severity, serving }) => needsAttention(severity) && serving !== "idle",
+  );
+  const causes = groupByCause(rated).flatMap((group) => [
+    `cause: ${formatCause(group)}`,
+    ...formatAffected(group).map((line) => `  ${line}`),
+  ]);
+  return [...applications.map(formatApplicationHealth), ...causes].map((line) => `${line}\n`).join("");
+}
+
+function formatWarnings(nodes: readonly NodeView[] = []): string {
+  const lines = nodes
+    .flatMap(({ name, warnings = [] }) => warnings.map((one) => formatNodeWarning(name, one)))
+    .map(({ what, next }) => `warning: ${sanitize(next === "" ? what : `${what}; ${next}`)}\n`);
+  const more = lines.length - namedMax;
+  return lines.slice(0, namedMax).join("") + (more > 0 ? `and ${more} more, which muster nodes lists\n` : "");
+}
+
+/** Scripts rely on the columns and on the order of the rows, so only a terminal gets APPLICATION and HEALTH. */
+function formatDeployments(rows: readonly Row[], loss: LossAnswer, isTerminal: boolean): string {
+  const groups = Map.groupBy(rows, ({ namespace, spec }) => `${namespace}/${spec.application ?? ""}`);
+  const views = isTerminal ? [...groups.values()].flat() : rows;
+  const hasApplications = isTerminal && groups.size > new Set(rows.map(({ namespace }) => namespace)).size;
+  const hasHealth = isTerminal && rows.some(({ health }) => needsAttention(health.severity));
   const ports = views.map(({ spec, replicas }) =>
     formatPublishedPorts(portsOf(spec.template), replicas).join(","),
   );
@@ -109,7 +169,9 @@ function formatDeployments(views: readonly DiagnosedDeployment[], loss: LossAnsw
   return formatTable(
     [
       "NAMESPACE",
+      ...(hasApplications ? ["APPLICATION"] : []),
       "NAME",
+      ...(hasHealth ? ["HEALTH"] : []),
       "RUNNING",
       ...(hasScale ? ["SCALE"] : []),
       "IMAGE",
@@ -123,7 +185,9 @@ function formatDeployments(views: readonly DiagnosedDeployment[], loss: LossAnsw
     ],
     views.map((view, at) => [
       view.namespace,
+      ...(hasApplications ? [view.spec.application ?? ""] : []),
       view.name,
+      ...(hasHealth ? [view.health.severity === "down" ? "DOWN" : formatSeverity(view.health)] : []),
       `${view.running}/${view.desired}`,
       ...(hasScale ? [scaleCell(view)] : []),
       runningImages(view).join(","),
@@ -134,7 +198,7 @@ function formatDeployments(views: readonly DiagnosedDeployment[], loss: LossAnsw
       ...(hasPorts ? [ports[at] ?? ""] : []),
       ...(hasRestarts ? [`${restarts[at]}`] : []),
       // The status is the last column because it can be long.
-      statusCell(view),
+      statusCell(view, hasHealth ? formatBlocked(view.health) : undefined),
     ]),
   );
 }
@@ -143,12 +207,16 @@ function formatDeployments(views: readonly DiagnosedDeployment[], loss: LossAnsw
  * Formats the STATUS cell, including a note for each config or secret whose newest version was rolled back.
  * If the cell already reports the failed rollout, the notes omit the cause, to avoid repeating it.
  */
-function statusCell(view: DiagnosedDeployment): string {
+function statusCell(view: DiagnosedDeployment, blocked: string | undefined): string {
   const isFailureShown = view.troubles.some(({ kind }) => kind === "version-failed");
   const stays = formatDeclinedConfigs(view.spec.template, formatReason).map((text) =>
     isFailureShown ? text.replace(/:.*/s, "") : text,
   );
-  return [formatStatus(view, view.troubles), ...stays].join("; ");
+  const status =
+    blocked === undefined
+      ? [formatStatus(view, view.troubles)]
+      : [blocked, ...formatBriefProblems(view, view.troubles)];
+  return [...status, ...stays].join("; ");
 }
 
 /**

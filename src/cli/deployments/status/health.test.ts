@@ -1,0 +1,46 @@
+import { expect, test } from "bun:test";
+import { createMemoryNode } from "../../../../test/memory-node.ts";
+import { runAgainst } from "../../testing/cli-harness.ts";
+
+const manifests = `{name: db, application: shop, image: web}
+---
+{name: docs, application: wiki, image: web}
+---
+{name: web, application: shop, image: web, after: {db: ready}}`;
+
+test("ps and inspect show a ready service as down while its database is stopped", async () => {
+  const node = await createMemoryNode();
+  try {
+    await node.muster("apply -n shop -f - --wait", manifests);
+    await node.muster("stop shop/db");
+    const piped = await node.muster("ps -n shop");
+    expect(piped.out).toMatch(/^NAMESPACE +NAME +RUNNING.*\nshop +db .*\nshop +docs .*\nshop +web .* ok\n$/);
+    expect(piped.errors).toStartWith(
+      "shop is down: db is not serving\ncause: shop/db is not serving\n  down: shop/web\n",
+    );
+
+    const terminal = {
+      size: () => ({ columns: 80, rows: 24 }),
+      raw: () => () => {},
+      onResize: () => () => {},
+    };
+    const { out } = await runAgainst(node.socketPath, ["ps", "-n", "shop"], "", { terminal });
+    expect(out).toMatch(/shop +web +DOWN .* needs shop\/db, which is not serving\nshop +wiki +docs +ok /);
+
+    const health = { severity: "down", serving: "no", blockedBy: "shop/db" };
+    expect(JSON.parse((await node.muster("ps -n shop --json")).out)).toMatchObject([
+      {},
+      {},
+      { troubles: [], health },
+    ]);
+    expect(JSON.parse((await node.muster("inspect shop/web --json")).out)).toMatchObject({ health });
+    expect((await node.muster("inspect shop/web")).out).toMatch(/^health: +down: needs shop\/db/m);
+    const metric = (await node.agent.fleet.metrics()).find(({ name }) => name === "muster_deployment_health");
+    expect(metric?.samples).toContainEqual({
+      labels: { namespace: "shop", deployment: "docs", application: "wiki", health: "ok" },
+      value: 1,
+    });
+  } finally {
+    await node.close();
+  }
+});
