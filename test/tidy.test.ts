@@ -110,6 +110,7 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
     to: "src/linux/tar-",
     why: "an archive from a container is checked before it is unpacked",
   },
+  { from: "src/cli/images/partial-archive.ts", to: "src/linux/tar-", why: "an upload repacks an archive" },
   ...["cli", "doctor", "backup", "server/users", "lab"].map((folder) => ({
     from: `src/${folder}/`,
     to: "src/linux/run-program.ts",

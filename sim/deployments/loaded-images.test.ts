@@ -10,7 +10,7 @@ import { loadsPerTag } from "../../src/node/images/loaded/load-index.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { seeds } from "../../test/rounds.ts";
 import { pushBuild } from "../workloads/moving-tags.ts";
-import { lanLink, World, type SimulatedNode } from "../world/world.ts";
+import { lanLink, World, type Doubles, type SimulatedNode } from "../world/world.ts";
 
 const key = { namespace: "default", name: "web" };
 let world: World;
@@ -116,6 +116,43 @@ test.each(["missing", "never", "always"] as const)(
     await declare(4, { pull });
     expect(await builds()).toBe("1111");
     expect(having(1)).toHaveLength(4);
+  },
+);
+
+test.each<{ slow: string[]; limitMs: number }>([
+  { slow: ["n3"], limitMs: 2_000 },
+  { slow: ["n2", "n3"], limitMs: 6_000 },
+])(
+  "a build does not wait for the slow machines $slow, which get their copies later",
+  async ({ slow, limitMs }) => {
+    const line = Promise.withResolvers<void>();
+    const images: Doubles["images"] = (store, { name }) => {
+      const ensure = store.ensure.bind(store);
+      if (slow.includes(name)) store.ensure = (...args) => line.promise.then(() => ensure(...args));
+      return store;
+    };
+    world = new World({
+      seed: 1,
+      nodes: 3,
+      link: lanLink,
+      runtimeFailures: 0,
+      log: logDefaults,
+      doubles: { images },
+    });
+    await world.boot();
+    const config = { entrypoint: ["/web"], command: [], workingDirectory: "/", user: "", env: [] };
+    const loading = agent().images.load(memoryArchive([{ reference: "web", config }]), { build: true });
+    const events = await world.settle(Array.fromAsync(loading), limitMs);
+    const nodes = namesOf(world.nodes).filter((name) => !slow.includes(name));
+    expect(events?.slice(-2)).toMatchObject([
+      { progress: { stage: "copying", nodes: slow } },
+      { distribution: { nodes, warnings: slow.map(() => expect.stringContaining("has no copy yet")) } },
+    ]);
+    expect(await done(agent().images.loaded())).toMatchObject([{ nodes }]);
+    await world.run(30_000);
+    line.resolve();
+    await world.run(3_000);
+    expect(await done(agent().images.loaded())).toMatchObject([{ nodes: namesOf(world.nodes) }]);
   },
 );
 

@@ -31,6 +31,8 @@ class Machine implements PartialBlob, LocalBlobs {
   readonly size: number;
   registry = "registry.example";
   received = 0;
+  msPerChunk = peerMsPerChunk;
+  chunksSent = 0;
   isSilent = false;
   isStalled = false;
   isDone = false;
@@ -54,9 +56,12 @@ class Machine implements PartialBlob, LocalBlobs {
   }
 
   async *read({ offset, length }: BlobRange): AsyncGenerator<Uint8Array> {
-    for (let at = offset; at < Math.min(offset + length, this.received); at += mebibyte) {
-      await this.#link.send(this.#site.clock, this.isSilent ? Infinity : peerMsPerChunk);
-      yield chunk;
+    // A slow holder sends smaller parts, so that it is never silent for long.
+    const share = this.msPerChunk === peerMsPerChunk ? 1 : 1 / 4;
+    for (let at = offset; at < Math.min(offset + length, this.received); at += share * mebibyte) {
+      await this.#link.send(this.#site.clock, this.isSilent ? Infinity : share * this.msPerChunk);
+      this.chunksSent += share;
+      yield chunk.subarray(0, Math.min(share * mebibyte, offset + length - at));
     }
   }
 
@@ -68,13 +73,23 @@ class Machine implements PartialBlob, LocalBlobs {
     return this.received === this.size;
   }
 
+  async sampleRegistry(onBytes: (bytes: number) => void, until: AbortSignal): Promise<void> {
+    const site = this.#site;
+    if (site.isRegistryDown) throw new Error("the registry is down");
+    for (;;) {
+      await site.uplink.send(site.clock, site.registryMsPerChunk / 8);
+      until.throwIfAborted();
+      onBytes(mebibyte / 8);
+    }
+  }
+
   async finishFromRegistry(onBytes: (bytes: number) => void): Promise<void> {
     const site = this.#site;
     if (!this.isOff) site.registryClients.push(site.machines.indexOf(this));
     while (this.received < this.size) {
       if (this.isOff || this.isStalled) await pause(site.clock, Infinity);
       await site.uplink.send(site.clock, site.registryMsPerChunk);
-      this.received += mebibyte;
+      this.received = Math.min(this.size, this.received + mebibyte);
       site.layersSent += mebibyte / this.size;
       onBytes(mebibyte);
     }
@@ -90,6 +105,7 @@ class Site {
   readonly #pulling: Machine[] = [];
   /** About 20 Mbit/s. */
   registryMsPerChunk = 400;
+  isRegistryDown = false;
   layersSent = 0;
 
   constructor(count: number, { mebibytes = 32, seed = 1 } = {}) {
@@ -238,6 +254,56 @@ test.each(["is silent", "has pruned the layer", "is dead"])(
     expect(site.layersSent).toBe(2);
   },
 );
+
+/** Returns a site whose machine 1 has the layer, and sends at about 4 Mbit/s. */
+async function siteWithSlowHolder(): Promise<Site> {
+  const site = await new Site(4).start();
+  await site.pull([1]).finish();
+  site.at(1).msPerChunk = 2_100;
+  return site;
+}
+
+test("machines leave a slow holder for a faster registry, and share one download", async () => {
+  const site = await siteWithSlowHolder();
+  site.registryMsPerChunk = 40;
+  await site.pull([0, 2, 3]).finish();
+  expect(site.registryClients).toHaveLength(2);
+  expect(site.at(1).chunksSent).toBeLessThan(8);
+});
+
+test.each(["is slower", "is down"])("a machine keeps a slow holder if the registry %s", async (state) => {
+  const site = await siteWithSlowHolder();
+  if (state === "is down") site.isRegistryDown = true;
+  else site.registryMsPerChunk = 4_000;
+  await site.pull([2]).finish();
+  expect(site.registryClients).toEqual([1]);
+});
+
+test("a machine leaves a slow holder for a fast holder", async () => {
+  const site = await siteWithSlowHolder();
+  site.isRegistryDown = true;
+  await site.pull([2]).finish();
+  site.at(1).chunksSent = 0;
+  await site.pull([3]).finish();
+  expect(site.at(1).chunksSent).toBeLessThan(3);
+});
+
+test.each([1, 2])("a loaded image does not come from the slow holder %d", async (slow) => {
+  const site = await new Site(3).start();
+  await site.pull([1, 2]).finish();
+  Object.assign(site.at(slow), { msPerChunk: 2_100, chunksSent: 0 });
+  const receiver = site.at(0);
+  const holders = defined(receiver.peers, "peers").holders("app", [nodeId(1), nodeId(2)]);
+  const { signal } = new AbortController();
+  void holders.preferFastest(receiver, signal).then(() =>
+    holders.read(receiver.digest, receiver.size, signal, async (chunks) => {
+      for await (const part of chunks) await receiver.append(part);
+    }),
+  );
+  await site.run(2_000);
+  expect(receiver.received).toBe(receiver.size);
+  expect(site.at(slow).chunksSent).toBeLessThan(1);
+});
 
 test("two distant sites download a layer once each", async () => {
   const site = await new Site(8).start();

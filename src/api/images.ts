@@ -1,5 +1,6 @@
 /** The API for the images of one node. */
 import type { Image, ImageDetails, PruneReport, PullProgress, StoredImage } from "../model/images/image.ts";
+import type { BlobId } from "../model/images/partial-archive.ts";
 import type { PullPolicy } from "../model/deployment/spec.ts";
 import type { ImageDistribution, LoadedImage } from "../model/images/loaded-image.ts";
 
@@ -37,6 +38,8 @@ export interface ImagesApi {
   pull(reference: string, options: { readonly pull: PullPolicy }): AsyncGenerator<ImageEvent>;
   remove(reference: string): Promise<PruneReport>;
   prune(options: { readonly all: boolean }): Promise<PruneReport>;
+  /** Returns the digests of the blobs that an archive must not omit. `image` is a hint where to search. */
+  missingBlobs(blobs: readonly BlobId[], image?: string): Promise<readonly string[]>;
   /** Imports the images of the archive at `path` on the node. Yields one `done` per image. */
   load(path: string, options: LoadOptions): AsyncGenerator<ImageEvent>;
   /** Streams an archive of the images. */

@@ -67,6 +67,7 @@ import type { WriteResponse } from "./writes.ts";
 import type { Document, DocumentView, DocumentWritten } from "../model/storage/document.ts";
 import type { VersionDocument } from "../model/deployment/template-document.ts";
 import type { DocumentBackup } from "./documents.ts";
+import type { BlobId } from "../model/images/partial-archive.ts";
 import type { LoadedImage } from "../model/images/loaded-image.ts";
 import type { Verification } from "../model/history/verification.ts";
 import type { NodeSelection } from "../model/fleet/listing.ts";
@@ -174,6 +175,10 @@ interface ImageRoutes {
   "GET /v1/images/details": WithQuery<Reference, ImageDetails>;
   "POST /v1/images/pull": WithBody<Reference & { pull: PullPolicy }, ImageEvents>;
   "POST /v1/images/tags": WithBody<{ references: readonly string[] }, readonly ResolvedTag[]>;
+  "POST /v1/images/blobs": WithBody<
+    { blobs: readonly BlobId[]; image?: string },
+    { missing: readonly string[] }
+  >;
   "POST /v1/images/load": WithBody<
     { path: string; name?: string; local?: boolean; build?: boolean },
     ImageEvents

@@ -524,6 +524,10 @@ export class MusterClient {
     return this.#values("POST /v1/images/pull", { body: { reference, pull } }, signal);
   }
 
+  missingBlobs(body: RequestOf<"POST /v1/images/blobs">["body"]) {
+    return this.#json("POST /v1/images/blobs", { body });
+  }
+
   /** Imports the images of an archive. `path` is an absolute path on the agent's machine. */
   loadImages(path: string, { signal, ...rest }: LoadOptions & Abortable) {
     return this.#values("POST /v1/images/load", { body: { path, ...rest } }, signal);

@@ -459,8 +459,14 @@ export class Modules {
   }
 
   #createImages(): NodeImages {
-    const { ports, promiseTable, loadedImages: loaded } = this;
-    return new NodeImages({ ...ports, promiseTable, loaded, cohorts: () => this.cohortMembers.all() });
+    const { ports, promiseTable, loadedImages: loaded, blobSharing: sharing } = this;
+    return new NodeImages({
+      ...ports,
+      promiseTable,
+      loaded,
+      sharing,
+      cohorts: () => this.cohortMembers.all(),
+    });
   }
 
   #createBlobSharing(ports: AgentPorts): BlobSharing {

@@ -12,6 +12,7 @@
  */
 import type { Image, StoredImage, ImageDetails, PullProgress, PruneReport } from "../model/images/image.ts";
 import type { NodeId } from "../model/ids.ts";
+import type { BlobId } from "../model/images/partial-archive.ts";
 import type { Pin } from "../model/images/pin.ts";
 import type { PullPolicy } from "../model/deployment/spec.ts";
 
@@ -109,6 +110,8 @@ export interface PartialBlob {
   verify(): Promise<boolean>;
   /** Completes and verifies the blob with the remaining bytes from the registry or its mirrors. */
   finishFromRegistry(onBytes: (bytes: number) => void): Promise<void>;
+  /** Downloads from the registry and discards the bytes, to measure its speed. Rejects when `until` aborts. */
+  sampleRegistry(onBytes: (bytes: number) => void, until: AbortSignal): Promise<void>;
 }
 
 export interface LocalBlobs {
@@ -126,8 +129,10 @@ export interface BlobPeers {
   holders(image: string, nodes: readonly NodeId[]): BlobHolders;
 }
 
-/** The nodes that have an image. Both methods reject with ImageError `failed` if every node fails. */
+/** The nodes that have an image. `has` and `read` reject with ImageError `failed` if every node fails. */
 export interface BlobHolders {
+  /** Makes `read` begin with the node that sends this blob fastest. */
+  preferFastest(blob: BlobId, signal: AbortSignal): Promise<void>;
   has(digest: string, signal: AbortSignal): Promise<boolean>;
   /**
    * Calls `receive` with one node's copy of a blob. Tries the next node if the transfer breaks, or if `receive`
@@ -154,6 +159,8 @@ export interface ForeignImage {
 export interface ArchiveOptions {
   readonly signal: AbortSignal;
   readonly name?: string;
+  /** The source of the blobs that a partial archive omits, and that this node lacks. */
+  readonly omittedFrom?: BlobHolders;
   readonly onProgress?: (progress: PullProgress) => void;
   /**
    * Handles an image that would otherwise fail the load with `no-platform`. Until the callback returns, other
@@ -195,6 +202,8 @@ export type ImageErrorInfo =
   | { readonly code: "not-found"; readonly reference: string }
   /** The image is not on this node, and pulling was not allowed. */
   | { readonly code: "not-here"; readonly reference: string }
+  /** No node has a blob that a partial archive omits. */
+  | { readonly code: "missing-layer" }
   | { readonly code: "in-use"; readonly reference: string }
   | { readonly code: "unauthorized"; readonly reference: string }
   | {

@@ -21,7 +21,9 @@ function build(builder: Builder, architecture: string): Promise<string> {
     builder,
     { ...settings, image: "app:1", context: join(directory, "context"), inlineDockerfile },
     { architecture, folder: join(directory, String((builds += 1))) },
-    { console: { interrupted: new AbortController().signal, writeError: async () => {} } },
+    {
+      console: { interrupted: new AbortController().signal, terminal: undefined, writeError: async () => {} },
+    },
   );
 }
 

@@ -4,6 +4,7 @@ import { homedir, tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { CommandFailure } from "../../client/failures.ts";
 import type { CliContext } from "../terminal/console.ts";
+import { withSteps } from "../terminal/progress-line.ts";
 import type { ImageBuild } from "../../manifest/compose/services/service-context.ts";
 
 export type BuilderName = "docker" | "buildah";
@@ -83,7 +84,7 @@ export async function buildArchive(
   builder: Builder,
   build: ImageBuild,
   { architecture, folder }: { readonly architecture: string; readonly folder: string },
-  { console }: { readonly console: Pick<CliContext["console"], "interrupted" | "writeError"> },
+  { console }: { readonly console: Pick<CliContext["console"], "interrupted" | "writeError" | "terminal"> },
 ): Promise<string> {
   mkdirSync(folder);
   const written = (name: string, content: string | Uint8Array): string => {
@@ -168,8 +169,12 @@ export async function buildArchive(
       message: `${builder.name} built ${image} for linux/${other} instead of linux/${architecture}`,
       next: "check build.platforms and the Dockerfile's last FROM, and use BuildKit with Docker; nothing was loaded or applied",
     });
-  // Another build on this computer may have moved the tag.
-  if (builder.name === "docker") await run("save", `--output=${archiveName}`, id);
-  else await run("push", "--quiet", id, `docker-archive:${archiveName}:${image}`);
+  await console.writeError(`exporting ${image}\n`);
+  await withSteps({ context: { console }, flags: {} }, async (setStep) => {
+    setStep(`exporting ${image}`);
+    // Another build on this computer may have moved the tag.
+    if (builder.name === "docker") await run("save", `--output=${archiveName}`, id);
+    else await run("push", "--quiet", id, `docker-archive:${archiveName}:${image}`);
+  });
   return join(folder, archiveName);
 }

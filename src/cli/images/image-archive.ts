@@ -1,8 +1,6 @@
 /** `muster image load|save|push`: imports and exports a node's images. */
 import { closeSync, openSync, realpathSync, renameSync, rmSync, statSync, writeSync } from "node:fs";
 import { resolve } from "node:path";
-import type { LoadOptions } from "../../api/images.ts";
-import type { MusterClient } from "../../client/muster-client.ts";
 import { defined } from "../../model/assert.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { spool } from "../../server/http/spooled-archive.ts";
@@ -12,7 +10,8 @@ import { CommandFailure } from "../../client/failures.ts";
 import type { ImageCommand } from "./image-command.ts";
 import { formatImage, imagesOf, type ImageResult } from "./image-pull.ts";
 import { formatSize } from "./image-format.ts";
-import { archiveAt, pipedArchive } from "./archive-input.ts";
+import { pipedArchive } from "./archive-input.ts";
+import { loadArchive } from "./load-archive.ts";
 import { connect, show } from "../root.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 
@@ -38,25 +37,10 @@ function registerLoad(image: ImageCommand, context: CliContext): void {
       await using spooled =
         archive === "-" ? await spool(pipedArchive(context.console), "standard input") : undefined;
       const path = spooled?.path ?? resolve(archive);
-      const images = await loadArchive(client, { path, label: archive }, settings, context);
+      const images = await loadArchive(client, { path, label: archive }, settings, context, flags);
       await show(context, flags, images, (loaded) => loaded.map(formatImage).join(""));
       await printLoadWarnings(images, context);
     });
-}
-
-/** Loads an archive from this computer, and uploads it first if the agent is remote. */
-export function loadArchive(
-  client: MusterClient,
-  { path, label }: { readonly path: string; readonly label: string },
-  options: LoadOptions,
-  context: CliContext,
-): Promise<readonly ImageResult[]> {
-  const signal = context.console.interrupted;
-  const events =
-    context.remote === undefined
-      ? client.loadImages(path, { ...options, signal })
-      : client.uploadImages(archiveAt(path), { ...options, signal });
-  return imagesOf(events, `loading ${label}`, context);
 }
 
 export async function printLoadWarnings(

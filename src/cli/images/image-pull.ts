@@ -67,7 +67,7 @@ export async function imagesOf(
   return images;
 }
 
-function formatProgress({ bytes, bytesTotal, layersDone, layersTotal }: PullProgress): string {
+export function formatProgress({ bytes, bytesTotal, layersDone, layersTotal }: PullProgress): string {
   const percent = bytesTotal === 0 ? 100 : Math.floor((bytes / bytesTotal) * 100);
   return `${percent} % of ${formatSize(bytesTotal)}, ${layersDone} of ${layersTotal} layers`;
 }

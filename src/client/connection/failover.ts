@@ -18,6 +18,7 @@ const readOnlyPosts: ReadonlySet<Route> = new Set([
   "POST /v1/deployments/:namespace/:name/sealed",
   "POST /v1/deployments/:namespace/:name/dry-run",
   "POST /v1/deployments/:namespace/:name/data/dry-run",
+  "POST /v1/images/blobs",
   "POST /v1/images/tags",
   "POST /v1/images/save",
   "POST /v1/watch",

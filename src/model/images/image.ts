@@ -71,6 +71,12 @@ export interface PullProgress {
   readonly bytesTotal: number;
   readonly layersDone: number;
   readonly layersTotal: number;
+  /**
+   * Set while a load does not unpack layers. The node is `fetching` omitted layers from other nodes, or is
+   * `copying` the image to `nodes`.
+   */
+  readonly stage?: "fetching" | "copying";
+  readonly nodes?: readonly string[];
 }
 
 export interface PruneReport {

@@ -15,6 +15,8 @@ import type {
   StoredImage,
 } from "../../model/images/image.ts";
 import { withLoadHint } from "../../model/images/missing-image.ts";
+import type { BlobId } from "../../model/images/partial-archive.ts";
+import type { BlobSharing } from "../images/blob-sharing.ts";
 import { isTag, pinnedReference } from "../../model/images/pin.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import type { Problem } from "../../model/problems/problem.ts";
@@ -40,6 +42,7 @@ export interface NodeImagesPorts {
   readonly clock: Clock;
   /** Undefined for an image store outside a fleet. */
   readonly loaded?: LoadedImages;
+  readonly sharing?: Pick<BlobSharing, "missing" | "holders">;
   readonly promiseTable: { entries(): Iterable<HeldImages> };
   /**
    * Returns the cohorts that this node is a member of. The images of those deployments' retained versions are
@@ -67,6 +70,7 @@ export class NodeImages implements ImagesApi {
   readonly #images: ImageStore & ImageExchange;
   readonly #clock: Clock;
   readonly #loaded: LoadedImages | undefined;
+  readonly #sharing: NodeImagesPorts["sharing"];
   readonly #promiseTable: NodeImagesPorts["promiseTable"];
   readonly #cohorts: NodeImagesPorts["cohorts"];
   /** The time of the last user pull or load, by digest, oldest first. */
@@ -77,6 +81,7 @@ export class NodeImages implements ImagesApi {
     this.#images = ports.images;
     this.#clock = ports.clock;
     this.#loaded = ports.loaded;
+    this.#sharing = ports.sharing;
     this.#promiseTable = ports.promiseTable;
     this.#cohorts = ports.cohorts;
   }
@@ -131,21 +136,33 @@ export class NodeImages implements ImagesApi {
     });
   }
 
+  async missingBlobs(blobs: readonly BlobId[], image?: string): Promise<readonly string[]> {
+    const nodes = this.#loaded?.resolver.likelyHolders(image) ?? [];
+    return this.#sharing?.missing(blobs, nodes) ?? blobs.map(({ digest }) => digest);
+  }
+
   async *load(path: string, { name, local = false, build = false }: LoadOptions): AsyncGenerator<ImageEvent> {
-    yield* withProgress(this.#clock, async (signal, onProgress) => {
+    yield* withProgress(this.#clock, async (signal, report) => {
       const results: ImageResult[] = [];
+      let latest: PullProgress = { bytes: 0, bytesTotal: 0, layersDone: 0, layersTotal: 0 };
+      const onProgress = (progress: PullProgress): void => report((latest = progress));
+      const onCopying = (nodes: readonly string[]): void => report({ ...latest, stage: "copying", nodes });
       const forwarding = local ? undefined : this.#loaded?.forwarding;
       const onForeign =
         forwarding &&
-        (async (image: ForeignImage) => void results.push(await forwarding.forward(image, build, signal)));
+        (async (image: ForeignImage) => {
+          onCopying([]);
+          results.push(await forwarding.forward(image, build, signal));
+        });
+      const omittedFrom = this.#sharing?.holders(path, this.#loaded?.resolver.likelyHolders(name) ?? []);
       const images = await this.#images.load(path, {
         signal,
         onProgress,
-        ...omitUndefined({ name, onForeign }),
+        ...omitUndefined({ name, onForeign, omittedFrom }),
       });
       this.#recordAdded(images);
       for (const image of images) {
-        const distribution = await this.#loaded?.publish(image, { local, build }, signal);
+        const distribution = await this.#loaded?.publish(image, { local, build, onCopying }, signal);
         results.push({ image, ...omitUndefined({ distribution }) });
       }
       return results;
@@ -290,6 +307,7 @@ const nextSteps: Readonly<Partial<Record<ImageErrorInfo["code"], Advised>>> = {
   "not-found": { next: "check the name and the tag" },
   "not-here": advise`${{ kind: "list-images" }} lists the images on this node; ${{ kind: "pull-image" }} pulls one`,
   "in-use": advise`delete or change the deployments that need it first: ${{ kind: "list-promises" }}`,
+  "missing-layer": { next: "load the complete archive" },
   unauthorized: { next: "log in to the registry, or check the image name" },
   "registry-unreachable": { next: "check the registry's host name and this node's network" },
   "rate-limited": { next: "wait, or log in: many registries have higher limits for authenticated users" },
@@ -304,6 +322,7 @@ const codes: Readonly<Partial<Record<ImageErrorInfo["code"], Problem["code"]>>> 
   "bad-reference": "invalid-request",
   "not-found": "not-found",
   "not-here": "not-found",
+  "missing-layer": "not-found",
   "in-use": "conflict",
 };
 

@@ -2,9 +2,10 @@
 import type { Layer } from "../../core/tracker/machine.ts";
 import type { MemberRecord } from "../../model/fleet/member.ts";
 import type { NodeId } from "../../model/ids.ts";
+import type { BlobId } from "../../model/images/partial-archive.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { BlobHolders, BlobPeers, ImageStore, PartialBlob } from "../../ports/image-store.ts";
+import type { BlobHolders, BlobPeers, ImageStore, LocalBlobs, PartialBlob } from "../../ports/image-store.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
 import { methods } from "../../wire/rpc/methods.ts";
@@ -43,6 +44,7 @@ export class BlobSharing implements BlobPeers {
   readonly #isEnabled: boolean;
   readonly #timeoutMs: number;
   readonly #streams: BlobStreams;
+  readonly #blobs: LocalBlobs | undefined;
   readonly #tracker: TrackerDriver;
   readonly #downloads = new Map<string, LayerDownload>();
   readonly #closed = new AbortController();
@@ -59,7 +61,7 @@ export class BlobSharing implements BlobPeers {
     this.#timeoutMs = callTimeoutMs * (options.failureTimeoutFactor ?? 1);
     this.#streams = new BlobStreams(ports);
     this.#tracker = new TrackerDriver(this.#ports, this.#timeoutMs, ports.discovery.isPartial);
-    const blobs = ports.images.share?.(this);
+    const blobs = (this.#blobs = ports.images.share?.(this));
     if (blobs !== undefined) this.#streams.serve(blobs);
     ports.peers.handle(methods.layerStatus, async (_from, { digest }) => {
       if (!this.#isEnabled || blobs === undefined) return { bytes: 0 };
@@ -105,6 +107,18 @@ export class BlobSharing implements BlobPeers {
       .filter((node) => node !== peers.self)
       .toSorted((a, b) => (rank(a) < rank(b) ? -1 : 1));
     return new NamedHolders({ streams: this.#streams, membership, discovery }, image, others);
+  }
+
+  /** Returns the digests of the blobs that are complete neither on this node nor on one of `nodes`. */
+  async missing(blobs: readonly BlobId[], nodes: readonly NodeId[]): Promise<readonly string[]> {
+    const isFound = await Promise.all(
+      blobs.map(
+        async (blob) =>
+          (await this.#blobs?.sizeOf(blob.digest)) === blob.size ||
+          (await this.#streams.fastest(nodes, blob, 1, this.#timeoutMs)) !== undefined,
+      ),
+    );
+    return blobs.filter((_, at) => !isFound[at]).map(({ digest }) => digest);
   }
 
   metric(): MetricFamily {

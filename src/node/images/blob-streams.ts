@@ -1,6 +1,7 @@
 /** Both ends of the stream that carries a byte range of an image blob. */
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
+import type { BlobId } from "../../model/images/partial-archive.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { BlobRange, LocalBlobs } from "../../ports/image-store.ts";
 import type { Duplex } from "../../ports/transport.ts";
@@ -35,6 +36,28 @@ export class BlobStreams {
     peers.handleStream(blobMethod, (_from, header, stream) => {
       send(header, stream).catch(() => stream.abort());
     });
+  }
+
+  /** Reads the last `length` bytes of a blob from all `nodes` at once, and returns the first node to finish. */
+  async fastest(
+    nodes: readonly NodeId[],
+    { digest, size }: BlobId,
+    length: number,
+    silenceMs: number,
+    signal?: AbortSignal,
+  ): Promise<NodeId | undefined> {
+    const decided = new AbortController();
+    const ended = AbortSignal.any([decided.signal, signal ?? decided.signal]);
+    const reads = nodes.map(async (node) => {
+      let left = length;
+      for await (const chunk of this.read(node, { digest, offset: size - length, length }, silenceMs, ended))
+        left -= chunk.length;
+      if (left > 0) throw new HolderError("the node lacks the blob");
+      return node;
+    });
+    const first = await Promise.any(reads).catch(() => undefined);
+    decided.abort();
+    return first;
   }
 
   /** Yields as much of the range as `node` has. Throws HolderError, also after `silenceMs` without data. */

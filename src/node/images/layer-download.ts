@@ -1,6 +1,13 @@
 /** The download of one layer: piece by piece from other nodes, and from the registry when the tracker says so. */
 import type { Instant } from "../../core/machine.ts";
-import { longPollMs, pieceEnd, type Copy, type Layer, type Source } from "../../core/tracker/machine.ts";
+import {
+  longPollMs,
+  pieceBytes,
+  pieceEnd,
+  type Copy,
+  type Layer,
+  type Source,
+} from "../../core/tracker/machine.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { pause } from "../../ports/clock.ts";
 import type { PartialBlob } from "../../ports/image-store.ts";
@@ -20,6 +27,8 @@ export const trackersMax = 8;
 const failuresMax = 3;
 /** A more distant holder is probably at another site, whose uplink is slower than the registry. */
 const roundTripMaxMs = 20;
+/** The registry replaces a slow holder only if it is this many times as fast, because a site shares its uplink. */
+const registrySpeedupMin = 2;
 const pingsMax = 8;
 const pollMs = 50;
 const heartbeatMs = 1_000;
@@ -37,6 +46,9 @@ export class LayerDownload {
   readonly #excluded = new Set<NodeId>();
   readonly #measured = new Set<NodeId>();
   readonly #senders = new Set<NodeId>();
+  /** The bytes per millisecond of each holder that has needed more than `#timeoutMs` for its last piece. */
+  readonly #slow = new Map<NodeId, number>();
+  #registrySpeed: Promise<number> | undefined;
   /** The time of the last progress of the download from the registry. */
   #progressAt: Instant = -Infinity;
 
@@ -97,7 +109,7 @@ export class LayerDownload {
       layer: this.#layer,
       offset,
       registry,
-      failed: [...this.#failures.keys()],
+      failed: [...this.#failures.keys(), ...this.#slow.keys()],
       excluded: [...this.#excluded],
     };
     const response = await this.#callTracker((tracker) =>
@@ -117,11 +129,21 @@ export class LayerDownload {
     const end = pieceEnd(offset, size);
     const failures = this.#failures.get(node) ?? 0;
     const silenceMs = (this.#timeoutMs / 2) * 2 ** failures;
+    const { clock } = this.#ports;
+    const wasSlow = this.#slow.delete(node);
+    let startedAt = clock.now();
     try {
       const range = { digest, offset, length: end - offset };
       for await (const chunk of this.#ports.streams.read(node, range, silenceMs, this.#signal)) {
         this.#senders.add(node);
+        const waitedMs = clock.now() - startedAt;
         await this.#blob.append(chunk);
+        // The time of this node's own disk does not count against the holder.
+        startedAt = clock.now() - waitedMs;
+        if (waitedMs <= this.#timeoutMs) continue;
+        this.#slow.set(node, (this.#blob.received - offset) / waitedMs);
+        // The tracker may know a faster holder.
+        if (!wasSlow) return;
       }
     } catch (error) {
       if (!(error instanceof HolderError)) throw error;
@@ -132,12 +154,36 @@ export class LayerDownload {
     else this.#excluded.add(node);
   }
 
-  /** Returns false, and excludes the node, if it is down or distant. */
+  /** Returns false, and excludes the node, if it is down, distant, or much slower than the registry. */
   async #isUsable(node: NodeId): Promise<boolean> {
     const isNew = !this.#measured.has(node);
     this.#measured.add(node);
     if (!isUp(this.#ports, node) || (isNew && (await this.#isDistant(node)))) this.#excluded.add(node);
+    const speed = this.#slow.get(node);
+    if (speed !== undefined) {
+      this.#registrySpeed ??= this.#measureRegistry();
+      if ((await this.#registrySpeed) > registrySpeedupMin * speed) this.#excluded.add(node);
+    }
     return !this.#excluded.has(node);
+  }
+
+  /** Returns the registry's bytes per millisecond, from a download of one piece at most. */
+  async #measureRegistry(): Promise<number> {
+    const { clock, onRegistryBytes } = this.#ports;
+    const enough = new AbortController();
+    const startedAt = clock.now();
+    const cancel = clock.at(startedAt + this.#timeoutMs, () => enough.abort());
+    let bytes = 0;
+    const count = (more: number): void => {
+      onRegistryBytes(Math.max(0, more));
+      if ((bytes += more) >= pieceBytes) enough.abort();
+    };
+    const hasFailed = await this.#blob.sampleRegistry(count, enough.signal).then(
+      () => false,
+      () => !enough.signal.aborted,
+    );
+    cancel();
+    return hasFailed ? 0 : bytes / Math.max(1, clock.now() - startedAt);
   }
 
   /** Uses the shortest round trip, because a busy node or link only lengthens round trips. */

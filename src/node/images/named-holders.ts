@@ -1,5 +1,6 @@
 /** Reads the blobs of one image from a given list of nodes, for an image that no registry has. */
 import { shortId, type NodeId } from "../../model/ids.ts";
+import type { BlobId } from "../../model/images/partial-archive.ts";
 import { ImageError, type BlobHolders } from "../../ports/image-store.ts";
 import { HolderError, type BlobStreams } from "./blob-streams.ts";
 
@@ -16,8 +17,11 @@ export interface NamedHoldersPorts {
 }
 
 /** The first round skips a silent node quickly. The second round allows for a slow link or disk. */
-const silencesMs = [3_000, 30_000];
+const silencesMs = [3_000, 30_000] as const;
 const queryTimeoutMs = 10_000;
+const sampleBytes = 256 * 1024;
+/** For a smaller blob, the samples would cost more than they save. */
+const sampledBlobBytesMin = 8 * sampleBytes;
 
 export class NamedHolders implements BlobHolders {
   readonly #ports: NamedHoldersPorts;
@@ -29,6 +33,13 @@ export class NamedHolders implements BlobHolders {
     this.#ports = ports;
     this.#image = image;
     this.#nodes = nodes;
+  }
+
+  async preferFastest(blob: BlobId, signal: AbortSignal): Promise<void> {
+    const nodes = this.#nodes.filter((node) => isUp(this.#ports, node));
+    if (nodes.length < 2 || blob.size < sampledBlobBytesMin) return;
+    const first = await this.#ports.streams.fastest(nodes, blob, sampleBytes, silencesMs[0], signal);
+    if (first !== undefined) this.#nodes = [...new Set([first, ...this.#nodes])];
   }
 
   async has(digest: string, signal: AbortSignal): Promise<boolean> {

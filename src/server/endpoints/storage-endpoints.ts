@@ -3,6 +3,7 @@
  * and colons, so they are passed in the query or the body.
  */
 import {
+  blobsSchema,
   loadSchema,
   pruneSchema,
   pullSchema,
@@ -84,6 +85,15 @@ export const storageEndpoints = [
     takes: body(tagsSchema),
     response: json("tags"),
     handle: async ({ api, given }) => valueOf(await api.deployments.tags(given.references)),
+  }),
+  endpoint({
+    method: "POST",
+    path: "/v1/images/blobs",
+    needs: "operate",
+    summary: "Find the blobs that the fleet lacks. An uploaded archive may omit the others",
+    takes: body(blobsSchema),
+    response: json("missingBlobs"),
+    handle: async ({ api, given }) => ({ missing: await api.images.missingBlobs(given.blobs, given.image) }),
   }),
   endpoint({
     method: "POST",

@@ -119,6 +119,7 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
     "GET /v1/images/details": { query: `reference=${reference}` },
     "GET /v1/images/ports": { query: `reference=${reference}` },
     "POST /v1/images/pull": { body: { reference } },
+    "POST /v1/images/blobs": { body: { blobs: [] } },
     "POST /v1/images/tags": { body: { references: [reference] } },
     "POST /v1/images/load": { body: { path: join(node.directory, "absent.tar") } },
     "POST /v1/images/upload": { body: "no archive" },

@@ -372,6 +372,7 @@ function imagesFor(api: NodeApi["images"], deployments: DeploymentsApi, caller: 
     pull: refuse,
     remove: refuse,
     prune: refuse,
+    missingBlobs: refuse,
     load: refuse,
     save: refuse,
     push: refuse,

@@ -1,6 +1,7 @@
 /** Schemas for request bodies and query strings, and the validation that runs before any handler. */
 import { programsBody } from "../../manifest/schemas/programs-schema.ts";
 import * as v from "valibot";
+import { blobsPerQueryMax } from "../../model/images/partial-archive.ts";
 import { availabilities } from "../../model/fleet/member.ts";
 import {
   dependencyConditions,
@@ -407,6 +408,21 @@ export const uploadQuery = closedObject({
   name: v.exactOptional(text),
   local: v.exactOptional(queryFlag),
   build: v.exactOptional(queryFlag),
+});
+const blobSchema = closedObject({
+  digest: v.pipe(text, v.regex(/^sha256:[0-9a-f]{64}$/, "expected a sha256 digest")),
+  size: v.pipe(
+    v.number(expected("a number")),
+    v.integer("expected an integer"),
+    v.minValue(1, "expected 1 or more"),
+  ),
+});
+export const blobsSchema = closedObject({
+  blobs: v.pipe(
+    v.array(blobSchema, expected("a list of blobs")),
+    v.maxLength(blobsPerQueryMax, `expected ${blobsPerQueryMax} blobs at most`),
+  ),
+  image: v.exactOptional(text),
 });
 export const saveSchema = closedObject({
   references: v.pipe(texts, v.minLength(1, "expected an image")),

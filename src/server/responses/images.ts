@@ -1,5 +1,15 @@
 /** Response schemas of the image routes. */
-import { array, boolean, exactOptional, literal, record, strictObject, string, union } from "valibot";
+import {
+  array,
+  boolean,
+  exactOptional,
+  literal,
+  picklist,
+  record,
+  strictObject,
+  string,
+  union,
+} from "valibot";
 import type { ImageEvent } from "../../api/images.ts";
 import type { ImageDetails, PruneReport, StoredImage } from "../../model/images/image.ts";
 import type { ResolvedTag } from "../../model/images/pin.ts";
@@ -53,6 +63,8 @@ const loadedImages: Checked<readonly LoadedImage[]> = array(
 
 const imagePorts: Checked<Pick<ImageDetails, "exposedPorts">> = strictObject({ exposedPorts: texts });
 
+const missingBlobs: Checked<{ missing: readonly string[] }> = strictObject({ missing: texts });
+
 const prune: Checked<PruneReport> = strictObject({ images: texts, bytes: count });
 
 const details: Checked<ImageDetails> = strictObject({
@@ -75,7 +87,14 @@ const details: Checked<ImageDetails> = strictObject({
 const imageEvent: Checked<ImageEvent> = union([
   strictObject({
     kind: literal("progress"),
-    progress: strictObject({ bytes: count, bytesTotal: count, layersDone: count, layersTotal: count }),
+    progress: strictObject({
+      bytes: count,
+      bytesTotal: count,
+      layersDone: count,
+      layersTotal: count,
+      stage: exactOptional(picklist(["fetching", "copying"])),
+      nodes: exactOptional(texts),
+    }),
   }),
   strictObject({
     kind: literal("done"),
@@ -84,4 +103,13 @@ const imageEvent: Checked<ImageEvent> = union([
   }),
 ]);
 
-export const imageResponses = { images, tags, loadedImages, imagePorts, prune, image: details, imageEvent };
+export const imageResponses = {
+  images,
+  tags,
+  loadedImages,
+  imagePorts,
+  missingBlobs,
+  prune,
+  image: details,
+  imageEvent,
+};

@@ -8,7 +8,7 @@ const digestSchema = v.pipe(v.string(), v.regex(/^sha256:[0-9a-f]{64}$/));
 export const blobMethod = "image.blob";
 export const blobRangeSchema = v.object({ digest: digestSchema, offset: countSchema, length: countSchema });
 
-const layerSchema = v.object({ digest: digestSchema, size: countSchema });
+export const layerSchema = v.object({ digest: digestSchema, size: countSchema });
 const registrySchema = v.pipe(v.string(), v.maxLength(512));
 const copySchema = v.object({ bytes: countSchema, registry: v.exactOptional(registrySchema) });
 const nodesSchema = v.array(idSchema);

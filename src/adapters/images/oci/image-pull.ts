@@ -4,7 +4,8 @@
  */
 import { defined } from "../../../model/assert.ts";
 import type { PullProgress } from "../../../model/images/image.ts";
-import { ImageError } from "../../../ports/image-store.ts";
+import type { BlobId } from "../../../model/images/partial-archive.ts";
+import { ImageError, type BlobHolders } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { Semaphore } from "../../../linux/semaphore.ts";
 import { KeyedMutex } from "../../../model/keyed-mutex.ts";
@@ -31,6 +32,7 @@ import {
   type ParsedConfig,
   type Platform,
 } from "./manifest.ts";
+import { copyBlob } from "./peer-source.ts";
 import { processorVariant } from "./cpu-variant.ts";
 import { choosePlatform, formatPlatform, platformRank } from "./platform.ts";
 import { formatReference, type ImageReference } from "./reference.ts";
@@ -139,6 +141,37 @@ export class ImagePull {
       throw this.#toImageError(error, reference);
     } finally {
       for (const release of releases) release();
+    }
+  }
+
+  /** Copies the blobs that a partial archive omits from other nodes. The caller must hold the blobs. */
+  async fetchOmitted(
+    omitted: readonly BlobId[],
+    holders: BlobHolders | undefined,
+    report: PullRequest["report"],
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { blobs } = this.#ports;
+    const absent = new Map<string, Descriptor>();
+    for (const blob of omitted.map((one) => ({ ...one, mediaType: "" })))
+      if (!(await blobs.has(blob))) absent.set(blob.digest, blob);
+    if (absent.size === 0) return;
+    await this.#requireSpace([...absent.values()]);
+    const progress = new ProgressCount([...absent.values()], (count) =>
+      report({ ...count, stage: "fetching" }),
+    );
+    const options = { signal, onBytes: (bytes: number) => progress.add(bytes) };
+    for (const [digest, blob] of absent) {
+      const message = `the archive omits the layer ${digest}, which no reachable machine has`;
+      const missing = new ImageError(message, { code: "missing-layer" });
+      if (holders === undefined) throw missing;
+      await this.#blobLock
+        .run(digest, () => blobs.add(digest, (path) => copyBlob(holders, blob, path, options)))
+        .catch((error: unknown) => {
+          if (isDiskFull(error)) throw diskFull(this.#options.root);
+          throw error instanceof ImageError ? missing : error;
+        });
+      progress.layerDone();
     }
   }
 

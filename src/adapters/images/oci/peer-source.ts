@@ -1,5 +1,5 @@
 /** Image sources that read from other nodes. Every manifest and blob is verified against its digest. */
-import { type FileHandle, open, truncate } from "node:fs/promises";
+import { type FileHandle, open, rm, truncate, writeFile } from "node:fs/promises";
 import {
   ImageError,
   type BlobHolders,
@@ -21,24 +21,33 @@ export function fromHolders(holders: BlobHolders): ImageFiles {
         if (sha256(bytes) !== digest) throw digestMismatch(digest, sha256(bytes));
         return { bytes, digest };
       }),
-    blob: (_reference, descriptor, path, { signal, onBytes }) =>
-      holders.read(descriptor.digest, descriptor.size, signal, async (chunks) => {
-        let received = 0;
-        const fill = async (sink: BlobSink): Promise<void> => {
-          for await (const chunk of chunks) {
-            await sink.write(chunk);
-            received = sink.received;
-          }
-        };
-        try {
-          await writeBlob(path, descriptor, fill, onBytes);
-        } catch (error) {
-          onBytes(-received);
-          await truncate(path);
-          throw error;
-        }
-      }),
+    blob: (_reference, descriptor, path, options) => copyBlob(holders, descriptor, path, options),
   };
+}
+
+export async function copyBlob(
+  holders: BlobHolders,
+  descriptor: Descriptor,
+  path: string,
+  { signal, onBytes }: TransferOptions,
+): Promise<void> {
+  await holders.preferFastest(descriptor, signal);
+  await holders.read(descriptor.digest, descriptor.size, signal, async (chunks) => {
+    let received = 0;
+    const fill = async (sink: BlobSink): Promise<void> => {
+      for await (const chunk of chunks) {
+        await sink.write(chunk);
+        received = sink.received;
+      }
+    };
+    try {
+      await writeBlob(path, descriptor, fill, onBytes);
+    } catch (error) {
+      onBytes(-received);
+      await truncate(path);
+      throw error;
+    }
+  });
 }
 
 /** Returns a source whose blobs may come from other nodes. Manifests always come from `registry`. */
@@ -49,10 +58,22 @@ export function withPeers(registry: ImageFiles, peers: BlobPeers | undefined): I
     blob: async (reference, descriptor, path, { signal, onBytes }) => {
       const download = (count: OnBytes): Promise<void> =>
         registry.blob(reference, descriptor, path, { signal, onBytes: count });
+      const sample: PartialBlob["sampleRegistry"] = async (count, until) => {
+        const scratch = `${path}.sample`;
+        try {
+          await writeFile(scratch, "", { mode: 0o600 });
+          await registry.blob(reference, descriptor, scratch, {
+            signal: AbortSignal.any([signal, until]),
+            onBytes: count,
+          });
+        } finally {
+          await rm(scratch, { force: true });
+        }
+      };
       const file = await open(path, "r+");
       try {
         await peers.download(
-          new PartialFile({ file, download, onBytes }, descriptor, reference.registry),
+          new PartialFile({ file, download, sample, onBytes }, descriptor, reference.registry),
           signal,
         );
       } finally {
@@ -68,6 +89,7 @@ interface PartialFilePorts {
   readonly file: FileHandle;
   /** Has the registry process complete and verify the same file. */
   readonly download: (onBytes: OnBytes) => Promise<void>;
+  readonly sample: PartialBlob["sampleRegistry"];
   readonly onBytes: OnBytes;
 }
 
@@ -110,6 +132,10 @@ class PartialFile implements PartialBlob {
       await this.#discard();
       await this.finishFromRegistry(onBytes);
     }
+  }
+
+  sampleRegistry(onBytes: OnBytes, until: AbortSignal): Promise<void> {
+    return this.#ports.sample(onBytes, until);
   }
 
   #count(bytes: number): void {

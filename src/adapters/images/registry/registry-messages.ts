@@ -74,6 +74,7 @@ const imageErrorInfoSchema = v.variant("code", [
   v.object({ code: v.literal("bad-reference"), reference: v.string(), detail: v.string() }),
   v.object({ code: v.literal("not-found"), reference: v.string() }),
   v.object({ code: v.literal("not-here"), reference: v.string() }),
+  v.object({ code: v.literal("missing-layer") }),
   v.object({ code: v.literal("in-use"), reference: v.string() }),
   v.object({ code: v.literal("unauthorized"), reference: v.string() }),
   v.object({ code: v.literal("registry-unreachable"), registry: v.string(), detail: v.string() }),

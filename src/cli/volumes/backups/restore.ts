@@ -25,7 +25,8 @@ import {
 import type { DeploymentView } from "../../../model/views.ts";
 import { show } from "../../root.ts";
 import { SeveralFailures, usageFailure } from "../../terminal/failure.ts";
-import { printNotes, Progress, runOperation, type Invocation, formatCopied } from "../snapshots/progress.ts";
+import { Progress } from "../../terminal/progress-line.ts";
+import { printNotes, runOperation, type Invocation, formatCopied } from "../snapshots/progress.ts";
 import { awaitUsers, runRestore } from "../snapshots/run-restore.ts";
 import { findAddOns, findBackups, formatTaken, type AddOn, type FoundBackup } from "./list.ts";
 

@@ -20,7 +20,8 @@ import type { CliContext } from "../../terminal/console.ts";
 import { SeveralFailures } from "../../terminal/failure.ts";
 import { flag } from "../../terminal/flags.ts";
 import { dataHelp, resolveData } from "../snapshots/data-argument.ts";
-import { printNotes, Progress, type Invocation } from "../snapshots/progress.ts";
+import { Progress } from "../../terminal/progress-line.ts";
+import { printNotes, type Invocation } from "../snapshots/progress.ts";
 import type { VolumeCommand } from "../volume-command.ts";
 import { findAddOns, type AddOn } from "./list.ts";
 

@@ -3,7 +3,6 @@ import { Option } from "@commander-js/extra-typings";
 import { CommandFailure } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { waitForOperation } from "../../../client/waiting/snapshot-operation.ts";
-import { formatAge } from "../../../format/duration.ts";
 import { withVolumeNames } from "../../../format/volume-names.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import {
@@ -15,7 +14,7 @@ import {
 import { formatSize } from "../../images/image-format.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { flag } from "../../terminal/flags.ts";
-import { ProgressLine } from "../../terminal/progress-line.ts";
+import { Progress } from "../../terminal/progress-line.ts";
 import { parseWithin } from "../volume-move.ts";
 import { snapshotArgument } from "./snapshot-argument.ts";
 
@@ -29,37 +28,6 @@ export const timeoutOption = () =>
   new Option("--timeout <duration>", "how long to wait for a step that makes no progress")
     .argParser(flag(parseWithin))
     .default(10 * 60_000);
-
-/** Without a terminal, a new step is printed at most once a second, and the same step every ten seconds. */
-const newStepMs = 1_000;
-const sameStepMs = 10_000;
-
-export class Progress {
-  readonly #invocation: Invocation;
-  readonly #line: ProgressLine;
-  readonly #beganAt = performance.now();
-  #printed = { step: "", at: performance.now() };
-
-  constructor(invocation: Invocation) {
-    this.#invocation = invocation;
-    this.#line = new ProgressLine(invocation.context);
-  }
-
-  async show(step: string, detail = ""): Promise<void> {
-    const { context, flags } = this.#invocation;
-    const at = performance.now();
-    const text = `${step}${detail} (${formatAge(at - this.#beganAt)})`;
-    if (context.console.terminal !== undefined) return this.#line.show(text);
-    if (flags.json === true || at - this.#printed.at < (step === this.#printed.step ? sameStepMs : newStepMs))
-      return;
-    this.#printed = { step, at };
-    await context.console.writeError(`${sanitize(withVolumeNames(text))}\n`);
-  }
-
-  clear(): Promise<void> {
-    return this.#line.clear();
-  }
-}
 
 const stageTexts: Readonly<Record<string, string>> = {
   frozen: "copying the last changes while the containers are paused",

@@ -4,7 +4,8 @@ import { joined } from "../../../format/counting.ts";
 import type { ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
 import { formatData, type RestoreRequest, type SnapshotOperation } from "../../../model/storage/snapshot.ts";
 import { show } from "../../root.ts";
-import { Progress, resultOf, runOperation, type Invocation } from "./progress.ts";
+import { Progress } from "../../terminal/progress-line.ts";
+import { resultOf, runOperation, type Invocation } from "./progress.ts";
 
 /** Prints the result before it waits for the deployments, so that the user can undo a restore that breaks them. */
 export async function runRestore(

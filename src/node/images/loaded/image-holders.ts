@@ -23,6 +23,13 @@ export interface ImageHoldersPorts extends LoadResolverPorts {
   readonly desiredPins: () => readonly Pin[];
 }
 
+export interface CopyOptions {
+  /** Leaves slow copies running in the background. */
+  readonly build?: boolean;
+  /** Receives the names of the nodes whose copies are running. */
+  readonly onCopying?: (nodes: readonly string[]) => void;
+}
+
 export interface CopyResult {
   /** The nodes that have confirmed a copy, including this one. */
   readonly nodes: readonly NodeId[];
@@ -41,6 +48,9 @@ const retryMs = 5 * 60_000;
 /** A node responds to a copy request after this time, even if the copy is still running. */
 const copyWaitMs = 2_000;
 const copyTimeoutMs = 10_000;
+/** The longest time for which a build waits for its copies: in total, and once a second node has one. */
+const buildWaitMs = 5_000;
+const lastCopyWaitMs = 1_000;
 const handOverMaxMs = 20_000;
 
 export class ImageHolders {
@@ -49,6 +59,8 @@ export class ImageHolders {
   readonly #closing = new AbortController();
   /** The copies that other nodes have requested, by slot. Each resolves with its failure, if any. */
   readonly #incoming = new Map<string, Promise<{ readonly failure?: string }>>();
+  /** The slots whose images this node is copying to others. */
+  readonly #outgoing = new Set<string>();
   /** The last failed repair of each slot. */
   readonly #failed = new Map<string, { readonly nodes: string; readonly retryAt: number }>();
   #cancel: (() => void) | undefined;
@@ -96,24 +108,48 @@ export class ImageHolders {
   }
 
   /** Copies an image that this node has to other nodes until there are enough holders, and records them. */
-  async replicate(entry: LoadEntry): Promise<CopyResult> {
-    const { record, peers } = this.#ports;
+  async replicate(entry: LoadEntry, { build, onCopying }: CopyOptions = {}): Promise<CopyResult> {
+    const { clock, record, peers } = this.#ports;
     const waiting = [...this.#byPreference(entry)];
     const confirmed: NodeId[] = [];
     const failures: string[] = [];
+    const running = new Set<string>();
+    const secondCopy = Promise.withResolvers<void>();
     const copyOnce = async (): Promise<void> => {
       for (let node = waiting.shift(); node !== undefined; node = waiting.shift()) {
+        if (node.id === peers.self) return void confirmed.push(node.id);
+        running.add(node.name);
+        onCopying?.([...running].toSorted());
         const failure = await this.#send(entry, node.id).catch(errorMessage);
-        if (failure === undefined) return void confirmed.push(node.id);
+        running.delete(node.name);
+        if (running.size > 0) onCopying?.([...running].toSorted());
+        if (failure === undefined) {
+          confirmed.push(node.id);
+          return secondCopy.resolve();
+        }
         failures.push(`${node.name} has no copy: ${failure}`);
       }
     };
-    await Promise.all(Array.from({ length: imageHolderCount }, copyOnce));
-    this.#closing.signal.throwIfAborted();
-    const nodes = [...new Set([...confirmed, peers.self])];
-    // A holder without a replacement stays listed, so that it still keeps its copy if it comes back.
-    await record.setHolders(entry, [...new Set([...nodes, ...entry.holders])].slice(0, imageHolderCount));
-    return { nodes, failures: confirmed.length < imageHolderCount ? failures : [] };
+    const recordHolders = async (): Promise<CopyResult> => {
+      this.#closing.signal.throwIfAborted();
+      const nodes = [...new Set([...confirmed, peers.self])];
+      const late = [...running].map((name) => `${name} has no copy yet; copying continues in the background`);
+      const result = { nodes, failures: confirmed.length < imageHolderCount ? [...failures, ...late] : [] };
+      // A holder without a replacement stays listed, so that it still keeps its copy if it comes back.
+      await record.setHolders(entry, [...new Set([...nodes, ...entry.holders])].slice(0, imageHolderCount));
+      return result;
+    };
+    this.#outgoing.add(entry.slot);
+    const finished = Promise.all(Array.from({ length: imageHolderCount }, copyOnce))
+      .then(recordHolders)
+      .finally(() => this.#outgoing.delete(entry.slot));
+    if (build !== true) return finished;
+    const { signal } = this.#closing;
+    const lastCopyDue = secondCopy.promise.then(() => pause(clock, lastCopyWaitMs, signal));
+    // If a copy fails in the background, the periodic check repeats it and logs the reason.
+    return (
+      (await Promise.race([finished, lastCopyDue, pause(clock, buildWaitMs, signal)])) ?? recordHolders()
+    );
   }
 
   /** Replaces this node as a holder. Call this after the node has announced that it is leaving. */
@@ -180,7 +216,7 @@ export class ImageHolders {
     // With a partial view, only the holders know whether the other holders are alive.
     else if (discovery.isPartial) return;
     const first = entry.holders.find((holder) => alive.some(({ id }) => id === holder)) ?? peers.self;
-    if (first !== peers.self) return;
+    if (first !== peers.self || this.#outgoing.has(entry.slot)) return;
     const eligible = this.#eligible(entry, alive);
     const healthy = eligible.filter(({ id }) => entry.holders.includes(id));
     if (healthy.length >= Math.min(imageHolderCount, eligible.length)) return;
@@ -215,7 +251,6 @@ export class ImageHolders {
   /** Resolves once `node` has the image, or with the reason why it has not. */
   async #send({ slot, digest }: LoadEntry, node: NodeId): Promise<string | undefined> {
     const { peers } = this.#ports;
-    if (node === peers.self) return undefined;
     for (;;) {
       const { isDone, failure } = await peers.call(
         node,

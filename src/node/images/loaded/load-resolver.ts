@@ -125,6 +125,15 @@ export class LoadResolver {
     return (holder ?? (await this.#search(entry))[0])?.exposedPorts;
   }
 
+  /** Returns the other nodes that most likely have layers of `image`: its earlier builds' holders come first. */
+  likelyHolders(image = ""): readonly NodeId[] {
+    const { record, fleet, peers } = this.#ports;
+    const loads = [...record.index.loadsOf(image), ...record.index.entries];
+    const holders = this.#liveHolders({ holders: [...new Set(loads.flatMap((load) => load.holders))] });
+    const others = fleet().alive.flatMap(({ id }) => (id === peers.self ? [] : [id]));
+    return [...new Set([...holders, ...others])].slice(0, findBatch);
+  }
+
   #newest(reference: string): LoadEntry | undefined {
     const { record } = this.#ports;
     if (record.isOverridden(reference)) return undefined;
@@ -132,11 +141,12 @@ export class LoadResolver {
     return entry?.isRemoved === false ? entry : undefined;
   }
 
-  #liveHolders({ holders }: LoadEntry): readonly NodeId[] {
+  #liveHolders({ holders }: Pick<LoadEntry, "holders">): readonly NodeId[] {
     const { fleet, peers, discovery } = this.#ports;
     if (discovery.isPartial)
       return holders.filter((id) => id !== peers.self && discovery.known(id)?.status !== "dead");
-    return fleet().alive.flatMap(({ id }) => (id !== peers.self && holders.includes(id) ? [id] : []));
+    const alive = new Set(fleet().alive.map(({ id }) => id));
+    return holders.filter((id) => id !== peers.self && alive.has(id));
   }
 
   /** Returns some nodes that have the image. Rejects with ImageError if there is none. */

@@ -18,7 +18,7 @@ import { pause } from "../../../ports/clock.ts";
 import { ImageError, type ImageUse } from "../../../ports/image-store.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import type { AgentOptions } from "../../options.ts";
-import { ImageHolders, type ImageHoldersPorts } from "./image-holders.ts";
+import { ImageHolders, type CopyOptions, type ImageHoldersPorts } from "./image-holders.ts";
 import { LoadForwarding } from "./load-forwarding.ts";
 import { digestReference, runsOn } from "./load-index.ts";
 import { LoadRecord, type LoadRecordPorts } from "./load-record.ts";
@@ -84,11 +84,12 @@ export class LoadedImages {
   /** Makes an image that this node has just loaded available to the fleet, unless `local` is set. */
   async publish(
     image: Image,
-    { local = false, build = false }: LoadOptions,
+    options: LoadOptions & CopyOptions,
     signal: AbortSignal,
   ): Promise<ImageDistribution> {
     const { clock, membership } = this.#ports;
     const { reference, digest, sizeBytes } = image;
+    const { local = false, build = false } = options;
     if (local) return this.#keepLocal(reference, []);
     if (!digestReference(image).endsWith(digest))
       return this.#keepLocal(reference, [
@@ -101,7 +102,7 @@ export class LoadedImages {
       this.#pinnedImages(),
     );
     await this.record.setOverridden(reference, false);
-    const { nodes, failures } = await this.holders.replicate(entry);
+    const { nodes, failures } = await this.holders.replicate(entry, options);
     return {
       isLocal: false,
       nodes: this.#namesOf(nodes),

@@ -119,7 +119,7 @@ class SizeLimit extends Transform {
   }
 }
 
-function notAnArchive(path: string, detail: string): ImageError {
+export function notAnArchive(path: string, detail: string): ImageError {
   return new ImageError(`${path} is not a valid image archive: ${detail}`, {
     code: "bad-archive",
     layer: path,

@@ -18,6 +18,7 @@ import { openArchive } from "./archive-open.ts";
 import { namedImages } from "./archived-names.ts";
 import { ImageArchive } from "./image-archive.ts";
 import { writeImages } from "./image-writer.ts";
+import { omittedFiles, withOmitted } from "./omitted-files.ts";
 
 export interface ImageExchangePorts {
   readonly index: ImageIndex;
@@ -45,10 +46,15 @@ export class OciImageExchange {
 
   async load(path: string, options: ArchiveOptions): Promise<readonly ImageRecord[]> {
     const { name, signal, onProgress: report = () => {}, onForeign } = options;
-    const { index, puller, served } = this.#ports;
+    const { index, puller, served, holds } = this.#ports;
     const files = await openArchive(path, this.#options.staging, this.#options.archiveBytesMax, signal);
+    let release = (): void => {};
     try {
-      const source = new ImageArchive(path, files);
+      const omitted = await omittedFiles(path, files);
+      const blobs = Object.values(omitted);
+      release = holds.hold(blobs.map(({ digest }) => digest));
+      await puller.fetchOmitted(blobs, options.omittedFrom, report, signal);
+      const source = new ImageArchive(path, withOmitted(files, omitted, served));
       const records: ImageRecord[] = [];
       for (const { reference, image } of namedImages(await source.images(), path, name)) {
         const commit = (record: ImageRecord) => index.put(record);
@@ -64,6 +70,7 @@ export class OciImageExchange {
       }
       return records;
     } finally {
+      release();
       await files.close();
     }
   }

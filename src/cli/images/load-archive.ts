@@ -1,0 +1,98 @@
+/** Loads an archive from this computer. A remote agent gets only the layers that its fleet lacks. */
+import type { ImageEvent, LoadOptions } from "../../api/images.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import type { OmittedList } from "../../model/images/partial-archive.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import { hasCode } from "../../model/problems/problem.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { withSteps, type ProgressOutput, type SetStep } from "../terminal/progress-line.ts";
+import { archiveAt } from "./archive-input.ts";
+import { formatSize } from "./image-format.ts";
+import { formatProgress, imagesOf, type ImageResult } from "./image-pull.ts";
+import { identify, listFiles, repack, sizeOf, type ArchivedFile } from "./partial-archive.ts";
+
+export async function loadArchive(
+  client: MusterClient,
+  { path, label }: { readonly path: string; readonly label: string },
+  options: LoadOptions,
+  context: CliContext,
+  flags: ProgressOutput["flags"] = {},
+): Promise<readonly ImageResult[]> {
+  const signal = context.console.interrupted;
+  const settings = { ...options, signal };
+  const print = async (line: string) => flags.json ?? context.console.writeError(`${line}\n`);
+  const load = (verb: string, start: (setStep: SetStep) => AsyncIterable<ImageEvent>) =>
+    withSteps({ context, flags }, (setStep) => {
+      setStep(`${verb} ${label}`);
+      return imagesOf(showingStages(start(setStep), label, setStep), `loading ${label}`, context);
+    });
+  if (context.remote === undefined) return load("loading", () => client.loadImages(path, settings));
+  const files = await listFiles(path);
+  if (files.length === 0) return load("uploading", () => client.uploadImages(archiveAt(path), settings));
+
+  const upload = async (omitted: OmittedList): Promise<readonly ImageResult[]> => {
+    const sent = files.filter(({ names }) => !names.some((name) => Object.hasOwn(omitted, name)));
+    const total = sizeOf(sent);
+    const rest =
+      sent.length === files.length ? "" : `; the fleet has the other ${formatSize(sizeOf(files) - total)}`;
+    await print(`uploading ${label}: ${formatSize(total)}${rest}`);
+    return load("uploading", (setStep) => {
+      let done = 0;
+      const onBytes = (bytes: number): void =>
+        setStep(`uploading ${label}`, `: ${formatSize((done += bytes))} of ${formatSize(total)}`);
+      return client.uploadImages(repack(path, sent, omitted, onBytes), settings);
+    });
+  };
+  const omitted = await withSteps({ context, flags }, (setStep) => {
+    setStep(`comparing the layers of ${label} with the fleet's`);
+    return filesInFleet(client, path, files, options.name, signal);
+  });
+  try {
+    return await upload(omitted);
+  } catch (error) {
+    if (Object.keys(omitted).length === 0 || !hasCode(error, "not-found")) throw error;
+    await print(
+      `note: a layer of ${label} is no longer available in the fleet, so Muster uploads all layers`,
+    );
+    return upload({});
+  }
+}
+
+async function filesInFleet(
+  client: MusterClient,
+  path: string,
+  files: readonly ArchivedFile[],
+  image: string | undefined,
+  signal: AbortSignal,
+): Promise<OmittedList> {
+  const blobs = await identify(path, files, signal);
+  try {
+    const { missing } = await client.missingBlobs({
+      ...omitUndefined({ image }),
+      blobs: [...blobs.values()],
+    });
+    const present = [...blobs].filter(([, { digest }]) => !missing.includes(digest));
+    return Object.fromEntries(present.flatMap(([{ names }, blob]) => names.map((name) => [name, blob])));
+  } catch (error) {
+    // An agent of 0.3.0 lacks the route.
+    if (hasCode(error, "not-found")) return {};
+    throw error;
+  }
+}
+
+/** Passes the progress events to `setStep`, and yields the others. */
+async function* showingStages(
+  events: AsyncIterable<ImageEvent>,
+  label: string,
+  setStep: SetStep,
+): AsyncGenerator<ImageEvent> {
+  for await (const event of events) {
+    if (event.kind === "done") yield event;
+    else if (event.progress.stage === "copying")
+      setStep(`copying ${label} to ${event.progress.nodes?.join(", ") || "other machines"}`);
+    else {
+      const verb = event.progress.stage === "fetching" ? "fetching the fleet's layers of" : "unpacking";
+      setStep(`${verb} ${label}`, `: ${formatProgress(event.progress)}`);
+    }
+  }
+}
