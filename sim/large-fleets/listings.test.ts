@@ -108,6 +108,7 @@ test("commands for one deployment reach a far replica without a fleet-wide query
   const queries = [spyOn(node.agent.discovery, "query"), spyOn(node.agent.discovery, "list")];
   for (const command of ["stats", "events web"]) expect(await outputOf(command)).toContain(far.name);
   await outputOf("logs web");
+  expect(await outputOf("logs web --of-version 1")).toContain("hello");
   await outputOf("exec web exit 0");
   expect((await node.muster("logs web --previous")).errors).toContain("no saved logs");
   expect((await client.pastUsage({ name: "web" })).nodes.map((one) => one.node)).toContain(far.id);
@@ -136,6 +137,11 @@ test("logs --previous finds a far machine's failed run after the replica is gone
   );
   await outputOf("stop crash --wait");
   expect(await outputOf("logs crash --previous")).toContain("FATAL");
+});
+
+test("logs --since finds a deleted deployment's lines on a far machine", async () => {
+  await outputOf("delete crash --wait");
+  expect(await outputOf("logs crash --since 1970-01-02T00:00:00Z")).toContain("FATAL");
 });
 
 test("the shards of /targets cover every machine once", async () => {

@@ -25,15 +25,29 @@ export interface LogQuery {
   readonly previous?: boolean;
   /** For jobs: the run number. Defaults to the latest run. */
   readonly run?: number;
-  /** With `previous`: considers only containers that ran this version of the deployment. */
+  /**
+   * If true, also returns the lines of removed replicas and of all runs of a job, in time order. The deployment
+   * may have been deleted.
+   */
+  readonly history?: boolean;
+  /** With `previous` or `history`: considers only containers that ran this version of the deployment. */
   readonly version?: number;
   readonly signal: AbortSignal;
 }
+
+export type NamespaceLogQuery = Pick<LogQuery, "follow" | "tail" | "sinceMs" | "signal">;
 
 export interface ReplicaLogLine extends LogLine {
   readonly replica: number;
   /** True for a line that Muster inserted, to announce a job's next attempt or to report missing lines. */
   readonly isNote?: true;
+  /** The deployment's name. This field and the following ones are set only with `history`, where known. */
+  readonly name?: string;
+  readonly nodeName?: string;
+  readonly templateHash?: string;
+  /** The number that the deployment's version history now has for `templateHash`. */
+  readonly version?: number;
+  readonly run?: number;
 }
 
 /**
@@ -51,6 +65,8 @@ export interface ContainersApi {
    * Streams the logs of one or all replicas. With `follow`, the stream continues across restarts and moves.
    */
   logs(key: DeploymentKey, query: LogQuery): Promise<Outcome<AsyncIterable<ReplicaLogLine>, Problem>>;
+  /** Streams the logs of all deployments in a namespace, as `logs` does with `history`. */
+  namespaceLogs(namespace: string, query: NamespaceLogQuery): Promise<AsyncIterable<ReplicaLogLine>>;
   /** Runs an additional command in a container. */
   exec(
     key: DeploymentKey,

@@ -291,6 +291,10 @@ interface DeploymentRoutes {
 }
 
 interface ContainerRoutes {
+  "GET /v1/namespaces/:namespace/logs": WithQuery<
+    Pick<LogQuery, "follow" | "tail"> & { since?: number },
+    AsyncIterable<ReplicaLogLine>
+  >;
   "GET /v1/deployments/:namespace/:name/logs": WithQuery<
     Omit<LogQuery, "signal" | "sinceMs"> & { since?: number },
     AsyncIterable<ReplicaLogLine>

@@ -3,7 +3,7 @@
  * ProblemError, and a missing agent as AgentUnreachable.
  */
 import { withEventReason, withReason } from "../format/event-cause.ts";
-import type { ContainerChoice, LogQuery, ReplicaLogLine } from "../api/containers.ts";
+import type { ContainerChoice, LogQuery, NamespaceLogQuery, ReplicaLogLine } from "../api/containers.ts";
 import type { DeploymentKey, ListOptions, HistoryQuery, RolloutChange } from "../api/deployments.ts";
 import type { TraceRequest } from "../api/network.ts";
 import type { Route } from "../api/routes.ts";
@@ -24,6 +24,7 @@ import type { WatchRequest } from "../model/watch/stream.ts";
 import type { ResponseOf, Item, RequestOf } from "./http/calls.ts";
 import { tryEachAgentOnce, idempotencyOf, withFailover } from "./connection/failover.ts";
 import { resumed } from "./streams/resumed.ts";
+import { historyOrCurrent, type ReadLogs } from "./streams/history-or-current.ts";
 import { ResumedLogs } from "./streams/resumed-logs.ts";
 import { brokenCopy, isReset, throwTruncated, valueIn, completeBody, brokenSave } from "./http/responses.ts";
 import { openExecSession, send, type CallOptions } from "./http/send.ts";
@@ -300,21 +301,32 @@ export class MusterClient {
    * Streams logs. With `follow`, the stream resumes through the next remote agent if the connected agent
    * dies.
    */
-  async *logs(key: DeploymentKey, query: LogQuery): AsyncGenerator<ReplicaLogLine> {
-    if (!query.follow) return yield* this.#logs(key, query);
+  logs(key: DeploymentKey, query: LogQuery): AsyncGenerator<ReplicaLogLine> {
+    const read = ({ signal, sinceMs, ...which }: LogQuery) => {
+      const sent = { key, query: { ...which, ...omitUndefined({ since: sinceMs }) } };
+      return this.#values("GET /v1/deployments/:namespace/:name/logs", sent, signal);
+    };
+    return this.#resumedLogs(query, (next) => historyOrCurrent(key.name, next, read));
+  }
+
+  /** Streams the logs of a namespace's current and removed replicas, in time order. */
+  namespaceLogs(namespace: string, query: NamespaceLogQuery): AsyncGenerator<ReplicaLogLine> {
+    return this.#resumedLogs({ ...query, history: true }, ({ signal, follow, tail, sinceMs: since }) => {
+      const sent = { key: { namespace }, query: { follow, ...omitUndefined({ tail, since }) } };
+      return this.#values("GET /v1/namespaces/:namespace/logs", sent, signal);
+    });
+  }
+
+  async *#resumedLogs(query: LogQuery, read: ReadLogs): AsyncGenerator<ReplicaLogLine> {
+    if (!query.follow) return yield* read(query);
     const position = new ResumedLogs(query);
-    const open = (signal: AbortSignal) => this.#logs(key, { ...position.nextQuery(), signal });
+    const open = (signal: AbortSignal) => read({ ...position.nextQuery(), signal });
     const lines = resumed(
       this,
       { open },
       { signal: query.signal, onBreak: tryEachAgentOnce(this.#connector) },
     );
     for await (const line of lines) if (position.isNew(line)) yield line;
-  }
-
-  #logs(key: DeploymentKey, { signal, sinceMs, ...which }: LogQuery) {
-    const query = { ...which, ...omitUndefined({ since: sinceMs }) };
-    return this.#values("GET /v1/deployments/:namespace/:name/logs", { key, query }, signal);
   }
 
   exec(key: DeploymentKey, choice: ContainerChoice, request: ExecRequest): Promise<ExecSession> {

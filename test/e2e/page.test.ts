@@ -164,7 +164,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
       page.waitForEvent("download"),
       page.getByRole("button", { name: "Download" }).click(),
     ]);
-    expect(await Bun.file(await download.path()).text()).toMatch(/^\S+Z 0 0{20000}needle\n$/);
+    expect(await Bun.file(await download.path()).text()).toMatch(/^\S+Z 0 v1 0{20000}needle\n$/);
     await isAccessible();
   });
 

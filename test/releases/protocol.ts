@@ -54,6 +54,8 @@ const wholes = {
   execOutputSchema: "exec-output",
   forwardHeaderSchema: "forward-header",
   logsHeaderSchema: "logs-header",
+  historyRequestSchema: "log-history-header",
+  historyItemsSchema: "log-history-items",
   logLinesSchema: "log-lines",
   statusUpdatesFrameSchema: "bulletins-frame",
   bulletinsFrameSchema: "bulletins-frame",

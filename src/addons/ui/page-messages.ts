@@ -2,6 +2,7 @@
  * The messages between the web dashboard's page and its server. The page and the server come from the same
  * build, so the messages are not a public API and are not versioned.
  */
+import type { LogOrigin } from "../../format/log-origin.ts";
 import type { StoresLine } from "../../model/storage/store.ts";
 import type { HeldThere } from "../../client/waiting/drained.ts";
 import type { OldCopyView } from "../../model/storage/volume-move.ts";
@@ -118,9 +119,14 @@ export interface LogsRequest extends Named {
   readonly tail: number;
   /** If true, requests the log of the last failed run instead of following the current log. */
   readonly previous?: boolean;
+  /** Defaults to all versions. */
+  readonly version?: number;
 }
 
-export interface PageLogLine {
+export interface PageLogLine extends LogOrigin {
+  readonly isNote?: true;
+  readonly name?: string;
+  readonly nodeName?: string;
   readonly replica: number;
   readonly stream: "stdout" | "stderr";
   readonly atMs: number;

@@ -1,5 +1,8 @@
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
+import { olderAgentNote } from "../../client/streams/history-or-current.ts";
+import { formatLogOrigin } from "../../format/log-origin.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import { withoutControlChars } from "../../model/sanitize.ts";
 import { ProblemError, withNext } from "../../model/problems/problem.ts";
 import type { Outcome } from "../../model/outcome.ts";
@@ -18,6 +21,7 @@ import { replicaTarget } from "../terminal/target.ts";
 interface LogFlags extends AgentFlags {
   readonly namespace: string;
   readonly json?: true;
+  readonly all?: true;
   readonly timestamps?: true;
   readonly follow?: true;
   readonly container?: string;
@@ -39,13 +43,13 @@ export function registerLogs(program: Program, context: CliContext): void {
     )
     .option(
       "--of-version <number>",
-      "with --previous: select this version, as numbered in the history",
+      "show only this version, as numbered in the history, even if it has been replaced",
       flag(parseVersion),
     )
     .option("--run <number>", "for a job: select this run (default: the newest)", flag(parseCount))
     .option(
       "--since <time>",
-      "show only lines written since this time: a duration such as 10m, or 2026-01-31T12:00:00Z",
+      "show the lines since this time, also of removed replicas: a duration such as 10m, or 2026-01-31T12:00:00Z",
       flag(since),
     )
     .option("--tail <lines>", "show only this many of the most recent lines", flag(parseCount))
@@ -53,8 +57,11 @@ export function registerLogs(program: Program, context: CliContext): void {
     .action(async (nameArgument, options, command) => {
       const flags = command.optsWithGlobals();
       const name = nameUnlessAll(nameArgument, flags);
-      if (options.ofVersion !== undefined && options.previous !== true)
-        throw usageFailure("--of-version requires --previous", "add --previous");
+      if (options.ofVersion !== undefined && (options.run !== undefined || name === undefined))
+        throw usageFailure(
+          "--of-version selects a version of one deployment, so it cannot be used with --run or --all",
+          "remove --run and --all",
+        );
       if (options.previous === true && (options.follow === true || name === undefined))
         throw usageFailure(
           "--previous shows a single finished run, so it cannot be used with --follow or --all",
@@ -80,35 +87,82 @@ async function showOne(
   { query, flags }: { readonly query: SharedLogQuery; readonly flags: LogFlags },
 ): Promise<void> {
   const { key, replica } = replicaTarget(name, flags.namespace);
+  const history =
+    (query.sinceMs ?? flags.ofVersion) !== undefined && (flags.previous ?? flags.run) === undefined;
   const which: LogQuery = {
     ...query,
     follow: flags.follow === true,
     ...omitUndefined({ replica, container: flags.container }),
+    ...(history && { history }),
     ...(flags.previous === undefined ? {} : { previous: true }),
     ...omitUndefined({ version: flags.ofVersion, run: flags.run }),
   };
-  const output = new BufferedOutput(context.console);
+  const lines = connect(flags, context).logs(key, which);
   try {
-    for await (const line of connect(flags, context).logs(key, which))
-      if (line.isNote === true && flags.json !== true) {
-        await output.end();
-        await context.console.writeError(`note: ${withoutControlChars(line.text)}\n`);
-      } else
-        await output.add(
-          flags.json === true
-            ? `${JSON.stringify(line)}\n`
-            : textOf(line, flags, replica === undefined ? key : undefined),
-        );
+    await print(context, flags, lines, () => (replica === undefined ? key : undefined));
   } catch (error) {
-    throw withTailHint(error, flags.namespace);
+    throw withHint(error, name, flags);
   }
-  await output.end();
+}
+
+/**
+ * Prints lines to stdout and notes to stderr, and returns their number. Lines without a prefix get a note when
+ * their version changes.
+ */
+async function print(
+  { console }: CliContext,
+  flags: LogFlags,
+  lines: AsyncIterable<ReplicaLogLine>,
+  prefixOf: (line: ReplicaLogLine) => DeploymentKey | undefined,
+): Promise<number> {
+  const output = new BufferedOutput(console);
+  const note = async (text: string): Promise<void> => {
+    await output.end();
+    await console.writeError(`note: ${withoutControlChars(text)}\n`);
+  };
+  let [origin, count] = ["", 0];
+  try {
+    for await (const line of lines) {
+      count += 1;
+      const key = prefixOf(line);
+      if (flags.json === true) await output.add(`${JSON.stringify({ ...(flags.all && key), ...line })}\n`);
+      else if (line.isNote === true)
+        await note(`${flags.all && line.name ? `${line.name}: ` : ""}${line.text}`);
+      else {
+        if (key === undefined && origin !== formatLogOrigin(line)) {
+          origin = formatLogOrigin(line);
+          await note(`the next lines are from ${origin || "an unknown version"}`);
+        }
+        await output.add(textOf(line, flags, key));
+      }
+    }
+  } finally {
+    await output.end();
+  }
+  return count;
 }
 
 async function showAll(context: CliContext, query: SharedLogQuery, flags: LogFlags): Promise<void> {
   if (flags.container !== undefined)
     throw usageFailure("--container needs a deployment name", "specify a deployment instead of --all");
   const client = connect(flags, context);
+  if (query.sinceMs !== undefined)
+    try {
+      const lines = client.namespaceLogs(flags.namespace, { ...query, follow: flags.follow === true });
+      const count = await print(context, flags, lines, ({ name = "" }) => ({
+        namespace: flags.namespace,
+        name,
+      }));
+      // A mistyped namespace must not look like a quiet one.
+      if (count === 0 && flags.follow !== true) await allOf(client, flags.namespace);
+      return;
+    } catch (error) {
+      if (!(error instanceof ProblemError)) throw error;
+      if (error.problem.isUnknownRoute === true)
+        await context.console.writeError(`note: ${olderAgentNote}\n`);
+      // A program with `api: self` may not read its namespace, but can list and read its own deployment.
+      else if (error.problem.code !== "forbidden") throw error;
+    }
   const output = new BufferedOutput(context.console);
   const report = ({ namespace, name }: DeploymentKey, line: ReplicaLogLine): Promise<void> =>
     output.add(
@@ -127,24 +181,36 @@ async function showAll(context: CliContext, query: SharedLogQuery, flags: LogFla
 }
 
 /**
- * Formats a log line. If `deployment` is given, the line is prefixed with `NAME/REPLICA |`. Callers pass
+ * Formats a log line. If `deployment` is given, the line is prefixed with `NAME/REPLICA [VERSION] |`. Callers pass
  * `deployment` when lines of several replicas are mixed.
  */
 function textOf(
-  { atMs, replica, text }: ReplicaLogLine,
+  line: ReplicaLogLine,
   { timestamps }: LogFlags,
   deployment: DeploymentKey | undefined,
 ): string {
+  const { atMs, replica, text } = line;
+  const origin = ` ${formatLogOrigin(line)}`.trimEnd();
   const time = timestamps === true ? `${new Date(atMs).toISOString()} ` : "";
-  return `${time}${deployment === undefined ? "" : `${deployment.name}/${replica} | `}${text}\n`;
+  return `${time}${deployment === undefined ? "" : `${deployment.name}/${replica}${origin} | `}${text}\n`;
 }
 
-/** Adds a hint for users who typed `-n 20` for a line count, as in Docker. Here `-n` selects a namespace. */
-function withTailHint(error: unknown, namespace: string): unknown {
-  if (!(error instanceof ProblemError) || error.problem.code !== "not-found" || !/^\d+$/.test(namespace))
-    return error;
-  const next = `-n is the namespace here; --tail ${namespace} shows the last lines`;
-  return new ProblemError(withNext(error.problem, next), { cause: error });
+/** Points to the logs of removed replicas, or to `--tail` for users who typed `-n 20` as in Docker. */
+function withHint(error: unknown, name: string, { namespace, ofVersion }: LogFlags): unknown {
+  if (!(error instanceof ProblemError) || error.problem.code !== "not-found") return error;
+  const hinted = (next: string) => new ProblemError({ ...error.problem, next }, { cause: error });
+  if (/^\d+$/.test(namespace))
+    return new ProblemError(
+      withNext(error.problem, `-n is the namespace here; --tail ${namespace} shows the last lines`),
+      { cause: error },
+    );
+  const command = `muster logs ${deploymentName(replicaTarget(name, namespace).key)}`;
+  const kind = error.problem.helps?.[0]?.kind;
+  if (kind === "read-logs" && ofVersion !== undefined)
+    return hinted(`${command} --of-version ${ofVersion} shows all logs of that version`);
+  if (kind === "read-logs" || kind === "inspect")
+    return hinted(`${error.problem.next}; ${command} --since 1h includes removed replicas`);
+  return error;
 }
 
 function since(text: string): Outcome<number, string> {

@@ -40,6 +40,9 @@ export const copyChecksSince = 5;
 /** The protocol version that added the request to test the copy link back to the caller. */
 export const copyLinkTestSince = 5;
 
+/** The protocol version that added the RPCs for the logs of removed containers. */
+export const logHistorySince = 5;
+
 /** The protocol version that added storage quotas. */
 export const storageQuotasSince = 5;
 

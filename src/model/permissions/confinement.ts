@@ -6,6 +6,7 @@
  * affect other users but allow no escalation. An editor may keep such privileges in a deployment, but may not
  * add any.
  */
+import { systemNamespace } from "./caller.ts";
 import { causeText } from "../causes/cause.ts";
 import type { DeploymentName } from "../ids.ts";
 import { machineAccesses, machineAccessOf, type MachineAccess } from "./machine-access.ts";
@@ -124,4 +125,13 @@ function privilegesOf({ place, template, holder }: DeploymentSpec): readonly str
     ...(holder?.userPaths ?? []).map((path) => `the host path ${path}`),
     ...limits.map(([name, value]) => `the ulimit ${name}=${value}`),
   ];
+}
+
+/** Returns whether the spec may be an add-on's hook, which receives invites on standard input. */
+export function mayPrintInvites({ namespace, template: { oneOff, containers } }: DeploymentSpec): boolean {
+  return (
+    namespace === systemNamespace &&
+    oneOff?.from !== undefined &&
+    containers.some(({ stdin }) => stdin === true)
+  );
 }

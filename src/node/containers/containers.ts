@@ -3,7 +3,13 @@
  * calls the replica's node.
  */
 import { causeText } from "../../model/causes/cause.ts";
-import type { ContainersApi, ContainerChoice, LogQuery, ReplicaLogLine } from "../../api/containers.ts";
+import type {
+  ContainersApi,
+  ContainerChoice,
+  LogQuery,
+  NamespaceLogQuery,
+  ReplicaLogLine,
+} from "../../api/containers.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { advise } from "../../model/problems/advice-text.ts";
 import type { ExecRequest, ExecSession, TerminalSize } from "../../model/container/exec.ts";
@@ -22,7 +28,9 @@ import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { Forwards, type ForwardsPorts } from "./forwards.ts";
 import { FileCopy, type FileCopyPorts } from "./file-copy.ts";
 import { asUnreachable, problemFrom } from "./failures.ts";
-import { LogStreams } from "./log-streams.ts";
+import type { FleetHistoryPorts } from "./log-history/fleet-history.ts";
+import { LogHistory } from "./log-history/log-history.ts";
+import { LogStreams, type CurrentQuery } from "./log-streams.ts";
 import {
   chosenContainer,
   accessProblem,
@@ -43,7 +51,7 @@ import { gatherUsage, ownUsage, withSleepingContainers, type UsagePorts, without
 import type { MemberSelection } from "../fleet/listings.ts";
 
 export interface ContainersPorts
-  extends FileCopyPorts, ForwardsPorts, UsagePorts, PastUsagePorts, RunLogsPorts {
+  extends FileCopyPorts, ForwardsPorts, UsagePorts, PastUsagePorts, RunLogsPorts, FleetHistoryPorts {
   readonly inspect: (key: DeploymentKey) => Promise<Outcome<DeploymentView, Problem>>;
   readonly promiseTable: PromiseTableDriver;
 }
@@ -66,6 +74,7 @@ export class Containers implements ContainersApi {
   readonly #forwards: Forwards;
   readonly #logs: LogStreams;
   readonly #runLogs: RunLogs;
+  readonly #history: LogHistory;
 
   constructor(ports: ContainersPorts, node: ContainersOptions) {
     this.#ports = ports;
@@ -75,6 +84,7 @@ export class Containers implements ContainersApi {
     this.#forwards = new Forwards(ports, node);
     this.#logs = new LogStreams(ports);
     this.#runLogs = new RunLogs(ports, this.#logs);
+    this.#history = new LogHistory(ports, this.#logs, (view, query) => this.#logsOf(view, query));
     this.outputSweep = new OutputSweep(ports);
     this.past = new PastUsage(ports, () => ownUsage(ports, node));
     ports.peers.handle(methods.restart, (_from, { promise, container }) => ({
@@ -88,6 +98,10 @@ export class Containers implements ContainersApi {
   }
 
   async logs(key: DeploymentKey, query: LogQuery): Promise<Outcome<AsyncIterable<ReplicaLogLine>, Problem>> {
+    if (query.history === true)
+      return query.previous === true || query.run !== undefined
+        ? refused({ code: "invalid-request", message: "history cannot be combined with previous or run" })
+        : this.#history.ofDeployment(key, query);
     if (query.previous === true && query.follow)
       return refused({
         code: "invalid-request",
@@ -100,18 +114,26 @@ export class Containers implements ContainersApi {
         next: "add --previous",
       });
     const view = await this.#ports.inspect(key);
-    if (!view.ok) return view;
-    if (workloadOf(view.value.spec).kind === "job") {
-      const unknown = unknownContainer(view.value, query.container);
-      return unknown === undefined ? this.#runLogs.logs(view.value, query) : refused(unknown);
+    return view.ok ? this.#logsOf(view.value, query) : view;
+  }
+
+  namespaceLogs(namespace: string, query: NamespaceLogQuery): Promise<AsyncIterable<ReplicaLogLine>> {
+    return this.#history.ofNamespace(namespace, query);
+  }
+
+  async #logsOf(view: DeploymentView, query: CurrentQuery): ReturnType<ContainersApi["logs"]> {
+    const key = { namespace: view.namespace, name: view.name };
+    if (workloadOf(view.spec).kind === "job") {
+      const unknown = unknownContainer(view, query.container);
+      return unknown === undefined ? this.#runLogs.logs(view, query) : refused(unknown);
     }
     if (query.run !== undefined)
       return refused({
         code: "invalid-request",
         message: `${deploymentName(key)} is not a job, so it has no runs`,
       });
-    if (query.previous === true) return previousLogs(this.#ports, view.value, query);
-    return this.#logs.logs(view.value, query, () => this.#ports.inspect(key));
+    if (query.previous === true) return previousLogs(this.#ports, view, query);
+    return this.#logs.logs(view, query, () => this.#ports.inspect(key));
   }
 
   exec(

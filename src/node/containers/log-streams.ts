@@ -7,14 +7,14 @@
 import * as v from "valibot";
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import type { LogLine } from "../../model/container/log-line.ts";
-import type { PromiseId } from "../../model/ids.ts";
+import type { NodeId, PromiseId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
 import { RuntimeError, type ContainerRuntime } from "../../ports/container-runtime.ts";
 import type { Logger } from "../../ports/logger.ts";
-import type { Duplex } from "../../ports/transport.ts";
+import { awardedHash } from "../../model/deployment/spec-version.ts";
 import { logLinesSchema, logsHeaderSchema, logsMethod } from "../../wire/rpc/streams.ts";
 import { decodeAs } from "../../wire/encoding/codec.ts";
 import { inBatches } from "../peers/batches.ts";
@@ -23,7 +23,9 @@ import { asUnreachable } from "./failures.ts";
 import { LogPosition } from "../../model/container/log-position.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { mayHaveStarted, noReplica, runOf, unknownContainer } from "./chosen-container.ts";
-import { Channel, MessageStream } from "../peers/message-stream.ts";
+import { receiveBatches, sendBatches } from "./log-batches.ts";
+import { versionOf } from "./log-history/versions.ts";
+import { Channel } from "../peers/message-stream.ts";
 import type { Peers } from "../peers/peers.ts";
 
 export interface LogStreamsPorts {
@@ -34,7 +36,12 @@ export interface LogStreamsPorts {
   readonly logger: Logger;
 }
 
-const openTimeoutMs = 2_000;
+export interface CurrentQuery extends LogQuery {
+  /** For each node, the time before which the caller reads that node's lines by other means. */
+  readonly readUntilMs?: ReadonlyMap<NodeId, number>;
+  readonly templateHash?: string;
+}
+
 const linesInFlightMax = 1_024;
 const linesPerMessageMax = 64;
 /**
@@ -44,7 +51,7 @@ const linesPerMessageMax = 64;
 const lineLength = 16 * 1024;
 const weigh = ({ text }: LogLine): number => Math.max(1, text.length / lineLength);
 /** Poll interval, and thus the longest delay before a followed log notices that a replica has moved. */
-const pollIntervalMs = 1_000;
+export const pollIntervalMs = 1_000;
 /** Initial poll interval while there is no replica to read. It doubles after each poll. */
 const firstPollIntervalMs = 100;
 /** Time to wait for the final lines of a deleted deployment. */
@@ -72,7 +79,10 @@ export class LogStreams {
 
   constructor(ports: LogStreamsPorts) {
     this.#ports = ports;
-    ports.peers.handleStream(logsMethod, (_from, header, stream) => void this.#serve(header, stream));
+    ports.peers.handleStream(
+      logsMethod,
+      (_from, header, stream) => void sendBatches(ports, stream, (signal) => this.#batches(header, signal)),
+    );
   }
 
   /**
@@ -81,16 +91,15 @@ export class LogStreams {
    */
   logs(
     view: DeploymentView,
-    query: LogQuery,
+    query: CurrentQuery,
     fetchDeployment: FetchDeployment,
   ): Outcome<AsyncIterable<ReplicaLogLine>, Problem> {
     const unknown = unknownContainer(view, query.container);
     if (unknown !== undefined) return refused(unknown);
     const wanted = selectedReplicas(view, query);
-    if (wanted.length === 0 && !(query.follow && isPending(view, query)))
+    if (wanted.length === 0 && !(query.follow && (query.history === true || isPending(view, query))))
       return refused(noReplica(view, query.replica));
-    const channel = new Channel<ReplicaLogLine>(linesInFlightMax, weigh);
-    query.signal.addEventListener("abort", () => channel.end(), { once: true });
+    const channel = lineChannel(query.signal);
     const work = query.follow
       ? this.#follow(view, query, { channel, fetchDeployment })
       : this.#copyAll(wanted, query, channel);
@@ -107,16 +116,18 @@ export class LogStreams {
    */
   async #copyAll(
     wanted: readonly ReplicaView[],
-    query: LogQuery,
+    query: CurrentQuery,
     channel: Channel<ReplicaLogLine>,
   ): Promise<void> {
-    const copies = wanted.map((replica) => this.#copy(replica, rangeOf(query), { query, channel }));
+    const copies = wanted.map((replica) =>
+      this.#copy(replica, rangeOf(query, replica.node), { query, channel }),
+    );
     for (const copy of await Promise.allSettled(copies)) if (copy.status === "rejected") throw copy.reason;
   }
 
   async #follow(
     first: DeploymentView,
-    query: LogQuery,
+    query: CurrentQuery,
     {
       channel,
       fetchDeployment,
@@ -124,15 +135,18 @@ export class LogStreams {
   ): Promise<void> {
     const readers = new Map<PromiseId, Reader>();
     const inFlight = new Set<Promise<void>>();
-    const read = (replica: ReplicaView, isNew: boolean): void => {
+    const read = (view: DeploymentView, replica: ReplicaView, isNew: boolean): void => {
       const reader = readers.get(replica.promise) ?? { position: new LogPosition(), isUnderWay: false };
       readers.set(replica.promise, reader);
       if (reader.isUnderWay) return;
       reader.isUnderWay = true;
       // `tail` does not apply to a replica that appears later, because all of its lines are new.
-      const begin = isNew ? rangeOf({ ...query, tail: undefined }) : rangeOf(query);
+      const begin = rangeOf(isNew ? { ...query, tail: undefined } : query, replica.node);
       const range = reader.position.resume(begin);
-      const task = this.#copy(replica, range, { query, channel, position: reader.position })
+      const { nodeName, templateHash } = replica;
+      const version = versionOf(view, templateHash);
+      const origin = query.history === true ? omitUndefined({ nodeName, templateHash, version }) : {};
+      const task = this.#copy(replica, range, { query, channel, origin, position: reader.position })
         .catch((error: unknown) =>
           this.#ports.logger.debug("log stream interrupted", {
             promise: replica.promise,
@@ -145,7 +159,7 @@ export class LogStreams {
         });
       inFlight.add(task);
     };
-    for (const replica of selectedReplicas(first, query)) read(replica, false);
+    for (const replica of selectedReplicas(first, query)) read(first, replica, false);
     let pauseMs = firstPollIntervalMs / 2;
     while (!query.signal.aborted) {
       pauseMs = readers.size === 0 ? Math.min(2 * pauseMs, pollIntervalMs) : pollIntervalMs;
@@ -154,7 +168,7 @@ export class LogStreams {
       // Ignore a failed lookup: the next poll may succeed, and the open streams continue meanwhile.
       if (seen === undefined || (!seen.ok && seen.error.code !== "not-found")) continue;
       if (!seen.ok || seen.value.status === "deleted") break;
-      for (const replica of selectedReplicas(seen.value, query)) read(replica, true);
+      for (const replica of selectedReplicas(seen.value, query)) read(seen.value, replica, true);
     }
     await Promise.race([Promise.all(inFlight), pause(this.#ports.clock, finalLinesWaitMs, query.signal)]);
   }
@@ -167,14 +181,15 @@ export class LogStreams {
     replica: ReplicaView,
     range: Range,
     to: {
-      readonly query: LogQuery;
+      readonly query: CurrentQuery;
       readonly channel: Channel<ReplicaLogLine>;
       readonly position?: LogPosition;
+      readonly origin?: Partial<ReplicaLogLine>;
     },
   ): Promise<void> {
     for await (const line of this.linesOf(replica, range, to.query.signal)) {
       if (to.position?.isKnown(line) === true) continue;
-      if (!(await to.channel.push({ ...line, replica: replica.replica }))) return;
+      if (!(await to.channel.push({ ...line, replica: replica.replica, ...to.origin }))) return;
       to.position?.passed(line);
     }
   }
@@ -186,18 +201,12 @@ export class LogStreams {
       yield* this.#localLines(promise, { ...range, signal });
       return;
     }
-    let duplex: Duplex | undefined;
-    const abort = (): void => duplex?.abort();
-    signal.addEventListener("abort", abort, { once: true });
+    const request = { node, method: logsMethod, header: { promise, ...range } };
     try {
-      duplex = await this.#ports.peers.open(node, logsMethod, { promise, ...range }, openTimeoutMs);
-      for await (const message of new MessageStream(duplex).messages())
+      for await (const message of receiveBatches(this.#ports.peers, request, signal))
         yield* v.parse(logLinesSchema, message);
     } catch (error) {
       throw asUnreachable(`the log stream of replica ${replica.replica}`, replica.nodeName, error);
-    } finally {
-      signal.removeEventListener("abort", abort);
-      duplex?.abort();
     }
   }
 
@@ -259,29 +268,29 @@ export class LogStreams {
     }
   }
 
-  async #serve(header: Uint8Array, duplex: Duplex): Promise<void> {
-    const stream = new MessageStream(duplex);
-    const abort = new AbortController();
-    try {
-      const { promise, ...range } = decodeAs(logsHeaderSchema, header);
-      void drain(duplex).finally(() => abort.abort());
-      const lines = this.#localLines(promise, { ...range, signal: abort.signal });
-      const { clock } = this.#ports;
-      for await (const batch of inBatches(lines, { clock, max: linesPerMessageMax, weigh }))
-        await stream.send(batch);
-      await stream.finish();
-    } catch (error) {
-      this.#ports.logger.debug("log stream ended", { error: String(error) });
-      duplex.abort();
-    } finally {
-      abort.abort();
-    }
+  #batches(header: Uint8Array, signal: AbortSignal): AsyncIterable<readonly LogLine[]> {
+    const { promise, ...range } = decodeAs(logsHeaderSchema, header);
+    const lines = this.#localLines(promise, { ...range, signal });
+    return inBatches(lines, { clock: this.#ports.clock, max: linesPerMessageMax, weigh });
   }
 }
 
-function selectedReplicas(view: DeploymentView, { replica }: LogQuery): readonly ReplicaView[] {
+/** Returns a bounded queue of lines that ends when the signal aborts. */
+export function lineChannel(signal: AbortSignal): Channel<ReplicaLogLine> {
+  const channel = new Channel<ReplicaLogLine>(linesInFlightMax, weigh);
+  signal.addEventListener("abort", () => channel.end(), { once: true });
+  return channel;
+}
+
+export function selectedReplicas(
+  view: DeploymentView,
+  { replica, templateHash }: CurrentQuery,
+): readonly ReplicaView[] {
   return view.replicas.filter(
-    (one) => (isHeld(one) || mayHaveStarted(view, one)) && (replica === undefined || one.replica === replica),
+    (one) =>
+      (isHeld(one) || mayHaveStarted(view, one)) &&
+      (replica === undefined || one.replica === replica) &&
+      (templateHash === undefined || awardedHash(one.templateHash) === templateHash),
   );
 }
 
@@ -297,23 +306,13 @@ function isHeld({ phase }: ReplicaView): boolean {
   return phase !== "awarded" && phase !== "broken" && phase !== "stopped";
 }
 
-export function rangeOf({
-  follow,
-  tail,
-  sinceMs,
-  container,
-}: Pick<LogQuery, "follow" | "sinceMs" | "container"> & { readonly tail?: number | undefined }): Range {
-  return {
-    follow,
-    ...omitUndefined({ tail, sinceMs, container }),
-  };
-}
-
-async function drain(duplex: Duplex): Promise<void> {
-  const reader = duplex.incoming[Symbol.asyncIterator]();
-  try {
-    while ((await reader.next()).done !== true);
-  } catch {
-    // The peer has disconnected. Treat that like a clean close.
-  }
+export function rangeOf(
+  query: Omit<CurrentQuery, "tail"> & { readonly tail?: number | undefined },
+  node: NodeId,
+): Range {
+  const { follow, tail, sinceMs, container } = query;
+  const readMs = query.readUntilMs?.get(node);
+  const begin =
+    readMs === undefined ? omitUndefined({ tail, sinceMs }) : { sinceMs: Math.max(readMs, sinceMs ?? 0) };
+  return { follow, ...begin, ...omitUndefined({ container }) };
 }

@@ -4,7 +4,7 @@
  * the nodes.
  */
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
-import { advise, briefly } from "../../model/problems/advice-text.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -12,6 +12,7 @@ import type { DeploymentView } from "../../model/views.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { gather, type ListingPorts } from "../fleet/listings.ts";
+import { hashOf } from "./log-history/versions.ts";
 
 export async function previousLogs(
   ports: ListingPorts,
@@ -19,15 +20,12 @@ export async function previousLogs(
   { version, replica, container, tail, sinceMs = 0 }: LogQuery,
 ): Promise<Outcome<AsyncIterable<ReplicaLogLine>, Problem>> {
   const name = deploymentName(view);
-  const templateHash = hashOf(view, version);
-  if (version !== undefined && templateHash === undefined) {
-    const advised = advise`${briefly({ kind: "list-versions", deployment: name })} ${name} lists the retained versions`;
-    return refused({ code: "not-found", message: `${name} has no version ${version}`, ...advised });
-  }
+  const hash = hashOf(view, version);
+  if (!hash.ok) return hash;
   const request = {
     deployment: view.id,
     epoch: view.epoch,
-    ...omitUndefined({ templateHash, replica, container }),
+    ...omitUndefined({ templateHash: hash.value, replica, container }),
   };
   const key = { namespace: view.namespace, name: view.name };
   const { rows, unreachable } = await gather(ports, key, {
@@ -48,12 +46,6 @@ export async function previousLogs(
   const lines = newest.lines.filter(({ atMs }) => atMs >= sinceMs);
   const last = lines.slice(Math.max(0, lines.length - (tail ?? Infinity)));
   return ok(streamOf(last.map((line) => ({ ...line, replica: newest.replica }))));
-}
-
-function hashOf({ rollout, templateHash }: DeploymentView, version: number | undefined): string | undefined {
-  if (version === undefined || rollout === undefined) return undefined;
-  if (rollout.version === version) return templateHash;
-  return rollout.former.find((one) => one.version === version)?.templateHash;
 }
 
 async function* streamOf(lines: readonly ReplicaLogLine[]): AsyncGenerator<ReplicaLogLine> {

@@ -21,7 +21,13 @@ import { queryTimeoutMs } from "../peers/query-members.ts";
 import { runBytesMax } from "../promises/output/run-outputs.ts";
 import { LogPosition } from "../../model/container/log-position.ts";
 import { isScheduledJob } from "../../model/deployment/workload.ts";
-import { rangeOf, type Holder, type LogStreams, type LogStreamsPorts } from "./log-streams.ts";
+import {
+  rangeOf,
+  type CurrentQuery,
+  type Holder,
+  type LogStreams,
+  type LogStreamsPorts,
+} from "./log-streams.ts";
 
 export interface RunLogsPorts extends LogStreamsPorts {
   readonly runs: (key: DeploymentKey) => Promise<Outcome<RunsView, Problem>>;
@@ -62,7 +68,7 @@ export class RunLogs {
    */
   async logs(
     view: DeploymentView,
-    query: LogQuery,
+    query: CurrentQuery,
   ): Promise<Outcome<AsyncIterable<ReplicaLogLine>, Problem>> {
     const listed = await this.#ports.runs(view);
     if (!listed.ok) return listed;
@@ -81,7 +87,7 @@ export class RunLogs {
   async *#readAll(
     view: DeploymentView,
     runs: readonly RunView[],
-    query: LogQuery,
+    query: CurrentQuery,
   ): AsyncGenerator<ReplicaLogLine> {
     for (const run of runs) yield* lastOf(this.#unreadLines(view, run, query, newProgress()), query.tail);
   }
@@ -89,7 +95,7 @@ export class RunLogs {
   async *#follow(
     view: DeploymentView,
     first: RunView | undefined,
-    query: LogQuery,
+    query: CurrentQuery,
   ): AsyncGenerator<ReplicaLogLine> {
     const followsLaterRuns = query.run === undefined && isScheduledJob(view.spec);
     let [run, progress, tail, lastFinished] = [
@@ -123,7 +129,7 @@ export class RunLogs {
   async *#unreadLines(
     view: DeploymentView,
     run: RunView,
-    query: LogQuery,
+    query: CurrentQuery,
     progress: ReadProgress,
   ): AsyncGenerator<ReplicaLogLine> {
     const { tries, silent } = await this.#triesOf(view, run);
@@ -138,7 +144,8 @@ export class RunLogs {
       if (progress.done.has(one.promise) || (query.replica ?? one.replica) !== one.replica) continue;
       const position = progress.positions.get(one.promise) ?? new LogPosition();
       progress.positions.set(one.promise, position);
-      const range = position.resume(rangeOf({ ...query, follow: false, tail: undefined }));
+      const range = position.resume(rangeOf({ ...query, follow: false, tail: undefined }, one.node));
+      const origin = query.history === true ? { run: run.number, nodeName: one.nodeName } : {};
       try {
         for await (const line of this.#streams.linesOf(one, range, query.signal)) {
           if (position.isKnown(line)) continue;
@@ -146,7 +153,7 @@ export class RunLogs {
           const heading = progress.last === one.promise ? undefined : headingOf(run, one);
           if (heading !== undefined) yield { ...note(heading, one.replica), atMs: line.atMs };
           [progress.last, progress.lastNode] = [one.promise, one.node];
-          yield { ...line, replica: one.replica };
+          yield { ...line, replica: one.replica, ...origin };
         }
         if (one.isOver) progress.done.add(one.promise);
       } catch {

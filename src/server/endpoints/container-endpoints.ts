@@ -8,12 +8,23 @@ import {
   forwardQuery,
   forwardSchema,
   logsQuery,
+  namespaceLogsQuery,
 } from "../requests/request-schemas.ts";
 import { archive, archiveResponse, endpoint, json, lines, query, session } from "../http/endpoint.ts";
 import { ExecSocket } from "../http/exec-socket.ts";
 import { valueOf } from "../http/requests.ts";
 
 export const containerEndpoints = [
+  endpoint({
+    method: "GET",
+    path: "/v1/namespaces/:namespace/logs",
+    needs: "look",
+    summary: "Get the logs of a namespace's current and removed replicas, in time order",
+    takes: query(namespaceLogsQuery),
+    response: lines("logLine", { isVerbatim: (line) => line.isNote !== true }),
+    handle: ({ api, namespace, given: { since = 0, ...range }, signal }) =>
+      api.containers.namespaceLogs(namespace, { ...range, sinceMs: since, signal }),
+  }),
   endpoint({
     method: "GET",
     path: "/v1/deployments/:namespace/:name/logs",

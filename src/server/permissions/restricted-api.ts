@@ -17,7 +17,12 @@ import {
   type Caller,
   type Need,
 } from "../../model/permissions/caller.ts";
-import { unknownReachProblem, viewProblem, type Confinement } from "../../model/permissions/confinement.ts";
+import {
+  mayPrintInvites,
+  unknownReachProblem,
+  viewProblem,
+  type Confinement,
+} from "../../model/permissions/confinement.ts";
 import { isOwn, isSelfOnly } from "../../model/permissions/program.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { constraintParts } from "../../model/scheduling/constraints.ts";
@@ -226,16 +231,16 @@ function namespaceOf(deployment: string): string {
 function containersFor({ containers: api, deployments }: NodeApi, caller: Caller): ContainersApi {
   return {
     async logs(key, query) {
-      // An add-on passes invites to its hook on standard input, and the hook may print them.
       if (key.namespace === systemNamespace && !isOwn(caller, key)) {
         const view = await withCallerErrors(caller, deployments.inspect(key));
         if (!view.ok) return view;
-        const { oneOff, containers } = view.value.spec.template;
-        if (oneOff?.from !== undefined && containers.some(({ stdin }) => stdin === true))
-          operatorsOnly(caller)();
+        if (mayPrintInvites(view.value.spec)) operatorsOnly(caller)();
       }
       return withCallerErrors(caller, api.logs(key, query));
     },
+    namespaceLogs: isSelfOnly(caller)
+      ? operatorsOnly(caller)
+      : (namespace, query) => api.namespaceLogs(namespace, query),
     exec: (key, choice, request) => withCallerErrors(caller, api.exec(key, choice, request, confined)),
     attach: (key, choice, terminal) => withCallerErrors(caller, api.attach(key, choice, terminal, confined)),
     forward: (key, choice, port) => withCallerErrors(caller, api.forward(key, choice, port, confined)),

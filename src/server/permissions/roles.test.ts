@@ -80,6 +80,19 @@ test("a grant for one namespace makes it the default, and -n overrides it", asyn
   expect((await viewer.muster("ps -n default")).errors).toContain("has no access to the namespace default");
 });
 
+test("a viewer reads the logs of a deleted deployment only in their own namespace", async () => {
+  for (const words of ["run web --name gone --wait", "delete gone --wait"])
+    for (const namespace of ["shop", "default"])
+      expect((await root.muster(`-n ${namespace} ${words}`)).code).toBe(0);
+  for (const words of ["gone", "--all"].map((what) => `logs ${what} --since 1970-01-02T00:00:00Z`)) {
+    expect((await viewer.muster(words)).out.match(/^gone.* hello$/gm)).toHaveLength(1);
+    expect(await viewer.muster(`-n default ${words}`)).toMatchObject({
+      out: "",
+      errors: expect.stringContaining("has no access"),
+    });
+  }
+});
+
 test("a viewer reads a redacted spec, is told that it is redacted, and the spec cannot be applied", async () => {
   await run(specOf("keyed", { env: { KEY: "hunter2" }, command: ["hunter2"] }));
   for (const words of [

@@ -382,11 +382,16 @@ export const filesQuery = closedObject({
   ...choice,
   path: v.pipe(text, v.startsWith("/", expected("an absolute path")), v.maxLength(4_096)),
 });
-export const logsQuery = closedObject({
+const logRange = {
   follow: v.optional(queryFlag, "false"),
-  ...choice,
   tail: v.exactOptional(queryCount),
   since: v.exactOptional(queryCount),
+};
+export const namespaceLogsQuery = closedObject(logRange);
+export const logsQuery = closedObject({
+  ...logRange,
+  ...choice,
+  history: v.exactOptional(queryFlag),
   previous: v.exactOptional(queryFlag),
   run: v.exactOptional(queryCount),
   version: v.exactOptional(queryCount),

@@ -36,6 +36,7 @@ import {
 } from "../schemas/domain.ts";
 import { crashOutputResponseSchema, crashOutputRequestSchema } from "./crash-output.ts";
 import { heldTriesSchema, runKeySchema } from "./run-outputs.ts";
+import { hasLogsSchema, logSelectionSchema } from "./log-history.ts";
 import { jobStateSchema } from "../schemas/job.ts";
 import { keyChainSchema } from "../membership/key-chain.ts";
 import { knownNamespacesSchema } from "../cohort/directory.ts";
@@ -346,6 +347,7 @@ export const methods = {
     request: crashOutputRequestSchema,
     response: crashOutputResponseSchema,
   },
+  hasLogs: { name: "node.has-logs", request: logSelectionSchema, response: hasLogsSchema },
   runTries: { name: "node.run-tries", request: runKeySchema, response: heldTriesSchema },
   usage: { name: "node.usage", request: emptySchema, response: jsonResponseSchema },
   pastUsage: { name: "node.past-usage", request: pastUsageRequestSchema, response: nodePastUsageSchema },

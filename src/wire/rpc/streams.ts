@@ -4,6 +4,7 @@ import { problemSchema } from "../schemas/domain.ts";
 import { bytesSchema, countSchema, groupIdSchema, promiseIdSchema } from "../schemas/scalars.ts";
 
 export const logsMethod = "node.logs";
+export const logHistoryMethod = "node.log-history";
 export const execMethod = "node.exec";
 export const eventsMethod = "cohort.events";
 export const attachMethod = "node.attach";

@@ -13,6 +13,7 @@ const logsSchema = v.object({
   ...namedEntries,
   ...choiceEntries,
   tail: v.pipe(countSchema, v.maxValue(10_000)),
+  version: v.exactOptional(countSchema),
   previous: v.exactOptional(v.boolean()),
 });
 
@@ -33,11 +34,16 @@ export const streamLogs: ReplicaStream = async (access, page, first) => {
   }
   const follow = query.previous !== true;
   try {
-    for await (const line of access.client.logs(key, { ...query, follow, signal: page.closed })) {
-      lines.push(line);
-      // Count 64 extra characters per line for the JSON fields other than `text`, so that empty lines also
+    for await (const line of access.client.logs(key, {
+      ...query,
+      follow,
+      ...(follow && { history: true }),
+      signal: page.closed,
+    })) {
+      lines.push(follow ? line : { ...line, name });
+      // Count 200 extra characters per line for the JSON fields other than `text`, so that empty lines also
       // fill a batch.
-      characters += line.text.length + 64;
+      characters += line.text.length + 200;
       if (characters > batchCharacters) flush();
       else timer ??= setTimeout(flush, batchMs);
       await page.untilCaughtUp();

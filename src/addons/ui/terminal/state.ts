@@ -84,10 +84,16 @@ export interface LogSource {
   readonly container: string | undefined;
   /** Whether to show the last failed run instead of the running replicas. */
   readonly isEnded: boolean;
+  /** Undefined selects all versions. */
+  readonly version?: number | undefined;
 }
 
 export interface Logs extends PagerState {
   readonly source: LogSource;
+  /** The version numbers, newest first. */
+  readonly versions: readonly number[];
+  /** The notes about missing nodes, or "". */
+  readonly warning: string;
   readonly containers: readonly string[];
   readonly isLoading: boolean;
   readonly problem: string | undefined;

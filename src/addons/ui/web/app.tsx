@@ -64,7 +64,7 @@ export function App() {
             ) : route === undefined ? (
               <FleetPage live={live} find={find} onFind={setFind} />
             ) : row === undefined ? (
-              <NoDeployment name={route.deployment} />
+              <NoDeployment route={route} />
             ) : (
               <DeploymentPage key={row.name} live={live} row={row} route={route} />
             )}

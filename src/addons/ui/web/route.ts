@@ -15,6 +15,7 @@ export interface Choice {
   readonly container?: string | undefined;
   /** Whether to show the last failed run instead of the current replicas. */
   readonly previous?: boolean | undefined;
+  readonly version?: number | undefined;
 }
 
 export interface Route extends Choice {
@@ -29,6 +30,7 @@ export function hrefOf(deployment: string, tab: Tab = "story", choice: Choice = 
   const query = new URLSearchParams();
   if (choice.replica !== undefined) query.set("replica", `${choice.replica}`);
   if (choice.container !== undefined) query.set("container", choice.container);
+  if (choice.version !== undefined) query.set("version", `${choice.version}`);
   if (choice.previous === true) query.set("previous", "true");
   return `#/${deployment}${tab === "story" ? "" : `/${tab}`}${query.size === 0 ? "" : `?${query}`}`;
 }
@@ -39,11 +41,13 @@ export function routeOf(hash: string): Route | undefined {
     /^#\/([\w-][\w.-]*\/[\w-][\w.-]*)(?:\/(\w*))?(?:\?(.*))?$/.exec(hash) ?? [];
   if (deployment === undefined) return undefined;
   const query = new URLSearchParams(search);
-  const replica = query.get("replica") ?? "";
+  const count = (name: string) =>
+    /^\d{1,9}$/.test(query.get(name) ?? "") ? Number(query.get(name)) : undefined;
   return {
     deployment,
     tab: tabs.find((one) => one === tab) ?? "story",
-    replica: /^\d{1,9}$/.test(replica) ? Number(replica) : undefined,
+    replica: count("replica"),
+    version: count("version"),
     container: query.get("container") ?? undefined,
     previous: query.get("previous") === "true",
   };

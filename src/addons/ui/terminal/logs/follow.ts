@@ -1,6 +1,7 @@
 /** Streams a deployment's log while the log page is open. */
 import type { MusterClient } from "../../../../client/muster-client.ts";
 import { sleep } from "../../../../client/sleep.ts";
+import { isLogWarning } from "../../../../format/log-origin.ts";
 import { formatFailure } from "../format-failure.ts";
 import type { LogSource } from "../state.ts";
 import { entryOf, logLinesMax, type LogEntry } from "./log.ts";
@@ -17,6 +18,8 @@ export interface LogBatch {
   readonly entries: readonly LogEntry[];
   /** The error that has interrupted the stream, if any. */
   readonly problem: string | undefined;
+  /** The notes about missing nodes. */
+  readonly warning?: string;
 }
 
 /**
@@ -25,25 +28,27 @@ export interface LogBatch {
  */
 export async function followLog(
   client: Pick<MusterClient, "logs">,
-  { key, container, isEnded, replicas }: LogSource,
+  { key, container, isEnded, replicas, version }: LogSource,
   { signal, onBatch }: { readonly signal: AbortSignal; readonly onBatch: (batch: LogBatch) => void },
 ): Promise<void> {
   const tail = Math.min(logTailMax, Math.ceil(logLinesMax / Math.max(1, replicas)));
   const query = {
     signal,
-    ...(isEnded ? { follow: false, previous: true } : { follow: true, tail }),
-    ...omitUndefined({ container }),
+    ...(isEnded ? { follow: false, previous: true } : { follow: true, history: true, tail }),
+    ...omitUndefined({ container, version }),
   };
   let id = 0;
   while (!signal.aborted) {
     let entries: LogEntry[] = [];
+    const warnings = new Set<string>();
+    let sinceMs = 0;
     let isFirst = true;
     let timer: Timer | undefined;
     const flush = (problem?: string): void => {
       clearTimeout(timer);
       timer = undefined;
       const isReset = isFirst && entries.length > 0;
-      if (!signal.aborted) onBatch({ isReset, entries, problem });
+      if (!signal.aborted) onBatch({ isReset, entries, problem, warning: [...warnings].join("; ") });
       isFirst &&= !isReset;
       entries = [];
     };
@@ -53,12 +58,22 @@ export async function followLog(
       timer = setTimeout(flush, 5 * batchMs);
       for await (const line of client.logs(key, query)) {
         if (isFirst && entries.length === 0) timer = void clearTimeout(timer);
-        entries.push(entryOf((id += 1), line));
+        if (!isEnded && isLogWarning(line)) warnings.add(line.text);
+        else entries.push(entryOf((id += 1), line));
+        if (line.isNote !== true) sinceMs = Math.max(sinceMs, line.atMs + 1);
         if (entries.length >= logLinesMax) flush();
         timer ??= setTimeout(flush, batchMs);
       }
       flush();
       if (isEnded) return;
+      // The job has finished, or the deployment is deleted. Load the history again only if there is new output.
+      const probe = { signal, sinceMs, follow: false, tail: 1, ...omitUndefined({ container }) };
+      for (let hasNew = false; !hasNew && !signal.aborted;) {
+        await sleep(retryMs, signal);
+        const lines = await Array.fromAsync(client.logs(key, probe)).catch(() => []);
+        hasNew = lines.some(({ isNote }) => isNote !== true);
+      }
+      continue;
     } catch (error) {
       if (!signal.aborted) flush(formatFailure(error));
     } finally {

@@ -17,19 +17,29 @@ export function logsOf({ key, label, replicas, problems, is }: DeploymentRow): L
   const first = is?.replicas.flatMap((one) => one.containers).find(({ isInit }) => !isInit);
   const container = containers.length > 1 ? (advice?.container ?? first?.name) : undefined;
   const source = { key, label, replicas: replicas.length, container, isEnded: false };
-  return { ...unread, source, containers, search: "", isFiltered: false };
+  const versions = is?.rollout
+    ? [is.rollout, ...is.rollout.former.toReversed()].map((one) => one.version)
+    : [];
+  return { ...unread, source, containers, versions, search: "", isFiltered: false };
 }
 
-const unread = { entries: [], top: undefined, found: undefined, isLoading: true, problem: undefined };
+const unread = {
+  entries: [],
+  top: undefined,
+  found: undefined,
+  isLoading: true,
+  problem: undefined,
+  warning: "",
+};
 
-export function withBatch(logs: Logs, { isReset, entries, problem }: LogBatch): Logs {
+export function withBatch(logs: Logs, { isReset, entries, problem, warning = "" }: LogBatch): Logs {
   const kept = isReset ? { ...logs, ...unread } : logs;
-  return { ...kept, entries: withEntries(kept.entries, entries), isLoading: false, problem };
+  return { ...kept, entries: withEntries(kept.entries, entries), isLoading: false, problem, warning };
 }
 
-/** Returns the pager for the log, leaving one row for the title. */
+/** Returns the pager for the log, leaving one row for the title and one for a warning. */
 export function pagerOf(logs: Logs, { columns, rows }: Size): Pager {
-  return new Pager(logs, { columns, rows: Math.max(1, rows - 1) });
+  return new Pager(logs, { columns, rows: Math.max(1, rows - (logs.warning === "" ? 1 : 2)) });
 }
 
 /**
@@ -85,6 +95,10 @@ export function stepInLogs(
       );
     case "e":
       return to({ ...logs, ...unread, source: { ...source, isEnded: !source.isEnded } });
+    case "v": {
+      const version = logs.versions[logs.versions.findIndex((one) => one === source.version) + 1];
+      return to({ ...logs, ...unread, source: { ...source, version } });
+    }
     case "c": {
       if (containers.length < 2)
         return { ...state, notice: { text: `${source.label} has only one container.`, isBad: false } };

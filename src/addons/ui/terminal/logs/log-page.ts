@@ -18,6 +18,7 @@ export function logPage(logs: Logs, size: Size): Frame {
   const title = [
     bold(source.label),
     span(`  ${what}${source.container === undefined ? "" : ` of ${source.container}`}`),
+    ...(source.version === undefined ? [] : [span(`, version ${source.version}`)]),
     ...finds,
   ];
   const following = source.isEnded ? "" : "following";
@@ -27,9 +28,12 @@ export function logPage(logs: Logs, size: Size): Frame {
       ? dim(problem === undefined ? place : "")
       : bad("! disconnected");
   const body = lines.length > 0 ? lines : emptyLines(logs, size.columns);
+  const head = [justify(title, [status], size.columns)];
+  if (logs.warning !== "") head.push(justify([bad(`! ${logs.warning}`)], [], size.columns));
+  const row = foundRow ?? (top === undefined ? body.length - 1 : 0);
   return {
-    lines: [justify(title, [status], size.columns), ...body],
-    cursor: { row: foundRow === undefined ? (top === undefined ? body.length : 1) : foundRow + 1, column: 0 },
+    lines: [...head, ...body],
+    cursor: { row: head.length + row, column: 0 },
   };
 }
 

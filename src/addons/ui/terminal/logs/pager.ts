@@ -3,6 +3,7 @@
  * log's size.
  */
 import { counted } from "../../../../format/counting.ts";
+import { formatLogDay } from "../../../../format/log-origin.ts";
 import { dim, hardWrap, gap, span, type Line } from "../line.ts";
 import type { Size } from "../screen.ts";
 import { formatTimeOfDay } from "../format-time.ts";
@@ -29,7 +30,7 @@ export class Pager {
   readonly #size: Size;
   readonly #pattern: RegExp | undefined;
   readonly #entries: readonly LogEntry[];
-  readonly #numberWidth: number;
+  readonly #sourceWidth: number;
 
   constructor(state: PagerState, size: Size) {
     const pattern = patternOf(state.search);
@@ -40,7 +41,7 @@ export class Pager {
       state.isFiltered && pattern !== undefined
         ? state.entries.filter(({ text }) => pattern.test(text))
         : state.entries;
-    this.#numberWidth = `${state.entries.reduce((most, { replica }) => Math.max(most, replica), 0)}`.length;
+    this.#sourceWidth = state.entries.reduce((most, { source }) => Math.max(most, source.length), 0);
   }
 
   /**
@@ -118,8 +119,9 @@ export class Pager {
   #rowsOf(index: number): readonly Line[] {
     const entry = this.#entries[index];
     if (entry === undefined) return [];
-    const time = this.#size.columns < 60 ? "" : `${formatTimeOfDay(entry.atMs)} `;
-    const lead = `${time}${`${entry.replica}`.padStart(this.#numberWidth)}${entry.id === this.#state.found ? ">" : " "} `;
+    const time =
+      this.#size.columns < 60 ? "" : `${formatLogDay(entry.atMs, Date.now())}${formatTimeOfDay(entry.atMs)} `;
+    const lead = `${time}${entry.source.padStart(this.#sourceWidth)}${entry.id === this.#state.found ? ">" : " "} `;
     const parts = this.#pattern === undefined ? [entry.text] : entry.text.split(this.#pattern);
     const line = parts.map((text, at) => span(text, at % 2 === 1 ? "chosen" : undefined));
     const rest = entry.more === 0 ? [] : [[dim(`… and ${counted(entry.more, "more character")}`)]];

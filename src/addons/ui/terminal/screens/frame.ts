@@ -216,6 +216,7 @@ function hintsOf(state: State, hasMore: boolean): readonly string[] {
       ...actions.slice(0, 1),
       logs.source.isEnded ? "e current logs" : "e failed run",
       ...containers,
+      ...(logs.versions.length > 1 ? ["v version"] : []),
       "↑↓ scroll",
     ];
   }

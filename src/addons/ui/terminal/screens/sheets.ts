@@ -180,7 +180,7 @@ const keys: readonly (readonly [title: string, keys: readonly (readonly [key: st
       [
         ["/  n N  f", "search; older and newer match; show only matching lines"],
         ["↑ ↓  G", "scroll; resume following"],
-        ["e  c", "last failed run; next container"],
+        ["e  c  v", "failed run; container; version"],
       ],
     ],
   ];

@@ -180,7 +180,9 @@ function Overview({ live: { state, viewModel }, row }: Omit<Props, "route">) {
   );
 }
 
-export function NoDeployment({ name }: { readonly name: string }) {
+export function NoDeployment({ route }: Pick<Props, "route">) {
+  const { deployment: name } = route;
+  const [namespace = "", own = ""] = name.split("/");
   return (
     <>
       <h1 tabIndex={-1}>There is no {withVolumeNames(name)}.</h1>
@@ -188,6 +190,11 @@ export function NoDeployment({ name }: { readonly name: string }) {
         It was deleted, has not been created yet, or you are not allowed to see it.{" "}
         <a href={fleetHref}>Back to the fleet</a>
       </p>
+      {route.tab === "logs" ? (
+        <Logs row={{ name, key: { namespace, name: own }, replicas: [], is: undefined }} choice={route} />
+      ) : (
+        <a href={hrefOf(name, "logs")}>Show its remaining logs</a>
+      )}
     </>
   );
 }

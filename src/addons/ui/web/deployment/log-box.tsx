@@ -4,6 +4,7 @@
  */
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
+import { formatLogDay, formatLogSource } from "../../../../format/log-origin.ts";
 import { formatTimeOfDay } from "../widgets.tsx";
 import type { BufferedLine } from "./log-buffer.ts";
 
@@ -89,7 +90,7 @@ export function LogBox({ lines, pattern, children }: Props) {
 function Line({ line, pattern }: { readonly line: BufferedLine; readonly pattern: RegExp | undefined }) {
   const [showsAll, setShowsAll] = useState(false);
   return useMemo(() => {
-    const { atMs, replica, stream, shown } = line;
+    const { atMs, nodeName, stream, shown } = line;
     const match = pattern?.exec(shown);
     const [at, length] = [match?.index ?? 0, match?.[0].length ?? 0];
     // For a long line, show the part around the match.
@@ -97,8 +98,9 @@ function Line({ line, pattern }: { readonly line: BufferedLine; readonly pattern
     const until = showsAll ? shown.length : from + charactersAtOnce;
     return (
       <p>
-        <span title={stream}>
-          {formatTimeOfDay(atMs)} {`${replica}`.padStart(2)}
+        <span title={nodeName === undefined ? stream : `${stream} on ${nodeName}`}>
+          {formatLogDay(atMs, Date.now())}
+          {formatTimeOfDay(atMs)} {formatLogSource(line).padStart(5)}
           {"  "}
         </span>
         {from > 0 && "…"}

@@ -1,19 +1,19 @@
 /**
- * The logs of all replicas, sorted by time. The logs are rendered as page text and not in a terminal
+ * The logs of current and removed replicas, sorted by time. The logs are rendered as page text and not in a terminal
  * emulator, so that users can select and search them.
  */
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { counted } from "../../../../format/counting.ts";
 import type { StreamEnd } from "../../page-messages.ts";
-import type { DeploymentRow } from "../../state/deployment-row.ts";
+import { omitUndefined } from "../../../../model/omit-undefined.ts";
 import { followLogs } from "../connection.ts";
 import { hrefOf, type Choice } from "../route.ts";
 import { formatProblemSentences } from "../sentences.ts";
-import { ReplicaPicker, requestOf } from "./replica-picker.tsx";
+import { ReplicaPicker, requestOf, type PickerRow } from "./replica-picker.tsx";
 import { emptyLog, logText, withLines, type BufferedLine, type LogBuffer } from "./log-buffer.ts";
 import { LogBox } from "./log-box.tsx";
 
-export function Logs({ row, choice }: { readonly row: DeploymentRow; readonly choice: Choice }) {
+export function Logs({ row, choice }: { readonly row: PickerRow; readonly choice: Choice }) {
   const [find, setFind] = useState("");
   const href = hrefOf(row.name, "logs", choice);
   const { log, ending } = useLog(row, choice, href);
@@ -41,6 +41,7 @@ export function Logs({ row, choice }: { readonly row: DeploymentRow; readonly ch
           {counted(log.lines.length, "line")}
         </small>
         <ReplicaPicker row={row} tab="logs" choice={choice} replicas={row.replicas} any="All replicas" />
+        <VersionPicker row={row} choice={choice} />
         <button
           type="button"
           aria-pressed={isPrevious}
@@ -52,6 +53,11 @@ export function Logs({ row, choice }: { readonly row: DeploymentRow; readonly ch
           Download
         </button>
       </div>
+      {log.warnings.map((text) => (
+        <p key={text} class="muted" role="status">
+          Note: {text}.
+        </p>
+      ))}
       <LogBox key={`${href} ${find}`} lines={found} pattern={pattern}>
         {ending !== undefined && "problem" in ending
           ? formatProblemSentences(ending.problem)
@@ -62,6 +68,27 @@ export function Logs({ row, choice }: { readonly row: DeploymentRow; readonly ch
               : `No output${ending === undefined ? " yet" : ""}.`}
       </LogBox>
     </section>
+  );
+}
+
+function VersionPicker({ row, choice }: { readonly row: PickerRow; readonly choice: Choice }) {
+  const rollout = row.is?.rollout;
+  if (rollout === undefined) return null;
+  return (
+    <select
+      aria-label="Version"
+      value={`${choice.version ?? ""}`}
+      onChange={({ currentTarget: { value } }) =>
+        location.replace(hrefOf(row.name, "logs", { ...choice, version: Number(value) || undefined }))
+      }
+    >
+      <option value="">All versions</option>
+      {[rollout, ...rollout.former.toReversed()].map(({ version }) => (
+        <option key={version} value={`${version}`}>
+          Version {version}
+        </option>
+      ))}
+    </select>
   );
 }
 
@@ -76,7 +103,7 @@ interface Reading {
 }
 
 /** Streams the selected log. `href` identifies the selection. */
-function useLog(row: DeploymentRow, choice: Choice, href: string): Reading {
+function useLog(row: PickerRow, choice: Choice, href: string): Reading {
   const [reading, setReading] = useState<Reading>();
   useEffect(() => {
     const previous = choice.previous === true;
@@ -84,6 +111,7 @@ function useLog(row: DeploymentRow, choice: Choice, href: string): Reading {
     const wanted = {
       ...requestOf(row, choice),
       previous,
+      ...omitUndefined({ version: choice.version }),
       tail: Math.max(20, Math.round(tailLines / replicas)),
     };
     let timer: ReturnType<typeof setTimeout> | undefined;
@@ -97,7 +125,12 @@ function useLog(row: DeploymentRow, choice: Choice, href: string): Reading {
         onEnd(ending) {
           setReading((before) => ({ href, log: before?.href === href ? before.log : log, ending }));
           // Retry, because the fleet or the replica may come back.
-          if ("problem" in ending && !previous) timer = setTimeout(() => (stop = read()), retryMs);
+          if (
+            "problem" in ending &&
+            !previous &&
+            (row.is !== undefined || ending.problem.code !== "not-found")
+          )
+            timer = setTimeout(() => (stop = read()), retryMs);
         },
       });
     }
@@ -110,7 +143,7 @@ function useLog(row: DeploymentRow, choice: Choice, href: string): Reading {
   return reading?.href === href ? reading : { href, log: emptyLog };
 }
 
-function download({ key }: DeploymentRow, lines: readonly BufferedLine[]): void {
+function download({ key }: PickerRow, lines: readonly BufferedLine[]): void {
   const link = document.createElement("a");
   link.href = URL.createObjectURL(new Blob([logText(lines)], { type: "text/plain" }));
   link.download = `${key.namespace}-${key.name}.log`;

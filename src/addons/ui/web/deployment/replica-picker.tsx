@@ -3,8 +3,10 @@ import type { DeploymentRow, ReplicaRow } from "../../state/deployment-row.ts";
 import { hrefOf, type Choice, type Tab } from "../route.ts";
 import { omitUndefined } from "../../../../model/omit-undefined.ts";
 
+export type PickerRow = Pick<DeploymentRow, "key" | "name" | "replicas" | "is">;
+
 interface Props {
-  readonly row: DeploymentRow;
+  readonly row: PickerRow;
   readonly tab: Tab;
   readonly choice: Choice;
   readonly replicas: readonly ReplicaRow[];
@@ -51,7 +53,7 @@ export function ReplicaPicker({ row, tab, choice, replicas, any }: Props) {
 }
 
 /** Returns the selection in the format of the server's requests. */
-export function requestOf({ key }: DeploymentRow, { replica, container }: Choice) {
+export function requestOf({ key }: PickerRow, { replica, container }: Choice) {
   return {
     ...key,
     ...omitUndefined({ replica, container }),
