@@ -14,15 +14,23 @@ import { ProblemError } from "../model/problems/problem.ts";
 import { reconcileNamespaces, resolveObjects } from "./resolved.ts";
 import type { Write } from "./changes.ts";
 import { resolveVolumes } from "./volumes/resolve.ts";
+import { ReleaseRecorder } from "./releases/recorder.ts";
+import type { ReleaseKey } from "./releases/stored.ts";
 
 const pruneWaitMs = 60_000;
 /** How often Kubernetes objects are resolved again after another writer has changed one of them. */
 const retriesMax = 8;
 const retryPauseMs = 100;
 
-export interface Applied extends SeveralWrites {
+interface Written extends SeveralWrites {
   /** Deployments and documents that the files do not declare any more and that were not pruned. */
   readonly left: readonly Key[];
+}
+
+export interface Applied extends Written {
+  readonly releases: readonly ReleaseKey[];
+  /** Problems with the record of a release, which did not stop the apply. */
+  readonly warnings: readonly string[];
 }
 
 /**
@@ -35,13 +43,35 @@ export async function apply(
   options: ApplyOptions = {},
 ): Promise<Applied> {
   if (options.prune === true) refuseBlindPrune(declared);
-  let applied = await applyResolved(client, await resolveObjects(client, declared, options), options);
+  const recorder = options.release && new ReleaseRecorder(client, options.release);
+  const { releases = [], warnings = [] } = recorder ?? {};
+  const written = await applyWithRetries(client, declared, options, recorder).catch((error: unknown) => {
+    // The caller of an atomic apply needs the releases in order to undo them.
+    if (releases.length === 0 || options.release?.isAtomic !== true) throw error;
+    return { ...nothingWritten, refusals: [error], isCutOff: true, left: [] };
+  });
+  await recorder?.finish(written);
+  return { ...written, releases, warnings };
+}
+
+async function applyWithRetries(
+  client: MusterClient,
+  declared: Declared,
+  options: ApplyOptions,
+  recorder: ReleaseRecorder | undefined,
+): Promise<Written> {
+  let applied = await applyResolved(
+    client,
+    await resolveObjects(client, declared, options),
+    options,
+    recorder,
+  );
   for (let retry = 0; retry < retriesMax; retry += 1) {
     if (declared.kubernetes === undefined || !applied.refusals.some(isConcurrentWrite)) break;
     // A random pause keeps the same writers from colliding again.
     await Bun.sleep(Math.random() * retry * retryPauseMs);
     const resolved = await resolveObjects(client, declared, { ...options, onMessages: undefined });
-    const again = await applyResolved(client, resolved, options);
+    const again = await applyResolved(client, resolved, options, recorder);
     const writes = new Map(applied.writes.map((write) => [deploymentName(write.key), write]));
     for (const write of again.writes)
       if (write.response.changed || !writes.has(deploymentName(write.key)))
@@ -56,14 +86,19 @@ function isConcurrentWrite(error: unknown): boolean {
 }
 
 /** Writes one kind after the other. Deployments are computed from documents, so a refused document stops them. */
-async function writeAll(works: readonly Work[]): Promise<SeveralWrites> {
+async function writeAll(works: readonly Work[], isAtomic: boolean): Promise<SeveralWrites> {
   let all = nothingWritten;
   for (const work of works) {
     if (all.refusals.length > 0) return { ...all, untried: [...all.untried, ...work.steps] };
-    const written = await (work.isConcurrent === true ? writeConcurrently : writeEach)(work.steps, (step) =>
-      step.write(),
+    const written = await (work.isConcurrent === true ? writeConcurrently : writeEach)(
+      work.steps,
+      (step) => step.write(),
+      isAtomic,
     );
-    all = joined(all, written.isCutOff ? written : await work.finish(written));
+    all = joined(
+      all,
+      written.isCutOff || (isAtomic && written.refusals.length > 0) ? written : await work.finish(written),
+    );
   }
   return all;
 }
@@ -72,7 +107,8 @@ async function applyResolved(
   client: MusterClient,
   withObjects: Declared,
   options: ApplyOptions,
-): Promise<Applied> {
+  recorder: ReleaseRecorder | undefined,
+): Promise<Written> {
   const declared = await resolveVolumes(client, withObjects, options);
   const works = await Promise.all(kinds.map((kind) => kind.work(client, declared, options)));
   if (options.prune === true)
@@ -82,7 +118,8 @@ async function applyResolved(
     );
   const refusals = works.flatMap((work) => work.refusals);
   if (refusals.length > 0) return { ...nothingWritten, refusals, left: works.flatMap((work) => work.left) };
-  const written = await writeAll(works);
+  await recorder?.begin(works);
+  const written = await writeAll(works, options.release?.isAtomic === true);
   const reported = works.flatMap((work) => work.reportOrder ?? work.steps);
   const places = new Map(reported.map((key, at) => [deploymentName(key), at]));
   const placeOf = ({ key }: Write): number => places.get(deploymentName(key)) ?? 0;

@@ -20,10 +20,11 @@ export interface SeveralWrites {
 
 export const nothingWritten: SeveralWrites = { writes: [], refusals: [], isCutOff: false, untried: [] };
 
-/** Performs the writes sequentially. A rejected write does not stop the others. */
+/** Performs the writes sequentially. A rejected write stops the others only with `stopsAtRefusal`. */
 export async function writeEach<T extends Key>(
   all: readonly T[],
   write: (one: T) => Promise<Write>,
+  stopsAtRefusal = false,
 ): Promise<SeveralWrites> {
   const writes: Write[] = [];
   const refusals: unknown[] = [];
@@ -32,8 +33,8 @@ export async function writeEach<T extends Key>(
       writes.push(await write(one));
     } catch (error) {
       refusals.push(named(one, error));
-      if (!(error instanceof ProblemError))
-        return { writes, refusals, isCutOff: true, untried: all.slice(at + 1) };
+      const isCutOff = !(error instanceof ProblemError);
+      if (isCutOff || stopsAtRefusal) return { writes, refusals, isCutOff, untried: all.slice(at + 1) };
     }
   }
   return { ...nothingWritten, writes, refusals };
@@ -61,7 +62,8 @@ export function joined(first: SeveralWrites, second: SeveralWrites): SeveralWrit
   };
 }
 
-function named(key: Key, error: unknown): unknown {
+/** Adds the name of the declaration to an error that lacks it. */
+export function named(key: Key, error: unknown): unknown {
   const name = deploymentName(key);
   if (!(error instanceof ProblemError) || error.problem.message.includes(name)) return error;
   const message = `${name}: ${error.problem.message}`;

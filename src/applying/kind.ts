@@ -11,6 +11,8 @@ import type { Declared, Key } from "./declared.ts";
 import type { SeveralWrites, Step } from "./batch-writes.ts";
 import type { FileMessage } from "../kubernetes/files/file-object.ts";
 import type { Change, Write } from "./changes.ts";
+import type { GitCommit } from "../model/deployment/release.ts";
+import type { Changes } from "./releases/stored.ts";
 
 /** The state that a write has reached. `accepted` means that the caller did not wait any further. */
 export type Reached = "accepted" | "running" | "completed" | "gone";
@@ -18,7 +20,26 @@ export type Reached = "accepted" | "running" | "completed" | "gone";
 /** Resolves with whether the deployments of these writes are running. May wait until they are. */
 export type AreRunning = (writes: readonly Write[]) => Promise<boolean>;
 
+export interface ReleaseOptions {
+  /** Defaults to the caller's name. */
+  readonly author?: string | undefined;
+  readonly commit?: GitCommit | undefined;
+  /** An apply with the same ID as the last release extends that release. */
+  readonly id?: string | undefined;
+  /** Writes nothing unless the release is recorded, and stops at the first refusal. The caller runs the undo. */
+  readonly isAtomic?: boolean | undefined;
+}
+
+/** A deployment or document that an apply declares or prunes. */
+export interface PendingChange {
+  readonly spec: Key & { readonly application?: string };
+  /** Returns its entry for the release, or no entry if the write would change nothing. */
+  read(): Promise<Changes>;
+}
+
 export interface ApplyOptions {
+  /** Records a release of each application that changes. */
+  readonly release?: ReleaseOptions | undefined;
   /** Deletes orphaned deployments once all declared ones are running. */
   readonly prune?: boolean;
   /**
@@ -53,6 +74,7 @@ export interface Work {
    * written.
    */
   readonly refusals: readonly Error[];
+  readonly pending: readonly PendingChange[];
   /** The steps in execution order. */
   readonly steps: readonly Step[];
   /** True if the steps do not depend on each other. */

@@ -2,6 +2,7 @@
 import type { DocumentsClient } from "../client/documents-client.ts";
 import { ignoreNotFound, ProblemError } from "../model/problems/problem.ts";
 import { formatDocument, type SavedDocument } from "../model/storage/document.ts";
+import { isReleaseHistory } from "../model/deployment/release.ts";
 
 interface SavedDocuments {
   readonly documents: SavedDocument[];
@@ -18,7 +19,8 @@ export async function savedDocuments(client: DocumentsClient, isPartial: boolean
     result.missing.push("all documents");
     return [];
   });
-  for (const key of keys) {
+  // A release history refers to earlier versions of deployments, which a backup does not contain.
+  for (const key of keys.filter((one) => !isReleaseHistory(one))) {
     try {
       const saved = await client.saved(key).catch(ignoreNotFound);
       if (saved !== undefined) result.documents.push(saved.document);

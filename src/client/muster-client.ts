@@ -43,6 +43,7 @@ import { DocumentsClient } from "./documents-client.ts";
 import type { LoadOptions } from "../api/images.ts";
 import { listingsOf } from "./listings.ts";
 import type { DrainOptions } from "../api/fleet.ts";
+import { editorHeader } from "../model/permissions/caller.ts";
 
 type Abortable = { readonly signal: AbortSignal };
 
@@ -62,6 +63,7 @@ export class MusterClient {
   readonly usage = this.#listings.usage;
   readonly allVolumes = this.#listings.allVolumes;
   readonly #connector: Connector;
+  #headers: CallOptions["headers"];
   readonly #untilInterrupted: { readonly signal?: AbortSignal };
 
   /**
@@ -76,6 +78,21 @@ export class MusterClient {
   /** Returns a client whose calls continue after an interruption, for cleaning up. */
   uninterrupted(): MusterClient {
     return new MusterClient(this.#connector);
+  }
+
+  /** Returns a client whose calls reject with Interrupted once `ms` have passed from now. */
+  withTimeout(ms: number): MusterClient {
+    return new MusterClient(
+      this.#connector,
+      AbortSignal.any([AbortSignal.timeout(ms), ...Object.values(this.#untilInterrupted)]),
+    );
+  }
+
+  /** Returns a client whose calls, except streams, send `editorHeader`. A 0.3.0 agent ignores it, as `self` shows. */
+  asEditorOf(namespace: string): MusterClient {
+    const client = new MusterClient(this.#connector, this.#untilInterrupted.signal);
+    client.#headers = { [editorHeader]: namespace };
+    return client;
   }
 
   /**
@@ -592,7 +609,8 @@ export class MusterClient {
   }
 
   #buffered<const R extends Route>(route: R, sent: RequestOf<R>, options: CallOptions = {}) {
-    return bufferedRequest(this.#connector, route, sent, { ...this.#untilInterrupted, ...options });
+    const headers = { ...this.#headers, ...options.headers };
+    return bufferedRequest(this.#connector, route, sent, { ...this.#untilInterrupted, ...options, headers });
   }
 
   /** Ends without an error when the caller's signal aborts. */

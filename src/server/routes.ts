@@ -4,7 +4,7 @@
  */
 import type { Route, RouteTable } from "../api/routes.ts";
 import { lockEndpoints } from "./endpoints/lock-endpoints.ts";
-import type { Caller } from "../model/permissions/caller.ts";
+import { editorHeader, limitedToEditor, type Caller } from "../model/permissions/caller.ts";
 import { formatCaller } from "../model/permissions/access.ts";
 import { tokenHeader } from "../model/permissions/token.ts";
 import { ProblemError } from "../model/problems/problem.ts";
@@ -97,7 +97,12 @@ export function createRoutes(
       try {
         rejectUnauthorizedImpersonation(caller, request);
         const response = await one.serve(
-          { ...parts, endpoints: served, caller, witness: observer },
+          {
+            ...parts,
+            endpoints: served,
+            caller: limitedToEditor(caller, request.headers.get(editorHeader)),
+            witness: observer,
+          },
           request,
           server,
         );

@@ -2,7 +2,7 @@
 import { type DeploymentSpec, deploymentName } from "../../model/deployment/spec.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { missingObjects, type Declared } from "../declared.ts";
-import type { ApplyOptions, AreRunning, Work } from "../kind.ts";
+import type { ApplyOptions, AreRunning, PendingChange, Work } from "../kind.ts";
 import { handOver, handoverOf, blockedErrors } from "./handover.ts";
 import { HostMoves, hostMovesOf } from "./host-moves.ts";
 import { withMountSources } from "./mount-sources.ts";
@@ -13,11 +13,13 @@ import { deletion } from "./writes.ts";
 import type { DeclaredOrder } from "../../model/deployment/update-order.ts";
 import { joined, writeEach, type SeveralWrites } from "../batch-writes.ts";
 import { OrderedWrites } from "./ordered-writes.ts";
-import { asDeclared, isOtherVersion, removedBy } from "./plan.ts";
+import { asDeclared, changeOf, isOtherVersion, removedBy } from "./plan.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import { unnamedDataWarnings } from "./notes/unnamed-data.ts";
 import type { DeploymentWrite } from "../changes.ts";
 import { withoutConversionNotes, volumeSummary } from "../volumes/summary.ts";
+import { deploymentBefore } from "../releases/before.ts";
+import { activeView } from "../releases/progress.ts";
 
 export async function workOfDeployments(
   client: MusterClient,
@@ -86,6 +88,7 @@ export async function workOfDeployments(
   };
   return {
     refusals: quota.refusals,
+    pending: pendingChanges(client, found, facts.isPruning),
     steps: sequence
       .inOrder(quota.inOrder)
       .filter((spec) => !successors.includes(spec) && !last.includes(spec))
@@ -96,6 +99,34 @@ export async function workOfDeployments(
     prune,
     heldUp: blockedErrors(handover, facts),
   };
+}
+
+function pendingChanges(
+  client: MusterClient,
+  { specs, left, views, sequence, tagsOf }: Survey,
+  isPruning: boolean,
+): readonly PendingChange[] {
+  const declared = sequence.inOrder(specs).map((spec): PendingChange => ({
+    spec,
+    async read() {
+      const view = views.get(deploymentName(spec)) ?? (await activeView(client, spec));
+      // The write reports a spec that is refused.
+      const sealed = (view && (await asDeclared(client, spec).catch(ignoreRefusal))) ?? spec;
+      const isChanged = sequence.runsAgain(spec) || changeOf(sealed, view, tagsOf(spec)).action !== "none";
+      return {
+        deployments: isChanged ? [{ name: spec.name, before: view && deploymentBefore(view, sealed) }] : [],
+        objects: [],
+      };
+    },
+  }));
+  const pruned = (isPruning ? left : []).map((view) => ({
+    spec: view.spec,
+    read: async () => ({
+      deployments: [{ name: view.name, isPruned: true, before: deploymentBefore(view, undefined) }],
+      objects: [],
+    }),
+  }));
+  return [...declared, ...pruned];
 }
 
 async function reportDataLoss(

@@ -9,6 +9,7 @@ import type { Declared } from "../declared.ts";
 import type { Kind } from "../kind.ts";
 import { findOrphanDocuments } from "./orphans.ts";
 import type { DocumentChange, DocumentWrite } from "../changes.ts";
+import { objectBefore } from "../releases/before.ts";
 
 export const documentKind: Kind<"document"> = {
   async plan(client, declared, { prune }) {
@@ -25,9 +26,21 @@ export const documentKind: Kind<"document"> = {
     }));
     return { changes: [...changes, ...deletions], left: [], refusals: [] };
   },
-  async work(client, declared) {
+  async work(client, declared, { prune }) {
     const left = await findOrphanDocuments(client, declared);
+    const changed = documentsIn(declared.declarations).filter(
+      (spec) => documentChangeOf(spec, declared).action !== "none",
+    );
     return {
+      pending: [...changed, ...(prune === true ? left : [])].map((spec) => ({
+        spec,
+        async read() {
+          const { before } = declared.resolved?.documents.get(deploymentName(spec)) ?? {
+            before: await client.documents.get(spec),
+          };
+          return { deployments: [], objects: [{ name: spec.name, before: objectBefore(before) }] };
+        },
+      })),
       refusals: [],
       steps: documentsIn(declared.declarations).map((spec) => ({
         namespace: spec.namespace,

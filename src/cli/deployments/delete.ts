@@ -26,6 +26,7 @@ import { counted } from "../../format/counting.ts";
 import { formatSubject } from "../../format/volume-names.ts";
 import { isHolder } from "../../model/storage/held-volumes.ts";
 import { noteRemainingSnapshots } from "../volumes/snapshots/list.ts";
+import { removeUnusedHistories } from "../../applying/releases/history.ts";
 
 export function registerDelete(program: Program, context: CliContext): void {
   program
@@ -57,6 +58,7 @@ export function registerDelete(program: Program, context: CliContext): void {
         const noteGitops = await prepareGitopsNotes(context, flags, client, declaredKeys(declared));
         const output = messageOutput(context, flags);
         const { writes, ...rest } = await deleteDeclared(client, declared, output);
+        await removeUnusedHistories(client, declaredKeys(declared));
         await noteGitops(writes);
         await showWrites(context, client, output.withMessages(writes), flags, rest);
         await noteRemainingSnapshots(
@@ -88,6 +90,7 @@ export function registerDelete(program: Program, context: CliContext): void {
           );
         const noteGitops = await prepareGitopsNotes(context, flags, client, all);
         const { writes, ...rest } = await writeEach(all, (key) => deletion(client, key));
+        await removeUnusedHistories(client, all);
         await noteGitops(writes);
         await showWrites(context, client, writes, flags, rest);
         await noteRemainingSnapshots(
@@ -102,6 +105,7 @@ export function registerDelete(program: Program, context: CliContext): void {
       await warnOfUnnamedData(context, client, flags, { action: "the deletion", keys: [key] });
       const noteGitops = await prepareGitopsNotes(context, flags, client, [key]);
       const response = await client.delete(key);
+      await removeUnusedHistories(client, [key]);
       await noteGitops([{ key, response }]);
       if (options.wait === true)
         await waitWithProgress(context, options.timeout, (wait) =>

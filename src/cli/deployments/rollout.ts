@@ -1,4 +1,4 @@
-/** `muster rollout`: shows, pauses, resumes and rolls back the updates of a deployment. */
+/** `muster rollout`: shows, pauses, resumes and rolls back the updates of a deployment or application. */
 import type { RolloutChange } from "../../api/deployments.ts";
 import type { WriteResponse } from "../../api/writes.ts";
 import { returnedValueNotes } from "../../format/rollback-notes.ts";
@@ -16,7 +16,7 @@ import { waitsFor } from "../../format/replica-status.ts";
 import { problemFacts } from "../../format/deployment-status.ts";
 import { parseVersion } from "../../manifest/values/fields.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
-import { connect, show, type Program } from "../root.ts";
+import { connect, explicitNamespace, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatFacts, formatTable } from "../terminal/table.ts";
@@ -29,81 +29,75 @@ import { removedByRollback } from "../../client/queries/unnamed-data.ts";
 import { warnOfUnnamedData } from "./unnamed-data-warning.ts";
 import { discardOption } from "../terminal/discard-option.ts";
 import type { DiscardOption } from "../../model/storage/volume-move.ts";
+import { showReleases, undoApplication } from "./releases/application.ts";
+import { rolloutTarget } from "./releases/target.ts";
+import { ok } from "../../model/outcome.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { warnOfSecondUndo } from "./releases/second-undo.ts";
+import { Option } from "@commander-js/extra-typings";
 
 const nameArgument = ["<name>", "NAME or NAMESPACE/NAME"] as const;
+const targetArgument = [
+  "[name]",
+  "a deployment, or else an application (default: the Compose project in this directory)",
+] as const;
+const applicationOption = [
+  "--application <name>",
+  "the application, even if a deployment has the same name",
+] as const;
 
 export function registerRollout(program: Program, context: CliContext): void {
   const rollout = program.command("rollout").helpCommand(false);
-  const showRollout = async (
-    name: string,
-    flags: Parameters<typeof connect>[0] & { readonly namespace: string; readonly json?: true },
-    format: (view: DeploymentView, rollout: RolloutView) => string,
-    failed?: (rollout: RolloutView) => readonly number[],
-  ): Promise<void> => {
-    const client = connect(flags, context);
-    const view = await client.inspect(deploymentTarget(name, flags.namespace));
-    const known = view.rollout;
-    if (known === undefined) throw unknownRollout(view);
-    const text =
-      flags.json === true ? "" : await formatFailedVersionOutput(context, client, view, failed?.(known));
-    await show(context, flags, known, () => format(view, known) + text);
-  };
-  const changeRollout = async (
-    name: string,
-    flags: Parameters<typeof connect>[0] & WriteFlags & DiscardOption & { readonly namespace: string },
-    change: RolloutChange,
-  ): Promise<void> => {
-    const client = connect(flags, context);
-    const key = deploymentTarget(name, flags.namespace);
-    if (change.kind === "undo")
-      await warnOfUnnamedData(context, client, flags, {
-        action: "the rollback",
-        keys: [key],
-        select: (view) => removedByRollback(view, change.to),
-      });
-    const noteGitops = await prepareGitopsNotes(context, flags, client, change.kind === "undo" ? [key] : []);
-    const response = await client.steer(key, change);
-    await noteGitops([{ key, response }]);
-    const write = (response: WriteResponse): Promise<void> =>
-      showWrites(context, client, [{ kind: "deployment", key, response }], flags);
-    if (change.kind !== "undo" || !response.changed) return write(response);
-    const inspect = (): Promise<DeploymentView | undefined> => client.inspect(key).catch(() => undefined);
-    const notes = [...response.notes, ...returnedValueNotes(await inspect())];
-    await write({ ...response, notes }).catch(async (error: unknown) => {
-      const isOvertaken = error instanceof CommandFailure && error.problem.code === "conflict";
-      const view = isOvertaken ? await inspect() : undefined;
-      if (view === undefined || !hasNewerValues(view, response)) throw error;
-      const { templateHash, epoch, freshness } = view;
-      await write({ ...response, templateHash, epoch, index: freshness.index, notes: [] });
-    });
-  };
   rollout
     .command("status")
     .description("show the progress of the current rollout, the replicas it waits for, and failures")
     .argument(...nameArgument)
-    .action((name, _options, command) => showRollout(name, command.optsWithGlobals(), formatStatus));
+    .action((name, _options, command) => showRollout(context, name, command.optsWithGlobals(), formatStatus));
   rollout
     .command("history")
-    .description("list the versions with their declaration time and outcome")
-    .argument(...nameArgument)
-    .action((name, _options, command) =>
-      showRollout(name, command.optsWithGlobals(), formatHistory, failedVersions),
-    );
+    .description("list the versions of a deployment, or the releases of an application")
+    .argument(...targetArgument)
+    .option(...applicationOption)
+    .action(async (_name, _options, command) => {
+      const flags = command.optsWithGlobals();
+      const client = connect(flags, context);
+      const target = await rolloutTarget(context, client, {
+        ...flags,
+        names: command.args,
+        explicitNamespace: explicitNamespace(command, flags, context),
+      });
+      if (typeof target !== "string") return showReleases(context, client, target, flags);
+      return showRollout(context, target, flags, formatHistory, failedVersions);
+    });
   rollout
     .command("undo")
-    .description("roll back to the last working version with a rolling update")
-    .argument(...nameArgument)
+    .description("return a deployment to its last working version, or an application to its previous release")
+    .argument(...targetArgument)
+    .allowExcessArguments()
+    .option(...applicationOption)
+    .addOption(new Option("--all").hideHelp())
     .option(
       "--to <version>",
-      "roll back to this version from the history, with the current secrets and configs",
-      flag(parseVersion),
+      "roll back to this version or release from the history, with the current secrets and configs",
+      flag((text) => (text === "0" ? ok(0) : parseVersion(text))),
     )
     .option(...discardOption)
     .option("--wait", "wait until all replicas run that version")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
-    .action((name, { to }, command) =>
-      changeRollout(name, command.optsWithGlobals(), { kind: "undo", ...omitUndefined({ to }) }),
-    );
+    .action(async (_name, { to }, command) => {
+      const flags = command.optsWithGlobals();
+      const client = connect(flags, context);
+      const target = await rolloutTarget(context, client, {
+        ...flags,
+        names: command.args,
+        explicitNamespace: explicitNamespace(command, flags, context),
+      });
+      if (typeof target !== "string") return undoApplication(context, client, target, flags);
+      if (to === 0) throw usageFailure("--to 0 is not a version number");
+      if (to === undefined)
+        await warnOfSecondUndo(context, client, deploymentTarget(target, flags.namespace), flags);
+      return changeRollout(context, target, flags, { kind: "undo", ...omitUndefined({ to }) });
+    });
   rollout
     .command("pause")
     .description("pause the rollout; lost replicas are recreated with the version they had")
@@ -125,7 +119,56 @@ export function registerRollout(program: Program, context: CliContext): void {
     .argument(...nameArgument)
     .option("--wait", "wait until all replicas run the declared version")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
-    .action((name, _options, command) => changeRollout(name, command.optsWithGlobals(), { kind: "resume" }));
+    .action((name, _options, command) =>
+      changeRollout(context, name, command.optsWithGlobals(), { kind: "resume" }),
+    );
+}
+
+async function showRollout(
+  context: CliContext,
+  name: string,
+  flags: Parameters<typeof connect>[0] & { readonly namespace: string; readonly json?: true },
+  format: (view: DeploymentView, rollout: RolloutView) => string,
+  failed?: (rollout: RolloutView) => readonly number[],
+): Promise<void> {
+  const client = connect(flags, context);
+  const view = await client.inspect(deploymentTarget(name, flags.namespace));
+  const known = view.rollout;
+  if (known === undefined) throw unknownRollout(view);
+  const text =
+    flags.json === true ? "" : await formatFailedVersionOutput(context, client, view, failed?.(known));
+  await show(context, flags, known, () => format(view, known) + text);
+}
+
+async function changeRollout(
+  context: CliContext,
+  name: string,
+  flags: Parameters<typeof connect>[0] & WriteFlags & DiscardOption & { readonly namespace: string },
+  change: RolloutChange,
+): Promise<void> {
+  const client = connect(flags, context);
+  const key = deploymentTarget(name, flags.namespace);
+  if (change.kind === "undo")
+    await warnOfUnnamedData(context, client, flags, {
+      action: "the rollback",
+      keys: [key],
+      select: (view) => removedByRollback(view, change.to),
+    });
+  const noteGitops = await prepareGitopsNotes(context, flags, client, change.kind === "undo" ? [key] : []);
+  const response = await client.steer(key, change);
+  await noteGitops([{ key, response }]);
+  const write = (response: WriteResponse): Promise<void> =>
+    showWrites(context, client, [{ kind: "deployment", key, response }], flags);
+  if (change.kind !== "undo" || !response.changed) return write(response);
+  const inspect = (): Promise<DeploymentView | undefined> => client.inspect(key).catch(() => undefined);
+  const notes = [...response.notes, ...returnedValueNotes(await inspect())];
+  await write({ ...response, notes }).catch(async (error: unknown) => {
+    const isOvertaken = error instanceof CommandFailure && error.problem.code === "conflict";
+    const view = isOvertaken ? await inspect() : undefined;
+    if (view === undefined || !hasNewerValues(view, response)) throw error;
+    const { templateHash, epoch, freshness } = view;
+    await write({ ...response, templateHash, epoch, index: freshness.index, notes: [] });
+  });
 }
 
 /**

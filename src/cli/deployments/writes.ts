@@ -27,6 +27,10 @@ export interface WriteFlags {
   readonly timeout: number;
   /** Set if the user gave no `--timeout`. The default timeout is then suspended while a job is running. */
   readonly outlastsJobs?: boolean;
+  /** The caller has already waited until the changed deployments ran. */
+  readonly isVerified?: boolean;
+  /** The commands that undo whole releases, which are suggested after a failure. */
+  readonly undoCommands?: readonly string[];
 }
 
 /**
@@ -49,23 +53,38 @@ export async function showWrites(
         );
   const work = flags.outlastsJobs === true ? { work: { seenMs: 0 } } : {};
   const { arrived, missed }: Waited =
-    flags.wait === true && !isCutOff
+    flags.wait === true && !isCutOff && flags.isVerified !== true
       ? await waitWithProgress(context, flags.timeout, (options) =>
           waitForAll(client, writes, { ...options, ...work }),
         )
-      : { arrived: writes.map((write) => ({ write, reached: "accepted" })), missed: [] };
+      : {
+          arrived: writes.map((write) => ({
+            write,
+            reached: flags.isVerified === true ? verifiedState(write) : "accepted",
+          })),
+          missed: [],
+        };
   const failures = [...refusals, ...missed.map(({ failure }) => failure)];
   if (arrived.length > 0 || failures.length === 0)
     await show(context, flags, arrived.map(jsonOf), () => arrived.map(lineOf).map(withVolumeNames).join(""));
   const failed = missed.map(({ write }) => write.key);
   if (flags.json !== true && failed.length > 0) await printCrashOutput(context, client, failed);
+  const undos = (flags.undoCommands ?? []).map(
+    (command) => `the release may be partly applied; ${command} undoes all of it`,
+  );
   if (flags.json !== true && failures.length > 0)
-    for (const write of arrived.flatMap(updatedDeployment))
-      await context.console.writeError(withoutControlChars(`note: ${formatKeptUpdate(write)}\n`));
+    for (const note of undos.length > 0 ? undos : arrived.flatMap(updatedDeployment).map(formatKeptUpdate))
+      await context.console.writeError(withoutControlChars(`note: ${note}\n`));
   if (flags.json !== true && untried.length > 0)
     await context.console.writeError(withoutControlChars(`note: skipped: ${someOf(untried)}\n`));
   if (failures.length > 1) throw new SeveralFailures(failures);
   if (failures.length === 1) throw failures[0];
+}
+
+function verifiedState(write: Write): Arrived["reached"] {
+  if (write.kind !== "deployment" || write.end !== undefined || write.job?.schedule !== undefined)
+    return "accepted";
+  return write.job === undefined ? "running" : "completed";
 }
 
 function updatedDeployment({ write, reached }: Arrived): readonly DeploymentWrite[] {

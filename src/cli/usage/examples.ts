@@ -116,6 +116,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster rollout status web",
     "muster rollout history web",
     "muster rollout undo web --to 3 --wait",
+    "muster rollout undo --application shop --wait",
     "muster rollout pause web",
     "muster rollout resume web --wait",
   ],

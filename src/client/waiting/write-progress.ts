@@ -130,7 +130,10 @@ export function waitFailure(view: DeploymentView, problem: DeploymentProblem): C
  * current one. For example, after an update of both an image and a secret is rolled back, the leader
  * immediately starts a version with only the new secret.
  */
-function pastFailure(view: DeploymentView, { templateHash }: WriteResponse): DeploymentProblem | undefined {
+export function pastFailure(
+  view: DeploymentView,
+  { templateHash }: Pick<WriteResponse, "templateHash">,
+): DeploymentProblem | undefined {
   const { rollout } = view;
   const failed = rollout?.former.find((one) => one.templateHash === templateHash && one.outcome === "failed");
   if (rollout === undefined || failed === undefined || view.templateHash === templateHash) return undefined;

@@ -42,7 +42,12 @@ export interface UndoPlan extends ApplicationKey {
   /** Empty if the application is already in the state of `to`. `text` follows the name: `returns to web:1`. */
   readonly steps: readonly { readonly name: string; readonly text: string }[];
   /** The changes that stay. `isBlocked` marks a service that cannot return, unlike a migration, which never does. */
-  readonly kept: readonly { readonly name: string; readonly text: string; readonly isBlocked: boolean }[];
+  readonly kept: readonly {
+    readonly name: string;
+    readonly text: string;
+    readonly isBlocked: boolean;
+    readonly hasUnnamedData?: true | undefined;
+  }[];
 }
 
 /** No Kubernetes object has a document with this prefix. */
@@ -50,4 +55,15 @@ export const releasesPrefix = "muster-releases:";
 
 export function isReleaseHistory({ name }: { readonly name: string }): boolean {
   return name.startsWith(releasesPrefix);
+}
+
+/** Returns a history's content for viewers: without the earlier states and the digest of the specs. */
+export function withoutEarlierStates(content: string): string {
+  try {
+    return JSON.stringify(JSON.parse(content), (field, value: unknown) =>
+      field === "before" || field === "source" ? undefined : value,
+    );
+  } catch {
+    return "";
+  }
 }

@@ -74,6 +74,15 @@ export function isAllowed(caller: Caller, need: Need, namespace: string | undefi
   return hasRoleIn(caller, leastRole[need], namespace);
 }
 
+/** With this header, an operator's request has only the permissions of an editor of the named namespace. */
+export const editorHeader = "muster-editor-of";
+
+export function limitedToEditor(caller: Caller, namespace: string | null): Caller {
+  return namespace !== null && hasRole(caller, "operator")
+    ? { ...caller, role: "editor", namespaces: [namespace] }
+    : caller;
+}
+
 /** The API's description of the caller. */
 export interface SelfView extends Partial<ProgramReplica> {
   /** The caller's name. */

@@ -10,9 +10,11 @@ import { publicStatusKey } from "../../model/storage/store.ts";
 import type { WatchLine } from "../../model/watch/stream.ts";
 import type { ObservedRoute } from "../http/request-observer.ts";
 import { programRefusal, requirePermission } from "./forbidden-errors.ts";
+import { isReleaseHistory } from "../../model/deployment/release.ts";
 
 const ofDeployment = "/v1/deployments/:namespace/:name";
 const readValue = "GET /v1/stores/:namespace/:name/values/:key";
+const readDocument = "GET /v1/documents/:namespace/:name";
 const ownChanges = [`POST ${ofDeployment}/restart`, `PUT ${ofDeployment}/scale`];
 /**
  * The HTTP routes that a program with `api: self` may call. Their responses are filtered or reveal nothing
@@ -42,7 +44,9 @@ export function authorize(
   if (isSelfOnly(caller) && !openToSelf.includes(route.path))
     throw new ProblemError(programRefusal(caller, route.needs, namespace));
   const isStatusRead = key === publicStatusKey && `${route.method} ${route.path}` === readValue;
-  requirePermission(caller, isStatusRead ? "look" : route.needs, namespace);
+  const isHistoryRead =
+    isReleaseHistory({ name: name ?? "" }) && `${route.method} ${route.path}` === readDocument;
+  requirePermission(caller, isStatusRead || isHistoryRead ? "look" : route.needs, namespace);
   return caller;
 }
 

@@ -40,6 +40,7 @@ import { snapshotsFor } from "./snapshots.ts";
 import { storesFor } from "./stores.ts";
 import { refuseNewWildcards } from "./wildcards.ts";
 import { isBounding } from "../../model/quota/quota.ts";
+import { withoutEarlierStates } from "../../model/deployment/release.ts";
 
 const confined: Confinement = { isConfined: true };
 
@@ -327,7 +328,13 @@ function documentsFor(api: NodeApi["documents"], caller: Caller): NodeApi["docum
       const wanted = namespace === undefined ? (caller.namespaces?.toSorted() ?? [undefined]) : [namespace];
       return (await Promise.all(wanted.map((one) => api.list(one)))).flat();
     },
-    get: (key) => api.get(key),
+    async get(key) {
+      const found = await api.get(key);
+      if (!found.ok || isAllowed(caller, "reveal", key.namespace)) return found;
+      // `authorize` admits a viewer only for a release history.
+      if (found.value.secret === true) requirePermission(caller, "reveal", key.namespace);
+      return ok({ ...found.value, content: withoutEarlierStates(found.value.content) });
+    },
     put: (spec, options) => api.put({ ...spec, byEditor: true }, options),
     delete: (key, options) => api.delete(key, options),
     saved: operatorsOnly(caller),

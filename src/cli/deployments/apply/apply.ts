@@ -1,6 +1,6 @@
 import { Option } from "@commander-js/extra-typings";
 import { apply } from "../../../applying/apply.ts";
-import type { AreRunning } from "../../../applying/kind.ts";
+import type { ApplyOptions, AreRunning } from "../../../applying/kind.ts";
 import { waitForAll, type Missed } from "../../../applying/waiting.ts";
 import { parseDuration } from "../../../manifest/values/quantity.ts";
 import { connect, explicitNamespace, type Program } from "../../root.ts";
@@ -27,6 +27,9 @@ import { showWrites, waitTimeoutMsDefault } from "../writes.ts";
 import { messageOutput } from "./file-messages.ts";
 import { declaredKeys } from "../../../applying/declared.ts";
 import { announceLoss } from "../../terminal/confirm.ts";
+import { gitCommitOf } from "../../../applying/releases/git-commit.ts";
+import { authorOf, undoCommand } from "../releases/application.ts";
+import { applyAtomically, requireApplication } from "../releases/atomic.ts";
 
 export function registerApply(program: Program, context: CliContext): void {
   program
@@ -48,6 +51,7 @@ export function registerApply(program: Program, context: CliContext): void {
     )
     .option("--manifest", "print the equivalent manifests without applying them")
     .option("--wait", "wait until all replicas are running and unscheduled jobs have succeeded")
+    .option("--atomic", "wait (by default for 10m), and undo the whole release if a part of it fails")
     .option(
       "--timeout <duration>",
       "how long to wait; also limits the wait before pruning",
@@ -65,7 +69,10 @@ export function registerApply(program: Program, context: CliContext): void {
       );
       if (options.manifest === true)
         return writeManifests(context, flags, await equivalentDeployments(context, declared));
+      if (options.atomic === true) requireApplication(declared);
       const client = connect(flags, context);
+      const [file] = declared.coverage?.read ?? [];
+      const commit = file === undefined ? undefined : gitCommitOf(file);
       const built =
         options.build &&
         (await (await import("./build.ts")).buildImages(client, declared, options.builder, context));
@@ -81,29 +88,36 @@ export function registerApply(program: Program, context: CliContext): void {
         missed.push(...waited.missed);
         return missed.length === 0;
       };
-      const { left, ...rest } = await apply(client, declared, {
+      const applyOptions: ApplyOptions = {
         ...options,
+        release: { author: await authorOf(context, client), commit, isAtomic: options.atomic },
         built,
         areRunning,
         onMessages,
         onDataLoss: (warnings) => announceLoss(context.console, flags, warnings),
-      });
+      };
+      const { left, releases, warnings, ...rest } = await (options.atomic === true
+        ? applyAtomically(context, client, { declared, options: applyOptions }, { ...flags, outlastsJobs })
+        : apply(client, declared, applyOptions));
+      await announceLoss(context.console, flags, warnings);
+      const undoCommands = releases.flatMap((key) =>
+        key.number > 1 && options.atomic !== true ? undoCommand(key) : [],
+      );
       const writes = withMessages(rest.writes);
       await noteGitops(writes);
       await printOrphanNotes(context, flags, left);
-      if (missed.length === 0) return showWrites(context, client, writes, { ...flags, outlastsJobs }, rest);
+      const shown = {
+        ...flags,
+        ...(options.atomic && { wait: true as const, isVerified: releases.length > 0 }),
+        outlastsJobs,
+        undoCommands,
+      };
+      if (missed.length === 0) return showWrites(context, client, writes, shown, rest);
       // `--prune` has already waited for the written deployments, and that wait failed. Skip `--wait`, which
       // would only double the timeout.
-      const { wait: _wait, ...unwaiting } = flags;
-      if (flags.json !== true)
-        await printCrashOutput(
-          context,
-          client,
-          missed.map(({ write }) => write.key),
-        );
-      await showWrites(context, client, writes, unwaiting, {
-        ...rest,
-        refusals: missed.map(({ failure }) => failure),
-      });
+      const { wait: _wait, ...unwaiting } = shown;
+      const [failed, refusals] = [missed.map(({ write }) => write.key), missed.map(({ failure }) => failure)];
+      if (flags.json !== true) await printCrashOutput(context, client, failed);
+      await showWrites(context, client, writes, unwaiting, { ...rest, refusals });
     });
 }

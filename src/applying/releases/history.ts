@@ -1,0 +1,68 @@
+/** Reads and removes the release histories of applications. */
+import type { MusterClient } from "../../client/muster-client.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
+import {
+  isReleaseHistory,
+  releasesPrefix,
+  type ApplicationKey,
+  type Release,
+} from "../../model/deployment/release.ts";
+import { ignoreRefusal } from "../../model/problems/problem.ts";
+import { expectedVersions, readProgress } from "./progress.ts";
+import { readHistory, type History } from "./stored.ts";
+import type { Key } from "../declared.ts";
+
+/** How long an unavailable history may delay a command that also works without it. */
+export const historyTimeoutMs = 10_000;
+
+/** Returns the releases, oldest first, without waiting for a rollout. Viewers may call this. */
+export async function readReleases(client: MusterClient, key: ApplicationKey): Promise<readonly Release[]> {
+  const history = await withCurrentOutcome(client, key, (await readHistory(client, key)).history);
+  return history.map(
+    ({ deployments, objects, source: _source, byEditor: _by, isAtomic: _is, ...release }, at) => ({
+      ...release,
+      undoneBy: history.slice(at + 1).find(({ undoTo = Infinity }) => undoTo < release.number)?.number,
+      changed: [...deployments, ...objects].map(({ name }) => name),
+    }),
+  );
+}
+
+/** `apply` may exit before its rollout ends, so the outcome of the last release comes from its deployments. */
+export async function withCurrentOutcome(
+  client: MusterClient,
+  { namespace }: ApplicationKey,
+  history: History,
+): Promise<History> {
+  const last = history.at(-1);
+  if (last?.outcome !== "in-progress") return history;
+  const { outcome, cause } =
+    (await readProgress(client, expectedVersions(namespace, last)).catch(ignoreRefusal)) ?? last;
+  return history.with(-1, { ...last, outcome, cause });
+}
+
+/** Returns false only if the application certainly has no deployment. */
+export async function hasDeployments(
+  client: MusterClient,
+  { namespace, application }: ApplicationKey,
+): Promise<boolean> {
+  const listed = await client.deployments(namespace, { complete: true }).catch(ignoreRefusal);
+  return (
+    listed?.some(
+      (one) => one.status === "active" && (!isKnown(one) || one.spec.application === application),
+    ) ?? true
+  );
+}
+
+/** Removes the histories of applications that have no deployment left. If that fails, the next installation does it. */
+export async function removeUnusedHistories(client: MusterClient, deleted: readonly Key[]): Promise<void> {
+  const namespaces = [...new Set(deleted.map(({ namespace }) => namespace))];
+  await Promise.allSettled(
+    namespaces.map((one) => removeUnusedIn(client.withTimeout(historyTimeoutMs), one)),
+  );
+}
+
+async function removeUnusedIn(client: MusterClient, namespace: string): Promise<void> {
+  for (const view of (await client.documents.list(namespace)).filter(isReleaseHistory))
+    if (!(await hasDeployments(client, { namespace, application: view.name.slice(releasesPrefix.length) })))
+      await client.documents.delete(view, { ifMatch: view.etag });
+}

@@ -1,0 +1,128 @@
+/** Determines from the deployments whether a release has succeeded, has failed or is still rolling out. */
+import { CommandFailure } from "../../client/failures.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { runFailure } from "../../client/waiting/job-progress.ts";
+import { poll, type WaitOptions } from "../../client/waiting/wait.ts";
+import { pastFailure, waitFailure } from "../../client/waiting/write-progress.ts";
+import { formatStatus } from "../../format/deployment-status.ts";
+import type { ReleaseOutcome } from "../../model/deployment/release.ts";
+import { isStopped } from "../../model/deployment/replica-count.ts";
+import { baseHash } from "../../model/deployment/spec-version.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { isScheduledJob } from "../../model/deployment/workload.ts";
+import { problemsOf } from "../../model/problems/diagnosis.ts";
+import { ignoreNotFound } from "../../model/problems/problem.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import type { Key } from "../declared.ts";
+import { hasFailed } from "../deployments/sequence.ts";
+import { isRunning } from "../deployments/sync-status.ts";
+import type { StoredRelease } from "./stored.ts";
+
+/** The leader's rules for updates. No leader watches a deployment's first version, so this file does. */
+const [watchMsMin, restartsMax] = [10_000, 3];
+/** A problem may be derived from stale state, so it must last this long to end a wait. */
+const confirmMs = 1_000;
+
+export interface ExpectedVersion extends Key {
+  /** Undefined if the write's response was not recorded. The current version then counts. */
+  readonly templateHash?: string | undefined;
+  /** A restored version has run before, and only has to become ready. */
+  readonly isRestored?: boolean;
+}
+
+interface Progress {
+  readonly outcome: ReleaseOutcome;
+  readonly cause?: string;
+  /** The error that ends a wait. A rollout in progress has one if it is stuck, as for lack of capacity. */
+  readonly failure?: Error | undefined;
+  readonly state?: string;
+  readonly isAtWork?: boolean;
+}
+
+export function expectedVersions(namespace: string, release: StoredRelease): readonly ExpectedVersion[] {
+  const isRestored = release.undoTo !== undefined;
+  return release.deployments.flatMap(({ name, templateHash, isPruned }) =>
+    isPruned === true ? [] : { namespace, name, templateHash, isRestored },
+  );
+}
+
+/** Returns undefined only if the deployment certainly does not exist, or is being deleted. */
+export async function activeView(client: MusterClient, key: Key): Promise<DeploymentView | undefined> {
+  const view = await client.inspect(key).catch(ignoreNotFound);
+  return view?.status === "active" ? view : undefined;
+}
+
+export async function readProgress(
+  client: MusterClient,
+  versions: readonly ExpectedVersion[],
+): Promise<Progress> {
+  const all = await Promise.all(versions.map(async (one) => progressOf(one, await activeView(client, one))));
+  return (
+    all.find(({ outcome }) => outcome === "failed") ??
+    all.find(({ failure }) => failure !== undefined) ??
+    all.find(({ isAtWork }) => isAtWork) ??
+    all.find(({ outcome }) => outcome !== "succeeded") ?? { outcome: "succeeded" }
+  );
+}
+
+/** Resolves once all versions have run for their watch time. Rejects as soon as one of them fails. */
+export async function waitForVersions(
+  client: MusterClient,
+  versions: readonly ExpectedVersion[],
+  options: WaitOptions,
+): Promise<void> {
+  let failingSinceMs: number | undefined;
+  const subject = { name: "the release", lacks: "is not complete", next: "muster ps shows each deployment" };
+  await poll(subject, options, async () => {
+    const { outcome, failure, state = "", isAtWork = false } = await readProgress(client, versions);
+    failingSinceMs = failure && (failingSinceMs ?? performance.now());
+    if (outcome === "failed" || performance.now() - (failingSinceMs ?? Infinity) >= confirmMs) throw failure;
+    return { done: outcome === "succeeded" || undefined, state, isAtWork };
+  });
+}
+
+function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined): Progress {
+  const message = `${deploymentName(expected)} was changed or deleted by another request`;
+  const replaced: Progress = {
+    outcome: "replaced",
+    failure: new CommandFailure({ code: "conflict", message }),
+  };
+  if (view === undefined) return replaced;
+  const { name, spec, rollout, job, replicas } = view;
+  const { templateHash = rollout?.failure?.templateHash ?? view.templateHash } = expected;
+  const nowMs = Date.now();
+  const problems = problemsOf(view, { nowMs }).filter(
+    (one) => one.kind !== "version-failed" || one.templateHash === templateHash,
+  );
+  const failed = (failure: Error): Progress => ({ outcome: "failed", cause: `${name} failed`, failure });
+  const waiting: Progress = { outcome: "in-progress", state: `${name}: ${formatStatus(view, problems)}` };
+  if (view.freshness.source !== "steward" || view.heldUpdate !== undefined) return waiting;
+  const rollback =
+    problems.find(({ kind }) => kind === "version-failed") ?? pastFailure(view, { templateHash });
+  if (rollback !== undefined) return failed(waitFailure(view, rollback));
+  if (baseHash(templateHash) !== baseHash(view.templateHash)) return replaced;
+  if (job?.last !== undefined && !isScheduledJob(spec) && hasFailed(view))
+    return failed(runFailure(view, job.last));
+  const isFirst = rollout?.former.some(({ outcome }) => outcome === "ran") !== true;
+  const isSettled = !isFirst && rollout?.status === "done";
+  const crash = problems.find((one) =>
+    one.kind === "backoff"
+      ? isFirst && one.restarts >= restartsMax
+      : one.kind === "failed" && one.needs === "person",
+  );
+  if (crash !== undefined && !isSettled) return failed(waitFailure(view, crash));
+  const stuck = problems.find(({ kind, needs }) => needs === "person" || kind === "missing");
+  if (stuck !== undefined && !(expected.isRestored === true && isStopped(spec)))
+    return { ...waiting, failure: waitFailure(view, stuck) };
+  const live = replicas.filter(({ phase }) => !["completed", "broken", "stopped"].includes(phase));
+  const isMixed = !isScheduledJob(spec) && live.length > view.desired;
+  if (isMixed || !isRunning(view, Infinity, nowMs))
+    return { ...waiting, isAtWork: job?.working?.begunMs !== undefined };
+  const watchMs = Math.max(watchMsMin, spec.update?.watchMs ?? 0);
+  const isWatched =
+    rollout?.status === "under-way" ||
+    live.some(({ sinceMs }) => !isSettled && Math.abs(nowMs - sinceMs) < watchMs);
+  return isWatched && live.length > 0 && job === undefined && expected.isRestored !== true
+    ? { ...waiting, state: `${name}: watching the new replicas` }
+    : { outcome: "succeeded" };
+}

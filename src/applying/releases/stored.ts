@@ -1,0 +1,149 @@
+/** The document that holds an application's latest releases. Every write is a compare-and-set. */
+import * as v from "valibot";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { releaseOutcomes, releasesPrefix, type ApplicationKey } from "../../model/deployment/release.ts";
+import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
+import { baseHash } from "../../model/deployment/spec-version.ts";
+import { pinOrigins } from "../../model/images/pin.ts";
+import { isMap } from "../../model/is-map.ts";
+import { hasCode, ProblemError } from "../../model/problems/problem.ts";
+
+const releasesMax = 10;
+/** Older releases are dropped to stay below this size. */
+const historyBytesMax = 512 * 1024;
+const attemptsMax = 8;
+
+const text = v.optional(v.string());
+const flag = v.optional(v.boolean());
+const count = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+const pin = v.looseObject({ image: v.string(), digest: v.string(), origin: v.picklist(pinOrigins) });
+
+/** The agent validates `settings` and the templates when an undo declares them. */
+const beforeSchema = v.object({
+  templateHash: v.string(),
+  pins: v.array(pin),
+  runsOnce: v.boolean(),
+  /** How each volume was stored. */
+  volumes: v.record(v.string(), v.string()),
+  /** The changed fields outside the template. Null stands for an absent field. */
+  settings: v.record(v.string(), v.unknown()),
+  /** The parts of the template that changed without a new version. */
+  unhashed: v.optional(v.custom<Pick<ReplicaTemplate, "document" | "ownConfigs">>(isMap)),
+  /** The template of a pruned deployment, whose versions are deleted with it. */
+  pruned: v.optional(v.custom<ReplicaTemplate>(isMap)),
+});
+
+/** Viewers do not receive the fields named `before`. For others, a missing `before` means "created". */
+const releaseSchema = v.object({
+  number: count,
+  atMs: count,
+  /** Identifies the applied files, so that a repeated apply can continue the release. */
+  source: text,
+  author: text,
+  commit: v.optional(v.object({ id: v.string(), subject: text, isDirty: flag })),
+  outcome: v.picklist(releaseOutcomes),
+  cause: text,
+  undoTo: v.optional(count),
+  isAtomic: flag,
+  /** An editor has written the document since this release, and so may have altered the entry. */
+  byEditor: flag,
+  deployments: v.array(
+    v.object({ name: v.string(), templateHash: text, isPruned: flag, before: v.optional(beforeSchema) }),
+  ),
+  /** Kubernetes objects. The content of a Secret or of a very large object is not stored. */
+  objects: v.array(
+    v.object({
+      name: v.string(),
+      before: v.optional(
+        v.object({ content: text, application: text, byEditor: v.optional(v.literal(true)) }),
+      ),
+    }),
+  ),
+});
+const historySchema = v.pipe(v.string(), v.parseJson(), v.object({ releases: v.array(releaseSchema) }));
+
+export type Before = v.InferOutput<typeof beforeSchema>;
+export type StoredRelease = v.InferOutput<typeof releaseSchema>;
+export type ChangedDeployment = StoredRelease["deployments"][number];
+export type ChangedObject = StoredRelease["objects"][number];
+export type History = readonly StoredRelease[];
+
+export interface ReleaseKey extends ApplicationKey {
+  readonly number: number;
+}
+
+export async function readHistory(client: MusterClient, { namespace, application }: ApplicationKey) {
+  const key = { namespace, name: releasesPrefix + application };
+  const document = await client.documents.get(key);
+  const parsed = v.safeParse(historySchema, document?.content ?? '{"releases":[]}');
+  if (!parsed.success)
+    throw new ProblemError({
+      code: "conflict",
+      message: `the release history of ${namespace}/${application} is not valid`,
+      next: `muster document rm ${key.name} -n ${namespace} removes it, and the next apply starts a new one`,
+    });
+  const history: History = parsed.output.releases.map((one) =>
+    document?.byEditor === true ? { ...one, byEditor: true } : one,
+  );
+  return { key, history, etag: document?.etag };
+}
+
+/** Calls `change` again after a concurrent write. Returns the new history. */
+export async function updateHistory(
+  client: MusterClient,
+  application: ApplicationKey,
+  change: (history: History) => History | Promise<History>,
+): Promise<History> {
+  for (let attempt = 1; ; attempt++) {
+    const { key, history, etag } = await readHistory(client, application);
+    const releases = [...(await change(history))];
+    if (Bun.deepEquals(releases, history)) return history;
+    // An undo keeps the releases that it undoes, so that it can be repeated.
+    const { number = 0, undoTo = number - 1 } = releases.at(-1) ?? {};
+    const isTooLong = (): boolean =>
+      releases.length > releasesMax || Buffer.byteLength(JSON.stringify(releases)) > historyBytesMax;
+    while (releases.length > Math.max(1, number - undoTo) && isTooLong()) releases.shift();
+    try {
+      const condition = { ifMatch: etag, createOnly: etag === undefined };
+      await client.documents.put({ ...key, content: JSON.stringify({ releases }) }, condition);
+      return releases;
+    } catch (error) {
+      if (attempt === attemptsMax || !hasCode(error, "changed", "already-exists")) throw error;
+    }
+  }
+}
+
+export async function updateRelease(
+  client: MusterClient,
+  key: ReleaseKey,
+  change: (release: StoredRelease) => Partial<StoredRelease>,
+): Promise<void> {
+  await updateHistory(client, key, (history) =>
+    history.map((one) => (one.number === key.number ? { ...one, ...change(one) } : one)),
+  );
+}
+
+export type Changes = Pick<StoredRelease, "deployments" | "objects">;
+
+/** Combines consecutive changes. The result has the earliest `before` of each deployment, field and object. */
+export function combined(all: readonly Changes[]): Changes {
+  const deployments = new Map<string, ChangedDeployment>();
+  for (const later of all.flatMap((one) => one.deployments)) {
+    const { before } = deployments.get(later.name) ?? later;
+    const isSameTemplate =
+      baseHash(later.before?.templateHash ?? "") === baseHash(before?.templateHash ?? "");
+    const settings = { ...later.before?.settings, ...before?.settings };
+    deployments.set(later.name, {
+      ...later,
+      before: before && { ...(isSameTemplate && later.before), ...before, settings },
+    });
+  }
+  const objects = Map.groupBy(
+    all.flatMap((one) => one.objects),
+    ({ name }) => name,
+  );
+  return {
+    deployments: [...deployments.values()],
+    objects: [...objects.values()].flatMap((same) => same.slice(0, 1)),
+  };
+}

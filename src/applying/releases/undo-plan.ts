@@ -1,0 +1,115 @@
+/** Reads the state of an application and plans an undo, without changing anything. */
+import type { MusterClient } from "../../client/muster-client.ts";
+import { findUnnamedData, removedByRollback, removedByScaling } from "../../client/queries/unnamed-data.ts";
+import { unknownProblem } from "../../model/deployment/listed-deployment.ts";
+import type { ApplicationKey, UndoPlan } from "../../model/deployment/release.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { unnamedDataWarning } from "../../model/storage/unnamed-data.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { activeView } from "./progress.ts";
+import { combined, readHistory, type History } from "./stored.ts";
+import { blocked, decideDeployment, decideObject, restoredSpec, type Decision } from "./undo-steps.ts";
+
+export interface UndoOptions {
+  /** The release to return to. 0 stops a first installation. */
+  readonly to?: number | undefined;
+  /** The undo fails with `changed` if another release has followed this one. */
+  readonly from?: number | undefined;
+  readonly author?: string | undefined;
+  /** Marks the undone release as failed, unless it has already failed. Viewers can read the text. */
+  readonly cause?: string | undefined;
+  readonly discardUnnamed?: boolean | undefined;
+}
+
+export async function prepareUndo(
+  client: MusterClient,
+  { namespace, application }: ApplicationKey,
+  options: UndoOptions,
+) {
+  const key = { namespace, application };
+  const { history } = await readHistory(client, key);
+  const { from, to } = rangeOf(key, history, options);
+  const undone = history.filter(({ number }) => number > to);
+  const changes = combined(undone);
+  const views = await Promise.all(
+    changes.deployments.map(({ name }) => activeView(client, { namespace, name })),
+  );
+  const existing = views.filter((view) => view !== undefined);
+  const stale = existing.find(({ freshness }) => freshness.source !== "steward");
+  if (stale !== undefined) throw new ProblemError(unknownProblem(stale, "the undo cannot be planned"));
+  const decided = await Promise.all(
+    changes.deployments.map(async (change, at) => {
+      const view = views[at];
+      const owner = view?.spec.application;
+      const earlierOwner = change.before?.settings["application"] ?? undefined;
+      if (owner !== undefined && owner !== application && owner !== earlierOwner)
+        return { ...change, view: undefined, decision: blocked(`now belongs to the application ${owner}`) };
+      const decision = decideDeployment(change, view, existing);
+      const loss =
+        view && options.discardUnnamed !== true ? await dataLossOf(client, view, decision) : undefined;
+      const refusal: Decision = { ...blocked(`is left as it is: ${loss}`), hasUnnamedData: true };
+      return { ...change, view, decision: loss === undefined ? decision : refusal };
+    }),
+  );
+  const stuck = decided.find(({ before, decision }) => before !== undefined && decision.isBlocked === true);
+  const deployments = decided.map((one) =>
+    stuck !== undefined && one.before === undefined && one.decision.text !== undefined
+      ? { ...one, decision: blocked(`is new but keeps running, because ${stuck.name} cannot return`) }
+      : one,
+  );
+  const objects = await Promise.all(
+    changes.objects.map(async (change) => {
+      const current = await client.documents.get({ namespace, name: change.name });
+      return { ...change, current, decision: decideObject(change, current) };
+    }),
+  );
+  const all = [...deployments, ...objects];
+  const held = deployments.filter(({ view }) => view?.heldUpdate !== undefined);
+  const plan: UndoPlan = {
+    ...key,
+    from,
+    to,
+    steps: [
+      ...held.map(({ name }) => ({ name, text: "discards its held update" })),
+      ...all.flatMap(({ name, decision: { text } }) => (text === undefined ? [] : { name, text })),
+    ],
+    kept: all.flatMap(({ name, decision: { kept, isBlocked = false, hasUnnamedData } }) =>
+      kept === undefined ? [] : { name, text: kept, isBlocked, hasUnnamedData },
+    ),
+  };
+  return { plan, undone, deployments, objects };
+}
+
+/** By default, the target is the last earlier release that did not fail. After an undo, it is that undo's target. */
+export function rangeOf({ namespace, application }: ApplicationKey, history: History, options: UndoOptions) {
+  const refuse = (code: "not-found" | "changed", text: string): never => {
+    const next = `muster rollout history --application ${application} -n ${namespace} lists its releases`;
+    throw new ProblemError({ code, message: `the application ${namespace}/${application} ${text}`, next });
+  };
+  const last = history.at(-1) ?? refuse("not-found", "has no recorded release");
+  const good = history
+    .slice(0, -1)
+    .findLast(({ outcome }) => outcome !== "failed" && outcome !== "incomplete");
+  const { from = last.number, to = last.undoTo ?? good?.number ?? last.number - 1 } = options;
+  if (history.some(({ number, undoTo }) => number > from && undoTo !== to))
+    refuse("changed", `has a newer release than ${from}, so nothing was undone`);
+  const stopsAll = to === 0 || history.some(({ number, undoTo }) => number === to && undoTo === 0);
+  if (stopsAll && (options.to ?? last.undoTo) === undefined) refuse("not-found", "has no earlier release");
+  if (!history.some(({ number }) => number === to + 1))
+    refuse("not-found", to === last.number ? `is already at release ${to}` : `has no release ${to}`);
+  return { from: last.number, to };
+}
+
+async function dataLossOf(
+  client: MusterClient,
+  view: DeploymentView,
+  decision: Decision,
+): Promise<string | undefined> {
+  const spec = restoredSpec(view.spec, decision);
+  const removed = [
+    ...(decision.version === undefined ? [] : [removedByRollback(view, decision.version)]),
+    ...(spec.replicas < view.spec.replicas ? [removedByScaling({ ...view, spec }, spec.replicas)] : []),
+    ...(Bun.deepEquals(spec.place, view.spec.place) ? [] : [view]),
+  ];
+  return unnamedDataWarning("the undo", await findUnnamedData(client, removed));
+}

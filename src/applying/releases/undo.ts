@@ -1,0 +1,200 @@
+/**
+ * Undoes releases. An undo is recorded as a release before its first write. Its steps come from a comparison with
+ * the current state, so repeating an interrupted undo finishes it.
+ */
+import type { MusterClient } from "../../client/muster-client.ts";
+import type { ApplicationKey, UndoPlan } from "../../model/deployment/release.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import { isAllowed } from "../../model/permissions/caller.ts";
+import { ProblemError, withNext } from "../../model/problems/problem.ts";
+import { named } from "../batch-writes.ts";
+import type { Key } from "../declared.ts";
+import { reconcileNamespaces } from "../resolved.ts";
+import { deploymentBefore, objectBefore, withSettings } from "./before.ts";
+import { withCurrentOutcome } from "./history.ts";
+import { withMoreChanges, withRelease } from "./recorder.ts";
+import { combined, updateHistory, updateRelease, type Changes } from "./stored.ts";
+import { prepareUndo, rangeOf, type UndoOptions } from "./undo-plan.ts";
+import { restoredSpec, type Decision } from "./undo-steps.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { poll } from "../../client/waiting/wait.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+
+const stopWaitMs = 60_000;
+
+type Prepared = Awaited<ReturnType<typeof prepareUndo>>;
+
+interface Step {
+  readonly name: string;
+  write(client: MusterClient, key: Key): Promise<unknown>;
+}
+
+export interface Undone {
+  readonly plan: UndoPlan;
+  /** The number of the release that records the undo. */
+  readonly number: number;
+  /** The undo is complete if there are none. */
+  readonly refusals: readonly unknown[];
+}
+
+export async function planUndo(
+  client: MusterClient,
+  key: ApplicationKey,
+  options: UndoOptions = {},
+): Promise<UndoPlan> {
+  await requireEditor(client, key);
+  return (await prepareUndo(client, key, options)).plan;
+}
+
+/** Resolves once the writes are accepted. */
+export async function undoRelease(
+  client: MusterClient,
+  key: ApplicationKey,
+  options: UndoOptions = {},
+): Promise<Undone> {
+  const { caller } = await requireEditor(client, key);
+  const { namespace } = key;
+  const prepared = await prepareUndo(client, key, options);
+  const { plan, undone, objects, deployments } = prepared;
+  const steps = stepsOf(prepared);
+  // An editor can write anything into the history, so the agent must check such steps as it would an editor's.
+  const byEditor = combined(undone.filter((one) => one.byEditor === true));
+  const untrusted = new Set([...byEditor.deployments, ...byEditor.objects].map(({ name }) => name));
+  const editor = client.asEditorOf(namespace);
+  if (untrusted.size > 0 && (await editor.self()).role === "operator")
+    throw new ProblemError({
+      code: "unsupported",
+      message:
+        "an editor has written these releases, and this agent cannot limit an operator to an editor's permissions",
+      next: "upgrade the agent, or undo as an editor",
+    });
+  const number = await record(client, prepared, { ...options, author: options.author ?? caller });
+  const failures = new Map<Step, unknown>();
+  const attempt = async (step: Step): Promise<void> => {
+    const target = { namespace, name: step.name };
+    failures.delete(step);
+    await step.write(untrusted.has(step.name) ? editor : client, target).catch((error: unknown) => {
+      if (!(error instanceof ProblemError)) throw error;
+      const next =
+        "an editor has written the release history, so the undo has an editor's permissions; an operator can apply the earlier file";
+      const isLimited = untrusted.has(step.name) && error.problem.code === "forbidden";
+      failures.set(step, named(target, isLimited ? new ProblemError(withNext(error.problem, next)) : error));
+    });
+  };
+  for (const step of steps) await attempt(step);
+  // A later step may have freed a port or a part of the quota.
+  if (failures.size > 0) await waitUntilStopped(client, deployments);
+  for (const step of steps.filter((one) => failures.has(one))) await attempt(step);
+  const isKubernetes =
+    objects.length > 0 || deployments.some(({ view }) => view?.spec.template.document !== undefined);
+  const refusals = [
+    ...failures.values(),
+    ...(await reconcileNamespaces(client, isKubernetes ? [namespace] : [])),
+  ];
+  const stuck = plan.kept.find(({ isBlocked }) => isBlocked);
+  if (refusals.length === 0)
+    await updateRelease(client, { ...key, number }, () => ({
+      outcome: stuck === undefined ? "in-progress" : "failed",
+      cause: stuck && `${stuck.name} was not undone`,
+    }));
+  return { plan, number, refusals };
+}
+
+/** A viewer receives the history without the earlier states, and would get a wrong plan. */
+async function requireEditor(client: MusterClient, { namespace }: ApplicationKey) {
+  const self = await client.self();
+  if (isAllowed({ ...self, name: self.caller }, "change", namespace)) return self;
+  const message = `an undo requires the editor role in the namespace ${namespace}`;
+  throw new ProblemError({ code: "forbidden", message, next: "ask an editor or an operator" });
+}
+
+async function record(
+  client: MusterClient,
+  { plan, deployments, objects }: Prepared,
+  { author, cause }: UndoOptions,
+): Promise<number> {
+  const hasStep = ({ decision }: { readonly decision: Decision }): boolean => decision.text !== undefined;
+  const changes: Changes = {
+    deployments: deployments.filter(hasStep).map(({ name, view, decision }) => ({
+      name,
+      before: view && deploymentBefore(view, restoredSpec(view.spec, decision)),
+    })),
+    objects: objects.filter(hasStep).map(({ name, current }) => ({ name, before: objectBefore(current) })),
+  };
+  const recorded = await updateHistory(client, plan, async (stored) => {
+    rangeOf(plan, stored, plan);
+    if (stored.at(-1)?.undoTo === plan.to) return withMoreChanges(stored, changes);
+    const history = (await withCurrentOutcome(client, plan, stored)).map((one) =>
+      cause !== undefined && one.number === plan.from
+        ? ({ ...one, outcome: "failed", cause: one.cause ?? cause } as const)
+        : one,
+    );
+    const commit = history.find(({ number }) => number === plan.to)?.commit;
+    return withRelease(history, { ...changes, author, commit, undoTo: plan.to });
+  });
+  return recorded.at(-1)?.number ?? 0;
+}
+
+/** Held updates go first, so that none starts during the undo. New deployments then free their ports. */
+function stepsOf({ deployments, objects }: Prepared): readonly Step[] {
+  const steps: Step[] = [];
+  const add = (name: string, write: Step["write"]): void => void steps.push({ name, write });
+  for (const { name, view } of deployments)
+    if (view?.heldUpdate !== undefined) add(name, (client) => declare(client, view, {}));
+  for (const { name, before, current, decision } of objects) {
+    if (decision.text === undefined) continue;
+    const { content, ...rest } = before ?? {};
+    const condition = { ifMatch: current?.etag, createOnly: current === undefined };
+    add(name, ({ documents }, key) =>
+      content === undefined
+        ? documents.delete(key, condition)
+        : documents.put({ ...key, content, ...omitUndefined(rest) }, condition),
+    );
+  }
+  const inOrder = deployments.toSorted(
+    (a, b) => Number(a.before !== undefined) - Number(b.before !== undefined),
+  );
+  for (const { name, before, view, decision } of inOrder) {
+    const { text, version } = decision;
+    if (text === undefined) continue;
+    if (version !== undefined) add(name, (client, key) => client.steer(key, { kind: "undo", to: version }));
+    if (view === undefined && before?.pruned !== undefined) {
+      const { pruned: template, settings, pins } = before;
+      // `after` may name the migration that has failed. The next step restores that field.
+      add(name, async (client, key) => {
+        // A renamed database must not write to its volume beside its successor.
+        await waitUntilStopped(client, deployments);
+        await client.declare(withSettings({ ...key, replicas: 0, template }, { ...settings, after: null }), {
+          createOnly: true,
+          pins,
+        });
+      });
+    }
+    add(name, async (client, key) => declare(client, await client.inspect(key), decision));
+  }
+  return steps;
+}
+
+/** Waits until the new deployments that the undo has stopped have no replicas. */
+async function waitUntilStopped(client: MusterClient, deployments: Prepared["deployments"]): Promise<void> {
+  const options = { timeoutMs: stopWaitMs, beganMs: performance.now(), signal: new AbortController().signal };
+  for (const key of deployments.flatMap(({ before, view }) => (before === undefined && view) || []))
+    await poll(
+      { name: deploymentName(key), lacks: "has not stopped", next: "repeat the undo" },
+      options,
+      async () => {
+        const { spec, replicas } = await client.uninterrupted().inspect(key);
+        const isDone = spec.replicas > 0 || replicas.every(({ phase }) => phase === "broken");
+        return { done: isDone || undefined, state: "a replica is still running" };
+      },
+    );
+}
+
+/** Declaring the running template also discards a held update, and clears the report of a failed one. */
+function declare(client: MusterClient, view: DeploymentView, decision: Decision): Promise<unknown> {
+  return client.declare(restoredSpec(view.spec, decision), {
+    createOnly: false,
+    basis: view,
+    pins: view.pins ?? [],
+  });
+}

@@ -1,0 +1,114 @@
+/** `muster rollout history` and `muster rollout undo` for a whole application. */
+import { readReleases } from "../../../applying/releases/history.ts";
+import { expectedVersions, waitForVersions } from "../../../applying/releases/progress.ts";
+import { readHistory, type ReleaseKey } from "../../../applying/releases/stored.ts";
+import { undoRelease, type Undone } from "../../../applying/releases/undo.ts";
+import { CommandFailure } from "../../../client/failures.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import type { WaitOptions } from "../../../client/waiting/wait.ts";
+import { formatAge } from "../../../format/duration.ts";
+import { formatCommit, formatOutcome } from "../../../format/releases.ts";
+import { withVolumeNames } from "../../../format/volume-names.ts";
+import type { ApplicationKey, UndoPlan } from "../../../model/deployment/release.ts";
+import { shortList } from "../../../model/short-list.ts";
+import type { DiscardOption } from "../../../model/storage/volume-move.ts";
+import { show } from "../../root.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { SeveralFailures } from "../../terminal/failure.ts";
+import { formatTable } from "../../terminal/table.ts";
+import { prepareGitopsNotes } from "../gitops-notes.ts";
+import { waitWithProgress } from "../wait-with-progress.ts";
+import type { WriteFlags } from "../writes.ts";
+
+export async function showReleases(
+  context: CliContext,
+  client: MusterClient,
+  key: ApplicationKey,
+  flags: { readonly json?: true },
+): Promise<void> {
+  const releases = await readReleases(client, key);
+  if (releases.length === 0)
+    throw new CommandFailure({
+      code: "not-found",
+      message: `the application ${key.namespace}/${key.application} has no recorded release`,
+      next: "check the name and the namespace; each muster apply that changes an application records a release",
+    });
+  const rows = releases.map((one) => [
+    `${one.number}`,
+    one.author === undefined ? "-" : `${formatAge(Date.now() - one.atMs)} ago`,
+    one.author ?? "-",
+    formatCommit(one.commit),
+    withVolumeNames(shortList(one.changed, 4)) || "-",
+    formatOutcome(one),
+  ]);
+  await show(context, flags, releases, () =>
+    formatTable(["RELEASE", "APPLIED", "BY", "COMMIT", "CHANGED", "OUTCOME"], rows),
+  );
+}
+
+export async function undoApplication(
+  context: CliContext,
+  client: MusterClient,
+  key: ApplicationKey,
+  flags: WriteFlags & DiscardOption & { readonly to?: number },
+): Promise<void> {
+  const noteGitops = await prepareGitopsNotes(context, flags, client, [{ ...key, name: key.application }]);
+  const undone = await undoRelease(client, key, { ...flags, author: await authorOf(context, client) });
+  const { plan, number } = undone;
+  await show(context, flags, { ...plan, number }, () => formatUndo(plan, number));
+  await noteGitops(
+    plan.steps.map(({ name }) => ({ key: { ...key, name }, response: { changed: true, notes: [] } })),
+  );
+  const failures = failuresOf(undone);
+  if (flags.wait === true && undone.refusals.length === 0)
+    await waitWithProgress(context, flags.timeout, (wait) =>
+      waitForReleases(client, [{ ...key, number }], wait),
+    );
+  if (failures.length > 0) throw new SeveralFailures(failures);
+}
+
+/** Under sudo, the agent knows the caller only as root. */
+export async function authorOf({ env }: CliContext, client: MusterClient): Promise<string> {
+  const { caller } = await client.self();
+  return (caller === "root" && env["SUDO_USER"]) || caller;
+}
+
+export async function waitForReleases(
+  client: MusterClient,
+  keys: readonly ReleaseKey[],
+  wait: WaitOptions,
+): Promise<void> {
+  const versions = keys.map(async (key) =>
+    (await readHistory(client, key)).history.flatMap((one) =>
+      one.number === key.number ? expectedVersions(key.namespace, one) : [],
+    ),
+  );
+  await waitForVersions(client, (await Promise.all(versions)).flat(), wait);
+}
+
+export function undoCommand({ namespace, application }: ApplicationKey, to?: number): string {
+  return `muster rollout undo --application ${application} -n ${namespace}${to === undefined ? "" : ` --to ${to}`}`;
+}
+
+export function failuresOf({ plan, refusals }: Undone): readonly unknown[] {
+  if (refusals.length === 0 && !plan.kept.some(({ isBlocked }) => isBlocked)) return [];
+  const message = `the undo of ${plan.namespace}/${plan.application} is incomplete`;
+  const hasFiles = plan.kept.some(({ hasUnnamedData }) => hasUnnamedData);
+  const next = `${undoCommand(plan, plan.to)} ${hasFiles ? "--discard-unnamed deletes those files and finishes it" : "tries the rest again"}`;
+  return [...refusals, new CommandFailure({ code: "failed", message, next })];
+}
+
+export function formatUndo(
+  { namespace, application, from, to, steps, kept }: UndoPlan,
+  number: number,
+): string {
+  const target = to === 0 ? "its state before the installation" : `release ${to}`;
+  const lines = [
+    number === from && steps.length === 0
+      ? `application ${application}: already returned to ${target}; --to chooses another release`
+      : `application ${application}: returning to ${target}, as release ${number}`,
+    ...steps.map(({ name, text }) => `  ${namespace}/${name} ${text}`),
+    ...kept.map(({ name, text }) => `  not undone: ${namespace}/${name} ${text}`),
+  ];
+  return withVolumeNames(`${lines.join("\n")}\n`);
+}

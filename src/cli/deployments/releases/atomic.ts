@@ -1,0 +1,109 @@
+/** `muster apply --atomic`: waits for a release, and undoes all of it if a part fails. */
+import { apply, type Applied } from "../../../applying/apply.ts";
+import type { Declared } from "../../../applying/declared.ts";
+import type { ApplyOptions, AreRunning } from "../../../applying/kind.ts";
+import { waitForVersions } from "../../../applying/releases/progress.ts";
+import { updateRelease, type ReleaseKey } from "../../../applying/releases/stored.ts";
+import { undoRelease } from "../../../applying/releases/undo.ts";
+import { CommandFailure } from "../../../client/failures.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import type { WaitOptions } from "../../../client/waiting/wait.ts";
+import { ignoreRefusal, withNext } from "../../../model/problems/problem.ts";
+import { withoutControlChars } from "../../../model/sanitize.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { reportsOf, SeveralFailures, usageFailure } from "../../terminal/failure.ts";
+import { printCrashOutput } from "../status/crash-output.ts";
+import { waitWithProgress } from "../wait-with-progress.ts";
+import { waitTimeoutMsDefault, type WriteFlags } from "../writes.ts";
+import { failuresOf, formatUndo, undoCommand, waitForReleases } from "./application.ts";
+
+/** The default is longer than that of `--wait`, because a timeout undoes the release. */
+const timeoutMsDefault = 600_000;
+const causes: Readonly<Record<string, string>> = { timeout: "timed out", interrupted: "interrupted" };
+
+export function requireApplication({ declarations, kubernetes }: Declared): void {
+  const parts = [...declarations.map(({ spec }) => spec), ...(kubernetes === undefined ? [] : [kubernetes])];
+  if (parts.some(({ application }) => application === undefined))
+    throw usageFailure(
+      "--atomic undoes the release of an application, but the files name none",
+      "add --application NAME",
+    );
+}
+
+/** Resolves if the release has succeeded, or if nothing has changed. Otherwise undoes the release and rejects. */
+export async function applyAtomically(
+  context: CliContext,
+  client: MusterClient,
+  { declared, options }: { readonly declared: Declared; readonly options: ApplyOptions },
+  flags: WriteFlags,
+): Promise<Applied> {
+  const timeout = flags.outlastsJobs === true ? timeoutMsDefault : flags.timeout;
+  const work = flags.outlastsJobs === true ? { work: { seenMs: 0 } } : {};
+  const failures: unknown[] = [];
+  const succeeds = async (wait: (options: WaitOptions) => Promise<void>): Promise<boolean> => {
+    await waitWithProgress(context, timeout, (given) => wait({ ...given, ...work })).catch((error: unknown) =>
+      failures.push(error),
+    );
+    return failures.length === 0;
+  };
+  const areRunning: AreRunning = (writes) => {
+    const versions = writes.flatMap((one) =>
+      one.kind === "deployment" ? { ...one.key, templateHash: one.response.templateHash } : [],
+    );
+    return succeeds((wait) => waitForVersions(client, versions, wait));
+  };
+  const applied = await apply(client, declared, { ...options, areRunning });
+  const { releases, refusals, writes } = applied;
+  failures.push(...refusals);
+  if (failures.length === 0 && (await succeeds((wait) => waitForReleases(client, releases, wait)))) {
+    for (const key of releases)
+      await updateRelease(client, key, () => ({ outcome: "succeeded" })).catch(ignoreRefusal);
+    return applied;
+  }
+  if (releases.length === 0) throw new SeveralFailures(failures);
+  // After Ctrl-C the undo still runs. A second Ctrl-C ends the process.
+  const lasting = client.uninterrupted();
+  const problems = failures.flatMap(reportsOf).map(({ problem }) => problem);
+  const undo = {
+    author: options.release?.author,
+    cause: causes[problems[0]?.code ?? ""] ?? "the rollout could not finish",
+  };
+  const undone: ReleaseKey[] = [];
+  const left: unknown[] = [];
+  const changed = writes.flatMap(({ kind, key, response }) =>
+    kind === "deployment" && response.changed ? key : [],
+  );
+  if (flags.json !== true) await printCrashOutput(context, client, changed).catch(() => undefined);
+  for (const key of releases.toReversed()) {
+    try {
+      const attempt = () => undoRelease(lasting, key, { ...undo, from: key.number, to: key.number - 1 });
+      const first = await attempt();
+      if (flags.json !== true)
+        await context.console.writeError(withoutControlChars(formatUndo(first.plan, first.number)));
+      // A held update or an interrupted write may have taken effect during the first attempt.
+      left.push(...failuresOf(await attempt()));
+      undone.push({ ...key, number: first.number });
+    } catch (error) {
+      const message = `release ${key.number} of ${key.application} was not undone`;
+      left.push(
+        error,
+        new CommandFailure({
+          code: "failed",
+          message,
+          next: `${undoCommand(key, key.number - 1)} undoes it and any later release`,
+        }),
+      );
+    }
+  }
+  if (left.length === 0 && !context.console.interrupted.aborted)
+    await waitWithProgress(context, Math.max(timeout, waitTimeoutMsDefault), (wait) =>
+      waitForReleases(lasting, undone, wait),
+    ).catch((error: unknown) => left.push(error));
+  if (left.length > 0) throw new SeveralFailures([...failures, ...left]);
+  // The advice of a refusal still applies. The advice of a wait describes the state before the undo.
+  const next = (own: string | undefined): string =>
+    `the release was undone; ${(refusals.length > 0 && !applied.isCutOff && own) || "fix the cause, then apply again"}`;
+  throw new SeveralFailures(
+    problems.map((problem) => new CommandFailure(withNext(problem, next(problem.next)))),
+  );
+}

@@ -1,0 +1,228 @@
+/** Tests of releases, their undo and `apply --atomic`, against an in-memory agent. */
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
+import { userAt } from "../../../../test/callers.ts";
+import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
+import { readReleases } from "../../../applying/releases/history.ts";
+import { undoRelease } from "../../../applying/releases/undo.ts";
+import { deployment, fileOf, object, secret } from "../../../applying/testing/kubernetes-files.ts";
+import { savedDocuments } from "../../../backup/saved-documents.ts";
+import { MusterClient } from "../../../client/muster-client.ts";
+import { refused } from "../../../model/outcome.ts";
+import { runAgainst } from "../../testing/cli-harness.ts";
+
+let node: MemoryNode;
+let client: MusterClient;
+beforeEach(async () => {
+  node = await createMemoryNode();
+  client = new MusterClient(node.socketPath);
+});
+afterEach(() => node.close());
+
+const shop = { namespace: "default", application: "shop" };
+const historyKey = { namespace: "default", name: "muster-releases:shop" };
+const apply = "apply -f - --application shop";
+const undo = "rollout undo shop";
+const crashes = 'entrypoint: [exit, "1"]';
+const afterMigration = "after: {migrate: ended}";
+
+const service = (name: string, version: number, ...fields: string[]): string =>
+  [`name: ${name}`, "image: web", `env: {V: "${version}"}`, "update: {watch: 10ms}", ...fields].join("\n");
+const migration = (version: number, code = 0): string =>
+  `{name: migrate, image: job, command: ["${code}"], job: {tries: 1}, env: {V: "${version}"}}`;
+const attempt = (command: string, ...files: string[]) => node.muster(command, fileOf(...files));
+const view = (name: string) => client.inspect({ namespace: "default", name });
+const specOf = async (name: string) => (await view(name)).spec;
+const versionOf = async (name: string) => (await specOf(name)).template.containers[0]?.env["V"];
+const outcomes = async () => (await readReleases(client, shop)).map(({ outcome }) => outcome);
+
+async function run(command: string, ...files: string[]): Promise<string> {
+  const { code, out, errors } = await attempt(command, ...files);
+  expect(code, errors).toBe(0);
+  return out + errors;
+}
+
+/** Runs a command whose connection breaks at its second call of `method`. */
+async function cutOff(method: "declare" | "steer", command: string, ...files: string[]): Promise<void> {
+  const [declare, steer] = [client.declare.bind(client), client.steer.bind(client)];
+  using spy =
+    method === "declare"
+      ? spyOn(MusterClient.prototype, method).mockImplementationOnce(declare)
+      : spyOn(MusterClient.prototype, method).mockImplementationOnce(steer);
+  spy.mockImplementationOnce(() => Promise.reject(new Error("connection lost")));
+  expect((await attempt(command, ...files)).code).toBe(1);
+}
+
+test("the suggested undo restores a half-applied release, and does not rerun its migration", async () => {
+  await run(`${apply} --wait`, migration(1), service("web", 1, afterMigration), service("worker", 1));
+  const before = [await specOf("web"), await specOf("worker")];
+  const web = service("web", 2, afterMigration, "replicas: 2", "aliases: [www]");
+  const { errors } = await attempt(
+    `${apply} --wait`,
+    migration(2),
+    web,
+    service("worker", 2, crashes),
+    service("cache", 2),
+  );
+  const suggested = /muster (rollout undo .*) undoes all/.exec(errors)?.[1];
+  expect(await run(`${suggested} --wait`)).toContain("not undone: default/migrate is not run again");
+  expect([await specOf("web"), await specOf("worker")]).toEqual(before);
+  expect((await view("cache")).desired).toBe(0);
+  expect((await view("migrate")).job?.last?.number).toBe(2);
+  expect(await run(undo)).toContain("already returned to release 1");
+  expect(await run("rollout history shop")).toMatch(
+    /root .*failed: worker failed; undone by 3\n3 .*undo to 1, succeeded\n$/,
+  );
+});
+
+test("--to crosses several releases in both directions, and an unchanged apply records nothing", async () => {
+  await run("apply -f -", service("web", 1));
+  for (const version of [2, 3, 3]) await run(apply, service("web", version, `replicas: ${version}`));
+  expect(await outcomes()).toHaveLength(3);
+  for (const to of [1, 3, 2]) {
+    expect(JSON.parse(await run(`${undo} --to ${to} --json`))).toMatchObject({ to, kept: [] });
+    expect([await versionOf("web"), (await specOf("web")).replicas]).toEqual([`${to}`, to]);
+  }
+  expect((await attempt(`${undo} --to 9`)).errors).toContain("has no release 9");
+  await expect(undoRelease(client, shop, { from: 2, to: 1 })).rejects.toThrow("has a newer release");
+});
+
+test("an apply that was cut off is skipped as a target, and a repeated undo finishes the work", async () => {
+  const both = (version: number) => [service("web", version), service("worker", version)];
+  await run(apply, ...both(1));
+  await cutOff("declare", apply, ...both(2));
+  await run(apply, ...both(3));
+  await cutOff("steer", undo);
+  expect([await versionOf("web"), await versionOf("worker")]).toEqual(["1", "3"]);
+  await run(undo);
+  expect(await versionOf("worker")).toBe("1");
+  expect(await outcomes()).toHaveLength(4);
+});
+
+test.each([
+  ["a refused declaration", "", [service("db", 2, "guarantee: exclusive")], 1],
+  ["a failed migration", "", [migration(2, 9), service("db", 2, afterMigration)], 1],
+  ["a new service that keeps crashing", " --prune", [service("new", 2, crashes)], 1],
+  [
+    "a timeout",
+    " --timeout 100ms",
+    [migration(2).replace("job,", "web,"), service("db", 2, afterMigration)],
+    4,
+  ],
+])("--atomic undoes the release after %s", async (_name, flags, files, code) => {
+  await run(`${apply} --atomic`, service("web", 1), service("db", 1));
+  const result = await attempt(`${apply} --atomic${flags}`, service("web", 2), ...files);
+  expect(result).toMatchObject({ code, errors: expect.stringContaining("the release was undone") });
+  expect([await versionOf("web"), await versionOf("db"), (await view("db")).heldUpdate]).toEqual([
+    "1",
+    "1",
+    undefined,
+  ]);
+  expect(await outcomes()).toEqual(["succeeded", "failed", "succeeded"]);
+});
+
+test("Ctrl-C undoes an atomic release, including the writes of an attempt that was cut off", async () => {
+  await run(apply, service("web", 1));
+  const files = [service("web", 2), service("new", 2, "after: {absent: ready}")];
+  await cutOff("declare", apply, ...files);
+  const abort = new AbortController();
+  const applying = runAgainst(node.socketPath, `${apply} --atomic`.split(" "), fileOf(...files), {
+    interrupted: abort.signal,
+  });
+  await waitFor("the last write", () => view("new").catch(() => undefined));
+  abort.abort();
+  expect((await applying).code).toBe(130);
+  expect(await versionOf("web")).toBe("1");
+});
+
+test("a failed atomic installation is stopped, and the corrected files then install", async () => {
+  const files = (code: number) => [service("db", 1), migration(1, code), service("web", 1, afterMigration)];
+  expect((await attempt(`${apply} --atomic`, ...files(9))).code).toBe(1);
+  expect([(await view("db")).desired, (await view("web")).desired]).toEqual([0, 0]);
+  await run(`${apply} --atomic`, ...files(0));
+  expect((await view("web")).running).toBe(1);
+  expect((await attempt(undo)).errors).toContain("has no earlier release");
+});
+
+test("an undo of a rename creates the pruned deployment again, with its port and secret file", async () => {
+  const fields = ['ports: ["8080:80"]', "files: [{path: /key, content: hunter2, secret: true}]"];
+  await run(apply, service("old", 1, ...fields));
+  const before = await specOf("old");
+  await run(`${apply} --prune --wait`, service("new", 2, ...fields));
+  expect((await client.documents.get(historyKey))?.content).not.toContain("hunter2");
+  await run(`${undo} --wait`);
+  expect([await specOf("old"), (await view("new")).desired]).toEqual([before, 0]);
+});
+
+test("an undo leaves a replica with files in an unnamed volume, unless --discard-unnamed is given", async () => {
+  for (const version of [1, 2]) await run(`${apply} --wait`, service("web", version));
+  for (const container of node.world.node(1).machine.all()) container.writtenVolumes = ["/uploads"];
+  expect(await attempt(undo)).toMatchObject({ code: 1, out: expect.stringContaining('"/uploads"') });
+  expect(await versionOf("web")).toBe("2");
+  await run(`${undo} --discard-unnamed`);
+  expect(await versionOf("web")).toBe("1");
+});
+
+test("an undo restores Kubernetes objects, and keeps the current value of a Secret", async () => {
+  const files = (value: string) => [
+    deployment("web", "envFrom: [{configMapRef: {name: app}}, {secretRef: {name: db}}]", value.length),
+    object("ConfigMap", "app", `data: {MODE: ${value}}`),
+  ];
+  await run(apply, ...files("a"), secret("first"));
+  await run(apply, ...files("bb"), secret("second"), object("ConfigMap", "extra"), deployment("new"));
+  expect(await run(undo)).toContain("not undone: default/Secret.db");
+  expect(await run("plan -f - --application shop", ...files("a"), secret("second"))).toContain("3 unchanged");
+  expect(await run("document ls")).not.toContain("extra");
+  expect((await view("new")).desired).toBe(0);
+});
+
+test("a viewer reads the history without earlier states, and cannot undo", async () => {
+  for (const value of ["private", "other"])
+    await run(apply, object("ConfigMap", "app", `data: {A: ${value}}`));
+  const viewer = userAt(node, { name: "viewer", role: "viewer" });
+  expect(await readReleases(viewer.client, shop)).toEqual(await readReleases(client, shop));
+  expect((await viewer.client.documents.get(historyKey))?.content).not.toContain("private");
+  expect((await viewer.muster(undo)).errors).toContain("requires the editor role");
+  await viewer.close();
+});
+
+test("an operator undoes entries that an editor could have altered with an editor's permissions", async () => {
+  const files = (version: number) => [service("web", version), service("agent", version, "privileged: true")];
+  for (const version of [1, 2]) await run(apply, ...files(version));
+  const editor = userAt(node, { name: "editor", role: "editor", namespaces: ["default"] });
+  expect(await editor.muster(apply, service("web", 3))).toMatchObject({ code: 0 });
+  await editor.close();
+  await run(apply, ...files(4));
+  await run(undo);
+  expect((await attempt(`${undo} --to 1`)).errors).toContain("an editor has written the release history");
+  expect([await versionOf("web"), await versionOf("agent")]).toEqual(["1", "2"]);
+});
+
+test("without a writable history, --atomic changes nothing and a plain apply warns", async () => {
+  using _full = spyOn(node.agent.documents, "put").mockResolvedValue(
+    refused({ code: "no-quorum", message: "no quorum" }),
+  );
+  expect((await attempt(`${apply} --atomic`, service("web", 1))).errors).toContain("nothing was applied");
+  expect(await client.deployments(undefined)).toEqual([]);
+  expect(await run(apply, service("web", 1))).toContain("cannot record the release");
+});
+
+test("concurrent applies get separate releases, which no backup has and a deletion removes", async () => {
+  await Promise.all(["a", "b"].map((name) => run(apply, service(name, 1))));
+  await run("delete a");
+  expect(await outcomes()).toHaveLength(2);
+  expect((await savedDocuments(client.documents, false)).documents).toEqual([]);
+  await run("delete b");
+  expect(await outcomes()).toEqual([]);
+});
+
+test("a second undo of one deployment warns that it restores the undone version", async () => {
+  for (const version of [1, 2]) await run("apply -f - --wait", service("web", version));
+  expect(await run("rollout undo web")).not.toContain("already rolled back");
+  expect(await run("rollout undo web")).toContain("returns to version 2 (web), which was undone");
+  for (const command of ["rollout undo web worker", "rollout undo --all", "apply -f - --atomic"])
+    expect(await attempt(command, service("web", 1))).toMatchObject({
+      code: 2,
+      errors: expect.stringContaining("--application NAME"),
+    });
+});

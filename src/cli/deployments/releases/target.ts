@@ -1,0 +1,51 @@
+/** Decides whether `rollout history` or `rollout undo` means a deployment or an application. */
+import { defaultComposeFiles } from "../../../applying/files.ts";
+import { readHistory } from "../../../applying/releases/stored.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import type { ApplicationKey } from "../../../model/deployment/release.ts";
+import { ignoreNotFound, ignoreRefusal } from "../../../model/problems/problem.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { usageFailure } from "../../terminal/failure.ts";
+import { deploymentTarget } from "../../terminal/target.ts";
+import { readFiles } from "../apply/file-flags.ts";
+
+interface Choice {
+  readonly names: readonly string[];
+  readonly application?: string;
+  /** Other commands have `--all`, so users try it here. */
+  readonly all?: true;
+  readonly namespace: string;
+  readonly explicitNamespace: string | undefined;
+}
+
+/** Returns the application, or the name of the deployment. */
+export async function rolloutTarget(
+  context: CliContext,
+  client: MusterClient,
+  choice: Choice,
+): Promise<ApplicationKey | string> {
+  const { names, application, explicitNamespace } = choice;
+  const [name = application] = names;
+  const usage = usageFailure(
+    "name one deployment or one application",
+    "--application NAME covers all deployments of an application; in the directory of a Compose file, omit the name",
+  );
+  if (names.length > (application === undefined && choice.all !== true ? 1 : 0)) throw usage;
+  if (name === undefined) {
+    const options = { env: context.env, namespace: explicitNamespace, signal: context.console.interrupted };
+    if (defaultComposeFiles(options).length === 0) throw usage;
+    const flags = { file: [], envFile: [], profile: [], json: true, build: true } as const;
+    const spec = (await readFiles(flags, explicitNamespace, context)).composed?.specs[0];
+    if (spec?.application === undefined) throw usage;
+    return { namespace: spec.namespace, application: spec.application };
+  }
+  const key = deploymentTarget(name, choice.namespace);
+  if (application === undefined && (await client.find(key).catch(ignoreNotFound)) !== undefined) return name;
+  // A Compose project is in the namespace of its own name, unless the user chose another.
+  const isDefault = explicitNamespace === undefined && !name.includes("/");
+  for (const namespace of isDefault ? [key.namespace, key.name] : [key.namespace]) {
+    const found = { namespace, application: key.name };
+    if ((await readHistory(client, found).catch(ignoreRefusal))?.etag !== undefined) return found;
+  }
+  return application === undefined ? name : { namespace: key.namespace, application: key.name };
+}
