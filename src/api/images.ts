@@ -9,6 +9,12 @@ export type ImageEvent =
   | { readonly kind: "progress"; readonly progress: PullProgress }
   | { readonly kind: "done"; readonly image: Image; readonly distribution?: ImageDistribution };
 
+export interface PruneOptions {
+  readonly all: boolean;
+  /** Also removes the loaded images that no version of a deployment needs, from the whole fleet. */
+  readonly loaded?: boolean;
+}
+
 export interface LoadOptions {
   readonly name?: string;
   /** Loads the images for this node alone. */
@@ -37,7 +43,7 @@ export interface ImagesApi {
    */
   pull(reference: string, options: { readonly pull: PullPolicy }): AsyncGenerator<ImageEvent>;
   remove(reference: string): Promise<PruneReport>;
-  prune(options: { readonly all: boolean }): Promise<PruneReport>;
+  prune(options: PruneOptions): Promise<PruneReport>;
   /** Returns the digests of the blobs that an archive must not omit. `image` is a hint where to search. */
   missingBlobs(blobs: readonly BlobId[], image?: string): Promise<readonly string[]>;
   /** Imports the images of the archive at `path` on the node. Yields one `done` per image. */

@@ -186,7 +186,7 @@ interface ImageRoutes {
   "POST /v1/images/upload": WithArchive<{ name?: string; local?: boolean; build?: boolean }, ImageEvents>;
   "POST /v1/images/save": WithBody<{ references: readonly string[] }, AsyncIterable<Uint8Array>>;
   "POST /v1/images/push": WithBody<Reference & { destination?: string }, ImageEvents>;
-  "POST /v1/images/prune": WithBody<{ all: boolean }, PruneReport>;
+  "POST /v1/images/prune": WithBody<{ all: boolean; loaded?: boolean }, PruneReport>;
 }
 
 interface VolumeRoutes {

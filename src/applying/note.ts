@@ -83,4 +83,6 @@ export type Note =
   | ({ readonly kind: "image-not-brought" } & MovedTag)
   /** A newer image was loaded under a tag, and the next version gets it. */
   | ({ readonly kind: "image-loaded" } & MovedTag)
+  /** A new version keeps its image, because the last load of the tag was rolled back. */
+  | ({ readonly kind: "load-skipped" } & MovedTag)
   | { readonly kind: "tag-not-known"; readonly image: string; readonly reason: string };

@@ -40,7 +40,7 @@ import { StoreClient } from "./store-client.ts";
 import { bufferedRequest } from "./http/buffered-request.ts";
 import { ConfigsClient } from "./configs-client.ts";
 import { DocumentsClient } from "./documents-client.ts";
-import type { LoadOptions } from "../api/images.ts";
+import type { LoadOptions, PruneOptions } from "../api/images.ts";
 import { listingsOf } from "./listings.ts";
 import type { DrainOptions } from "../api/fleet.ts";
 import { editorHeader } from "../model/permissions/caller.ts";
@@ -545,8 +545,8 @@ export class MusterClient {
     return this.#json("POST /v1/images/tags", { body: { references: [...references] } });
   }
 
-  pruneImages(all: boolean) {
-    return this.#json("POST /v1/images/prune", { body: { all } });
+  pruneImages(options: PruneOptions) {
+    return this.#json("POST /v1/images/prune", { body: options });
   }
 
   pullImage(reference: string, { pull, signal }: { readonly pull: PullPolicy } & Abortable) {

@@ -221,6 +221,9 @@ export interface HeldUpdateView {
   readonly templateHash: string;
   readonly declaredMs: number;
   readonly images: string;
+  /** The images of all containers. Absent if there is only one. */
+  readonly allImages?: readonly string[];
+  readonly pins?: readonly Pin[];
   /** The replica count with which the update would start now. */
   readonly desired: number;
   /**
@@ -279,6 +282,8 @@ export interface FormerVersionView {
   readonly declaredMs: number;
   readonly templateHash: string;
   readonly images: string;
+  /** The images of all containers. Absent if there is only one. */
+  readonly allImages?: readonly string[];
   /**
    * `images` plus the config and secret versions that this version uses. Absent if it uses no configs or
    * secrets.

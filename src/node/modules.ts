@@ -309,13 +309,10 @@ export class Modules {
       {
         ...ports,
         fleet: () => this.fleetSnapshot(),
-        deployments: () => listDeployments(ports, undefined, (record) => reads.read(record)),
-        desiredPins: () =>
-          cohortMembers
-            .all()
-            .flatMap(({ state }) =>
-              state?.status === "active" ? (state.pins.get(state.templateHash) ?? []) : [],
-            ),
+        deployments: () =>
+          listDeployments(ports, undefined, (record) => reads.read(record), { complete: true }),
+        cohortStates: () =>
+          cohortMembers.all().flatMap(({ state }) => (state?.status === "active" ? [state] : [])),
       },
       this.#options,
     );

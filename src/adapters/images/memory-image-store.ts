@@ -185,8 +185,9 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
   }
 
   async exposedPortsOf(reference: string): Promise<readonly string[]> {
-    if (this.#lookUp(reference) === undefined) this.#registry.pull(reference);
-    return this.#registry.exposedPorts.get(reference) ?? [];
+    const known = this.#lookUp(reference);
+    if (known === undefined) this.#registry.pull(reference);
+    return this.#registry.exposedPorts.get(known?.reference ?? reference) ?? [];
   }
 
   async list(): Promise<readonly StoredImage[]> {

@@ -7,14 +7,21 @@ import { ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { portsOf } from "../../model/deployment/template.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
+import { loadedImagesOf, loadsOfTag } from "../../client/queries/loaded-images.ts";
+import { canonicalReference } from "../../model/images/image-name.ts";
+import { pinFor, pinnedReference } from "../../model/images/pin.ts";
+import type { ApplyOptions } from "../kind.ts";
 import type { Note } from "../note.ts";
+import { loadedDigest } from "./moved-tags.ts";
 
 export interface PortsFromImage {
   readonly spec: DeploymentSpec;
   readonly notes: readonly Note[];
 }
 
-export interface ImagePortOptions {
+export interface ImagePortOptions extends Pick<ApplyOptions, "built"> {
+  /** For a plan: the canonical names of the images that the apply will build first. */
+  readonly unbuilt?: readonly string[];
   /**
    * True for hosts from Traefik labels. The lowest of several exposed ports is then used, as in Traefik, and
    * a missing port is a warning instead of an error.
@@ -34,17 +41,23 @@ export interface ImagePortOptions {
 export async function withImagePort(
   client: MusterClient,
   spec: DeploymentSpec,
-  { isFromTraefik = false, keepsPort = false }: ImagePortOptions = {},
+  { isFromTraefik = false, keepsPort = false, built, unbuilt = [] }: ImagePortOptions = {},
 ): Promise<PortsFromImage> {
   const items = hostItemsOf(spec);
   const lacking = items.find(lacksPort);
   if (lacking === undefined || portsOf(spec.template).some(({ protocol }) => protocol === "tcp"))
     return { spec, notes: [] };
   const host = String(lacking["host"]);
-  const kept = keepsPort ? await declaredPort(client, spec, host) : undefined;
+  const isUnbuilt = spec.template.containers.some(({ image }) => unbuilt.includes(canonicalReference(image)));
+  const kept = keepsPort || isUnbuilt ? await declaredPort(client, spec, host) : undefined;
+  if (kept === undefined && isUnbuilt)
+    return {
+      spec,
+      notes: [{ kind: "host-port", reason: `${host} gets its port from the image, after the build` }],
+    };
   const exposed =
     kept ??
-    (await exposedPorts(client, spec).catch(async (error: unknown) => {
+    (await exposedPorts(client, spec, built).catch(async (error: unknown) => {
       if (!(error instanceof ProblemError)) throw error;
       return (await declaredPort(client, spec, host)) ?? error;
     }));
@@ -73,8 +86,23 @@ export async function withImagePort(
 }
 
 /** Returns the TCP ports of the containers' images, in ascending order. */
-async function exposedPorts(client: MusterClient, { template }: DeploymentSpec): Promise<readonly number[]> {
-  const responses = await Promise.all(template.containers.map(({ image }) => client.imagePorts(image)));
+async function exposedPorts(
+  client: MusterClient,
+  spec: DeploymentSpec,
+  built: ApplyOptions["built"],
+): Promise<readonly number[]> {
+  const loaded = await loadedImagesOf(client);
+  const view = loaded.length === 0 ? undefined : await client.inspect(spec).catch(ignoreRefusal);
+  // A loaded tag alone would mean its newest build, which this deployment may not run.
+  const references = spec.template.containers.map(({ image }) => {
+    if (loadsOfTag(loaded, image).length === 0) return image;
+    const digest =
+      built?.get(canonicalReference(image)) ??
+      loadedDigest(loaded, image, view) ??
+      pinFor(view?.pins, image)?.digest;
+    return digest === undefined ? image : pinnedReference({ image, digest });
+  });
+  const responses = await Promise.all(references.map((reference) => client.imagePorts(reference)));
   const ports = responses
     .flatMap((response) => response.exposedPorts)
     .map((text) => Number(/^(\d{1,5})(?:\/tcp)?$/i.exec(text)?.[1]))

@@ -4,6 +4,7 @@
  */
 import {
   distinctPins,
+  loadedPins,
   pinFor,
   shortDigest,
   taggedOf,
@@ -20,8 +21,9 @@ import type { MovedTag, Note } from "../note.ts";
 import { hasSecrets } from "../../model/container/secret-file.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
 import { canonicalReference } from "../../model/images/image-name.ts";
-import { isSuperseded, type LoadedImage } from "../../model/images/loaded-image.ts";
-import { loadedImagesOf } from "../../client/queries/loaded-images.ts";
+import { chooseLoad, isBuild, withHeldPins } from "../../model/images/load-choice.ts";
+import type { LoadedImage } from "../../model/images/loaded-image.ts";
+import { loadedImagesOf, loadsOfTag } from "../../client/queries/loaded-images.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import type { Key } from "../declared.ts";
 
@@ -68,14 +70,17 @@ export async function tagsOfSpecs(
       (image) => builtDigest(image) ?? loadedDigest(loaded, image, view),
     );
     const loadedTags = own.flatMap(({ image, origin }) => (origin === "node" ? [image] : []));
-    // Every new version gets the newest loaded images.
+    // A loaded image is deployed only with a new version.
     const takesLoaded =
       loadedTags.length > 0 && (options.pull !== undefined || (await changesTemplate(client, spec, view)));
     const wanted = [
       ...pulled,
       ...loadedTags.filter((image) => takesLoaded || builtDigest(image) !== undefined),
     ];
-    results.set(deploymentName(spec), compareDigests(own, wanted, currentPinsOf(spec)));
+    results.set(
+      deploymentName(spec),
+      withSkippedLoads(compareDigests(own, wanted, currentPinsOf(spec)), loaded),
+    );
   }
   return (spec) => results.get(deploymentName(spec)) ?? compareDigests([], [], []);
 }
@@ -101,16 +106,25 @@ async function loadedImagesFor(
   return isNeeded ? loadedImagesOf(client) : [];
 }
 
-function loadedDigest(
+/** Returns the loaded image for a new spec. The agent chooses among builds for a tag that has no pin yet. */
+export function loadedDigest(
   loaded: readonly LoadedImage[],
   image: string,
   view: DeploymentView | undefined,
 ): string | undefined {
-  return loaded.find(
-    ({ reference, loadedAtMs }) =>
-      canonicalReference(reference) === canonicalReference(image) &&
-      !isSuperseded(loadedAtMs, pinFor(view?.pins, image), view?.rollout?.declaredMs ?? 0),
-  )?.pinDigest;
+  const [loads, history] = [loadsOfTag(loaded, image), withHeldPins(view ?? {})];
+  if (pinFor(history.pins, image) === undefined && isBuild(loads[0])) return undefined;
+  return chooseLoad(image, loads, history);
+}
+
+/** Adds a note for each tag whose last `image load` is not deployed because of a rollback. */
+function withSkippedLoads(tags: MovedTags, loaded: readonly LoadedImage[]): MovedTags {
+  const notes = loadedPins(tags.pins).flatMap(({ image, digest }): Note[] => {
+    const [last] = loadsOfTag(loaded, image);
+    if (last === undefined || isBuild(last) || last.digest === digest) return [];
+    return [{ kind: "load-skipped", image, before: shortDigest(digest), after: shortDigest(last.digest) }];
+  });
+  return { ...tags, notes: [...tags.notes, ...notes] };
 }
 
 /** Prefers the registry's image for the tags in `pulled`, and a loaded image for the spec's other tags. */
@@ -140,16 +154,23 @@ export async function tagsOfRestarts(
     views.flatMap(({ spec }) => tagsToPull(spec, options)),
     options,
   );
-  const loaded = await loadedImagesFor(
-    client,
-    responses,
-    views.flatMap(({ pins = [] }) => pins),
-  );
+  const loaded =
+    options.pull !== undefined
+      ? await loadedImagesOf(client)
+      : await loadedImagesFor(
+          client,
+          responses,
+          views.flatMap(({ pins = [] }) => pins),
+        );
   return (view) => {
     const { spec, pins: held = [] } = view;
     const pulled = tagsToPull(spec, options);
     const resolved = responses.filter(({ image }) => pulled.includes(image));
-    const own = chooseImages(spec, resolved, pulled, (image) => loadedDigest(loaded, image, view));
+    const own = chooseImages(spec, resolved, pulled, (image) => {
+      const loads = loadsOfTag(loaded, image);
+      const takesNewest = options.pull !== undefined && pinFor(held, image)?.origin !== "registry";
+      return takesNewest ? loads[0]?.digest : chooseLoad(image, loads, view);
+    });
     const tags = compareDigests(
       own,
       own.map(({ image }) => image),
@@ -158,7 +179,7 @@ export async function tagsOfRestarts(
     const kept = own.flatMap(({ image, digest }) =>
       digest === undefined ? (pinFor(held, image) ?? []) : [],
     );
-    return { ...tags, pins: distinctPins([...tags.pins, ...kept]) };
+    return withSkippedLoads({ ...tags, pins: distinctPins([...tags.pins, ...kept]) }, loaded);
   };
 }
 

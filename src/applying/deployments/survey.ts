@@ -2,6 +2,7 @@
  * The snapshot of the fleet that both `plan` and `apply` start from, so that a plan predicts what `apply`
  * does.
  */
+import { canonicalReference } from "../../model/images/image-name.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -52,9 +53,12 @@ export async function survey(
 ): Promise<Survey> {
   const routed = declared.routed ?? declared.composed?.routed ?? [];
   const declaredSpecs = await specsForFleet(client, declared);
+  const { built } = options;
+  const builds = built === undefined ? [...(declared.composed?.builds.values() ?? [])] : [];
+  const unbuilt = builds.map(({ image }) => canonicalReference(image));
   const withPorts = await Promise.all(
     declaredSpecs.map((spec) =>
-      withImagePort(client, spec, { isFromTraefik: routed.includes(deploymentName(spec)) }),
+      withImagePort(client, spec, { isFromTraefik: routed.includes(deploymentName(spec)), built, unbuilt }),
     ),
   );
   const specs = withPorts.map(({ spec }) => spec);

@@ -74,9 +74,13 @@ function registerRemovals(image: ImageCommand, context: CliContext): void {
       "--all",
       "remove every image that no deployment on this node needs, except the fleet's copies of loaded images",
     )
+    .option(
+      "--loaded",
+      "also remove, from the whole fleet, the loaded images that no deployment runs or can roll back to",
+    )
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
-      const report = await connect(flags, context).pruneImages(options.all === true);
+      const report = await connect(flags, context).pruneImages({ all: false, ...options });
       await show(context, flags, report, formatReport);
     });
 }

@@ -179,6 +179,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster image save app:1 -o app.tar",
     "muster image push app:1 registry.example/team/app:1",
     "muster image prune --all",
+    "muster image prune --loaded",
   ],
   store: [
     "muster store set web colour blue",

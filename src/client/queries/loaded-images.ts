@@ -1,5 +1,6 @@
 /** The list of loaded images, for commands that also work without it. */
-import type { LoadedImage } from "../../model/images/loaded-image.ts";
+import { canonicalReference } from "../../model/images/image-name.ts";
+import type { LoadedImage, TagLoad } from "../../model/images/loaded-image.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { MusterClient } from "../muster-client.ts";
 
@@ -9,4 +10,11 @@ export async function loadedImagesOf(client: MusterClient): Promise<readonly Loa
     if (error instanceof ProblemError) return [];
     throw error;
   });
+}
+
+/** Returns the loads of a tag, newest first. */
+export function loadsOfTag(loaded: readonly LoadedImage[], tag: string): readonly TagLoad[] {
+  const image = loaded.find(({ reference }) => canonicalReference(reference) === canonicalReference(tag));
+  if (image?.loads !== undefined) return image.loads;
+  return image?.pinDigest === undefined ? [] : [{ digest: image.pinDigest, loadedAtMs: image.loadedAtMs }];
 }

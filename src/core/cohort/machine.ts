@@ -258,7 +258,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       });
     this.#waiting.add(requestId);
     const command = {
-      ...asLogged(change, this.#state),
+      ...asLogged(change, this.#state, this.#fleet),
       requestId,
       ...byField(by),
       keepsAdvice: true,

@@ -43,6 +43,9 @@ export const copyLinkTestSince = 5;
 /** The protocol version that added the RPCs for the logs of removed containers. */
 export const logHistorySince = 5;
 
+/** The protocol version that added loads of builds, and `keepsLoaded` in a `configs` entry. */
+export const buildLoadsSince = 5;
+
 /** The protocol version that added storage quotas. */
 export const storageQuotasSince = 5;
 

@@ -1,6 +1,5 @@
 /** Images that a user has loaded from an archive for the whole fleet. */
 import type { Image } from "./image.ts";
-import type { Pin } from "./pin.ts";
 
 /** The number of nodes that keep a copy of a loaded image. */
 export const imageHolderCount = 3;
@@ -8,14 +7,22 @@ export const imageHolderCount = 3;
 /** The architecture of an image that runs on every node. */
 export const wasmArchitecture = "wasm";
 
+export interface TagLoad {
+  readonly digest: string;
+  /** The wall-clock time of the last `image load`, or 0 if only `apply --build` has loaded the image. */
+  readonly loadedAtMs: number;
+}
+
 /** The image that a loaded tag refers to on one CPU architecture. */
 export interface LoadedImage extends Pick<Image, "reference" | "digest" | "sizeBytes"> {
   readonly architecture: string;
   /**
-   * The digest that a new version of a deployment pins: that of the tag's last load on any architecture.
-   * Absent on a node that has since loaded the tag for itself alone.
+   * The digest of the tag's last load on any architecture. The CLI of 0.3.0 pins it at each restart, so it is
+   * absent after a build. Also absent on a node that has since loaded the tag for itself alone.
    */
   readonly pinDigest?: string;
+  /** The tag's loads on all architectures, newest first. A 0.3.0 agent omits the field. */
+  readonly loads?: readonly TagLoad[];
   /** The wall-clock time of the last load of this image. */
   readonly loadedAtMs: number;
   /** The names of the live nodes that keep a copy. */
@@ -30,12 +37,4 @@ export interface ImageDistribution {
   readonly nodes: readonly string[];
   /** Reasons why the image is local, has too few copies, or cannot run on some nodes. */
   readonly warnings: readonly string[];
-}
-
-/**
- * Returns whether a deployment has chosen the registry's image since a load. `pin` and `declaredMs` are those
- * of its current version. Its next version must not go back to the loaded image.
- */
-export function isSuperseded(loadedAtMs: number, pin: Pin | undefined, declaredMs: number): boolean {
-  return pin?.origin === "registry" && loadedAtMs < declaredMs;
 }

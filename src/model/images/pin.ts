@@ -58,6 +58,10 @@ export function pinFor(pins: readonly Pin[] | undefined, image: string): Pin | u
   return pins?.find((pin) => pin.image === image);
 }
 
+export function loadedPins(pins: readonly Pin[] = []): readonly Pin[] {
+  return pins.filter(({ origin }) => origin === "node");
+}
+
 /** Returns the first pin for each image. */
 export function distinctPins(pins: readonly Pin[]): readonly Pin[] {
   return pins.filter(({ image }, at) => pins.findIndex((pin) => pin.image === image) === at);

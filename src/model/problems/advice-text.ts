@@ -25,6 +25,7 @@ export const adviceCommands: Readonly<Record<Advice["kind"], string>> = {
   "list-promises": "promises --node",
   "pull-image": "image pull",
   "prune-images": "image prune --all",
+  "prune-loaded-images": "image prune --loaded",
   "remove-data": "volume rm",
   "run-doctor": "doctor",
   "stop-agent": "down --keep",

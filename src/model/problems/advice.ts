@@ -22,6 +22,7 @@ export const machineAdviceKinds = [
   "list-promises",
   "pull-image",
   "prune-images",
+  "prune-loaded-images",
   "remove-data",
   "run-doctor",
   "stop-agent",

@@ -2,9 +2,9 @@
  * The image API of this node: list, pull, load, save, push and remove. Also protects images that are in use
  * from removal.
  */
-import type { ImageEvent, ImagesApi, LoadOptions } from "../../api/images.ts";
+import type { ImageEvent, ImagesApi, LoadOptions, PruneOptions } from "../../api/images.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
-import { keptImages } from "../../core/cohort/versions/pins.ts";
+import { imagesOfVersions } from "../../core/cohort/versions/pins.ts";
 import { advise } from "../../model/problems/advice-text.ts";
 import type { Advised } from "../../model/problems/advice.ts";
 import type {
@@ -214,8 +214,12 @@ export class NodeImages implements ImagesApi {
     );
   }
 
-  prune(options: { readonly all: boolean }): Promise<PruneReport> {
-    return withImageProblems(() => this.#images.prune(options));
+  prune({ all, loaded = false }: PruneOptions): Promise<PruneReport> {
+    return withImageProblems(async () => {
+      const fleet = (loaded ? await this.#loaded?.prune() : undefined) ?? { images: [], bytes: 0 };
+      const { images, bytes } = await this.#images.prune({ all });
+      return { images: [...fleet.images, ...images], bytes: fleet.bytes + bytes };
+    });
   }
 }
 
@@ -229,7 +233,9 @@ function imagesInUse(
   cohorts: ReturnType<NodeImagesPorts["cohorts"]>,
   standby: readonly string[],
 ): ImageUse {
-  const kept = new Set(cohorts.flatMap(({ state }) => (state?.status === "active" ? keptImages(state) : [])));
+  const kept = new Set(
+    cohorts.flatMap(({ state }) => (state?.status === "active" ? imagesOfVersions(state) : [])),
+  );
   const references = [...standby];
   const digests: string[] = [];
   for (const { terms, containers } of entries) {
@@ -315,7 +321,7 @@ const nextSteps: Readonly<Partial<Record<ImageErrorInfo["code"], Advised>>> = {
     next: "the download was altered between the registry and this node, and was discarded",
   },
   "plain-http": { next: "to allow plain HTTP, add the registry to plainHttpRegistries" },
-  "disk-full": advise`free some disk space, or remove unused images: ${{ kind: "prune-images" }}`,
+  "disk-full": advise`free some disk space, or remove unused images: ${{ kind: "prune-images" }}; ${{ kind: "prune-loaded-images" }} removes old builds from the fleet`,
 };
 
 const codes: Readonly<Partial<Record<ImageErrorInfo["code"], Problem["code"]>>> = {

@@ -142,7 +142,7 @@ export const storageEndpoints = [
     method: "POST",
     path: "/v1/images/prune",
     needs: "operate",
-    summary: "Delete untagged images; with all, delete every unused image",
+    summary: "Delete untagged images; with all, every unused image; with loaded, the fleet's old builds",
     takes: body(pruneSchema),
     response: json("prune"),
     handle: ({ api, given }) => api.images.prune(given),

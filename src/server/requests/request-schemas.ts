@@ -439,7 +439,7 @@ export const tagsSchema = closedObject({
   ),
 });
 export const pushSchema = closedObject({ reference: text, destination: v.exactOptional(text) });
-export const pruneSchema = closedObject({ all: v.optional(flag, false) });
+export const pruneSchema = closedObject({ all: v.optional(flag, false), loaded: v.exactOptional(flag) });
 export const replicatedVolumeQuery = closedObject({ namespace: nameSchema, volume: nameSchema });
 
 export const volumeQuery = closedObject({

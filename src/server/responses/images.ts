@@ -54,6 +54,7 @@ const loadedImages: Checked<readonly LoadedImage[]> = array(
     reference: string(),
     digest: string(),
     pinDigest: exactOptional(string()),
+    loads: exactOptional(array(strictObject({ digest: string(), loadedAtMs: count }))),
     architecture: string(),
     loadedAtMs: count,
     sizeBytes: count,

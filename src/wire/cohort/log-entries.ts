@@ -113,7 +113,12 @@ const undoChange = {
   to: v.exactOptional(countSchema),
   keepsCopies: v.exactOptional(v.literal(true)),
 };
-const configsChange = { kind: v.literal("configs"), ...confinement, copies: embeddedConfigsSchema };
+const configsChange = {
+  kind: v.literal("configs"),
+  ...confinement,
+  copies: embeddedConfigsSchema,
+  keepsLoaded: v.exactOptional(v.literal(true)),
+};
 const pauseChange = { kind: v.literal("pause"), ...confinement };
 const resumeChange = { kind: v.literal("resume"), ...confinement };
 const beginRunChange = { kind: v.literal("begin-run"), ...confinement };

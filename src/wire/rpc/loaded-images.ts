@@ -42,10 +42,10 @@ export const loadedImageMethods = {
     request: v.object({ ...image, startedMs: countSchema, isBuild: v.exactOptional(v.boolean()) }),
     response: v.object({ loaded: v.exactOptional(loadedSchema), failure: v.exactOptional(v.string()) }),
   },
-  /** Asks a node to delete its unused copies of a tag that was removed from the record. */
+  /** Asks a node to delete its unused copies of the loads of tags that are marked as removed. */
   deleteLoadedImage: {
     name: "loaded-image.delete",
-    request: v.object({ reference: textSchema }),
+    request: v.object({ reference: textSchema, otherTags: v.exactOptional(texts) }),
     response: v.object({ bytes: countSchema }),
   },
 } as const;

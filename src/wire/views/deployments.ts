@@ -189,6 +189,7 @@ function rolloutViewOf(is: ViewRules): Checked<RolloutView> {
         configNames: optional(described(texts, "The configs and secrets that this version uses.")),
         ports: optional(described(v.array(is.port), "The ports that this version publishes.")),
         pins: optional(v.array(pinOf(is))),
+        allImages: optional(described(texts, "The images of all containers, if there are several.")),
         outcome: described(
           is.word(versionOutcomes),
           "`replaced` means that another version replaced this one before it ran in all replicas.",
@@ -271,6 +272,8 @@ export function deploymentFieldsOf(is: ViewRules) {
           templateHash: text,
           declaredMs: is.count,
           images: text,
+          allImages: optional(described(texts, "The images of all containers, if there are several.")),
+          pins: optional(v.array(pinOf(is))),
           desired: is.count,
           peak: optional(
             described(

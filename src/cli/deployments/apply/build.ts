@@ -3,8 +3,9 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import type { Declared } from "../../../applying/declared.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { loadedImagesOf } from "../../../client/queries/loaded-images.ts";
+import { loadedImagesOf, loadsOfTag } from "../../../client/queries/loaded-images.ts";
 import { deploymentsIn } from "../../../model/deployment/declaration.ts";
+import { buildLoadsSince, isBehind, oldestProtocol } from "../../../model/fleet/protocol.ts";
 import { canonicalReference } from "../../../model/images/image-name.ts";
 import { taggedOf } from "../../../model/images/pin.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
@@ -37,6 +38,8 @@ export async function buildImages(
     });
   const runnable = await runnableBuilds(client, builds, context);
   const builder = await findBuilder(builderName, context);
+  const asBuild = (await supportsBuildLoads(client, context)) ? { build: true } : {};
+  const ownDigests = new Set<string>();
   const directory = makeBuildDirectory(builder);
   try {
     const archives: { readonly image: string; readonly path: string }[] = [];
@@ -50,25 +53,43 @@ export async function buildImages(
         archives.push({ image, path: await buildArchive(builder, build, { architecture, folder }, context) });
       }
     for (const [at, { image, path }] of archives.entries()) {
-      const loaded = await loadArchive(client, { path, label: image }, { name: image }, context);
+      const loaded = await loadArchive(client, { path, label: image }, { name: image, ...asBuild }, context);
       await context.console.writeError(loaded.map((one) => `loaded ${formatImage(one)}`).join(""));
       // An earlier load would warn about the architectures that are still to come.
       if (archives[at + 1]?.image !== image) await printLoadWarnings(loaded, context);
-      for (const { digest } of loaded) digests.set(canonicalReference(image), digest);
+      for (const { digest } of loaded) {
+        digests.set(canonicalReference(image), digest);
+        ownDigests.add(digest);
+      }
     }
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }
-  for (const { reference, architecture, pinDigest } of await loadedImagesOf(client)) {
+  const images = await loadedImagesOf(client);
+  for (const { reference, architecture } of images) {
     const build = runnable.find(({ image }) => canonicalReference(image) === canonicalReference(reference));
-    if (build === undefined || pinDigest === undefined) continue;
-    digests.set(canonicalReference(reference), pinDigest);
+    // The newest load selects the images of all architectures, but it may belong to a concurrent apply.
+    const load = loadsOfTag(images, reference).find(({ digest }) => ownDigests.has(digest));
+    if (build === undefined || load === undefined) continue;
+    digests.set(canonicalReference(reference), load.digest);
     if (!build.architectures.includes(architecture))
       await context.console.writeError(
         `warning: ${architecture} machines run an earlier build of ${build.image} until you build it for linux/${architecture}\n`,
       );
   }
   return digests;
+}
+
+/** Returns whether all machines tell a build from an `image load`, and warns if they do not. */
+async function supportsBuildLoads(client: MusterClient, { console }: CliContext): Promise<boolean> {
+  const behind = (await client.nodes({})).filter(
+    ({ status, protocol = oldestProtocol }) => status !== "left" && isBehind(protocol, buildLoadsSince),
+  );
+  if (behind.length > 0)
+    await console.writeError(
+      `warning: until you upgrade ${behind.map(({ name }) => name).join(", ")}, other deployments of the same image take this build at their next restart\n`,
+    );
+  return behind.length === 0;
 }
 
 /** Drops the platforms that no running machine has, because such a machine must load the image. */

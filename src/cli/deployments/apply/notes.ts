@@ -74,6 +74,8 @@ export function formatNote(key: Key, note: Note): string {
       return `${note.image} now points to another image (${note.after}, not ${note.before}); use --pull always to deploy it`;
     case "image-loaded":
       return `another image was loaded as ${note.image} (${note.after}, not ${note.before}); use muster restart to deploy it`;
+    case "load-skipped":
+      return `${note.image} stays at ${note.before}, because its last load (${note.after}) was rolled back; use muster restart --pull always to deploy that load`;
     case "tag-not-known":
       return `cannot check which image ${note.image} points to: ${note.reason}`;
   }

@@ -5,7 +5,7 @@
 import { causeText, type Cause, type CauseFields, adviceCause } from "../../../model/causes/cause.ts";
 import { advise, briefly } from "../../../model/problems/advice-text.ts";
 import { ok, refused } from "../../../model/outcome.ts";
-import type { Pin } from "../../../model/images/pin.ts";
+import { loadedPins, type Pin } from "../../../model/images/pin.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentName, replicasMax, type DeploymentSpec } from "../../../model/deployment/spec.ts";
@@ -132,7 +132,7 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
       ...change,
       keepsVersion: true,
     });
-  if (change.kind === "configs") return applyConfigs(draft, change.copies);
+  if (change.kind === "configs") return applyConfigs(draft, change.copies, change.keepsLoaded === true);
   if (change.kind === "undo") return undo(draft, change);
   if (change.kind === "pause") return receipt(draft, pause(draft));
   if (change.kind === "resume") return receipt(draft, resume(draft));
@@ -216,7 +216,11 @@ function applyStore(draft: Draft, change: StoreChange): RequestOutcome {
  * Applies new config versions. If replicas must be replaced, this works like a restart: the spec stays the
  * same and gets a new hash.
  */
-function applyConfigs(draft: Draft, configs: readonly EmbeddedConfig[]): RequestOutcome {
+function applyConfigs(
+  draft: Draft,
+  configs: readonly EmbeddedConfig[],
+  keepsLoaded: boolean,
+): RequestOutcome {
   const hadDeclined = hasDeclined(draft.spec.template);
   const update = takeConfigs(draft, configs);
   // The stored configs again match those that the deployment runs with, so clear the failed-rollout status.
@@ -229,6 +233,7 @@ function applyConfigs(draft: Draft, configs: readonly EmbeddedConfig[]): Request
   const templateHash = restartedHash(draft.templateHash, draft.specVersion + 1);
   return applyPinned(draft, update.spec, templateHash, {
     keepsVersion: true,
+    pins: keepsLoaded ? loadedPins(draft.pins.get(draft.templateHash)) : [],
     describe: (fields) => causeText("new-config", { ...fields, configs: update.configs }),
   });
 }

@@ -107,9 +107,9 @@ type RequestedChange =
   | { readonly kind: "undo"; readonly to?: number; readonly keepsCopies?: true }
   /**
    * The latest config versions. The deployment adopts each version that is newer than the one in its spec.
-   * Logged only if the spec uses configs.
+   * Logged only if the spec uses configs. With `keepsLoaded`, a new version keeps the pins of loaded images.
    */
-  | { readonly kind: "configs"; readonly copies: readonly EmbeddedConfig[] }
+  | { readonly kind: "configs"; readonly copies: readonly EmbeddedConfig[]; readonly keepsLoaded?: true }
   /** Pauses the rolling update until `resume`. */
   | { readonly kind: "pause" }
   | { readonly kind: "resume" }

@@ -4,6 +4,8 @@
  * as before.
  */
 import { numberInHash } from "../../../model/deployment/spec-version.ts";
+import { buildLoadsSince } from "../../../model/fleet/protocol.ts";
+import { outdatedNodeNames, type KnownFleet } from "../fleet.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import type { RequestStamp, UserChange } from "./commands.ts";
 import { withoutRotation } from "../lineages/rotated-configs.ts";
@@ -17,6 +19,7 @@ const hashingKinds: ReadonlySet<UserChange["kind"]> = new Set(["configs", "decla
 export function asLogged(
   change: UserChange,
   state: CohortState | undefined,
+  fleet?: KnownFleet,
 ): UserChange & Pick<RequestStamp, "checksEnds" | "skipsUsedNumbers"> {
   const hasUnknownEnds = state?.promises.values().some(hasUnknownEnd) === true;
   const mayReuseNumber =
@@ -32,6 +35,12 @@ export function asLogged(
     const met = { ...withoutRotation(change, state), ...flags, ...slots };
     return met.declared !== undefined ? { ...met, comparesSettings: true } : met;
   }
+  if (
+    change.kind === "configs" &&
+    fleet !== undefined &&
+    outdatedNodeNames(fleet, buildLoadsSince).length === 0
+  )
+    return { ...change, ...flags, keepsLoaded: true };
   if (change.kind === "undo") return { ...change, ...flags, keepsCopies: true };
   if (change.kind !== "scale" && change.kind !== "declare") return { ...change, ...flags };
   const replicas = change.kind === "scale" ? change.replicas : change.spec.replicas;

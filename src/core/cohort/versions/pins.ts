@@ -8,6 +8,7 @@ import { defined } from "../../../model/assert.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import {
   distinctPins,
+  isTag,
   pinFor,
   pinnedReference,
   shortDigest,
@@ -17,6 +18,7 @@ import {
 } from "../../../model/images/pin.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { awardedHash, restartedHash, strayHash } from "../../../model/deployment/spec-version.ts";
+import { imagesOf } from "../../../model/deployment/template.ts";
 import { isScheduledJob } from "../../../model/deployment/workload.ts";
 import { note, type Draft } from "../log/draft.ts";
 import type { CohortState } from "../state.ts";
@@ -106,6 +108,13 @@ export function pinsOfAward(
 ): readonly Pin[] {
   const unpinned = isScheduledJob(spec) ? tagsToResolve(template, true) : [];
   return (pins.get(templateHash) ?? []).filter(({ image }) => !unpinned.includes(image));
+}
+
+/** Returns the images of the current version, the former versions and a held update, as `NAME@DIGEST`. */
+export function imagesOfVersions({ spec, rollout, pins, heldUpdate }: CohortState): readonly string[] {
+  const versions = [spec, heldUpdate?.spec ?? spec, ...(rollout?.former ?? [])];
+  const named = versions.flatMap(({ template }) => imagesOf(template)).filter((image) => !isTag(image));
+  return [...new Set([...named, ...[...pins.values(), heldUpdate?.pins ?? []].flat().map(pinnedReference)])];
 }
 
 /** Returns the image references of all versions except `exceptHash`. Nodes that have these images keep them. */

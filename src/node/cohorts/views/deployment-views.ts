@@ -37,6 +37,7 @@ import { usesLeases } from "../../../core/cohort/leader/leases.ts";
 import { heldFor, waitingUpdate } from "../../../core/cohort/versions/held-update.ts";
 import {
   formatImages,
+  imagesOf,
   keepsData,
   portsOf,
   requestOf,
@@ -269,6 +270,7 @@ function heldUpdateField(state: CohortState): Pick<DeploymentView, "heldUpdate">
     ...((spec.scale ?? spec.job) === undefined ? {} : { peak: demandOf({ ...spec, replicas: 1 }).replicas }),
     limits: limitsWithVolumes(spec),
     ...usesOf(spec.template),
+    ...pinsField(update.pins),
   };
   return { heldUpdate: { templateHash, declaredMs, ...about, awaits: heldFor(state), reasons } };
 }
@@ -348,9 +350,13 @@ function rolloutView(state: CohortState): RolloutView {
   };
 }
 
-function usesOf(template: ReplicaTemplate): Pick<FormerVersionView, "machineAccess" | "configNames"> {
+function usesOf(
+  template: ReplicaTemplate,
+): Pick<FormerVersionView, "allImages" | "machineAccess" | "configNames"> {
   const [machineAccess, configNames] = [machineAccessOf(template), configNamesOf(template)];
+  const allImages = imagesOf(template);
   return {
+    ...(allImages.length > 1 ? { allImages } : {}),
     ...(machineAccess.length === 0 ? {} : { machineAccess }),
     ...(configNames.length === 0 ? {} : { configNames }),
   };

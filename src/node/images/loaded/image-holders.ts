@@ -1,5 +1,7 @@
 /** Keeps each loaded image on `imageHolderCount` nodes, and replaces a holder that drains, leaves or dies. */
 import type { Members } from "../../../core/cohort/messages.ts";
+import type { CohortState } from "../../../core/cohort/state.ts";
+import { imagesOfVersions } from "../../../core/cohort/versions/pins.ts";
 import { compareText } from "../../../core/directory/kinds/kind.ts";
 import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
 import { errorMessage } from "../../../model/error-message.ts";
@@ -7,7 +9,7 @@ import { policyRefusal, type NodePolicy } from "../../../model/fleet/node-policy
 import type { NodeId } from "../../../model/ids.ts";
 import { pulledName, splitVersion } from "../../../model/images/image-name.ts";
 import { imageHolderCount } from "../../../model/images/loaded-image.ts";
-import type { Pin } from "../../../model/images/pin.ts";
+import { pinnedReference } from "../../../model/images/pin.ts";
 import { pause, type Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
@@ -19,8 +21,8 @@ export interface ImageHoldersPorts extends LoadResolverPorts {
   readonly resolver: LoadResolver;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Returns the pins of the desired versions of the deployments whose cohorts this node is in. */
-  readonly desiredPins: () => readonly Pin[];
+  /** Returns the states of the active deployments whose cohorts this node is in. */
+  readonly cohortStates: () => readonly CohortState[];
 }
 
 export interface CopyOptions {
@@ -101,10 +103,10 @@ export class ImageHolders {
     this.#cancel?.();
   }
 
-  /** Returns the current images of which this node is a holder. */
+  /** Returns the images of which this node is a holder. */
   held(): readonly LoadEntry[] {
     const { record, peers } = this.#ports;
-    return record.index.current().filter(({ holders }) => holders.includes(peers.self));
+    return record.index.held().filter(({ holders }) => holders.includes(peers.self));
   }
 
   /** Copies an image that this node has to other nodes until there are enough holders, and records them. */
@@ -164,18 +166,21 @@ export class ImageHolders {
   }
 
   async #check(): Promise<void> {
-    const { record, resolver, desiredPins, fleet } = this.#ports;
+    const { record, resolver, cohortStates, fleet } = this.#ports;
     if (!record.hasCaughtUp) return;
     for (const entry of record.takeForgotten()) await this.#deleteUnused(entry);
     const { alive } = fleet();
-    for (const entry of record.index.current()) await this.#attempt(entry, () => this.#repair(entry, alive));
-    // Holders keep only a tag's current image. A cohort keeps an older image that its deployment still needs.
-    for (const { image, digest, origin } of desiredPins()) {
-      const pinned = origin === "node" ? record.index.pinned(image, digest) : undefined;
-      const entry = pinned && resolver.ownVariant(pinned);
-      if (entry !== undefined && !record.index.isCurrent(entry) && this.refusal(entry) === undefined)
-        await this.#attempt(entry, () => resolver.ensure(entry, this.#closing.signal));
-    }
+    for (const entry of record.index.held()) await this.#attempt(entry, () => this.#repair(entry, alive));
+    // Holders keep only a tag's newest images. A cohort keeps the older images of its deployment's versions.
+    for (const state of cohortStates())
+      for (const reference of imagesOfVersions(state)) {
+        const [pinned] = record.index.loadsOf(reference);
+        const entry = pinned && resolver.ownVariant(pinned);
+        if (entry === undefined || record.index.isCurrent(entry) || this.refusal(entry) !== undefined)
+          continue;
+        if (!entry.isRemoved || state.pins.get(state.templateHash)?.map(pinnedReference).includes(reference))
+          await this.#attempt(entry, () => resolver.ensure(entry, this.#closing.signal));
+      }
   }
 
   async #deleteUnused(entry: LoadEntry): Promise<void> {

@@ -6,7 +6,7 @@ function entry(version: number, reference: string, more: Partial<LoadEntry> = {}
   const fixed = {
     architecture: "amd64",
     sizeBytes: 1,
-    loadedAtMs: 0,
+    loadedAtMs: 1,
     isRemoved: false,
     holders: [],
     revision: 0,

@@ -2,6 +2,7 @@
 import { compareText } from "../../../core/directory/kinds/kind.ts";
 import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
 import { canonicalReference } from "../../../model/images/image-name.ts";
+import { isBuild } from "../../../model/images/load-choice.ts";
 import { wasmArchitecture } from "../../../model/images/loaded-image.ts";
 import { pinnedReference } from "../../../model/images/pin.ts";
 
@@ -34,14 +35,29 @@ export class LoadIndex {
     return this.#byTag.get(key) ?? this.#byDigest.get(key) ?? [];
   }
 
-  /** Returns the last load of a tag for each architecture, newest first. */
-  currentOf(tag: string): readonly LoadEntry[] {
+  /** Returns the last load of a tag for each architecture, newest first, among the loads that `counts` accepts. */
+  currentOf(tag: string, counts: (entry: LoadEntry) => boolean = () => true): readonly LoadEntry[] {
     const current: LoadEntry[] = [];
-    for (const entry of this.#byTag.get(canonicalReference(tag)) ?? []) {
+    for (const entry of this.#byTag.get(canonicalReference(tag))?.filter(counts) ?? []) {
       if (entry.isRemoved) break;
       if (!current.some((newer) => runsOn(newer, entry.architecture))) current.push(entry);
     }
     return current;
+  }
+
+  /** Returns the loads that holders keep: the current ones, and the last `image load`, which a restart may take. */
+  heldOf(tag: string): readonly LoadEntry[] {
+    return [...new Set([...this.currentOf(tag), ...this.currentOf(tag, (entry) => !isBuild(entry))])];
+  }
+
+  held(): readonly LoadEntry[] {
+    return [...this.#byTag.keys()].flatMap((tag) => this.heldOf(tag));
+  }
+
+  /** Returns a tag's loads back to its oldest current one. Marking one as removed would hide a current load. */
+  sinceCurrent(tag: string): readonly LoadEntry[] {
+    const oldest = this.currentOf(tag).at(-1)?.version ?? Infinity;
+    return this.loadsOf(tag).filter(({ version }) => version >= oldest);
   }
 
   current(): readonly LoadEntry[] {
@@ -58,14 +74,16 @@ export class LoadIndex {
 
   /**
    * Returns the image that an architecture runs for a pinned load: the one that was current at the time of
-   * that load, or else the first later one.
+   * that load, or else the first later `image load`.
    */
   variantOf(pinned: LoadEntry, architecture: string): LoadEntry | undefined {
     if (runsOn(pinned, architecture)) return pinned;
     const fitting = this.loadsOf(pinned.reference).filter(
       (entry) => runsOn(entry, architecture) && (pinned.isRemoved || !entry.isRemoved),
     );
-    return fitting.find(({ version }) => version <= pinned.version) ?? fitting.at(-1);
+    return (
+      fitting.find(({ version }) => version <= pinned.version) ?? fitting.findLast((entry) => !isBuild(entry))
+    );
   }
 
   /**

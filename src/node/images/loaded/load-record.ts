@@ -13,6 +13,7 @@ import { FleetRecord, type FleetRecordPorts } from "../../fleet/directory/fleet-
 import type { Membership } from "../../fleet/membership/membership.ts";
 import { PersistedRecord } from "../../turn/persisted-record.ts";
 import { digestReference, LoadIndex, loadsMax } from "./load-index.ts";
+import { neededLoads } from "./load-use.ts";
 
 export interface LoadRecordPorts extends FleetRecordPorts {
   readonly membership: Membership;
@@ -89,8 +90,8 @@ export class LoadRecord {
   }
 
   /**
-   * Points the tag to an image that this node has. `pinned` returns the images that deployments need, as
-   * `NAME@DIGEST`, and rejects if they are unknown.
+   * Points the tag to an image that this node has. `pinned` returns the images that deployments need,
+   * and rejects if they are unknown.
    */
   async add(load: Load, isBuild: boolean, pinned: () => Promise<readonly string[]>): Promise<LoadEntry> {
     await this.#record.read();
@@ -110,8 +111,8 @@ export class LoadRecord {
     });
   }
 
-  async remove(tag: string): Promise<void> {
-    await this.#write(this.#index.loadsOf(tag).map((entry) => ({ ...entry, isRemoved: true })));
+  async remove(loads: readonly LoadEntry[]): Promise<void> {
+    await this.#write(loads.map((entry) => ({ ...entry, isRemoved: true })));
   }
 
   async setHolders({ slot, version }: LoadEntry, holders: readonly NodeId[]): Promise<void> {
@@ -154,7 +155,7 @@ export class LoadRecord {
     if (this.#index.obsolete(load).length === 0) return undefined;
     try {
       const references = await pinned();
-      const needed = this.#index.neededBy(references);
+      const needed = neededLoads(this.#index, references);
       return this.#index.obsolete(load).find((entry) => !needed.has(entry))?.slot;
     } catch (error) {
       if (error instanceof ProblemError && this.#index.entries.length < loadsMax) return undefined;

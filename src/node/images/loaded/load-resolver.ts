@@ -1,6 +1,8 @@
 /** Resolves tags and pins to the images that were loaded for the fleet, and fetches those from other nodes. */
 import type { Members } from "../../../core/cohort/messages.ts";
 import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
+import { buildLoadsSince } from "../../../model/fleet/protocol.ts";
+import { isBuild } from "../../../model/images/load-choice.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Image } from "../../../model/images/image.ts";
 import { isTag, shortDigest, type Pin } from "../../../model/images/pin.ts";
@@ -11,6 +13,7 @@ import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { digestReference, runsOn } from "./load-index.ts";
 import type { LoadRecord } from "./load-record.ts";
+import { throwWithPruneHint } from "./load-use.ts";
 
 export interface LoadResolverPorts {
   readonly record: LoadRecord;
@@ -44,14 +47,17 @@ export class LoadResolver {
     });
   }
 
-  /** Returns the pin of a loaded tag, and the time of its last load. */
-  async lastLoadOf(image: string): Promise<{ readonly pin: Pin; readonly loadedAtMs: number } | undefined> {
+  /** Returns the loads of a tag or of `NAME@DIGEST`, newest first. */
+  async loadsOf(reference: string): Promise<readonly LoadEntry[]> {
+    await this.#ports.record.catchUp();
+    return this.knownLoadsOf(reference);
+  }
+
+  /** Like `loadsOf`, without synchronizing the record. */
+  knownLoadsOf(reference: string): readonly LoadEntry[] {
     const { record } = this.#ports;
-    await record.catchUp();
-    const entry = this.#newest(image);
-    if (entry === undefined) return undefined;
-    const loadedAtMs = Math.max(...record.index.currentOf(image).map((one) => one.loadedAtMs));
-    return { pin: { image, digest: entry.digest, origin: "node" }, loadedAtMs };
+    const loads = record.isOverridden(reference) ? [] : record.index.loadsOf(reference);
+    return loads[0]?.isRemoved === false ? loads.filter(({ isRemoved }) => !isRemoved) : [];
   }
 
   /** Returns the load that a reference with this pin means, or undefined if the image has another source. */
@@ -60,7 +66,7 @@ export class LoadResolver {
     if (pin === undefined) {
       if (!isTag(reference) && (await images.find(reference)) !== undefined) return undefined;
       await record.catchUp();
-      return this.#newest(reference);
+      return this.#unpinned(reference);
     }
     if (pin.origin !== "node") return undefined;
     const known = record.index.pinned(reference, pin.digest);
@@ -69,13 +75,19 @@ export class LoadResolver {
       return undefined;
     // The award may have arrived before the entry.
     await record.read();
-    return record.index.pinned(reference, pin.digest) ?? this.#newest(reference);
+    return record.index.pinned(reference, pin.digest) ?? this.#unpinned(reference);
   }
 
   /** Returns whether a local image has its tag only from a load that the fleet has since removed. */
   isRemoved({ image, digest }: Pick<Pin, "image" | "digest">): boolean {
     const { record } = this.#ports;
     return record.index.pinned(image, digest)?.isRemoved === true && !record.isOverridden(image);
+  }
+
+  /** Returns whether a local image has its tag only from a build, which a replica may run only by a pin. */
+  needsPin({ image, digest }: Pick<Pin, "image" | "digest">): boolean {
+    const loads = this.knownLoadsOf(image).filter((load) => load.digest === digest);
+    return loads.length > 0 && loads.every((load) => this.#needsPin(load));
   }
 
   /** Returns the image that this node runs for a load, if the tag was loaded for its architecture. */
@@ -105,12 +117,14 @@ export class LoadResolver {
   fetch(entry: LoadEntry, nodes: readonly NodeId[], signal: AbortSignal): Promise<Image> {
     const { images, record } = this.#ports;
     const isTagged = record.index.isCurrent(entry) && !record.isOverridden(entry.reference);
-    return images.ensure(entry.reference, { signal, digest: entry.digest, from: { nodes, isTagged } });
+    return images
+      .ensure(entry.reference, { signal, digest: entry.digest, from: { nodes, isTagged } })
+      .catch(throwWithPruneHint);
   }
 
   /** Points this node's tag to the fleet's image, if the tag is loaded. Rejects with ImageError. */
   async updateTag(reference: string, signal: AbortSignal): Promise<void> {
-    const load = await this.resolve(reference);
+    const load = await this.#newest(reference);
     const entry = load && this.ownVariant(load);
     if (entry === undefined) return;
     await this.ensure(entry, signal);
@@ -119,7 +133,7 @@ export class LoadResolver {
 
   /** Returns a loaded image's `EXPOSE` ports without fetching the image. Rejects with ImageError. */
   async exposedPorts(reference: string): Promise<readonly string[] | undefined> {
-    const entry = await this.resolve(reference);
+    const entry = await this.#newest(reference);
     if (entry === undefined) return undefined;
     const [holder] = await this.#query(entry, this.#liveHolders(entry));
     return (holder ?? (await this.#search(entry))[0])?.exposedPorts;
@@ -134,11 +148,17 @@ export class LoadResolver {
     return [...new Set([...holders, ...others])].slice(0, findBatch);
   }
 
-  #newest(reference: string): LoadEntry | undefined {
-    const { record } = this.#ports;
-    if (record.isOverridden(reference)) return undefined;
-    const [entry] = record.index.loadsOf(reference);
-    return entry?.isRemoved === false ? entry : undefined;
+  async #newest(reference: string): Promise<LoadEntry | undefined> {
+    return isTag(reference) ? (await this.loadsOf(reference))[0] : this.resolve(reference);
+  }
+
+  #unpinned(reference: string): LoadEntry | undefined {
+    return this.knownLoadsOf(reference).find((load) => !isTag(reference) || !this.#needsPin(load));
+  }
+
+  /** In a fleet with a 0.3.0 node, a new config drops a version's pins, and the tag must still find the build. */
+  #needsPin(load: LoadEntry): boolean {
+    return isBuild(load) && this.#ports.discovery.behind(buildLoadsSince).length === 0;
   }
 
   #liveHolders({ holders }: Pick<LoadEntry, "holders">): readonly NodeId[] {

@@ -1,7 +1,11 @@
 /** The fleet-wide part of the image requests: publishing, listing and removing loaded images. */
 import type { LoadOptions } from "../../../api/images.ts";
 import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
-import { allKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
+import {
+  allKnown,
+  unknownProblem,
+  type ListedDeployment,
+} from "../../../model/deployment/listed-deployment.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { imagesOf } from "../../../model/deployment/template.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -11,7 +15,9 @@ import {
   type ImageDistribution,
   type LoadedImage,
 } from "../../../model/images/loaded-image.ts";
-import { isTag, pinFor, pinnedReference } from "../../../model/images/pin.ts";
+import { isBuild } from "../../../model/images/load-choice.ts";
+import type { DeploymentView } from "../../../model/views.ts";
+import { isTag, loadedPins, pinFor, pinnedReference } from "../../../model/images/pin.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { pause } from "../../../ports/clock.ts";
@@ -23,6 +29,7 @@ import { LoadForwarding } from "./load-forwarding.ts";
 import { digestReference, runsOn } from "./load-index.ts";
 import { LoadRecord, type LoadRecordPorts } from "./load-record.ts";
 import { LoadResolver } from "./load-resolver.ts";
+import { desiredImages, historyImages, neededLoads, prunableLoads } from "./load-use.ts";
 import { locateAll } from "../../fleet/listings.ts";
 
 export type LoadedImagesPorts = Omit<LoadRecordPorts, "recordChanged"> &
@@ -60,8 +67,8 @@ export class LoadedImages {
       publish: (image, build, signal) => this.publish(image, { build }, signal),
     });
     ports.discovery.serve(methods.deleteLoadedImage, ({ bytes }) => bytes > 0);
-    ports.peers.handle(methods.deleteLoadedImage, async (_from, { reference }) => ({
-      bytes: await this.#deleteCopies(reference),
+    ports.peers.handle(methods.deleteLoadedImage, async (_from, { reference, otherTags = [] }) => ({
+      bytes: await this.#deleteCopies([reference, ...otherTags]),
     }));
   }
 
@@ -116,28 +123,31 @@ export class LoadedImages {
     const ids = index.current().flatMap(({ holders }) => holders);
     const { rows } = await locateAll(this.#ports.discovery, ids);
     const alive = rows.filter(({ status }) => status === "alive");
-    return index.current().map(({ reference, digest, architecture, sizeBytes, loadedAtMs, holders }) => ({
-      reference,
-      digest,
-      architecture,
-      sizeBytes,
-      loadedAtMs,
-      ...(this.record.isOverridden(reference)
-        ? {}
-        : { pinDigest: index.currentOf(reference)[0]?.digest ?? digest }),
-      nodes: alive.flatMap(({ id, name }) => (holders.includes(id) ? [name] : [])).toSorted(),
-    }));
+    return index.current().map((entry) => {
+      const { reference, digest, architecture, sizeBytes, holders } = entry;
+      const loads = this.resolver.knownLoadsOf(reference);
+      return {
+        reference,
+        digest,
+        architecture,
+        sizeBytes,
+        loadedAtMs: isBuild(entry) ? entry.version : entry.loadedAtMs,
+        ...(loads[0] === undefined || isBuild(loads[0]) ? {} : { pinDigest: loads[0].digest }),
+        loads: loads.map((load) => ({ digest: load.digest, loadedAtMs: load.loadedAtMs })),
+        nodes: alive.flatMap(({ id, name }) => (holders.includes(id) ? [name] : [])).toSorted(),
+      };
+    });
   }
 
   /** Makes the tag refer to its registry again. Versions that have pinned the loaded image keep it. */
   async withdraw(tag: string): Promise<void> {
     await this.record.read();
-    if (this.record.index.currentOf(tag).length > 0) await this.record.remove(tag);
+    if (this.record.index.currentOf(tag).length > 0) await this.record.remove(this.record.index.loadsOf(tag));
   }
 
-  /** Removes a loaded tag and its copies from the fleet. Returns undefined if the tag is not loaded. */
+  /** Removes a loaded tag, or a replaced load by its digest, from the fleet. Returns undefined for other images. */
   async remove(reference: string): Promise<PruneReport | undefined> {
-    const { discovery, images } = this.#ports;
+    const { images } = this.#ports;
     await this.record.read();
     if (this.record.isOverridden(reference)) {
       const report = (await images.find(reference)) && (await images.remove(reference));
@@ -145,6 +155,8 @@ export class LoadedImages {
       if (report !== undefined) return report;
     }
     if (this.record.index.currentOf(reference).length === 0) {
+      const replaced = await this.#unusedReplaced(reference);
+      if (replaced.length > 0) return { images: [reference], bytes: await this.#removeLoads(replaced) };
       this.#refuseHeld(reference);
       // A script may remove the tag on each machine in turn, and its first command has deleted all copies.
       const wasLoaded = this.record.index.loadsOf(reference)[0]?.isRemoved === true;
@@ -156,16 +168,24 @@ export class LoadedImages {
     const isPulled =
       local !== undefined && (await images.pinOf(reference, local.digest))?.origin === "registry";
     const pulledBytes = isPulled ? (await images.remove(reference)).bytes : 0;
-    await this.record.remove(reference);
-    const selection = { statuses: ["alive"], timeoutMs: deleteTimeoutMs } as const;
-    const { rows } = await discovery.query(methods.deleteLoadedImage, { reference }, selection);
-    return {
-      images: [reference],
-      bytes: rows.reduce((sum, { response }) => sum + response.bytes, pulledBytes),
-    };
+    const bytes = await this.#removeLoads(this.record.index.loadsOf(reference));
+    return { images: [reference], bytes: bytes + pulledBytes };
   }
 
-  /** Adds the images that this node holds for the fleet, and those that it runs for pins of other architectures. */
+  /** Removes the loads that no version of a deployment needs from the fleet. */
+  async prune(): Promise<PruneReport> {
+    await this.record.read();
+    const views = await this.#views("Muster cannot determine which loaded images it needs");
+    const { index } = this.record;
+    const loads = prunableLoads(index, views, this.#ports.clock.wallMs());
+    const names = loads.map((load) => (index.isCurrent(load) ? load.reference : digestReference(load)));
+    return { images: [...new Set(names)], bytes: await this.#removeLoads(loads) };
+  }
+
+  /**
+   * Adds the images that this node holds for the fleet, and those that it runs for pins of other architectures.
+   * A replaced load that a rollback needs has no holders and no registry, so even a full disk keeps it.
+   */
   protect(use: ImageUse): ImageUse {
     const withVariants = (references: Iterable<string>): readonly string[] =>
       [...references].flatMap((reference) => {
@@ -173,8 +193,13 @@ export class LoadedImages {
         const own = load && this.resolver.ownVariant(load);
         return own === undefined || own === load ? [reference] : [reference, digestReference(own)];
       });
-    const references = [...withVariants(use.references), ...this.holders.held().map(digestReference)];
-    return { ...use, references, kept: withVariants(use.kept ?? []) };
+    const { index } = this.record;
+    const kept = withVariants(use.kept ?? []);
+    const replaced = kept.filter((one) =>
+      index.loadsOf(one).some((load) => !load.isRemoved && !index.isCurrent(load)),
+    );
+    const held = this.holders.held().map(digestReference);
+    return { ...use, references: [...withVariants(use.references), ...held, ...replaced], kept };
   }
 
   /**
@@ -229,16 +254,26 @@ export class LoadedImages {
     });
   }
 
-  /** Returns the images that the current and retained versions of all deployments name by digest. */
+  /** Returns all deployments. Rejects unless each leader responds, because another member's state may be old. */
+  async #views(consequence: string): Promise<readonly DeploymentView[]> {
+    const views = allKnown(await this.#ports.deployments(), consequence);
+    const stale = views.find(({ freshness }) => freshness.source !== "steward");
+    if (stale !== undefined) throw new ProblemError(unknownProblem(stale, consequence));
+    return views;
+  }
+
   async #pinnedImages(): Promise<readonly string[]> {
-    const views = allKnown(
-      await this.#ports.deployments(),
-      "Muster cannot determine which old load to forget",
-    );
-    return views.flatMap((view) => [
-      ...imagesOf(view.spec.template).filter((image) => !isTag(image)),
-      ...[view, ...(view.rollout?.former ?? [])].flatMap(({ pins = [] }) => pins.map(pinnedReference)),
-    ]);
+    return (await this.#views("Muster cannot determine which old load to forget")).flatMap(historyImages);
+  }
+
+  /** Returns the loads of `NAME@DIGEST` if they are replaced, and at most a rollback needs them. */
+  async #unusedReplaced(reference: string): Promise<readonly LoadEntry[]> {
+    const { index } = this.record;
+    const loads = isTag(reference) ? [] : this.resolver.knownLoadsOf(reference);
+    if (loads.length === 0 || loads.some((one) => index.sinceCurrent(one.reference).includes(one))) return [];
+    const views = await this.#views(`Muster cannot determine whether it needs ${reference}`);
+    const needed = neededLoads(index, views.flatMap(desiredImages));
+    return loads.some((one) => needed.has(one)) ? [] : loads;
   }
 
   async #refuseUsed(tag: string): Promise<void> {
@@ -248,8 +283,8 @@ export class LoadedImages {
     );
     const { index } = this.record;
     const loads = new Set(index.loadsOf(tag));
-    const users = views.filter(({ spec, pins }) =>
-      imagesOf(spec.template).some(
+    const users = views.filter(({ spec, pins, heldUpdate }) =>
+      [...imagesOf(spec.template), ...loadedPins(heldUpdate?.pins).map(pinnedReference)].some(
         (image) =>
           pinFor(pins, image)?.origin !== "registry" && index.loadsOf(image).some((one) => loads.has(one)),
       ),
@@ -262,14 +297,35 @@ export class LoadedImages {
     });
   }
 
-  /** Deletes this node's unused images of a removed tag, and returns the number of bytes freed. */
-  async #deleteCopies(tag: string): Promise<number> {
+  /** Marks loads as removed, deletes their copies on the reachable nodes, and returns the bytes freed. */
+  async #removeLoads(loads: readonly LoadEntry[]): Promise<number> {
+    const [reference, ...otherTags] = new Set(loads.map((load) => load.reference));
+    if (reference === undefined) return 0;
+    // On a full disk, the record can be stored only after the images are gone.
+    const isStored = await this.record.remove(loads).then(
+      () => true,
+      () => false,
+    );
+    const ownBytes = await this.#deleteCopies([reference, ...otherTags]);
+    if (!isStored) await this.record.remove(loads);
+    const selection = { statuses: ["alive"], timeoutMs: deleteTimeoutMs } as const;
+    const { rows } = await this.#ports.discovery.query(
+      methods.deleteLoadedImage,
+      { reference, otherTags },
+      selection,
+    );
+    return rows.reduce((sum, { response }) => sum + response.bytes, ownBytes);
+  }
+
+  /** Deletes this node's unused images of the tags' removed loads, and returns the number of bytes freed. */
+  async #deleteCopies(tags: readonly string[]): Promise<number> {
     const { images } = this.#ports;
-    const loads = new Set(this.record.index.loadsOf(tag));
+    const { index } = this.record;
+    const loads = new Set(tags.flatMap((tag) => index.loadsOf(tag)));
     let bytes = 0;
     for (const { reference, digest } of await images.list()) {
-      const isOfTag = this.record.index.loadsOf(reference).some((entry) => loads.has(entry));
-      if (!isOfTag || !this.resolver.isRemoved({ image: tag, digest })) continue;
+      const tag = index.loadsOf(reference).find((entry) => loads.has(entry))?.reference;
+      if (tag === undefined || !this.resolver.isRemoved({ image: tag, digest })) continue;
       try {
         bytes += (await images.remove(reference)).bytes;
       } catch (error) {

@@ -13,6 +13,7 @@ import { needsImages } from "../../../model/deployment/template.ts";
 import { ImageError, type ImageErrorInfo, type ImageStore } from "../../../ports/image-store.ts";
 import { digestReference } from "../../images/loaded/load-index.ts";
 import type { LoadResolver } from "../../images/loaded/load-resolver.ts";
+import { throwWithPruneHint } from "../../images/loaded/load-use.ts";
 
 type Wanted = Pick<ContainerTemplate, "image" | "pull">;
 
@@ -59,7 +60,7 @@ export async function ensurePinned(
 ): Promise<PinnedImage> {
   if (asksRegistry(wanted, pin))
     return pullPinned(sources, wanted, pin, signal).catch(async (error: unknown) => {
-      if (!(error instanceof ImageError && unavailableCodes.has(error.info.code))) throw error;
+      if (!(error instanceof ImageError && unavailableCodes.has(error.info.code))) throwWithPruneHint(error);
       const loaded = await ensureLoaded(sources, wanted, pin, signal);
       if (loaded === undefined) throw error;
       return loaded;
@@ -67,7 +68,7 @@ export async function ensurePinned(
   return (
     (await ensureLoaded(sources, wanted, pin, signal)) ??
     (await findPinned(sources, wanted, pin)) ??
-    (await pullPinned(sources, wanted, pin, signal))
+    (await pullPinned(sources, wanted, pin, signal).catch(throwWithPruneHint))
   );
 }
 
@@ -134,11 +135,14 @@ async function pullPinned(
       if (pin.origin === "registry") throw pinnedImageGoneError(pin, error);
     }
   }
-  // `findPinned` has rejected a local image of that name if the image is left over from a removed load.
+  // `findPinned` has rejected a local image of that name if the image comes from a build or a removed load.
   const isLeftOver =
     (await images.find(reference)) !== undefined && (await findNamed(sources, wanted)) === undefined;
   if (isLeftOver && pull === "never")
-    throw new ImageError(`the loaded image ${reference} was removed`, { code: "not-here", reference });
+    throw new ImageError(`the loaded image ${reference} was removed, or was built for other deployments`, {
+      code: "not-here",
+      reference,
+    });
   return withPin(
     images,
     wanted,
@@ -164,15 +168,16 @@ export async function withPins(images: ImageStore, record: PromiseTableRecord): 
   return { ...record, containers: await Promise.all(entries) };
 }
 
-/** Returns the local image that has the wanted name, unless it comes from a load that was removed. */
+/** Returns the local image that has the wanted name, unless it comes from a build or a removed load. */
 export async function findNamed(
   { images, loads }: ImageSources,
   wanted: Wanted,
 ): Promise<PinnedImage | undefined> {
   const image = await images.find(wanted.image);
   if (image === undefined) return undefined;
-  const isRemoved = isTag(wanted.image) && loads.isRemoved({ image: wanted.image, digest: image.digest });
-  if (isRemoved && (await images.pinOf(wanted.image, image.digest))?.origin === "node") return undefined;
+  const local = { image: wanted.image, digest: image.digest };
+  const isHidden = isTag(wanted.image) && (loads.isRemoved(local) || loads.needsPin(local));
+  if (isHidden && (await images.pinOf(wanted.image, image.digest))?.origin === "node") return undefined;
   return withPin(images, wanted, image);
 }
 

@@ -79,7 +79,11 @@ import type { StorageSurveyPorts } from "../quotas/storage-survey.ts";
 import type { VolumeLocations } from "../../fleet/directory/volume-locations.ts";
 import type { VolumeStore } from "../../../ports/volume-store.ts";
 
-interface OwnPorts extends BootstrapPorts, TagsPorts, Pick<StorageSurveyPorts, "disks" | "snapshotBytesOf"> {
+interface OwnPorts
+  extends
+    BootstrapPorts,
+    Omit<TagsPorts, "deploymentsIn">,
+    Pick<StorageSurveyPorts, "disks" | "snapshotBytesOf"> {
   readonly csiVolumes: { readonly requests: CsiVolumesApi };
   /** Embeds the current content of the configs and secrets that the spec refers to. */
   readonly withInitialConfigs: (
@@ -110,7 +114,7 @@ export class DeploymentRequests implements DeploymentsApi {
   readonly dataAbandonment: DataAbandonment;
   readonly gate: QuotaGate;
   readonly #admission: Admission;
-  readonly #ports: DeploymentRequestsPorts;
+  readonly #ports: DeploymentRequestsPorts & TagsPorts;
   readonly #reads: DeploymentReads;
   /**
    * Serializes the directory lookup and bootstrap per deployment. Two concurrent requests would otherwise
@@ -119,7 +123,7 @@ export class DeploymentRequests implements DeploymentsApi {
   readonly #bootstraps = new KeyedMutex();
 
   constructor(ports: DeploymentRequestsPorts) {
-    this.#ports = ports;
+    this.#ports = { ...ports, deploymentsIn: (namespace) => this.list(namespace) };
     this.#reads = new DeploymentReads(ports);
     this.dataAbandonment = new DataAbandonment({
       ...ports,

@@ -4,10 +4,15 @@
  */
 import type { CohortState } from "../../../core/cohort/state.ts";
 import { errorMessage } from "../../../model/error-message.ts";
-import { isSuperseded } from "../../../model/images/loaded-image.ts";
+import { waitingUpdate } from "../../../core/cohort/versions/held-update.ts";
+import { allKnown, isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
+import { canonicalReference } from "../../../model/images/image-name.ts";
+import { chooseLoad, isBuild, withHeldPins, type PinHistory } from "../../../model/images/load-choice.ts";
+import type { TagLoad } from "../../../model/images/loaded-image.ts";
 import { ok, type Outcome } from "../../../model/outcome.ts";
 import {
   distinctPins,
+  haveSameDigests,
   pinFor,
   pinsField,
   taggedOf,
@@ -30,6 +35,7 @@ export interface TagsPorts {
   readonly images: ImageStore;
   readonly loads: LoadResolver;
   readonly nodeImages: Pick<NodeImages, "broughtAtMs">;
+  readonly deploymentsIn: (namespace: string) => Promise<readonly ListedDeployment[]>;
 }
 
 /** The deployment's current state, from this node's cohort member or from the leader. */
@@ -61,7 +67,7 @@ export async function resolveTags(
       (error: unknown) => ({ message: errorMessage(error) }),
     );
     const resolved = { image, ...(await Promise.race([pending, late.promise])) };
-    return (await ports.loads.lastLoadOf(image)) === undefined ? resolved : { ...resolved, isLoaded: true };
+    return (await ports.loads.loadsOf(image)).length === 0 ? resolved : { ...resolved, isLoaded: true };
   };
   try {
     return ok(await Promise.all([...new Set(tags)].map(resolveTag)));
@@ -73,21 +79,48 @@ export async function resolveTags(
 
 /**
  * Adds the pins of the template's loaded images, for the tags that the request does not pin. With `pull:
- * always`, the first replica tries the registry instead.
+ * always`, the first replica tries the registry instead, unless the deployment already runs a build.
  */
 export async function withLoadedPins(
-  { loads }: TagsPorts,
-  template: ReplicaTemplate,
+  ports: TagsPorts,
+  { namespace, template }: DeploymentSpec,
   { pins = [] }: WithPins,
-  current: WithPins & { readonly sinceMs: number } = { sinceMs: 0 },
+  history: PinHistory = {},
 ): Promise<WithPins> {
   const all = [...pins];
-  for (const { image } of taggedOf(template).filter(({ pull }) => pull !== "always")) {
-    const load = await loads.lastLoadOf(image);
-    if (load !== undefined && !isSuperseded(load.loadedAtMs, pinFor(current.pins, image), current.sinceMs))
-      all.push(load.pin);
+  for (const { image, pull } of taggedOf(template)) {
+    if (pinFor(all, image) !== undefined) continue;
+    const loads = await ports.loads.loadsOf(image);
+    const own = pinFor(history.pins, image);
+    if (pull === "always" && !isBuild(loads.find(({ digest }) => digest === own?.digest))) continue;
+    const digest =
+      own === undefined && isBuild(loads[0])
+        ? firstChoice(image, loads, await ports.deploymentsIn(namespace))
+        : chooseLoad(image, loads, history);
+    if (digest !== undefined) all.push({ image, digest, origin: "node" });
   }
   return pinsField(distinctPins(all));
+}
+
+/**
+ * Chooses for a deployment that has no pin of the tag yet. The deployment follows the tag's most recently
+ * changed user in its namespace. The first user in a namespace gets the newest load.
+ */
+function firstChoice(
+  tag: string,
+  loads: readonly TagLoad[],
+  neighbours: readonly ListedDeployment[],
+): string | undefined {
+  const users = neighbours
+    .filter(isKnown)
+    .toSorted((a, b) => (b.rollout?.declaredMs ?? 0) - (a.rollout?.declaredMs ?? 0))
+    .flatMap((view) => taggedOf(view.spec.template).map(({ image }) => ({ view, image })))
+    .filter(({ image }) => canonicalReference(image) === canonicalReference(tag));
+  const user = users.find(({ view, image }) => pinFor(view.pins, image) !== undefined) ?? users[0];
+  if (user !== undefined) return chooseLoad(user.image, loads, user.view);
+  if (loads.length > 1)
+    allKnown(neighbours, `Muster cannot determine which build of ${tag} its namespace runs`);
+  return loads[0]?.digest;
 }
 
 /** Returns the pins for a new deployment. */
@@ -104,19 +137,28 @@ export async function nextPins(
   ports: TagsPorts,
   declared: DeploymentSpec | undefined,
   held: CurrentDeployment | undefined,
-  { pins = [] }: WithPins,
+  { pins = [], runsAgain }: WithPins & { readonly runsAgain?: boolean },
 ): Promise<WithPins> {
   if (held === undefined) return pinsField(pins);
-  if (declared !== undefined && templateHashOf(declared.template) === baseHash(held.templateHash))
-    return pinsField(pins);
-  const sinceMs = held.rollout?.declaredMs ?? ("declaredMs" in held ? held.declaredMs : 0);
-  const { template } = declared ?? held.spec;
-  const current = {
-    sinceMs,
-    ...pinsField("declaredMs" in held ? held.pins.get(held.templateHash) : held.pins),
-  };
-  const { pins: fleetPins = [] } = await withLoadedPins(ports, template, { pins }, current);
-  return pinsField(distinctPins([...fleetPins, ...(await localImagePins(ports, template, sinceMs))]));
+  const current = pinHistoryOf(held);
+  const isSame = declared !== undefined && templateHashOf(declared.template) === baseHash(held.templateHash);
+  if (isSame && runsAgain !== true && haveSameDigests(pins, current.pins)) return pinsField(pins);
+  const spec = declared ?? held.spec;
+  const history = declared === undefined ? current : withHeldPins(current);
+  const { pins: fleetPins = [] } = await withLoadedPins(ports, spec, { pins }, history);
+  const localPins = isSame
+    ? []
+    : await localImagePins(ports, spec.template, current.rollout?.declaredMs ?? 0);
+  return pinsField(distinctPins([...fleetPins, ...localPins]));
+}
+
+function pinHistoryOf(held: CurrentDeployment): PinHistory {
+  if (!("declaredMs" in held)) return held;
+  const pinsOf = ({ templateHash }: { readonly templateHash: string }) =>
+    pinsField(held.pins.get(templateHash));
+  const { declaredMs } = held.rollout ?? held;
+  const former = held.rollout?.former.map(pinsOf) ?? [];
+  return { ...pinsOf(held), heldUpdate: waitingUpdate(held), rollout: { declaredMs, former } };
 }
 
 /**

@@ -50,7 +50,7 @@ export async function prepareSpec(
   }
   const pins =
     current === "absent"
-      ? firstPins(spec, await withLoadedPins(ports, spec.template, options))
+      ? firstPins(spec, await withLoadedPins(ports, spec, options))
       : await nextPins(ports, spec, held, options);
   const prepared = { spec, templateHash: templateHashOf(spec.template), ...pins, ...orderOf(options) };
   const restoresMark = held !== undefined && hasLostMark(held, prepared);

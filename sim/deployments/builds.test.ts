@@ -1,0 +1,203 @@
+/** Builds of `apply --build`: which deployments run them, and when the fleet removes them. */
+import { afterEach, expect, test } from "bun:test";
+import { memoryArchive } from "../../src/adapters/images/memory-image-store.ts";
+import type { DeclareOptions } from "../../src/api/deployments.ts";
+import { versionsMax } from "../../src/core/cohort/versions/versions.ts";
+import { defined } from "../../src/model/assert.ts";
+import type { ContainerTemplate, DeploymentSpec } from "../../src/model/deployment/spec.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
+import { undeclaredVersion } from "../../src/model/deployment/update-order.ts";
+import { errorMessage } from "../../src/model/error-message.ts";
+import { pinnedReference, type Pin } from "../../src/model/images/pin.ts";
+import { logDefaults } from "../../src/node/log-options.ts";
+import { pushBuild } from "../workloads/moving-tags.ts";
+import { lanLink, World } from "../world/world.ts";
+
+const key = { namespace: "shop", name: "web" };
+let world: World;
+let requests = 0;
+afterEach(async () => {
+  await world.close();
+  expect(world.failures).toEqual([]);
+});
+
+/** Boots a fleet whose registry has build 0 of `web`. The last node supports protocols up to `protocol`. */
+async function fleet(nodes: number, protocol = 5): Promise<void> {
+  world = new World({ seed: 1, nodes, link: lanLink, runtimeFailures: 0, log: logDefaults });
+  world.node(nodes).protocolVersions = [4, protocol];
+  pushBuild(world, "web", 0);
+  await world.boot();
+}
+
+const agent = (node = world.live[0]) => defined(node?.agent, "an agent");
+const write = () => ({ requestId: `r${++requests}` });
+const done = async <T>(work: Promise<T>): Promise<T> =>
+  defined(await world.settle(work, 60_000), "a response");
+const accepted = async (work: Promise<{ readonly ok: boolean }>) =>
+  expect(await done(work)).toMatchObject({ ok: true });
+const restart = () => accepted(agent().deployments.restart(key, write()));
+const undo = () => accepted(agent().deployments.steer(key, { kind: "undo" }, write()));
+const prune = async () => (await done(agent().images.prune({ all: false, loaded: true }))).images;
+const setSecret = (content: string) =>
+  accepted(agent().configs.set({ ...key, kind: "secret" }, { content, again: false }, write()));
+const withSecret: Partial<ContainerTemplate> = { files: [{ path: "/key", mode: 0o400, from: "web" }] };
+
+async function load(number: number, { image = "web", build = true } = {}): Promise<Pin> {
+  const config = { ...world.registry.pull("web"), env: [`BUILD=${number}`] };
+  const events = agent().images.load(memoryArchive([{ reference: image, config }]), { build });
+  const last = (await done(Array.fromAsync(events))).findLast((event) => event.kind === "done");
+  return { image, digest: defined(last, "the loaded image").image.digest, origin: "node" };
+}
+
+function declare(
+  container: Partial<ContainerTemplate>,
+  options: Partial<DeclareOptions> = {},
+  more: Partial<DeploymentSpec> = {},
+) {
+  const spec = { ...key, replicas: 1, template: singleContainer({ image: "web", ...container }), ...more };
+  return accepted(agent().deployments.declare(spec, { ...write(), createOnly: false, ...options }));
+}
+
+/** Lets the fleet converge, and returns the build numbers of the running containers. */
+async function builds(): Promise<string> {
+  await world.run(30_000);
+  return world.live
+    .flatMap(({ machine }) => machine.all())
+    .filter(({ status }) => status.phase === "running")
+    .map(({ spec }) => spec.env.find((line) => line.startsWith("BUILD="))?.slice(6))
+    .join();
+}
+
+const having = (pin: Pin) =>
+  world.live.filter(({ images }) => images.values().some(({ digest }) => digest === pin.digest));
+
+test.each([
+  ["a restart", restart],
+  ["a changed spec", () => declare({ command: ["again"] })],
+  ["a new secret", () => setSecret("second")],
+  ["a repeated run", () => declare(withSecret, { runsAgain: true })],
+])("a deployment keeps its build through %s", async (_change, change) => {
+  await fleet(1);
+  await setSecret("first");
+  await load(1, { build: false });
+  await declare(withSecret, { pins: [await load(2)] });
+  expect(await builds()).toBe("2");
+  await load(3);
+  await change();
+  expect(await builds()).toBe("2");
+  expect(await done(agent().deployments.inspect(key))).toMatchObject({
+    value: { rollout: { former: [{}] } },
+  });
+});
+
+test("in a fleet with a 0.3.0 node, a new secret still finds the build", async () => {
+  await fleet(2, 4);
+  await setSecret("first");
+  await declare(withSecret, { pins: [await load(1)] });
+  await setSecret("second");
+  expect(await builds()).toBe("1");
+});
+
+test.each(["missing", "always"] as const)(
+  "with pull: %s, a build never stands in for the registry's image",
+  async (pull) => {
+    await fleet(1);
+    await declare({ pull }, {}, { replicas: 0 });
+    await load(1);
+    world.registry.isReachable = false;
+    await accepted(agent().deployments.scale(key, 1, write()));
+    expect(await builds()).toBe("");
+    world.registry.isReachable = true;
+    await restart();
+    // The failed pulls are retried after a backoff.
+    await world.run(60_000);
+    expect(await builds()).toBe("0");
+  },
+);
+
+test("a restart takes an image load despite a later build, a new secret and a prune", async () => {
+  await fleet(1);
+  await setSecret("first");
+  await declare(withSecret, { pins: [await load(1)] });
+  await load(2, { build: false });
+  await load(3);
+  await setSecret("second");
+  expect(await builds()).toBe("1");
+  await prune();
+  await restart();
+  expect(await builds()).toBe("2");
+});
+
+test("a former build survives pruning and the loss of a machine, and stays after the rollback", async () => {
+  await fleet(5);
+  const first = await load(1);
+  await declare({}, { pins: [first] });
+  expect(await builds()).toBe("1");
+  await declare({}, { pins: [await load(2)] });
+  expect(await builds()).toBe("2");
+  for (const node of world.live) await done(agent(node).images.prune({ all: true, loaded: true }));
+  expect(having(first).length).toBeGreaterThanOrEqual(3);
+  world.destroy(defined(having(first)[0], "a node"));
+  await world.run(20_000);
+  await undo();
+  await restart();
+  expect(await builds()).toBe("1");
+});
+
+test("a prune removes the builds that have left the history from all nodes, and keeps a new load", async () => {
+  await fleet(2);
+  const pins: Pin[] = [];
+  for (let number = 1; number <= versionsMax + 3; number += 1) {
+    const image = `web:${number}`;
+    pins.push(await load(number, { image }));
+    await declare({ image });
+    expect(await builds()).toBe(String(number));
+  }
+  pins.push(await load(99, { image: "web:undeployed" }));
+  expect(await prune()).toEqual(["web:2", "web:1"]);
+  expect(pins.filter((pin) => having(pin).length > 0)).toEqual(pins.slice(2));
+  world.node(1).skewMs += 3_600_000;
+  expect(await prune()).toEqual(["web:undeployed"]);
+});
+
+test("a prune keeps the builds of a held update and of a former sidecar", async () => {
+  await fleet(1);
+  const [unused, sidecar, held, running] = [await load(1), await load(2), await load(3), await load(4)];
+  const template = singleContainer({ image: "web" });
+  const main = defined(template.containers[0], "the main container");
+  const second = { ...main, name: "sidecar", image: pinnedReference(sidecar) };
+  await declare({}, {}, { template: { ...template, containers: [main, second] } });
+  expect(await builds()).toBe("4,2");
+  await declare({});
+  expect(await builds()).toBe("4");
+  const afterVersions = { "shop/migrate": undeclaredVersion };
+  await declare({}, { pins: [held], afterVersions }, { after: { "shop/migrate": "ended" } });
+  expect(await prune()).toEqual([pinnedReference(unused)]);
+  expect([unused, sidecar, held, running].map((pin) => having(pin).length)).toEqual([0, 1, 1, 1]);
+});
+
+test("a prune is refused while a deployment has no leader", async () => {
+  await fleet(3);
+  const unused = await load(1);
+  await declare({}, { pins: [await load(2)] });
+  await world.run(5_000);
+  for (const node of world.live.slice(1)) world.powerOff(node);
+  await world.run(5_000);
+  expect(await done(agent().images.prune({ all: true, loaded: true }).catch(errorMessage))).toContain(
+    "shop/web",
+  );
+  expect(having(unused)).toHaveLength(1);
+});
+
+test("a replaced build can be removed by its digest, unless a deployment runs it", async () => {
+  await fleet(2);
+  const [first, second] = [await load(1), await load(2)];
+  const remove = () => done(agent().images.remove(pinnedReference(first)).catch(errorMessage));
+  await declare({}, { pins: [first] });
+  expect(await builds()).toBe("1");
+  expect(await remove()).toContain("in use");
+  await declare({}, { pins: [second] });
+  expect(await builds()).toBe("2");
+  await remove();
+  expect([await builds(), having(first).length]).toEqual(["2", 0]);
+});

@@ -1,0 +1,73 @@
+/** Which build a deployment runs after `apply --build`, with an in-memory fleet and a script as Docker. */
+import { afterEach, beforeEach, expect, test } from "bun:test";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
+import { runAgainst } from "../../testing/cli-harness.ts";
+
+const docker = '#!/bin/sh\nif [ "$1" = save ]; then printf %s "$ARCHIVE" >image.tar; fi\n';
+let node: MemoryNode;
+let saved: string;
+
+beforeEach(async () => {
+  node = await createMemoryNode();
+  writeFileSync(join(node.directory, "docker"), docker, { mode: 0o755 });
+  await node.muster("image pull deaf");
+  saved = (await node.muster("image save deaf")).out.replace("/deaf", "/web");
+  compose();
+});
+afterEach(() => node.close());
+
+const archive = (build: string): string => saved.replace('"env":[]', `"env":["BUILD=${build}"]`);
+
+function compose(keys = "", services = ""): void {
+  const web = `web: {image: "app:1", build: ., deploy: {update_config: {monitor: 1s}}, ${keys}}`;
+  writeFileSync(join(node.directory, "compose.yaml"), `name: shop\nservices: {${web}, ${services}}`);
+}
+
+function muster(words: string, build = "") {
+  const file = /^(apply|plan)/.test(words) ? ["-f", join(node.directory, "compose.yaml")] : [];
+  const env = { PATH: node.directory, ARCHIVE: archive(build) };
+  return runAgainst(node.socketPath, [...words.split(" "), ...file], archive(build), { env });
+}
+
+/** Returns the builds of all running containers, sorted. */
+async function buildsAfter(words: string, build = ""): Promise<string> {
+  expect(await muster(`${words} --wait`, build)).toMatchObject({ code: 0 });
+  return node.world
+    .node(1)
+    .machine.all()
+    .filter(({ status }) => status.phase === "running")
+    .map(({ spec }) => spec.env.find((line) => line.startsWith("BUILD="))?.slice(6) ?? "")
+    .toSorted()
+    .join();
+}
+
+test("production keeps its build after a build for staging, until restart --pull always", async () => {
+  await buildsAfter("apply --build -n shop", "released");
+  await buildsAfter("apply --build -n staging", "untested");
+  expect(await buildsAfter("restart shop/web")).toBe("released,untested");
+  expect(await muster("plan -n shop --pull always")).toMatchObject({ code: 0 });
+  compose("environment: {A: b}", 'worker: {image: "app:1"}');
+  expect(await buildsAfter("apply -n shop")).toBe("released,released,untested");
+  expect(await buildsAfter("restart shop/web --pull always")).toBe("released,untested,untested");
+});
+
+test("a restart takes an image load, and after a rollback only a repeated load", async () => {
+  await buildsAfter("apply --build", "built");
+  await muster("image load - --name app:1", "loaded");
+  expect(await buildsAfter("restart shop/web")).toBe("loaded");
+  expect(await buildsAfter("rollout undo shop/web")).toBe("built");
+  expect((await muster("restart shop/web")).errors).toContain("was rolled back");
+  expect(await buildsAfter("restart shop/web")).toBe("built");
+  await muster("image load - --name app:1", "loaded");
+  expect(await buildsAfter("restart shop/web")).toBe("loaded");
+});
+
+test("plan --build leaves a host's port open until the first build", async () => {
+  compose("x-hosts: [shop.example.com]");
+  expect((await muster("plan --build")).out).toContain("gets its port from the image, after the build");
+  node.world.registry.exposedPorts.set("app:1", ["8080/tcp"]);
+  await buildsAfter("apply --build", "first");
+  expect(await muster("plan --build")).toMatchObject({ code: 0 });
+});

@@ -1,0 +1,73 @@
+/** Determines which loads the fleet's deployments need, and which may be pruned. */
+import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
+import { imagesOf } from "../../../model/deployment/template.ts";
+import { pulledName, splitVersion } from "../../../model/images/image-name.ts";
+import { isTag, pinFor, pinnedReference, type Pin } from "../../../model/images/pin.ts";
+import type { DeploymentView, FormerVersionView } from "../../../model/views.ts";
+import { commandName } from "../../../model/problems/advice-text.ts";
+import { ImageError } from "../../../ports/image-store.ts";
+import { digestReference, type LoadIndex } from "./load-index.ts";
+
+/** How long a new load may wait for its first deployment. */
+const undeployedKeptMs = 60 * 60_000;
+
+/** Returns the images of the current version and a held update, as `NAME@DIGEST` or as an unpinned tag. */
+export function desiredImages({ spec, pins, heldUpdate }: DeploymentView): readonly string[] {
+  return [...withDigests(imagesOf(spec.template), pins), ...(heldUpdate ? versionImages(heldUpdate) : [])];
+}
+
+/** Like `desiredImages`, plus the images of the former versions. */
+export function historyImages(view: DeploymentView): readonly string[] {
+  return [...desiredImages(view), ...(view.rollout?.former ?? []).flatMap(versionImages)];
+}
+
+function versionImages(version: Pick<FormerVersionView, "images" | "allImages" | "pins">): readonly string[] {
+  return withDigests(version.allImages ?? version.images.split(" ", 1), version.pins);
+}
+
+function withDigests(images: readonly string[], pins: readonly Pin[] = []): readonly string[] {
+  return [...pins.map(pinnedReference), ...images.filter((image) => pinFor(pins, image) === undefined)];
+}
+
+/** Returns the loads that `references` need, on any architecture. */
+export function neededLoads(index: LoadIndex, references: readonly string[]): ReadonlySet<LoadEntry> {
+  return index.neededBy(
+    references.flatMap((one) => (isTag(one) ? index.heldOf(one).map(digestReference) : one)),
+  );
+}
+
+/**
+ * Returns the loads that no version needs. A tag that is still needed also keeps its newest images. A recent
+ * load stays unless a later load of its repository is needed, because an apply may be about to deploy it.
+ */
+export function prunableLoads(
+  index: LoadIndex,
+  views: readonly DeploymentView[],
+  nowMs: number,
+): readonly LoadEntry[] {
+  const loadedMs = ({ version, loadedAtMs }: LoadEntry): number => Math.max(version, loadedAtMs);
+  const repositoryOf = ({ reference }: LoadEntry): string => pulledName(splitVersion(reference).name);
+  const needed = [...neededLoads(index, views.flatMap(historyImages))];
+  const neededOf = Map.groupBy(needed, repositoryOf);
+  const loads = index.entries.filter(({ isRemoved }) => !isRemoved);
+  const undeployed = loads.filter(
+    (load) =>
+      nowMs - loadedMs(load) < undeployedKeptMs &&
+      (neededOf.get(repositoryOf(load)) ?? []).every((one) => loadedMs(one) < loadedMs(load)),
+  );
+  const kept = new Set(
+    [...needed, ...undeployed].flatMap((load) => [
+      ...index.loadsOf(digestReference(load)),
+      ...index.heldOf(load.reference),
+      ...index.sinceCurrent(load.reference),
+    ]),
+  );
+  return loads.filter((load) => !kept.has(load));
+}
+
+/** Rethrows an error. A full disk has already lost its unused images, so its error names the remaining remedy. */
+export function throwWithPruneHint(error: unknown): never {
+  if (!(error instanceof ImageError && error.info.code === "disk-full")) throw error;
+  const hint = `${commandName("prune-loaded-images")} removes old builds`;
+  throw new ImageError(`${error.message}; ${hint}`, error.info, { cause: error });
+}
