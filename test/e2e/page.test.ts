@@ -283,7 +283,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     const group = page.locator(".matrix tbody", { hasText: `${namespace} / internationalization` });
     await shows(group, name);
     expect(await layoutFaults(page)).toEqual([]);
-    await group.getByRole("link").click();
+    await group.getByRole("link", { name }).click();
     await shows(page.locator(".versions"), "by root");
     const headings = (await page.locator("h2").allInnerTexts()).slice(0, 5);
     expect(headings).toEqual(["Replicas", "Host names and ports", "Volumes", "Secrets", "Versions"]);
@@ -306,6 +306,26 @@ describe.skipIf(missing.length > 0)("the page", () => {
     expect([...(await layoutFaults(page)), ...(await accessibilityFaults(page))]).toEqual([]);
     await confirm(page, "Uncordon");
     await shows(page.locator("h1"), "n1 is alive");
+  });
+
+  test("the page undoes a release after it has shown the plan", async () => {
+    for (const release of ["first", "second"]) {
+      const manifest = {
+        name: "report",
+        application: "billing",
+        image: fleet.image,
+        job: { schedule: "@yearly" },
+        env: { RELEASE: release },
+      };
+      await fleet.withInput("n1", JSON.stringify(manifest), "apply", "-f", "-");
+    }
+    await page.getByRole("link", { name: "Muster" }).click();
+    await page.getByRole("link", { name: "Releases of billing" }).click();
+    await confirm(page, "Undo", "by root (operator)");
+    await shows(page.locator(".releases"), "undo to 1");
+    expect([...(await layoutFaults(page)), ...(await accessibilityFaults(page))]).toEqual([]);
+    expect(await fleet.text("n1", "inspect", "report", "--manifest")).toContain("RELEASE: first");
+    await page.evaluate('location.hash = "#/@n1"');
   });
 
   test("a read that failed while the agent was down is repeated after the reconnection", async () => {

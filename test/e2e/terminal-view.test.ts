@@ -134,7 +134,11 @@ describe.skipIf(missing.length > 0)("the terminal dashboard", () => {
     await view.after(`${csi}Dy`, /is rolling back to version 1/);
     await view.after("y", /RELEASE: \(hidden\)/);
     await view.after("x", /RELEASE: one/);
-    await view.after("0", /shop\/report +job[^]*web/);
+    await view.after("0", /web[^]*shop \/ billing[^]*shop\/report +job/);
+    await apply("four");
+    await view.after("Gh", /› 4 .*root/);
+    await view.after("u", /Changes[^]*Return billing to release 3\?/);
+    await view.after("y", /undo to 3/);
   });
 
   test("restores the terminal after Ctrl-Z, Ctrl-C and signals", async () => {

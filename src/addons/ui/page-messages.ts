@@ -3,6 +3,7 @@
  * build, so the messages are not a public API and are not versioned.
  */
 import type { LogOrigin } from "../../format/log-origin.ts";
+import type { Release, UndoPlan } from "../../model/deployment/release.ts";
 import type { StoresLine } from "../../model/storage/store.ts";
 import type { HeldThere } from "../../client/waiting/drained.ts";
 import type { OldCopyView } from "../../model/storage/volume-move.ts";
@@ -36,6 +37,10 @@ export interface PageRequests {
   /** Returns the files that would be deleted with the replicas. */
   readonly unnamedData: { readonly given: Named; readonly answer: UnnamedDataReport };
   readonly rollback: { readonly given: Named & { readonly to: number }; readonly answer: Notes };
+  /** Returns the releases of the named application, newest first. */
+  readonly releases: { readonly given: Named; readonly answer: readonly Release[] };
+  readonly undoPreview: { readonly given: UndoTarget; readonly answer: UndoPreview };
+  readonly undo: { readonly given: UndoTarget & Pick<UndoPreview, "digest">; readonly answer: Notes };
   /** Requests a run of a job. */
   readonly run: { readonly given: Named; readonly answer: Notes };
   readonly node: { readonly given: NamedNode; readonly answer: NodeView };
@@ -43,6 +48,20 @@ export interface PageRequests {
   readonly drainStatus: { readonly given: NamedNode; readonly answer: DrainStatus };
   readonly drain: { readonly given: NamedNode; readonly answer: Notes };
   readonly uncordon: { readonly given: NamedNode; readonly answer: Notes };
+}
+
+/** An application, and the release to return to. Without `to`, the last release is undone. */
+export interface UndoTarget extends Named {
+  readonly to?: number | undefined;
+}
+
+/** The texts are not sanitized. */
+export interface UndoPreview {
+  readonly plan: UndoPlan;
+  /** Identifies the plan, so that an undo runs only the plan that the user has confirmed. */
+  readonly digest: string;
+  /** A warning that GitOps will apply the release again. */
+  readonly revertWarning: string | undefined;
 }
 
 interface NamedNode {

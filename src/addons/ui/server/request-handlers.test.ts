@@ -165,3 +165,61 @@ test("the dialogs can read the paths of a deployment's unnamed data", async () =
     { ...named("wiki"), replica: 0, unnamedData: ["/uploads"] },
   ]);
 });
+
+const release = (build: string, application = "blog") =>
+  muster(
+    root,
+    "apply -f - --wait",
+    [
+      `{ name: ${application}-site, application: ${application}, image: web, env: { BUILD: ${build} } }`,
+      `{ name: ${application}-api, application: ${application}, image: web, env: { BUILD: ${build} } }`,
+    ].join("\n---\n"),
+  );
+const buildOf = async (name: string) =>
+  (await root.client.inspect(named(name))).spec.template.containers[0]?.env["BUILD"];
+
+test("an undo runs only the confirmed plan, and is recorded under the user's name", async () => {
+  const blog = named("blog");
+  await release("b1");
+  await release("b2");
+  const outdated = await ask(editor, "undoPreview", blog);
+  await release("b3");
+  await expect(ask(editor, "undo", { ...blog, digest: outdated.digest })).rejects.toThrow(
+    "nothing was undone",
+  );
+  const { plan, digest } = await ask(editor, "undoPreview", blog);
+  expect(plan.steps.map(({ name }) => name).toSorted()).toEqual(["blog-api", "blog-site"]);
+  for (const [user, limits] of [
+    [viewer, {}],
+    [root, { isReadOnly: true }],
+    [root, { namespace: "other" }],
+  ] as const)
+    await expect(ask(user, "undo", { ...blog, digest }, limits)).rejects.toMatchObject(forbidden);
+  expect(await buildOf("blog-site")).toBe("b3");
+  expect(await ask(editor, "undo", { ...blog, digest })).toEqual([]);
+  expect([await buildOf("blog-api"), await buildOf("blog-site")]).toEqual(["b2", "b2"]);
+  expect((await ask(viewer, "releases", blog))[0]).toMatchObject({ author: "bob", undoTo: plan.to });
+});
+
+test("an undo of an unknown release or application is refused", async () => {
+  expect(await ask(viewer, "releases", named("nothing"))).toEqual([]);
+  for (const target of [
+    named("nothing"),
+    named(".."),
+    { ...named("blog"), to: 99 },
+    { ...named("blog"), to: -1 },
+  ])
+    await expect(ask(editor, "undoPreview", target)).rejects.toHaveProperty("problem.code");
+});
+
+test("the plan and the result of an undo warn that GitOps will apply the release again", async () => {
+  await release("b1", "source");
+  await release("b2", "source");
+  await apply(root, "name: source, api: namespace, labels: { muster.program: gitops }");
+  const target = named("source");
+  const preview = await ask(editor, "undoPreview", target);
+  expect(preview.revertWarning).toContain("muster gitops pause");
+  expect((await sendChange(editor.client, { kind: "undo-release", target, ...preview })).text).toContain(
+    "will revert",
+  );
+});

@@ -18,6 +18,7 @@ import {
   authorize,
   type PageAccess,
 } from "./page-access.ts";
+import { listReleases, previewUndo, sendReleaseUndo } from "./releases.ts";
 
 type Handler<Result> = (access: PageAccess, body: string, signal: AbortSignal) => Promise<Result>;
 
@@ -43,6 +44,8 @@ function nodeHandlerOf<Result>(
     return handle(access, node);
   };
 }
+
+const undoEntries = { ...namedEntries, to: v.optional(countSchema) };
 
 const handlers: { readonly [Name in keyof PageRequests]: Handler<PageRequests[Name]["answer"]> } = {
   history: handlerOf("look", v.object(namedEntries), (client, key, _input, signal) =>
@@ -72,6 +75,13 @@ const handlers: { readonly [Name in keyof PageRequests]: Handler<PageRequests[Na
     "change",
     v.object({ ...namedEntries, to: countSchema }),
     async (client, key, { to }) => (await client.steer(key, { kind: "undo", to })).notes,
+  ),
+  releases: handlerOf("look", v.object(namedEntries), listReleases),
+  undoPreview: handlerOf("change", v.object(undoEntries), (client, _key, input) =>
+    previewUndo(client, input),
+  ),
+  undo: handlerOf("change", v.object({ ...undoEntries, digest: v.string() }), (client, _key, input) =>
+    sendReleaseUndo(client, input, input.digest),
   ),
   run: handlerOf("change", v.object(namedEntries), async (client, key) => (await client.beginRun(key)).notes),
   node: nodeHandlerOf("look", findNode),

@@ -23,6 +23,13 @@ export function formatApplication({ kind, name }: Application): string {
   return `${applicationKinds[kind]} ${sanitize(name)}`;
 }
 
+/** Returns the row's application if Muster records its releases. Helm keeps its own history. */
+export function releasedApplicationOf({ key, application }: DeploymentRow): DeploymentRow["key"] | undefined {
+  return application === undefined || application.kind === "helm"
+    ? undefined
+    : { ...key, name: application.name };
+}
+
 /** Keeps the order of the rows. The groups are in the order of their first rows. */
 export function groupsOf(rows: readonly DeploymentRow[]): readonly Group[] {
   const groups = new Map<string, Group & { readonly rows: DeploymentRow[] }>();
@@ -37,7 +44,11 @@ export function groupsOf(rows: readonly DeploymentRow[]): readonly Group[] {
 }
 
 export function formatGroupName({ namespace, application }: Group): string {
-  return sanitize(application === undefined ? namespace : `${namespace} / ${application.name}`);
+  return sanitize(
+    application === undefined || application.name === namespace
+      ? namespace
+      : `${namespace} / ${application.name}`,
+  );
 }
 
 /** Says whether the whole application serves, even if a filter hides some of its rows. */

@@ -6,10 +6,16 @@ import { counted } from "../../../format/counting.ts";
 import { returnedValueNotes } from "../../../format/rollback-notes.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import { managementNotes } from "../server/deployment-details.ts";
-import type { Change, Notice, Undo } from "./state.ts";
+import { sendReleaseUndo } from "../server/releases.ts";
+import { formatUndoTarget } from "../state/release-texts.ts";
+import type { Change, Notice, ReleaseUndo, Undo } from "./state.ts";
 
 /** Resolves with the message to show. */
-export async function sendChange(client: MusterClient, change: Change): Promise<Notice> {
+export async function sendChange(client: MusterClient, change: Change | ReleaseUndo): Promise<Notice> {
+  if (change.kind === "undo-release") {
+    const [warning] = await sendReleaseUndo(client, change.target, change.digest);
+    return noticeOf(`Returning ${formatUndoTarget(change.plan)}.`, [], warning);
+  }
   const { key, label } = change;
   if (change.kind === "undo") return sendUndo(client, change);
   if (change.kind === "scale") {

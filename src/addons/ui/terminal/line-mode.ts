@@ -9,6 +9,7 @@ import { formatSeverity } from "../../../format/health.ts";
 import { formatRunResult } from "../../../format/job-status.ts";
 import { hasFailed } from "../../../model/jobs/job-problems.ts";
 import type { JobView } from "../../../model/jobs/job.ts";
+import { causeKey } from "../../../model/problems/health.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import { type DeploymentRow, mountedVolumes, seriousProblemsOf } from "../state/deployment-row.ts";
 import { formatTimeOfDay } from "./format-time.ts";
@@ -104,7 +105,7 @@ function factsOf(fleet: Fleet): ReadonlyMap<string, Fact> {
     });
   for (const { cause, text, rows } of viewModel.causes.filter(({ isShared }) => isShared)) {
     const affected = rows.map(({ label, health }) => `${label} (${formatSeverity(health)})`);
-    facts.set(`cause ${cause.name}`, plain(`${text}. Affected: ${affected.join(", ")}.`));
+    facts.set(`cause ${causeKey(cause)}`, plain(`${text}. Affected: ${affected.join(", ")}.`));
   }
   for (const row of viewModel.rows) {
     facts.set(`deployment ${row.name}`, deploymentFact(row, withTarget));

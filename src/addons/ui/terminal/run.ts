@@ -5,6 +5,9 @@
 import { Interrupted } from "../../../client/failures.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { managementNotes, readUnnamedData } from "../server/deployment-details.ts";
+import { sleep } from "../../../client/sleep.ts";
+import { listReleases, previewUndo } from "../server/releases.ts";
+import { releasesEveryMs } from "../state/release-texts.ts";
 import { sendChange } from "./changes.ts";
 import { formatFailure } from "./format-failure.ts";
 import { followLog } from "./logs/follow.ts";
@@ -13,7 +16,17 @@ import { frameOf } from "./screens/frame.ts";
 import { manifestOf } from "./screens/manifest.ts";
 import { undoOf } from "./undo.ts";
 import { runShell } from "./shell.ts";
-import { firstState, withFleet, type Effect, type Load, type State, isChange, type Change } from "./state.ts";
+import {
+  firstState,
+  withFleet,
+  type Effect,
+  type Load,
+  type PlanLoad,
+  type Releases,
+  type State,
+  isChange,
+  type Change,
+} from "./state.ts";
 import { step } from "./step.ts";
 import { Tty, type Device } from "./tty.ts";
 import { FleetWatcher, type WatchOptions } from "./fleet-watcher.ts";
@@ -124,14 +137,32 @@ class View {
   }
 
   /** Returns the part of the state that shows the manifest or the rollback prompt. */
-  async #load(request: Load): Promise<Partial<State>> {
+  async #load(request: Load | PlanLoad): Promise<Partial<State>> {
     const { client, yamlOf, aimed: withTarget } = this.#options;
+    if (request.purpose === "plan") {
+      const { target } = request;
+      return { prompt: { kind: "undo-release", target, ...(await previewUndo(client, target)) } };
+    }
     const view = await client.inspect(request.key);
     if (request.purpose === "manifest")
       return { page: "manifest", firstLine: 0, manifest: manifestOf(request, view.spec, yamlOf) };
     const [note] = await managementNotes(client, request.key);
     const undo = undoOf(request, view, note && withTarget(note));
     return undo.ok ? { prompt: undo.value } : { notice: { text: undo.error, isBad: true } };
+  }
+
+  async #pollReleases({ key }: Releases): Promise<void> {
+    const { signal } = this.#stopped;
+    const isOpen = (): boolean =>
+      !signal.aborted && this.#state.page === "releases" && this.#state.releases?.key === key;
+    while (isOpen()) {
+      const read = await listReleases(this.#options.client, key).then(
+        (list) => ({ list, problem: undefined }),
+        (error: unknown) => ({ problem: this.#failure(error).notice?.text }),
+      );
+      if (isOpen()) this.#show({ ...this.#state, releases: { ...this.#state.releases, key, ...read } });
+      await sleep(releasesEveryMs, signal);
+    }
   }
 
   async #loadUnnamedData({ key }: Change): Promise<void> {
@@ -163,7 +194,9 @@ class View {
     const before = this.#state;
     this.#state = isChange(state.prompt) ? state : { ...state, unnamedData: undefined };
     if (isChange(state.prompt) && !isChange(before.prompt)) void this.#loadUnnamedData(state.prompt);
-    const { notice } = state;
+    const { notice, releases } = state;
+    if (releases !== undefined && releases.key !== before.releases?.key)
+      this.#pollReleases(releases).catch(this.#end);
     if (notice !== before.notice && notice?.isBad === false)
       setTimeout(
         () => this.#state.notice === notice && this.#show({ ...this.#state, notice: undefined }),
@@ -213,6 +246,7 @@ class View {
         }
         case "scale":
         case "restart":
+        case "undo-release":
         case "undo": {
           const { text, isBad } = await sendChange(this.#options.client, effect);
           return showNotice(withTarget(text), isBad);

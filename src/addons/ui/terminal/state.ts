@@ -10,6 +10,8 @@ import type { PagerState } from "./logs/pager.ts";
 import { sorted, type Sort } from "./sorting.ts";
 import type { UnnamedDataReport } from "../../../model/storage/unnamed-data.ts";
 import type { DeploymentView } from "../../../model/views.ts";
+import type { Release } from "../../../model/deployment/release.ts";
+import type { UndoPreview, UndoTarget } from "../page-messages.ts";
 
 type Key = DeploymentRow["key"];
 
@@ -33,7 +35,7 @@ export interface Fleet {
 }
 
 export type Page =
-  "fleet" | "matrix" | "deployment" | "manifest" | "machines" | "promises" | "entrance" | "keys";
+  "fleet" | "matrix" | "deployment" | "manifest" | "releases" | "machines" | "promises" | "entrance" | "keys";
 
 export interface State {
   readonly fleet: Fleet;
@@ -47,6 +49,8 @@ export interface State {
   readonly sort: Sort | undefined;
   /** The content of the manifest page. */
   readonly manifest: Manifest | undefined;
+  /** The content of the releases page. */
+  readonly releases?: Releases | undefined;
   /** The scroll offsets of a long page and of a wide matrix. */
   readonly firstLine: number;
   readonly firstMachine: number;
@@ -73,6 +77,28 @@ export interface Manifest {
   readonly redacted: readonly string[];
   readonly full: readonly string[];
   readonly isRevealed: boolean;
+}
+
+export interface Releases {
+  /** The application. Replacing this object restarts the polling. */
+  readonly key: Key;
+  /** Newest first. */
+  readonly list?: readonly Release[];
+  /** The number of the selected release. Defaults to the newest. */
+  readonly selected?: number | undefined;
+  readonly problem?: string | undefined;
+}
+
+/** A pending request for the plan of an undo. Any key cancels the request. */
+export interface PlanLoad {
+  readonly kind: "load";
+  readonly purpose: "plan";
+  readonly target: UndoTarget;
+}
+
+export interface ReleaseUndo extends UndoPreview {
+  readonly kind: "undo-release";
+  readonly target: UndoTarget;
 }
 
 /** Identifies a log. Replacing this object restarts the log stream. */
@@ -139,7 +165,8 @@ export interface NamespacePrompt {
   readonly at: number;
 }
 
-export type Prompt = { readonly kind: "find" | "search" } | NamespacePrompt | Load | Change;
+export type Prompt =
+  { readonly kind: "find" | "search" } | NamespacePrompt | Load | PlanLoad | Change | ReleaseUndo;
 
 export function isChange(prompt: Prompt | undefined): prompt is Change {
   return prompt?.kind === "scale" || prompt?.kind === "restart" || prompt?.kind === "undo";
@@ -147,7 +174,9 @@ export function isChange(prompt: Prompt | undefined): prompt is Change {
 
 export type Effect =
   | Change
+  | ReleaseUndo
   | Load
+  | PlanLoad
   | { readonly kind: "watch"; readonly namespace: string | undefined }
   | { readonly kind: "shell"; readonly key: Key; readonly replica: number; readonly title: string }
   | { readonly kind: "quit" | "suspend" | "redraw" | "list-namespaces" };

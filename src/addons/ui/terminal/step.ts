@@ -2,6 +2,7 @@
 import { hasRole, leastRole } from "../../../model/permissions/caller.ts";
 import { replicasMax } from "../../../model/deployment/spec.ts";
 import type { DeploymentRow } from "../state/deployment-row.ts";
+import { releasedApplicationOf } from "../state/groups.ts";
 import type { Input } from "./keys.ts";
 import { logsOf, searched, stepInLogs } from "./logs/log-keys.ts";
 import { openNamespacePrompt, stepInNamespacePrompt, switchNamespace } from "./namespaces.ts";
@@ -22,6 +23,9 @@ import {
   type Load,
   type Stepped,
   type Page,
+  type PlanLoad,
+  type Releases,
+  type ReleaseUndo,
   type State,
 } from "./state.ts";
 import { formatRefusalMessage } from "../../../format/refusal.ts";
@@ -53,6 +57,11 @@ export function step(before: State, input: Exclude<Input, { kind: "receipt" }>, 
     return stepInNamespacePrompt(state, prompt, key) ?? { state: whileTyping(state, key, body) };
   if (isTyping) return { state: whileTyping(state, key, body) };
   if (isChange(prompt)) return handleConfirmation(state, prompt, key);
+  if (prompt?.kind === "undo-release") {
+    const by = rowsMovedBy(key, body.rows - 2);
+    if (by !== undefined) return { state: scrolled(state, by, body) };
+    return handleConfirmation({ ...state, firstLine: 0 }, prompt, prompt.plan.steps.length === 0 ? "n" : key);
+  }
   if (prompt?.kind === "load")
     return { state: { ...state, prompt: undefined, notice: { text: "Cancelled.", isBad: false } } };
   if (key === ":") return openNamespacePrompt(state);
@@ -83,6 +92,8 @@ function onPage(state: State, key: string, body: Size): Stepped {
     };
   if (key === "escape")
     return { state: page === "fleet" ? { ...state, find: "" } : withPage(state, "fleet") };
+  if (page === "releases" && state.releases !== undefined)
+    return onReleases(state, state.releases, key, body);
   const isList = page === "fleet" || page === "matrix";
   const rows = rowsMovedBy(key, isList ? tableCapacity(state, body) : body.rows - 1);
   if (rows !== undefined) return { state: isList ? moved(state, rows) : scrolled(state, rows, body) };
@@ -107,7 +118,35 @@ function onPage(state: State, key: string, body: Size): Stepped {
   if (key === "l" && row?.volume !== undefined) return withError(state, "A volume has no logs.");
   if (key === "l" && row !== undefined) return { state: { ...state, logs: logsOf(row) } };
   if (key === "y" && row !== undefined) return load(state, row, "manifest");
+  if (key === "h" && row !== undefined) return openReleases(state, row);
   return handleAction(state, key, row);
+}
+
+function openReleases(state: State, row: DeploymentRow): Stepped {
+  const key = releasedApplicationOf(row);
+  if (key !== undefined) return { state: { ...withPage(state, "releases"), releases: { key } } };
+  const reason =
+    row.application === undefined ? "belongs to no application" : "has its releases in helm history";
+  return withError(state, `${row.label} ${reason}.`);
+}
+
+function onReleases(state: State, releases: Releases, key: string, body: Size): Stepped {
+  const numbers = releases.list?.map(({ number }) => number) ?? [];
+  const at = Math.max(0, numbers.indexOf(releases.selected ?? -1));
+  const by = rowsMovedBy(key, body.rows);
+  if (by !== undefined)
+    return {
+      state: { ...state, releases: { ...releases, selected: numbers[clamp(at + by, numbers.length - 1)] } },
+    };
+  if (key !== "u" && key !== "enter") return { state };
+  const target = { ...releases.key, to: key === "u" ? undefined : numbers[at] };
+  const request: PlanLoad = { kind: "load", purpose: "plan", target };
+  return (
+    roleRefusal(state, { need: "change", text: "An undo" }) ?? {
+      state: { ...state, prompt: request },
+      effect: request,
+    }
+  );
 }
 
 function onManifest(state: State, key: string): Stepped {
@@ -251,7 +290,7 @@ function handleAction(state: State, key: string, row: DeploymentRow | undefined)
 }
 
 /** Handles a key in a confirmation prompt. Only `y` confirms. */
-function handleConfirmation(state: State, change: Change, key: string): Stepped {
+function handleConfirmation(state: State, change: Change | ReleaseUndo, key: string): Stepped {
   if (change.kind === "scale" && (key === "+" || key === "-"))
     return {
       state: { ...state, prompt: { ...change, to: clamp(change.to + (key === "+" ? 1 : -1), replicasMax) } },

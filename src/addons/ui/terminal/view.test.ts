@@ -250,7 +250,7 @@ const hostile = "\u001b[2J\u001b]0;x\u0007\u009b1m\r\n<b>日本語</b> \u202eש�
 
 test("no key, size or text breaks the layout or sends an escape sequence to the terminal", () => {
   const keys = [
-    ..."jkgGlsr+-/mnNpfec?yud:0RCM日",
+    ..."jkgGlsr+-/mnNpfec?yudh:0RCM日",
     "enter",
     "escape",
     "left",
@@ -263,7 +263,7 @@ test("no key, size or text breaks the layout or sends an escape sequence to the 
     columns: fc.integer({ min: 1, max: 220 }),
     rows: fc.integer({ min: 1, max: 60 }),
   });
-  const lines = [...usual, machine(hostile, "dead"), deployment("odd", ["n1"], failing(hostile.repeat(9)))];
+  const lines = [...grouped, machine(hostile, "dead"), deployment("odd", ["n1"], failing(hostile.repeat(9)))];
   fc.assert(
     fc.property(
       fc.array(fc.tuple(fc.constantFrom(...keys), size), { minLength: 10, maxLength: 30 }),
@@ -625,4 +625,54 @@ test.each([
   const holders = [{ namespace: "default", name: "web", replica: 2, unnamedData: ["/uploads"] }];
   harness.state = { ...harness.state, unnamedData: { holders, unchecked: [] } };
   expect(harness.lines.join().includes("/uploads")).toBe(isNamed);
+});
+
+function releasesPage(more: Partial<Fleet> = {}): Harness {
+  const harness = new Harness(grouped, more).press("h");
+  const list = Array.from({ length: 30 }, (_, at) => ({
+    number: 30 - at,
+    atMs: nowMs,
+    author: "bob",
+    outcome: "succeeded" as const,
+    changed: ["web"],
+    commit: { id: "abcdef012", subject: hostile },
+  }));
+  const { releases } = harness.state;
+  harness.state = { ...harness.state, releases: releases && { ...releases, list } };
+  return harness;
+}
+
+test("a viewer can read every release, and only an editor can ask for the plan of an undo", () => {
+  const viewer = releasesPage({ self: { caller: "eve", role: "viewer", node: "n1" } });
+  expect(viewer.press("G", "u").text).toMatch(
+    /› 1 .*bob +abcdef0[^]*changed web[^]*requires the editor role/,
+  );
+  expect(viewer.press("enter").effects).toEqual([]);
+  expect(releasesPage().press("u", "y", "down", "enter").effects).toMatchObject([
+    { kind: "load", target: { name: "shop", to: undefined } },
+    { kind: "load", target: { name: "shop", to: 29 } },
+  ]);
+  expect(new Harness(usual).press("h").text).toContain("mailer belongs to no application");
+});
+
+test("a long plan starts with its warnings and scrolls, and only y confirms it", () => {
+  const prompted = (length: number): Harness => {
+    const harness = releasesPage();
+    const steps = Array.from({ length }, (_, at) => ({ name: `d${at}`, text: "returns to web:1" }));
+    const kept = [{ name: "migrate", text: "has run", isBlocked: false }];
+    const plan = { namespace: "default", application: "shop", from: 30, to: 29, steps, kept };
+    const target = { namespace: "default", name: "shop" };
+    harness.state = {
+      ...harness.state,
+      prompt: { kind: "undo-release", target, plan, digest: "d", revertWarning: "GitOps will revert" },
+    };
+    return harness;
+  };
+  const harness = prompted(60);
+  expect(harness.text).toMatch(
+    /GitOps[^]*root \(operator\)[^]*migrate has run[^]*release 29\? \(↓ shows more/,
+  );
+  expect(harness.press("G").text).toContain("d59 returns");
+  expect(harness.press("y").effects).toMatchObject([{ kind: "undo-release", digest: "d" }]);
+  expect([...prompted(1).press("enter").effects, ...prompted(0).press("y").effects]).toEqual([]);
 });

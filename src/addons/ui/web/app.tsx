@@ -9,10 +9,11 @@ import { Changes } from "./changes.tsx";
 import { DeploymentPage, NoDeployment } from "./deployment/deployment-page.tsx";
 import { FleetPage } from "./fleet/fleet-page.tsx";
 import { NodePage } from "./node/node-page.tsx";
+import { ReleasesPage } from "./releases.tsx";
 import { SignIn } from "./sign-in.tsx";
 import { Keys } from "./keys.tsx";
 import { useLive, type Live, type Loss } from "./live.ts";
-import { fleetHref, hrefOf, nodeHref, nodeOf, routeOf } from "./route.ts";
+import { applicationOf, fleetHref, hrefOf, nodeOf, routeOf } from "./route.ts";
 import { formatProblemSentences } from "./sentences.ts";
 import { DisconnectedContext } from "./use-answer.ts";
 import { CommandPrefixContext, formatTimeOfDay } from "./widgets.tsx";
@@ -20,12 +21,12 @@ import { CommandPrefixContext, formatTimeOfDay } from "./widgets.tsx";
 export function App() {
   const { live, loss } = useLive();
   const hash = useHash();
-  const [route, node] = [routeOf(hash), nodeOf(hash)];
+  const [route, node, application] = [routeOf(hash), nodeOf(hash), applicationOf(hash)];
   // The filter text is kept in the root component, so that it survives a visit to a deployment's page.
   const [find, setFind] = useState("");
   const row = live?.viewModel.rows.find(({ name }) => name === route?.deployment);
-  const place = route === undefined ? node : (row?.label ?? route.deployment);
-  useFocus(node === undefined ? route && hrefOf(route.deployment) : nodeHref(node));
+  const place = route === undefined ? (node ?? application?.name) : (row?.label ?? route.deployment);
+  useFocus(route === undefined ? place && hash : hrefOf(route.deployment));
   useTitle(place, loss === undefined ? (live?.viewModel.attentionCount ?? 0) : 0);
   if (loss?.problem.code === "unauthorized") return <SignIn problem={loss.problem} />;
 
@@ -61,6 +62,8 @@ export function App() {
               </h1>
             ) : node !== undefined ? (
               <NodePage key={node} live={live} name={node} />
+            ) : application !== undefined ? (
+              <ReleasesPage key={hash} live={live} application={application} />
             ) : route === undefined ? (
               <FleetPage live={live} find={find} onFind={setFind} />
             ) : row === undefined ? (

@@ -28,6 +28,13 @@ export function usePropose(): Propose | undefined {
   return useContext(Proposing);
 }
 
+const Announcing = createContext((_result: string): void => {});
+
+/** Returns the function that briefly shows the result of a change. */
+export function useAnnounce(): (result: string) => void {
+  return useContext(Announcing);
+}
+
 const doneShownMs = 6_000;
 
 interface Props {
@@ -53,7 +60,7 @@ export function Changes({ mayChange, rows, children }: Props) {
   }, [change, row]);
   return (
     <Proposing.Provider value={mayChange ? propose : undefined}>
-      {children}
+      <Announcing.Provider value={setDone}>{children}</Announcing.Provider>
       {change !== undefined && row !== undefined && (
         <ConfirmDialog change={change} row={row} onDone={setDone} onClose={() => propose(undefined)} />
       )}

@@ -11,7 +11,8 @@ interface Props {
   readonly verb: string;
   /** The consequences are still being read, so the change cannot be confirmed yet. */
   readonly isLoading?: boolean;
-  readonly send: () => Promise<unknown>;
+  /** Undefined if there is nothing to confirm. */
+  readonly send: (() => Promise<unknown>) | undefined;
   readonly onClose: () => void;
   readonly children: ComponentChildren;
 }
@@ -22,7 +23,7 @@ export function Confirm({ title, verb, isLoading = false, send, onClose, childre
 
   function submit(event: Event): void {
     event.preventDefault();
-    if (isBusy || isLoading) return;
+    if (isBusy || isLoading || send === undefined) return;
     setBusy(true);
     setProblem(undefined);
     send().then(onClose, (error: unknown) => {
@@ -44,9 +45,11 @@ export function Confirm({ title, verb, isLoading = false, send, onClose, childre
           <button type="button" onClick={onClose}>
             Cancel
           </button>
-          <button class="do" autofocus aria-disabled={isBusy || isLoading}>
-            {verb}
-          </button>
+          {send !== undefined && (
+            <button class="do" autofocus aria-disabled={isBusy || isLoading}>
+              {verb}
+            </button>
+          )}
         </p>
       </form>
     </Dialog>

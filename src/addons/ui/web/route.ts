@@ -2,6 +2,7 @@
  * Client-side routes, stored in the URL fragment, such as `#/shop/web/logs?replica=1`. The server never sees
  * the fragment.
  */
+import type { Named } from "../page-messages.ts";
 
 export const tabs = ["story", "logs", "shell"] as const;
 export type Tab = (typeof tabs)[number];
@@ -61,4 +62,14 @@ export function nodeHref(name: string): string {
 /** Returns the name of the node whose page the URL fragment selects. */
 export function nodeOf(hash: string): string | undefined {
   return /^#\/@([\w.-]+)$/.exec(hash)?.[1];
+}
+
+export function releasesHref({ namespace, name }: Named): string {
+  return `#/${namespace}/@${name}`;
+}
+
+/** Returns the application whose releases the URL fragment selects. */
+export function applicationOf(hash: string): Named | undefined {
+  const [, namespace, name] = /^#\/([\w.-]+)\/@([\w.-]+)$/.exec(hash) ?? [];
+  return namespace === undefined || name === undefined ? undefined : { namespace, name };
 }

@@ -4,7 +4,9 @@ import { useContext, useEffect, useState } from "preact/hooks";
 import { withCommandPrefixes, type CommandPrefixes } from "../command-prefixes.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { sanitize } from "../../../model/sanitize.ts";
-import { nodeHref } from "./route.ts";
+import type { DeploymentRow } from "../state/deployment-row.ts";
+import { releasedApplicationOf } from "../state/groups.ts";
+import { nodeHref, releasesHref } from "./route.ts";
 import { formatProblemSentences } from "./sentences.ts";
 
 /** Shows a name, a path or an image reference, which may wrap after its punctuation. */
@@ -27,6 +29,15 @@ export function NodeLink({ name }: { readonly name: string }) {
   return (
     <a class="node" href={nodeHref(name)}>
       <Name text={name} />
+    </a>
+  );
+}
+
+export function ReleasesLink({ row }: { readonly row: DeploymentRow | undefined }) {
+  const application = row && releasedApplicationOf(row);
+  return application === undefined ? null : (
+    <a class="node to-releases" href={releasesHref(application)}>
+      Releases<span class="unseen"> of {sanitize(application.name)}</span>
     </a>
   );
 }

@@ -6,6 +6,8 @@ import { logPage } from "../logs/log-page.ts";
 import type { Frame, Size } from "../screen.ts";
 import { namespacePromptLines } from "../namespaces.ts";
 import { undoQuestion } from "../undo.ts";
+import { releasesSheet, releaseUndoQuestion } from "./releases.ts";
+import { releasedApplicationOf } from "../../state/groups.ts";
 import { manifestSheet } from "./manifest.ts";
 import { isChange, selectedRow, type Change, type State, type Undo } from "../state.ts";
 import { deploymentBrief, deploymentInFull } from "./deployment.ts";
@@ -88,7 +90,8 @@ function headerOf(
   return [justify(first, right, columns), hasMore ? more : second];
 }
 
-export function sheetOf(state: State, { columns }: Size): Sheet {
+export function sheetOf(state: State, { columns, rows }: Size): Sheet {
+  if (state.page === "releases") return releasesSheet(state, { columns, rows });
   if (state.page === "keys") return keysSheet(columns);
   if (state.page === "manifest") return manifestSheet(state, columns);
   if (state.page === "machines") return machinesSheet(state, columns);
@@ -154,6 +157,8 @@ function footerOf(state: State, columns: number, hasMore: boolean): readonly Lin
   const { prompt, notice, logs, find, fleet } = state;
   if (prompt?.kind === "load") return [[span("Loading…")]];
   if (prompt?.kind === "namespace") return namespacePromptLines(prompt, state, columns);
+  if (prompt?.kind === "undo-release")
+    return paragraph([], releaseUndoQuestion(prompt, hasMore), columns - 1);
   if (isChange(prompt)) {
     const parts =
       prompt.kind === "undo"
@@ -224,11 +229,19 @@ function hintsOf(state: State, hasMore: boolean): readonly string[] {
     const values = manifest?.isRevealed === true ? "x hide values" : "x show values";
     return ["esc back", ...scrolling, ...(actions.length === 0 ? [] : [values, "u undo"]), "y reload"];
   }
+  if (page === "releases")
+    return [
+      "esc back",
+      ...(actions.length === 0 ? [] : ["u undo the last", "enter return to the selected"]),
+      "↑↓ select",
+    ];
+  const row = selectedRow(state);
+  const history = row !== undefined && releasedApplicationOf(row) !== undefined ? ["h releases"] : [];
   const finding = find === "" ? [] : [`/${find}`];
   if (page === "promises") return [...finding, "esc back", ...scrolling, "/ find"];
-  if (page === "deployment" && selectedRow(state)?.volume !== undefined)
-    return ["esc back", ...scrolling, "y manifest"];
-  if (page === "deployment") return ["esc back", ...scrolling, "l logs", "y manifest", ...actions];
+  if (page === "deployment" && row?.volume !== undefined) return ["esc back", ...scrolling, "y manifest"];
+  if (page === "deployment")
+    return ["esc back", ...scrolling, "l logs", ...history, "y manifest", ...actions];
   if (page === "matrix") return [...finding, "esc back", "↑↓ select", "enter details", "l logs", "/ find"];
   if (fleet.viewModel.rows.length === 0) return ["n nodes", ": namespace"];
   const first = find === "" ? ["enter details"] : [...finding, "esc all"];
@@ -236,6 +249,7 @@ function hintsOf(state: State, hasMore: boolean): readonly string[] {
   return [
     ...first,
     "l logs",
+    ...history,
     "y manifest",
     ": namespace",
     "/ find",

@@ -157,7 +157,7 @@ const keys: readonly (readonly [title: string, keys: readonly (readonly [key: st
       [
         ["↑ ↓  j k", "select a deployment; PgUp, PgDn, g and G jump further"],
         ["enter  d", "show its details and full timeline"],
-        ["y", "show its manifest; x then shows the hidden values"],
+        ["y  h", "show its manifest; show or undo its application's releases"],
         ["l", "show the logs of all its replicas"],
         ["s", "open a shell in the replica marked ›; ← and → select another"],
         ["+ -  r  u", "scale up, scale down, restart, undo an update; y confirms"],

@@ -9,7 +9,7 @@ import { fleetHref, hrefOf, type Route, type Tab } from "../route.ts";
 import { ProblemItem } from "../problem.tsx";
 import { Replicas } from "../replicas.tsx";
 import { useAnswer } from "../use-answer.ts";
-import { Name, ReadFailure } from "../widgets.tsx";
+import { Name, ReadFailure, ReleasesLink } from "../widgets.tsx";
 import { Charts } from "./charts.tsx";
 import { Cohort } from "./cohort.tsx";
 import { Logs } from "./logs.tsx";
@@ -45,6 +45,7 @@ export function DeploymentPage({ live, row, route }: Props) {
       <p class="muted">
         <Name text={images.join(", ")} />
         {application !== undefined && `, part of the ${formatApplication(application)}`}
+        <ReleasesLink row={row} />
       </p>
       <Problems row={row} />
       <div class="tabs">

@@ -2,6 +2,7 @@
 import { Fragment } from "preact";
 import { useState } from "preact/hooks";
 import { formatSeverity } from "../../../../format/health.ts";
+import { causeKey } from "../../../../model/problems/health.ts";
 import { seriousProblemsOf, type DeploymentRow } from "../../state/deployment-row.ts";
 import type { CauseRow } from "../../state/health.ts";
 import type { FleetViewModel } from "../../state/view-model.ts";
@@ -15,7 +16,7 @@ const few = 8;
 export function Causes({ viewModel: { causes, machines } }: { readonly viewModel: FleetViewModel }) {
   const [isAll, setAll] = useState(false);
   const entries = [
-    ...causes.map((one) => <Cause key={one.cause.name} {...one} />),
+    ...causes.map((one) => <Cause key={causeKey(one.cause)} {...one} />),
     ...machines
       .filter(({ warnings }) => warnings.length > 0)
       .map(({ id, name, warnings }) => (

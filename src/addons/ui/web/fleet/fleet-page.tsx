@@ -34,7 +34,7 @@ export function FleetPage({ live: { viewModel }, find, onFind }: Props) {
       <p class="muted">
         {serving.length > 0 && <span class={viewModel.hasStoreProblem ? "bad" : undefined}>{headline} </span>}
         {runningText}
-        {!headline.includes(unresponsiveText) && (
+        {unresponsiveText !== "" && viewModel.attentionCount > 0 && (
           <>
             ; <span class="bad">{unresponsiveText}</span>
           </>

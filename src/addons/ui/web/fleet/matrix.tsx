@@ -7,7 +7,7 @@ import { byName, type DeploymentRow, type ReplicaRow, countRows } from "../../st
 import { formatSeverity } from "../../../../format/health.ts";
 import type { HealthViewModel, Statement } from "../../state/health.ts";
 import { hrefOf, nodeHref } from "../route.ts";
-import { More, Name } from "../widgets.tsx";
+import { More, Name, ReleasesLink } from "../widgets.tsx";
 import { applicationKinds, groupHealth, formatGroupName, groupsOf, type Group } from "../../state/groups.ts";
 import type { Column, Layout } from "./layout.ts";
 import { Meters, nodeTitle } from "./nodes.tsx";
@@ -148,6 +148,7 @@ function GroupRows({ group, health, layout, startsOpen, isSearch }: GroupProps) 
               <span class={health.severity}>{health.text}</span>
             </small>
           </button>
+          <ReleasesLink row={rows[0]} />
         </th>
         <td class="figure" colSpan={2} />
       </tr>
