@@ -1,5 +1,5 @@
 /** Texts about releases, for the CLI and the dashboards. */
-import type { GitCommit, Release } from "../model/deployment/release.ts";
+import type { ApplicationKey, GitCommit, Release } from "../model/deployment/release.ts";
 
 export function formatOutcome({ outcome, cause, author, undoTo, undoneBy }: Release): string {
   if (author === undefined) return "applied before the history began";
@@ -11,4 +11,8 @@ export function formatOutcome({ outcome, cause, author, undoTo, undoneBy }: Rele
 
 export function formatCommit(commit: GitCommit | undefined): string {
   return commit === undefined ? "-" : `${commit.id.slice(0, 7)}${commit.isDirty === true ? "-dirty" : ""}`;
+}
+
+export function releaseCommand(verb: "history" | "undo", { namespace, application }: ApplicationKey): string {
+  return `muster rollout ${verb} --application ${application} -n ${namespace}`;
 }

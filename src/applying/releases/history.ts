@@ -36,7 +36,9 @@ export async function withCurrentOutcome(
   const last = history.at(-1);
   if (last?.outcome !== "in-progress") return history;
   const { outcome, cause } =
-    (await readProgress(client, expectedVersions(namespace, last)).catch(ignoreRefusal)) ?? last;
+    (await readProgress(client, expectedVersions(namespace, last), Date.now() - last.atMs).catch(
+      ignoreRefusal,
+    )) ?? last;
   return history.with(-1, { ...last, outcome, cause });
 }
 

@@ -11,7 +11,7 @@ import { baseHash } from "../../model/deployment/spec-version.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { isScheduledJob } from "../../model/deployment/workload.ts";
 import { problemsOf } from "../../model/problems/diagnosis.ts";
-import { ignoreNotFound } from "../../model/problems/problem.ts";
+import { hasCode, ignoreNotFound } from "../../model/problems/problem.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { Key } from "../declared.ts";
 import { hasFailed } from "../deployments/sequence.ts";
@@ -22,6 +22,9 @@ import type { StoredRelease } from "./stored.ts";
 const [watchMsMin, restartsMax] = [10_000, 3];
 /** A problem may be derived from stale state, so it must last this long to end a wait. */
 const confirmMs = 1_000;
+
+/** In a release of these ages, missing replicas and crashes no longer count as its fault. */
+const [outageAgeMs, crashAgeMs] = [15 * 60_000, 24 * 3_600_000];
 
 export interface ExpectedVersion extends Key {
   /** Undefined if the write's response was not recorded. The current version then counts. */
@@ -55,8 +58,19 @@ export async function activeView(client: MusterClient, key: Key): Promise<Deploy
 export async function readProgress(
   client: MusterClient,
   versions: readonly ExpectedVersion[],
+  ageMs = 0,
 ): Promise<Progress> {
-  const all = await Promise.all(versions.map(async (one) => progressOf(one, await activeView(client, one))));
+  const all = await Promise.all(
+    versions.map((one) =>
+      activeView(client, one).then(
+        (view) => progressOf(one, view, ageMs),
+        (error: unknown): Progress => {
+          if (ageMs < outageAgeMs || !hasCode(error, "no-steward", "no-quorum")) throw error;
+          return { outcome: "succeeded" };
+        },
+      ),
+    ),
+  );
   return (
     all.find(({ outcome }) => outcome === "failed") ??
     all.find(({ failure }) => failure !== undefined) ??
@@ -81,7 +95,7 @@ export async function waitForVersions(
   });
 }
 
-function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined): Progress {
+function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined, ageMs: number): Progress {
   const message = `${deploymentName(expected)} was changed or deleted by another request`;
   const replaced: Progress = {
     outcome: "replaced",
@@ -96,7 +110,8 @@ function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined)
   );
   const failed = (failure: Error): Progress => ({ outcome: "failed", cause: `${name} failed`, failure });
   const waiting: Progress = { outcome: "in-progress", state: `${name}: ${formatStatus(view, problems)}` };
-  if (view.freshness.source !== "steward" || view.heldUpdate !== undefined) return waiting;
+  if ((view.freshness.source !== "steward" && ageMs < outageAgeMs) || view.heldUpdate !== undefined)
+    return waiting;
   const rollback =
     problems.find(({ kind }) => kind === "version-failed") ?? pastFailure(view, { templateHash });
   if (rollback !== undefined) return failed(waitFailure(view, rollback));
@@ -110,13 +125,18 @@ function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined)
       ? isFirst && one.restarts >= restartsMax
       : one.kind === "failed" && one.needs === "person",
   );
-  if (crash !== undefined && !isSettled) return failed(waitFailure(view, crash));
+  if (crash !== undefined && !isSettled && ageMs < crashAgeMs) return failed(waitFailure(view, crash));
+  if (ageMs >= outageAgeMs && job === undefined && (rollout?.status ?? "done") === "done")
+    return { outcome: "succeeded" };
   const stuck = problems.find(({ kind, needs }) => needs === "person" || kind === "missing");
   if (stuck !== undefined && !(expected.isRestored === true && isStopped(spec)))
     return { ...waiting, failure: waitFailure(view, stuck) };
   const live = replicas.filter(({ phase }) => !["completed", "broken", "stopped"].includes(phase));
   const isMixed = !isScheduledJob(spec) && live.length > view.desired;
-  if (isMixed || !isRunning(view, Infinity, nowMs))
+  if (
+    isMixed ||
+    !isRunning({ ...view, freshness: { ...view.freshness, source: "steward" } }, Infinity, nowMs)
+  )
     return { ...waiting, isAtWork: job?.working?.begunMs !== undefined };
   const watchMs = Math.max(watchMsMin, spec.update?.watchMs ?? 0);
   const isWatched =

@@ -96,13 +96,8 @@ export async function updateHistory(
 ): Promise<History> {
   for (let attempt = 1; ; attempt++) {
     const { key, history, etag } = await readHistory(client, application);
-    const releases = [...(await change(history))];
+    const releases = trimmed(await change(history));
     if (Bun.deepEquals(releases, history)) return history;
-    // An undo keeps the releases that it undoes, so that it can be repeated.
-    const { number = 0, undoTo = number - 1 } = releases.at(-1) ?? {};
-    const isTooLong = (): boolean =>
-      releases.length > releasesMax || Buffer.byteLength(JSON.stringify(releases)) > historyBytesMax;
-    while (releases.length > Math.max(1, number - undoTo) && isTooLong()) releases.shift();
     try {
       const condition = { ifMatch: etag, createOnly: etag === undefined };
       await client.documents.put({ ...key, content: JSON.stringify({ releases }) }, condition);
@@ -111,6 +106,31 @@ export async function updateHistory(
       if (attempt === attemptsMax || !hasCode(error, "changed", "already-exists")) throw error;
     }
   }
+}
+
+/** Returns the last earlier release that did not fail. After an undo, returns the target of that undo. */
+export function defaultTarget(history: History): number {
+  const { number = 1, undoTo } = history.at(-1) ?? {};
+  const good = history
+    .slice(0, -1)
+    .findLast(({ outcome }) => outcome !== "failed" && outcome !== "incomplete");
+  return undoTo ?? good?.number ?? number - 1;
+}
+
+/** Drops the oldest releases. If the oldest is the target of an undo, merges the two that follow it instead. */
+function trimmed(history: History): History {
+  const [first, second, third, ...rest] = history;
+  const isTooLarge = Buffer.byteLength(JSON.stringify(history)) > historyBytesMax;
+  if (first === undefined || second === undefined || (history.length <= releasesMax && !isTooLarge))
+    return history;
+  if (first.number < defaultTarget(history)) return trimmed(history.slice(1));
+  if (third === undefined || rest.length < 2)
+    return history.at(-1)?.undoTo === undefined ? history.slice(-1) : history;
+  return trimmed([
+    first,
+    { ...third, ...combined([second, third]), byEditor: second.byEditor ?? third.byEditor },
+    ...rest,
+  ]);
 }
 
 export async function updateRelease(

@@ -7,8 +7,9 @@ import { ProblemError } from "../../model/problems/problem.ts";
 import { unnamedDataWarning } from "../../model/storage/unnamed-data.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { activeView } from "./progress.ts";
-import { combined, readHistory, type History } from "./stored.ts";
+import { combined, defaultTarget, readHistory, type History } from "./stored.ts";
 import { blocked, decideDeployment, decideObject, restoredSpec, type Decision } from "./undo-steps.ts";
+import { releaseCommand } from "../../format/releases.ts";
 
 export interface UndoOptions {
   /** The release to return to. 0 stops a first installation. */
@@ -80,22 +81,22 @@ export async function prepareUndo(
   return { plan, undone, deployments, objects };
 }
 
-/** By default, the target is the last earlier release that did not fail. After an undo, it is that undo's target. */
+/** Returns the newest release and the target. Throws if the undo is not possible. */
 export function rangeOf({ namespace, application }: ApplicationKey, history: History, options: UndoOptions) {
   const refuse = (code: "not-found" | "changed", text: string): never => {
-    const next = `muster rollout history --application ${application} -n ${namespace} lists its releases`;
+    const next = `${releaseCommand("history", { namespace, application })} lists its releases`;
     throw new ProblemError({ code, message: `the application ${namespace}/${application} ${text}`, next });
   };
   const last = history.at(-1) ?? refuse("not-found", "has no recorded release");
   const good = history
     .slice(0, -1)
     .findLast(({ outcome }) => outcome !== "failed" && outcome !== "incomplete");
-  const { from = last.number, to = last.undoTo ?? good?.number ?? last.number - 1 } = options;
+  const { from = last.number, to = defaultTarget(history) } = options;
   if (history.some(({ number, undoTo }) => number > from && undoTo !== to))
     refuse("changed", `has a newer release than ${from}, so nothing was undone`);
   const stopsAll = to === 0 || history.some(({ number, undoTo }) => number === to && undoTo === 0);
   if (stopsAll && (options.to ?? last.undoTo) === undefined) refuse("not-found", "has no earlier release");
-  if (!history.some(({ number }) => number === to + 1))
+  if (history[0]?.number !== to + 1 && !history.slice(0, -1).some(({ number }) => number === to))
     refuse("not-found", to === last.number ? `is already at release ${to}` : `has no release ${to}`);
   return { from: last.number, to };
 }

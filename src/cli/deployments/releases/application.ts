@@ -7,7 +7,7 @@ import { CommandFailure } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { WaitOptions } from "../../../client/waiting/wait.ts";
 import { formatAge } from "../../../format/duration.ts";
-import { formatCommit, formatOutcome } from "../../../format/releases.ts";
+import { formatCommit, formatOutcome, releaseCommand } from "../../../format/releases.ts";
 import { withVolumeNames } from "../../../format/volume-names.ts";
 import type { ApplicationKey, UndoPlan } from "../../../model/deployment/release.ts";
 import { shortList } from "../../../model/short-list.ts";
@@ -86,8 +86,8 @@ export async function waitForReleases(
   await waitForVersions(client, (await Promise.all(versions)).flat(), wait);
 }
 
-export function undoCommand({ namespace, application }: ApplicationKey, to?: number): string {
-  return `muster rollout undo --application ${application} -n ${namespace}${to === undefined ? "" : ` --to ${to}`}`;
+export function undoCommand(key: ApplicationKey, to?: number): string {
+  return `${releaseCommand("undo", key)}${to === undefined ? "" : ` --to ${to}`}`;
 }
 
 export function failuresOf({ plan, refusals }: Undone): readonly unknown[] {

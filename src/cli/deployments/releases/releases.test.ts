@@ -10,6 +10,7 @@ import { savedDocuments } from "../../../backup/saved-documents.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import { refused } from "../../../model/outcome.ts";
 import { runAgainst } from "../../testing/cli-harness.ts";
+import { combined, updateHistory } from "../../../applying/releases/stored.ts";
 
 let node: MemoryNode;
 let client: MusterClient;
@@ -225,4 +226,24 @@ test("a second undo of one deployment warns that it restores the undone version"
       code: 2,
       errors: expect.stringContaining("--application NAME"),
     });
+});
+
+test("more failed releases than the history holds do not displace the last good one", async () => {
+  await run(apply, service("web", 1));
+  await run(apply, service("web", 2));
+  const failed = { atMs: 0, outcome: "failed", ...combined([]) } as const;
+  await updateHistory(client, shop, (history) => [
+    ...history.map((one) => (one.number === 2 ? { ...one, outcome: failed.outcome } : one)),
+    ...Array.from({ length: 12 }, (_, at) => ({ ...failed, number: at + 3 })),
+  ]);
+  expect(await run(undo)).toContain("returning to release 1, as release 15");
+  expect([await versionOf("web"), (await outcomes()).length]).toEqual(["1", 10]);
+});
+
+test("missing replicas do not change the outcome of an old release", async () => {
+  await run(`${apply} --wait`, service("web", 1));
+  await run("apply -f -", service("web", 1, "replicas: 2", "place: {on: [disk=absent]}"));
+  expect(await outcomes()).toEqual(["in-progress"]);
+  await updateHistory(client, shop, (history) => history.map((one) => ({ ...one, atMs: 0 })));
+  expect(await outcomes()).toEqual(["succeeded"]);
 });
