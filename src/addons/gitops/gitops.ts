@@ -6,6 +6,8 @@ import { expecting, type RunContext, type Addon, type Values } from "../addon.ts
 import { checkoutMiBMax, exchangeFolder, fetchScript } from "./checkout.ts";
 import { run } from "./run.ts";
 import { sparseCheckOut } from "./sparse.ts";
+import { intervalFault } from "./interval.ts";
+import { timeoutDefault } from "./atomic.ts";
 
 const isHttps = (url = ""): boolean => url.startsWith("https:");
 const isSsh = (url = ""): boolean => !/^(https?|git):/.test(url);
@@ -68,13 +70,23 @@ export const gitops: Addon = {
       name: "every",
       help: "polling interval",
       default: "30s",
-      fault: expecting(/^[1-9]\d{0,3}[sm]$/, "seconds or minutes, such as 30s or 5m"),
+      fault: intervalFault,
     },
     {
       name: "prune",
       help: "delete deployments that are removed from the repository",
       default: "true",
       fault: expecting(/^(true|false)$/, "true or false"),
+    },
+    {
+      name: "atomic",
+      help: "true undoes the whole commit if a part of it fails",
+      fault: expecting(/^(true|false)$/, "true or false"),
+    },
+    {
+      name: "timeout",
+      help: `with atomic=true: how long a commit may take to run, instead of ${timeoutDefault}`,
+      fault: intervalFault,
     },
     {
       name: "token",

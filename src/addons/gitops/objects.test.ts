@@ -86,7 +86,10 @@ test("a removed object is pruned, and a missing object is reported", async () =>
     const status = await sync(workload);
     return status.outcome === "applied" ? status : notYet(JSON.stringify(status));
   });
-  expect(await client.documents.list("shop")).toMatchObject([{ name: "Secret.db" }]);
+  expect(await client.documents.list("shop")).toMatchObject([
+    { name: "Secret.db" },
+    { name: "muster-releases:gitops" },
+  ]);
   expect((await client.inspect(web)).spec.aliasMaps).toBeUndefined();
   expect((await sync(workload)).putBack).toEqual([]);
 });

@@ -14,6 +14,13 @@ import type { Status } from "./status.ts";
  */
 const pruneWaitMs = 5 * 60_000;
 
+const failureTexts: Partial<Record<NonNullable<Status["outcome"]>, string>> = {
+  refused: "was rejected",
+  partly: "is only partly applied",
+  undone: "failed and was undone",
+  "partly-undone": "failed and was only partly undone",
+};
+
 /** Returns the current problems. `status` is undefined after a round that could not access the store. */
 export function problemsOf(
   self: Instance,
@@ -46,8 +53,8 @@ export function problemsOf(
       next,
     });
   const isEarly = isOnlyWaiting === true && nowMs - (commit?.seenMs ?? 0) < pruneWaitMs;
-  if (commit !== undefined && (outcome === "refused" || (outcome === "partly" && !isEarly))) {
-    const result = outcome === "refused" ? "was rejected" : "is only partly applied";
+  const result = outcome && failureTexts[outcome];
+  if (commit !== undefined && result !== undefined && !(outcome === "partly" && isEarly)) {
     problems.push({ id: "commit", message: `commit ${commit.id.slice(0, 12)} ${result}`, next });
   }
   return problems;

@@ -11,10 +11,8 @@
 import { apply } from "../../applying/apply.ts";
 import { compare, type Comparison, type Drift } from "../../applying/compare.ts";
 import { isRunning } from "../../applying/deployments/sync-status.ts";
-import { CommandFailure } from "../../client/failures.ts";
 import { findTemplate, recordCommits } from "../../client/queries/version-commits.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
@@ -23,12 +21,13 @@ import type { Checkout } from "./checkout.ts";
 import { decide } from "./decide.ts";
 import { readCommit, refuseOtherManager, removedFrom, sourceOf } from "./declarations.ts";
 import { readPause } from "./pause.ts";
-import { readStatus, statusKey, statusLines, type Status } from "./status.ts";
+import { readStatus, statusKey, statusLines, type Status, isUndone, type Save } from "./status.ts";
 import type { Write } from "../../applying/changes.ts";
 import { isHolderName, withVolumeNames } from "../../format/volume-names.ts";
+import { isCausedByCommit, lineLengthMax, linesMax, linesOf, shortened } from "./errors.ts";
+import { releaseAuthor, watchRelease } from "./atomic.ts";
 
-/** Limits that keep the status within one store value. */
-const [linesMax, lineLengthMax, putBackMax] = [50, 400, 10];
+const putBackMax = 10;
 
 /** Runs one round and returns the new status. Rejects if the store cannot be read or written. */
 export async function round(running: RunContext, checkOut: () => Promise<Checkout>): Promise<Status> {
@@ -50,29 +49,34 @@ export async function round(running: RunContext, checkOut: () => Promise<Checkou
     status = next;
   };
   const pauseVersion = await readPause(running);
-  let checkout: Checkout | undefined;
+  let isOfFetch = false;
   if (pauseVersion !== undefined) return save({ pauseVersion }).then(() => status);
   try {
-    checkout = await checkOut();
-    await applyCommit(running, checkout, status, save);
+    // The undo comes first, so that it also works while the repository is unreachable.
+    await watchRelease(running, status, save);
+    isOfFetch = true;
+    const checkout = await checkOut();
+    isOfFetch = false;
+    await (mayApply(running, checkout, status) ? applyCommit(running, checkout, status, save) : save({}));
   } catch (error) {
     if (signal.aborted) throw error;
     await save({
       trouble: {
         sinceMs: status.trouble?.sinceMs ?? Date.now(),
         why: linesOf(error).join("; "),
-        isOfFetch: checkout === undefined,
+        isOfFetch,
       },
     });
   }
   return status;
 }
 
-/**
- * Saves a status change. With `isFence`, writes even if nothing changed, so that the compare-and-set of any
- * concurrent instance fails.
- */
-type Save = (change: Partial<Status>, isFence?: boolean) => Promise<void>;
+/** An atomic release ends before the next one begins, and a commit that was undone is not applied again. */
+function mayApply({ values }: RunContext, checkout: Checkout, status: Status): boolean {
+  const isSame = status.commit?.id === checkout.commit;
+  if (status.watch !== undefined) return isSame && !status.watch.isWritten;
+  return !(isUndone(status) && isSame && status.source === sourceOf(values) && values["atomic"] === "true");
+}
 
 async function applyCommit(
   running: RunContext,
@@ -85,11 +89,10 @@ async function applyCommit(
   const source = sourceOf(values);
   const known = before.commit?.id === checkout.commit ? before.commit : undefined;
   const commit = known ?? { id: checkout.commit, subject: checkout.subject, seenMs: Date.now() };
-  const isNew =
-    known === undefined ||
-    before.source !== source ||
-    before.outcome === "applying" ||
-    before.outcome === "refused";
+  const isWritten = before.outcome === "applied" || before.outcome === "partly";
+  const isNew = known === undefined || before.source !== source || !isWritten;
+  const isAtomic = isNew && values["atomic"] === "true";
+  const release = { id: `${commit.id} ${source}`, author: releaseAuthor, commit, isAtomic };
   try {
     const files = await readCommit(running, checkout.folder);
     const views = (await client.deployments(self.namespace))
@@ -105,7 +108,9 @@ async function applyCommit(
     const { differing, declared, failed: all, waiting } = decide(wanted, before.failed, isNew);
     const failed = all.map((one) => ({ ...one, cause: one.cause.slice(0, 200) }));
     const faults = [...waiting, ...projects.waiting.map((line) => line.slice(0, lineLengthMax))];
-    let { putBack } = before;
+    let { putBack, watch } = before;
+    if (isAtomic && watch === undefined && failed.length + faults.length > 0)
+      return await save({ commit, outcome: "refused", faults: shortened(faults), failed, notes });
     // A rename looks like one removed and one new deployment. The old deployment is pruned only after a later
     // round sees the new one running. If the old deployment prevents the new one from starting, `apply`
     // deletes the old one immediately.
@@ -117,7 +122,11 @@ async function applyCommit(
     const notYetPruned = new Set(removed.map(({ name }) => name));
     if (declared.length + pending.length > 0 || (prune && starting.length === 0)) {
       const isRetry = known !== undefined && before.outcome === "refused";
-      await save(isNew && !isRetry ? { commit, outcome: "applying", faults: [], failed, notes } : {}, true);
+      if (isAtomic) watch ??= { sinceMs: Date.now(), isWritten: false };
+      await save(
+        isNew && !isRetry ? { commit, outcome: "applying", faults: [], failed, notes, watch } : { watch },
+        true,
+      );
       // `apply` can move a pruned deployment's host names without downtime only if the deployment that takes
       // them over is part of the same apply. So include every deployment that has a route.
       const movesHosts =
@@ -129,51 +138,69 @@ async function applyCommit(
         .map((spec) => ({ kind: "deployment", spec }) as const);
       const kept = [self, ...specs, ...projects.kept, ...documents];
       const fullyDeclared = new Set([deploymentName(self)]);
-      const { writes, refusals } = await apply(
+      const { writes, refusals, warnings } = await apply(
         client,
         { ...projects, declarations: [...pending, ...declarations], fullyDeclared, kept },
         {
           prune,
+          // Reverting drift is not a release.
+          ...((isNew || prune || before.outcome === "partly") && { release }),
           areRunning: async () => starting.length === 0,
           onDataLoss: async (all) => all.forEach((one) => log(one)),
         },
       );
+      warnings.forEach((one) => log(one));
       await recordVersions(running, checkout, writes, views);
-      const isUntouched = isNew && !writes.some(({ response }) => response.changed);
+      const isUntouched =
+        isNew && before.watch === undefined && !writes.some(({ response }) => response.changed);
       if (refusals.some((one) => isUntouched || !isCausedByCommit(one))) throw new AggregateError(refusals);
       faults.push(...refusals.flatMap(linesOf));
-      const changes = [...differing, ...documents];
-      for (const { key, response, end } of writes) {
-        const one = changes.find(({ name }) => name === key.name);
-        const wasPending = before.faults.some((fault) => fault.split(/[\s/:,]/).includes(key.name));
-        if (end !== undefined) notYetPruned.delete(key.name);
-        if (end !== undefined) log(`${key.name}: ${removalOf(key.name)}`);
-        else if (one === undefined || !response.changed) continue;
-        else if (isNew || wasPending) log(`${key.name}: ${one.has === "nothing" ? "created" : "changed"}`);
-        else putBack = [...putBack, { atMs: Date.now(), what: formatDrift(one) }].slice(-putBackMax);
-      }
+      putBack = reportWrites(writes, [...differing, ...documents], { ...before, isNew }, log);
+      for (const { key, end } of writes) if (end !== undefined) notYetPruned.delete(key.name);
     }
-    const isOnlyWaiting = notYetPruned.size > 0 && faults.length + failed.length === 0;
-    const pruneCondition = isOnlyWaiting
-      ? `these are running: ${starting.join(", ")}`
-      : "the rest is applied";
-    for (const name of notYetPruned)
-      faults.push(`${name} will be ${removalOf(name)} once ${pruneCondition}`.slice(0, lineLengthMax));
-    const outcome = faults.length + failed.length === 0 ? "applied" : "partly";
-    await save({
-      commit,
-      outcome,
-      faults: faults.slice(0, linesMax),
-      failed,
-      notes,
-      putBack,
-      source,
-      isOnlyWaiting,
-    });
+    const result = watch
+      ? ({ outcome: "applying", faults: shortened(faults), watch: { ...watch, isWritten: true } } as const)
+      : resultOf({ faults, failed }, [...notYetPruned], starting);
+    await save({ ...result, commit, failed, notes, putBack, source });
   } catch (error) {
-    if (!isNew || !isCausedByCommit(error)) throw error;
-    await save({ commit, outcome: "refused", notes: [], faults: linesOf(error).slice(0, linesMax) });
+    if (!isNew || before.watch !== undefined || !isCausedByCommit(error)) throw error;
+    const faults = linesOf(error).slice(0, linesMax);
+    await save({ commit, watch: undefined, outcome: "refused", notes: [], faults });
   }
+}
+
+/** Logs the commit's writes, and returns `putBack` with the writes that reverted drift. */
+function reportWrites(
+  writes: readonly Write[],
+  changes: readonly Drift[],
+  before: Status & { readonly isNew: boolean },
+  log: (line: string) => void,
+): Status["putBack"] {
+  const putBack = [...before.putBack];
+  for (const { key, response, end } of writes) {
+    const one = changes.find(({ name }) => name === key.name);
+    const wasPending = before.faults.some((fault) => fault.split(/[\s/:,]/).includes(key.name));
+    if (end !== undefined) log(`${key.name}: ${removalOf(key.name)}`);
+    else if (one === undefined || !response.changed) continue;
+    else if (before.isNew || wasPending) log(`${key.name}: ${one.has === "nothing" ? "created" : "changed"}`);
+    else putBack.push({ atMs: Date.now(), what: formatDrift(one) });
+  }
+  return putBack.slice(-putBackMax);
+}
+
+function resultOf(
+  { faults, failed }: Pick<Status, "faults" | "failed">,
+  notYetPruned: readonly string[],
+  starting: readonly string[],
+): Partial<Status> {
+  const isClean = faults.length + failed.length === 0;
+  const condition = isClean ? `these are running: ${starting.join(", ")}` : "the rest is applied";
+  const waits = shortened(notYetPruned.map((name) => `${name} will be ${removalOf(name)} once ${condition}`));
+  return {
+    outcome: isClean && waits.length === 0 ? "applied" : "partly",
+    faults: [...faults, ...waits].slice(0, linesMax),
+    isOnlyWaiting: isClean && waits.length > 0,
+  };
 }
 
 /** Records the commit of each new version. The record only informs users, so a failure does not stop the round. */
@@ -197,7 +224,7 @@ function notesOf({ notes, off }: Comparison, owned: readonly DeploymentView[]): 
   const disabled = owned
     .filter(({ name }) => off.some((key) => key.name === name))
     .map(({ name }) => `${name} is disabled by its Compose profiles, so it is neither changed nor deleted`);
-  return [...notes, ...disabled].slice(0, linesMax).map((note) => note.slice(0, lineLengthMax));
+  return shortened([...notes, ...disabled]);
 }
 
 /** A pruned volume keeps its data. */
@@ -210,40 +237,4 @@ function formatDrift({ name, has, fields }: Drift): string {
     0,
     lineLengthMax,
   );
-}
-
-const refusingCodes: readonly string[] = [
-  "invalid-spec",
-  "invalid-request",
-  "forbidden",
-  "over-quota",
-  "unplaceable",
-  "unsupported",
-  "not-found",
-  "conflict",
-];
-
-function isCausedByCommit(error: unknown): boolean {
-  if (error instanceof AggregateError) return error.errors.every(isCausedByCommit);
-  return (
-    error instanceof CommandFailure ||
-    (error instanceof ProblemError && refusingCodes.includes(error.problem.code))
-  );
-}
-
-export function linesOf(error: unknown): readonly string[] {
-  if (error instanceof AggregateError) return error.errors.flatMap(linesOf);
-  const {
-    message,
-    places = [],
-    next,
-  } = error instanceof ProblemError || error instanceof CommandFailure
-    ? error.problem
-    : { message: errorMessage(error), places: [], next: undefined };
-  const placed = places.map(({ file, line, column, path, message: cause }) =>
-    [[file, line, column].filter(Boolean).join(":"), path, cause].filter(Boolean).join(": "),
-  );
-  return placed.length > 0
-    ? placed.map((line) => line.slice(0, lineLengthMax))
-    : [[message.slice(0, lineLengthMax), next].filter(Boolean).join("; ")];
 }

@@ -5,7 +5,9 @@ import type { RunContext } from "../addon.ts";
 import type { Checkout } from "./checkout.ts";
 import { watchPause } from "./pause.ts";
 import { problemsOf } from "./problems.ts";
-import { linesOf, round } from "./round.ts";
+import { round } from "./round.ts";
+import { linesOf } from "./errors.ts";
+import { intervalMs } from "./interval.ts";
 
 const retryMs = 10_000;
 
@@ -15,8 +17,7 @@ export async function run(
 ): Promise<void> {
   const { client, self, values, log } = running;
   const reporter = new ProblemReporter(client, { signal: running.signal, log });
-  const every = values["every"] ?? "";
-  const everyMs = Number.parseInt(every, 10) * (every.endsWith("m") ? 60_000 : 1000);
+  const everyMs = intervalMs(values["every"] ?? "");
   // Aborted when the user pauses or resumes the add-on. The abort interrupts a fetch or a sleep, but never an
   // apply.
   let wake = new AbortController();
@@ -32,7 +33,7 @@ export async function run(
     reporter.report(problemsOf(self, status, Date.now()));
     if (failure !== logged) log(failure || "recovered");
     logged = failure;
-    await sleep(failure ? Math.min(everyMs, retryMs) : everyMs, signal);
+    await sleep(failure || status?.watch ? Math.min(everyMs, retryMs) : everyMs, signal);
   }
   await watching;
 }

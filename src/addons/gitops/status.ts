@@ -17,7 +17,15 @@ const statusSchema = v.object({
    * `refused` means that nothing from the commit was applied. With `partly`, the fields `faults` and `failed`
    * say what was not applied.
    */
-  outcome: v.optional(v.picklist(["applying", "applied", "partly", "refused"])),
+  outcome: v.optional(v.picklist(["applying", "applied", "partly", "refused", "undone", "partly-undone"])),
+  /** With `atomic=true`: set from the commit's first write until its release has succeeded or is undone. */
+  watch: v.optional(
+    v.object({
+      sinceMs: v.number(),
+      isWritten: v.boolean(),
+      undo: v.optional(v.object({ number: v.number(), cause: v.string() })),
+    }),
+  ),
   faults: v.array(v.string()),
   failed: v.array(v.object({ name: v.string(), version: v.string(), cause: v.string() })),
   /** Set with `partly` if nothing was rejected, and pruning is only waiting for deployments to run. */
@@ -39,6 +47,16 @@ const statusSchema = v.object({
 
 export type Status = v.InferOutput<typeof statusSchema>;
 
+/**
+ * Saves a status change. With `isFence`, writes even if nothing changed, so that the compare-and-set of any
+ * concurrent instance fails.
+ */
+export type Save = (change: Partial<Status>, isFence?: boolean) => Promise<void>;
+
+export function isUndone({ outcome }: Status): boolean {
+  return outcome === "undone" || outcome === "partly-undone";
+}
+
 export async function readStatus(client: MusterClient, self: Instance, stale: boolean) {
   const stored = await client.stores.get(self, statusKey, { stale });
   const text = new TextDecoder().decode(stored?.bytes);
@@ -54,6 +72,8 @@ const outcomeTexts = {
   applied: "is applied",
   partly: "is partly applied",
   refused: "was rejected; nothing was changed",
+  undone: "failed and was undone; push a commit that corrects or reverts it",
+  "partly-undone": "failed and was only partly undone; push a commit that corrects or reverts it",
 } as const;
 
 /** Formats the status as lines of text. If `nowMs` is given, the lines include relative times. */

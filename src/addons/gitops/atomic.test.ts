@@ -1,0 +1,113 @@
+/** Tests releases and `atomic=true` against an in-memory agent, with an editor's permissions. */
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
+import { join } from "node:path";
+import { userAt, type User } from "../../../test/callers.ts";
+import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { notYet, waitFor } from "../../../test/wait-for.ts";
+import { readReleases } from "../../applying/releases/history.ts";
+import type { Checkout } from "./checkout.ts";
+import { problemsOf } from "./problems.ts";
+import { round } from "./round.ts";
+import { statusLines, type Status } from "./status.ts";
+import { MusterClient } from "../../client/muster-client.ts";
+
+const self = { namespace: "shop", name: "gitops" };
+const { signal } = new AbortController();
+let node: MemoryNode;
+let editor: User;
+let head: Checkout | undefined;
+let values: Record<string, string>;
+
+const web = (version: number, more = "") => `{ name: web, image: web, env: { V: ${version} }, ${more} }`;
+const worker = (more = "") => `{ name: worker, image: web, ${more} }`;
+const crashing = worker("entrypoint: [exit, 3]");
+const migration = (code: number) =>
+  `{ name: migrate, image: job, entrypoint: [/job, ${code}], job: { tries: 1 } }`;
+
+const sync = (): Promise<Status> =>
+  round(
+    { client: editor.client, self, values, signal, log: () => {} },
+    async () => head ?? Promise.reject(new Error("no route")),
+  );
+
+async function push(commit: string, ...manifests: string[]): Promise<Status> {
+  head = { commit, subject: "change", folder: join(node.directory, commit) };
+  await Bun.write(join(head.folder, "all.yaml"), manifests.join("\n---\n"));
+  return sync();
+}
+
+const until = (outcome: Status["outcome"]): Promise<Status> =>
+  waitFor(`the outcome is ${outcome}`, async () => {
+    const status = await sync();
+    return status.outcome === outcome ? status : notYet(statusLines(status).join("; "));
+  });
+const view = (name: string) => editor.client.inspect({ ...self, name });
+const webVersion = async () => (await view("web")).spec.template.containers[0]?.env["V"];
+const history = async () =>
+  (await readReleases(editor.client, { ...self, application: self.name })).map(
+    ({ commit, undoTo }) => `${commit?.id}${undoTo === undefined ? "" : " restored"}`,
+  );
+
+beforeEach(async () => {
+  node = await createMemoryNode();
+  editor = userAt(node, { name: "gitops", role: "editor", namespaces: ["shop"] });
+  values = {};
+  await push("a", web(1), worker());
+  for (const name of ["web", "worker"])
+    await waitFor(`${name} has run`, async () => (await view(name)).rollout?.status === "done");
+  values = { atomic: "true" };
+});
+afterEach(() => editor.close().then(() => node.close()));
+
+test("a commit and its pruning are one release, and reverted drift is none", async () => {
+  await node.muster("scale shop/web 2");
+  expect((await sync()).putBack).toHaveLength(1);
+  expect(await push("b", web(2))).toMatchObject({ outcome: "applying" });
+  await until("applied");
+  expect((await node.muster("ps -n shop")).out).not.toMatch(/worker.* ok/);
+  expect(await history()).toEqual(["a", "b"]);
+});
+
+test("a failed commit is undone without the repository, and only the next commit is applied", async () => {
+  await push("b", web(2), crashing);
+  head = undefined;
+  expect((await until("undone")).faults).toEqual(["worker failed"]);
+  const status = await push("b", web(2), crashing);
+  expect(problemsOf(self, status, Date.now())).toMatchObject([{ message: "commit b failed and was undone" }]);
+  expect(await webVersion()).toBe("1");
+  await push("c", web(2), worker());
+  await until("applied");
+  expect(await webVersion()).toBe("2");
+  expect(await history()).toEqual(["a", "b", "a restored", "c"]);
+});
+
+test("an interrupted undo finishes before a newer commit is applied", async () => {
+  using steer = spyOn(MusterClient.prototype, "steer").mockImplementation(() =>
+    Promise.reject(new Error("reset")),
+  );
+  await push("b", web(2), crashing);
+  await waitFor("the undo is interrupted", async () => (await sync()).trouble);
+  expect(await push("c", web(3), worker())).toMatchObject({ commit: { id: "b" } });
+  steer.mockRestore();
+  await until("applied");
+  expect(await history()).toEqual(["a", "b", "a restored", "c"]);
+});
+
+test("a commit that cannot start is undone after the timeout, and prunes nothing", async () => {
+  values["timeout"] = "1s";
+  await push("b", web(2, "place: { on: [disk=none] }"));
+  expect((await until("undone")).faults).toEqual(["the release was not complete after 1s"]);
+  expect(await webVersion()).toBe("1");
+  expect(await view("worker")).toMatchObject({ status: "active" });
+});
+
+test("a failed migration runs once, and no commit is applied in part around it", async () => {
+  await push("b", migration(3), web(2), worker());
+  await until("undone");
+  expect(await push("c", migration(3), web(3), worker())).toMatchObject({
+    outcome: "refused",
+    failed: [{ name: "migrate" }],
+  });
+  expect(await webVersion()).toBe("1");
+  expect((await view("migrate")).job?.last?.number).toBe(1);
+});
