@@ -88,9 +88,6 @@ export function rangeOf({ namespace, application }: ApplicationKey, history: His
     throw new ProblemError({ code, message: `the application ${namespace}/${application} ${text}`, next });
   };
   const last = history.at(-1) ?? refuse("not-found", "has no recorded release");
-  const good = history
-    .slice(0, -1)
-    .findLast(({ outcome }) => outcome !== "failed" && outcome !== "incomplete");
   const { from = last.number, to = defaultTarget(history) } = options;
   if (history.some(({ number, undoTo }) => number > from && undoTo !== to))
     refuse("changed", `has a newer release than ${from}, so nothing was undone`);
