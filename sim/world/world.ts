@@ -78,6 +78,7 @@ import { MemoryScratch } from "../../src/adapters/scratch/memory-scratch.ts";
 import type { Resources } from "../../src/model/deployment/spec.ts";
 import { MemorySwaps } from "../../src/adapters/volumes/restore/memory-swaps.ts";
 import type { VolumeSwaps } from "../../src/ports/volume-swaps.ts";
+import type { ResourceReaders } from "../../src/node/containers/resource-monitor.ts";
 
 /**
  * Test doubles that wrap or replace a node's adapters, for example to verify that the checkers detect a bug.
@@ -188,6 +189,8 @@ export interface SimulatedNode {
   isGone: boolean;
   /** The offset of the node's wall clock. */
   skewMs: number;
+  /** The machine's load and filesystems. By default, neither is known. */
+  readers?: Partial<ResourceReaders>;
   /** Minimum and maximum duration of a disk sync. */
   syncMs: readonly [number, number];
   /** The protocol versions that the next agent on this node announces. */
@@ -442,6 +445,8 @@ export class World {
           memoryBytes: 1_024 * mebibyte,
           memoryTotalBytes: 4_096 * mebibyte,
         }),
+        machineLoad: () => node.readers?.machineLoad?.(),
+        filesystemUsage: async (path) => node.readers?.filesystemUsage?.(path),
         processMetrics: () => [],
       },
       {

@@ -28,8 +28,9 @@ import type { CsiHost } from "../ports/csi.ts";
 import type { LogArchive } from "../ports/log-archive.ts";
 import type { ScratchStore } from "../ports/scratch-store.ts";
 import type { VolumeSwaps } from "../ports/volume-swaps.ts";
+import type { ResourceReaders } from "./containers/resource-monitor.ts";
 
-export interface AgentPorts {
+export interface AgentPorts extends ResourceReaders {
   readonly transport: Transport;
   readonly store: Store;
   readonly runtime: ContainerRuntime;

@@ -120,6 +120,7 @@ export class Agent implements NodeApi {
     await modules.condition.start();
     await modules.promiseTable.outages.start();
     modules.runtimes.refresh();
+    await modules.resourceMonitor.start();
     const handlers: TransportHandlers = {
       datagram: (from, payload) => this.#receiveDatagram(from, payload),
       post: (from, channel, payload) => this.#receivePost(from, channel, payload),
@@ -139,7 +140,7 @@ export class Agent implements NodeApi {
     modules.registeredVolumes.start();
     modules.volumeMoves.open();
     modules.snapshots.open();
-    this.containers.past.start();
+    this.containers.past.start((reading) => modules.resourceMonitor.sample(reading));
     this.containers.outputSweep.start();
   }
 
@@ -152,6 +153,7 @@ export class Agent implements NodeApi {
     modules.metaGossip.close();
     this.fleet.close();
     this.containers.past.close();
+    modules.resourceMonitor.close();
     this.containers.outputSweep.close();
     const networkClosed = modules.network?.close();
     modules.condition.close();

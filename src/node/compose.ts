@@ -1,7 +1,7 @@
 /** The composition root: builds an agent from the real adapters. */
 import { statfsSync, realpathSync } from "node:fs";
 import { availableParallelism, homedir, totalmem } from "node:os";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { CniFabric } from "../adapters/fabrics/cni/cni-fabric.ts";
 import { pluginDirectories, readCniNetwork } from "../adapters/fabrics/cni/cni-network.ts";
 import { CniPlugins } from "../adapters/fabrics/cni/cni-plugins.ts";
@@ -87,6 +87,8 @@ export { hasWorkloads } from "../adapters/runtimes/monitored/cgroups/helper-proc
 export { missingByRuntime } from "../adapters/runtimes/detect-runtimes.ts";
 import { LocalScratch } from "../adapters/scratch/local-scratch.ts";
 import { LocalSwaps } from "../adapters/volumes/restore/local-swaps.ts";
+import { machineLoadReader } from "../adapters/system/machine-load.ts";
+import { readFilesystemUsage } from "../adapters/system/filesystem-usage.ts";
 
 export interface RunningNode {
   readonly api: NodeApi;
@@ -362,8 +364,8 @@ function compose(options: NodeOptions, parts: Parts): Agent {
         markIdentityAsClone(dataDirectory, original);
       },
       residentBytes: () => process.memoryUsage.rss(),
-      machineUsage: readMachineUsage,
       processMetrics: () => [...processMetrics.families(), ...logArchive.metrics()],
+      ...usageReaders(clock, dataDirectory),
     },
     {
       id: identity.id,
@@ -411,6 +413,16 @@ function openLogArchive(
     { ...ports, wouldOverflow: (bytes) => disk.wouldOverflow(bytes) },
     { ...fileLogArchiveDefaults, root, node, ageMaxMs: options.oldLogsAgeMs, bytesMax: options.oldLogsBytes },
   );
+}
+
+function usageReaders(clock: SystemClock, dataDirectory: string) {
+  // The test suite saturates its machine. The name lacks the prefix MUSTER_, because 0.3.0 would reject it.
+  const ignoresLoad = process.env["TEST_MUSTER_IGNORE_LOAD"] === "1";
+  return {
+    machineUsage: readMachineUsage,
+    machineLoad: ignoresLoad ? () => undefined : machineLoadReader(() => clock.now()),
+    filesystemUsage: (path: string) => readFilesystemUsage(resolve(dataDirectory, path)),
+  };
 }
 
 function imagesOf(

@@ -68,6 +68,9 @@ import { DeploymentReads } from "./requests/deployments/deployment-reads.ts";
 import { listDeployments } from "./requests/deployments/list-records.ts";
 import { Snapshots } from "./snapshots/snapshots.ts";
 import { RestoreRecovery } from "./snapshots/restore/recovery.ts";
+import { ResourceMonitor } from "./containers/resource-monitor.ts";
+import { warningMetric } from "./metrics/usage-metrics.ts";
+import type { MetricFamily } from "../model/usage/metric.ts";
 
 /** Callbacks from the modules to the agent. */
 export interface ModuleEvents {
@@ -93,6 +96,7 @@ export class Modules {
   readonly registeredVolumes: RegisteredVolumes;
   readonly promiseTable: PromiseTableDriver;
   readonly metaGossip: MetaGossip;
+  readonly resourceMonitor: ResourceMonitor;
   readonly cloneDetector: CloneDetector;
   readonly images: NodeImages;
   readonly loadedImages: LoadedImages;
@@ -167,6 +171,7 @@ export class Modules {
     for (const one of [this.restoreRecovery, new RemoteMounter(ports)])
       this.promiseTable.mounts.register(one);
     this.metaGossip = this.#createMetaGossip();
+    this.resourceMonitor = this.#createResourceMonitor();
     this.blobSharing = this.#createBlobSharing(dependencies);
     this.images = this.#createImages();
     this.endpointsDriver = new EndpointsDriver(recordPorts, { self: options.id, seed: seed() });
@@ -211,7 +216,7 @@ export class Modules {
         reporter: this.reporter,
         recovery: this.recovery,
         recover: (...of) => this.recovery.recoverManually(...of),
-        otherMetrics: () => [...this.meters.families(), this.blobSharing.metric(), ...ports.processMetrics()],
+        otherMetrics: () => this.#otherMetrics(),
         down: agent.down,
       },
       options,
@@ -401,6 +406,21 @@ export class Modules {
       },
       this.#options,
     );
+  }
+
+  #createResourceMonitor(): ResourceMonitor {
+    const { ports, promiseTable, metaGossip } = this;
+    return new ResourceMonitor({
+      ...ports,
+      promiseTable,
+      metaGossip,
+      imageMountOf: (terms) => this.replication?.mountPath(terms),
+    });
+  }
+
+  #otherMetrics(): readonly MetricFamily[] {
+    const warnings = warningMetric(this.resourceMonitor.warnings);
+    return [...this.meters.families(), this.blobSharing.metric(), warnings, ...this.ports.processMetrics()];
   }
 
   #createNetwork(): Network | undefined {

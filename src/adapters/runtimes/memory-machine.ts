@@ -60,6 +60,7 @@ export interface MemoryContainer {
   cpuMicros: number;
   /** Set by a test to simulate the kernel's counters. */
   limitCounts?: LimitCounts;
+  cpuDelays?: () => { readonly cpuWaitMicros: number; readonly throttledPeriods: number };
   /** Set by a test to simulate writes by the program. */
   writtenVolumes?: readonly string[];
   readonly lines: LogLine[];

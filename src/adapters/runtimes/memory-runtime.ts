@@ -149,8 +149,9 @@ export class MemoryRuntime implements ContainerRuntime {
 
   async usage(): Promise<readonly ContainerUsage[]> {
     const running = this.#machine.all().filter(({ status }) => status.phase === "running");
-    return running.map(({ status: { id, labels }, spec, cpuMicros }) => ({
+    return running.map(({ status: { id, labels }, spec, cpuMicros, cpuDelays }) => ({
       ...noUsage,
+      ...cpuDelays?.(),
       cpuMicros,
       id,
       labels,

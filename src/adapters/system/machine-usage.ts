@@ -9,7 +9,7 @@ export function readMachineUsage(): MachineUsage {
   return parseMachineUsage(readFileSync("/proc/stat", "utf8"), readFileSync("/proc/meminfo", "utf8"));
 }
 
-function parseMachineUsage(stat: string, meminfo: string): MachineUsage {
+export function parseMachineUsage(stat: string, meminfo: string): MachineUsage {
   const [, ...ticks] = (stat.split("\n")[0] ?? "").split(/\s+/);
   // Columns: user nice system idle iowait irq softirq steal. Guest time is already included in user.
   const [user = 0, nice = 0, system = 0, , , irq = 0, softirq = 0] = ticks.map(Number);

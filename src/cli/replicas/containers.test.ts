@@ -446,7 +446,7 @@ describe("stats and top", () => {
   test("print one table by default", async () => {
     const { code, out } = await muster(["stats"]);
     expect(code).toBe(0);
-    expect(out).toMatch(/^REPLICA .*\n(\w+\/0 +main +n1 +10\.0% +32Mi +- +3 +0 +1Ki +0 +0\n){3}$/);
+    expect(out).toMatch(/^REPLICA .*\n(\w+\/0 +main +n1 +10\.0% +32Mi +- +3 +0 +1Ki +0 +0 +- +-\n){3}$/);
   });
 
   test("filter by replica, namespace or node", async () => {

@@ -69,6 +69,8 @@ function formatStats({ containers, unreachable }: Rates): string {
       "NET OUT",
       "READ",
       "WRITTEN",
+      "CPU WAIT",
+      "THROTTLED",
     ],
     containers.map((one) => [
       `${one.name}/${one.replica}`,
@@ -82,6 +84,9 @@ function formatStats({ containers, unreachable }: Rates): string {
       formatBytes(one.sentBytes),
       formatBytes(one.readBytes),
       formatBytes(one.writtenBytes),
+      ...[one.cpuWaitPercent, one.throttledPercent].map((percent) =>
+        percent === undefined ? "" : `${percent}%`,
+      ),
     ]),
   );
   return table + formatMissing(unreachable);

@@ -26,6 +26,7 @@ import type { StoreState } from "./store/state.ts";
 import type { SleepStatus } from "../../model/deployment/sleep.ts";
 import type { SlotCopies } from "../../model/storage/replication.ts";
 import type { HistoryOrigin } from "../../model/history/chain.ts";
+import type { ResourceWarning } from "../../model/usage/warnings.ts";
 
 /**
  * The stage of a promise:
@@ -56,6 +57,7 @@ export interface PromiseRecord {
   readonly chosenPorts?: readonly PortSpec[];
   readonly network?: ReplicaNetwork;
   readonly problems?: readonly ReportedProblem[];
+  readonly warnings?: readonly ResourceWarning[];
   readonly sleep?: SleepStatus;
   /**
    * The replica had completed when its data moved to another node, so the replica's status reports do not

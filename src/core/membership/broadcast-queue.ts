@@ -45,6 +45,7 @@ export function updateBytes(update: Update): number {
     (meta?.relays ??
       meta?.disk ??
       meta?.outages ??
+      meta?.warnings ??
       meta?.shutdown ??
       meta?.keepsCopies ??
       meta?.isRestarting) !== undefined;

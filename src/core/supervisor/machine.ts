@@ -234,6 +234,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
         return this.#limitsCounted(input, now);
       case "problems-reported":
         return this.#problemsReported(input, now);
+      case "warnings-changed":
+        return this.#warningsChanged(input);
       case "sweep-ended":
         return this.#sweepEnded(input, now);
       case "container-ended":
@@ -432,6 +434,13 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
   #problemsReported({ promise, report }: Input<"problems-reported">, now: Instant): void {
     const instance = this.#table.instances.get(promise);
     if (instance?.entry.desired === "running") setProblems(instance, report, this.#table.wallMs(now));
+  }
+
+  #warningsChanged({ promise, warnings }: Input<"warnings-changed">): void {
+    const instance = this.#table.instances.get(promise);
+    if (instance === undefined) return;
+    updateEntry(instance, { warnings });
+    instance.needsVisit = true;
   }
 
   #sweep(target: SweepTarget, now: Instant): void {

@@ -27,6 +27,7 @@ import type { MountEffect, MountInput, MountStepName } from "./mounts/protocol.t
 import type { Place } from "../../model/scheduling/place.ts";
 import type { EmbeddedConfig, OwnConfig } from "../../model/storage/sources.ts";
 import type { PortNeeds } from "../../model/scheduling/offers.ts";
+import type { ResourceWarning } from "../../model/usage/warnings.ts";
 
 /** The stored state of one container of a promise. */
 export interface ContainerEntry extends VmStart {
@@ -96,6 +97,7 @@ export interface PromiseEntry {
   readonly network?: ReplicaNetwork;
   /** The problems that the replica reports about itself through the API. Absent if there are none. */
   readonly reported?: { readonly problems: readonly ReportedProblem[]; readonly ttlMs: number };
+  readonly warnings?: readonly ResourceWarning[];
   /** The own configs whose files may differ from `terms`, because a reload has begun. */
   readonly reloading?: readonly string[];
   readonly sleep?: SleepStatus;
@@ -342,6 +344,11 @@ export type SupervisorInput =
     }
   /** The problems that the replica reports about itself have changed or expired. */
   | { readonly kind: "problems-reported"; readonly promise: PromiseId; readonly report: ProblemReport }
+  | {
+      readonly kind: "warnings-changed";
+      readonly promise: PromiseId;
+      readonly warnings: readonly ResourceWarning[];
+    }
   /**
    * The kernel's counts of how often a container hit its resource limits. Ignored if the container has
    * exited.

@@ -12,6 +12,7 @@ import type { PortSpec, ReplicaTemplate } from "../deployment/spec.ts";
 import type { SleepPolicy, SleepStatus } from "../deployment/sleep.ts";
 import type { VmStart } from "../runtimes/vm.ts";
 import type { Place } from "../scheduling/place.ts";
+import type { ResourceWarning } from "../usage/warnings.ts";
 
 /** The terms that a leader awards and a node records in its promise table. */
 export interface PromiseTerms {
@@ -173,6 +174,7 @@ export interface InstanceReport {
   readonly network?: ReplicaNetwork;
   /** The problems that the replica reports through the API. Absent if there are none. */
   readonly problems?: readonly ReportedProblem[];
+  readonly warnings?: readonly ResourceWarning[];
   /** Absent while the replica is awake. */
   readonly sleep?: SleepStatus;
   /** The containers in template order, init containers first. Empty once the replica is being stopped. */

@@ -58,6 +58,9 @@ export const longLeasesSince = 5;
 /** The protocol version that added the RPCs for snapshots of volumes. */
 export const snapshotsSince = 5;
 
+/** The protocol version that added resource warnings to gossip and to status reports. */
+export const resourceWarningsSince = 5;
+
 /**
  * Returns whether a node whose newest protocol version is `protocol` is too old to take part in the fleet at
  * all.

@@ -1,8 +1,23 @@
 /** Computes usage rates from two readings of the counters. Performs no I/O. */
-import type { ContainerCounters, ContainerUsageView, NodeUsageView, UsageView } from "./usage.ts";
+import { omitUndefined } from "../omit-undefined.ts";
+import {
+  cpuPeriodMicros,
+  type ContainerCounters,
+  type ContainerUsageView,
+  type NodeUsageView,
+  type UsageView,
+} from "./usage.ts";
+
+type DelayCounter = "cpuWaitMicros" | "throttledPeriods";
+
+/** Shares of the elapsed time. A field is absent if a reading lacks its counter. */
+export interface CpuDelays {
+  readonly cpuWaitPercent?: number;
+  readonly throttledPercent?: number;
+}
 
 export interface ContainerRate
-  extends Omit<ContainerCounters, "cpuMicros">, Pick<ContainerUsageView, "sleep"> {
+  extends Omit<ContainerCounters, "cpuMicros" | DelayCounter>, CpuDelays, Pick<ContainerUsageView, "sleep"> {
   readonly namespace: string;
   readonly name: string;
   readonly replica: number;
@@ -58,10 +73,36 @@ function containerRate(
   node: NodeUsageView,
   first: NodeUsageView | undefined,
 ): ContainerRate {
-  const { id: _id, cpuMicros, ...rest } = one;
+  const { id: _id, cpuMicros, cpuWaitMicros: _wait, throttledPeriods: _throttled, ...rest } = one;
   // A container that started between the two readings counts from zero.
   const since = known?.cpuMicros ?? (first === undefined ? undefined : 0);
-  return { ...rest, node: node.nodeName, cpuMillis: cpuMillis(cpuMicros, since, durationMs(node, first)) };
+  const ms = durationMs(node, first);
+  return {
+    ...rest,
+    node: node.nodeName,
+    cpuMillis: cpuMillis(cpuMicros, since, ms),
+    ...cpuDelaysBetween(known, one, ms),
+  };
+}
+
+/**
+ * Throttled periods are compared with the elapsed time, and not with `nr_periods`. The kernel counts no period
+ * while a container is idle, so one short burst would look like constant throttling.
+ */
+export function cpuDelaysBetween(
+  before: ContainerCounters | undefined,
+  after: ContainerCounters | undefined,
+  ms: number,
+): CpuDelays {
+  const percent = (counter: DelayCounter, unitMicros: number): number | undefined => {
+    const [from, to] = [before?.[counter], after?.[counter]];
+    if (from === undefined || to === undefined || to < from || ms <= 0) return undefined;
+    return Math.min(100, Math.round(((to - from) * unitMicros) / (ms * 10)));
+  };
+  return omitUndefined({
+    cpuWaitPercent: percent("cpuWaitMicros", 1),
+    throttledPercent: percent("throttledPeriods", cpuPeriodMicros),
+  });
 }
 
 function durationMs(node: NodeUsageView, first: NodeUsageView | undefined): number {
@@ -85,6 +126,10 @@ export function byReplica(containers: readonly ContainerRate[]): readonly Contai
         (sum, one) => ({
           ...sum,
           cpuMillis: sum.cpuMillis + one.cpuMillis,
+          ...omitUndefined({
+            cpuWaitPercent: larger(sum.cpuWaitPercent, one.cpuWaitPercent),
+            throttledPercent: larger(sum.throttledPercent, one.throttledPercent),
+          }),
           memoryBytes: sum.memoryBytes + one.memoryBytes,
           memoryLimitBytes:
             sum.memoryLimitBytes === 0 || one.memoryLimitBytes === 0
@@ -103,6 +148,10 @@ export function byReplica(containers: readonly ContainerRate[]): readonly Contai
     ];
   });
   return sums.toSorted((a, b) => b.cpuMillis - a.cpuMillis || (keyOf(a) < keyOf(b) ? -1 : 1));
+}
+
+function larger(one: number | undefined, other: number | undefined): number | undefined {
+  return one === undefined ? other : Math.max(one, other ?? 0);
 }
 
 function keyOf(one: ContainerRate): string {

@@ -13,10 +13,17 @@ export interface MachineUsage {
   readonly memoryTotalBytes: number;
 }
 
+/** The period in which the kernel enforces a CPU limit. */
+export const cpuPeriodMicros = 100_000;
+
 /** A container's usage counters since its last start, and its current gauges. */
 export interface ContainerCounters {
   /** CPU time. */
   readonly cpuMicros: number;
+  /** Time spent waiting for a CPU, if known. Without PSI, the value falls when a thread exits. */
+  readonly cpuWaitMicros?: number;
+  /** The periods of `cpuPeriodMicros` in which the container reached its CPU limit. Absent without a limit. */
+  readonly throttledPeriods?: number;
   /** Excludes page cache that the kernel can reclaim immediately. */
   readonly memoryBytes: number;
   /** 0 if there is no limit. */

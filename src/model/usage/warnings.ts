@@ -20,3 +20,10 @@ export interface ResourceWarning {
 export function warningKey({ kind, subject }: ResourceWarning): string {
   return subject === undefined ? kind : `${kind} ${subject}`;
 }
+
+export function areSameWarnings(
+  one: readonly ResourceWarning[] = [],
+  other: readonly ResourceWarning[] = [],
+): boolean {
+  return one.map(warningKey).join() === other.map(warningKey).join();
+}

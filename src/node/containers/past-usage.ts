@@ -38,6 +38,7 @@ export class PastUsage {
   #cancel: (() => void) | undefined;
   #isClosed = false;
   #isFailing = false;
+  #listener: (reading: Reading | undefined) => void = () => {};
 
   constructor(ports: PastUsagePorts, read: () => Promise<Reading>) {
     this.#ports = ports;
@@ -47,7 +48,9 @@ export class PastUsage {
     ports.peers.handle(methods.pastUsage, (_from, request) => this.#own(request));
   }
 
-  start(): void {
+  /** Calls `listener` with each sample, or with undefined if the usage cannot be read. */
+  start(listener: (reading: Reading | undefined) => void): void {
+    this.#listener = listener;
     void this.#sample();
   }
 
@@ -101,6 +104,7 @@ export class PastUsage {
     const step = (this.#lastStep = Math.round((clock.now() - this.#origin) / pastStepMs));
     if (reading !== undefined) this.#rings.record(step, reading);
     this.#cancel = clock.at(this.#origin + (step + 1) * pastStepMs, () => void this.#sample());
+    this.#listener(reading);
   }
 }
 

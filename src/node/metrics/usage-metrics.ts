@@ -8,6 +8,7 @@ import { single, type MetricFamily, type MetricLabels } from "../../model/usage/
 import type { ContainerReport } from "../../model/cohort/promise.ts";
 import type { ContainerCounters, ContainerUsageView, MachineUsage } from "../../model/usage/usage.ts";
 import { isHolderTemplate } from "../../model/deployment/template.ts";
+import type { ResourceWarning } from "../../model/usage/warnings.ts";
 
 const microsPerSecond = 1e6;
 
@@ -28,6 +29,15 @@ export function machineMetrics(machine: MachineUsage): readonly MetricFamily[] {
     ),
     single("gauge", "muster_machine_memory_bytes", "Total memory of the machine.", machine.memoryTotalBytes),
   ];
+}
+
+export function warningMetric(warnings: readonly ResourceWarning[]): MetricFamily {
+  return {
+    type: "gauge",
+    name: "muster_machine_warning",
+    help: "1 for each nearly full disk and each saturated resource of the machine.",
+    samples: warnings.map(({ kind, subject = "" }) => ({ labels: { kind, subject }, value: 1 })),
+  };
 }
 
 interface Container {
@@ -65,6 +75,11 @@ export function containerMetrics(
       "muster_container_cpu_seconds_total",
       "CPU time of a container since it started.",
       ({ usage }) => usage && usage.cpuMicros / microsPerSecond,
+    ),
+    family(
+      "muster_container_cpu_throttled_periods_total",
+      "Periods of 100 ms in which a container reached its CPU limit; absent if there is no limit.",
+      ({ usage }) => usage?.throttledPeriods,
     ),
     family(
       "muster_container_memory_bytes",

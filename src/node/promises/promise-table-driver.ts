@@ -52,6 +52,7 @@ import { replaceIfScratchFull, ScratchDirectories } from "./instances/scratch-di
 import { OwnOutages } from "./own-outages.ts";
 import { nodeAttributesOf } from "./admission/node-attributes.ts";
 import { isGuest } from "../../model/storage/guest.ts";
+import type { ResourceWarning } from "../../model/usage/warnings.ts";
 
 export class PromiseTableDriver {
   readonly awards: Awards;
@@ -156,6 +157,10 @@ export class PromiseTableDriver {
 
   registerNetwork(network: ReplicaNetwork): void {
     this.#network = network;
+  }
+
+  setWarnings(promise: PromiseId, warnings: readonly ResourceWarning[]): void {
+    this.#lane.feed({ kind: "warnings-changed", promise, warnings });
   }
 
   /** Calls `listener` with each status report that is due for a cohort's leader. */

@@ -224,6 +224,10 @@ export class Replication implements VolumeMounter {
     this.#unmountHooks.push(hook);
   }
 
+  mountPath(terms: PromiseTerms): string | undefined {
+    return this.#primaryOf(terms)?.image?.image;
+  }
+
   resyncProgress(terms: PromiseTerms): ResyncProgress | undefined {
     return this.#primaryOf(terms)?.resyncProgress;
   }

@@ -45,6 +45,7 @@ import {
 import { hashSchema, specVersionSchema } from "./spec-version.ts";
 import { obstacleOf } from "../views/obstacles.ts";
 import { chainFields, checkpointSchema, historyOriginSchema } from "../schemas/history-chain.ts";
+import { warningsSchema } from "../schemas/warnings.ts";
 
 export const requestIdLengthMax = 64;
 export const requestIdSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(requestIdLengthMax));
@@ -338,6 +339,7 @@ const promiseRecordSchema = v.object({
   chosenPorts: v.exactOptional(portsSchema),
   network: v.exactOptional(networkSchema),
   problems: v.exactOptional(reportedProblemsSchema),
+  warnings: v.exactOptional(warningsSchema),
   sleep: v.exactOptional(sleepStatusSchema),
   isLeftBehind: v.exactOptional(v.literal(true)),
   leaseDuration: v.exactOptional(leaseDurationSchema),

@@ -15,6 +15,7 @@ import { countSchema, millisSchema, promiseIdSchema, causeSchema } from "../sche
 import { portsSchema, probeSchema } from "../schemas/template.ts";
 import { accelerations } from "../../model/runtimes/vm.ts";
 import { protocols } from "../../model/network/protocol.ts";
+import { warningsSchema } from "../schemas/warnings.ts";
 
 const containerEntrySchema = v.object({
   attempt: countSchema,
@@ -57,6 +58,7 @@ export const promiseTableRecordSchema = v.variant("kind", [
     chosenPorts: v.exactOptional(portsSchema),
     network: v.exactOptional(networkSchema),
     reloading: v.exactOptional(v.array(v.string())),
+    warnings: v.exactOptional(warningsSchema),
     reported: v.exactOptional(v.object({ problems: reportedProblemsSchema, ttlMs: countSchema })),
     sleep: v.exactOptional(sleepStatusSchema),
     portsBeforeSleep: v.exactOptional(

@@ -35,6 +35,7 @@ import { runtimeKinds } from "../../model/runtimes/runtime-table.ts";
 import { accelerations } from "../../model/runtimes/vm.ts";
 import { csiNeedsSchema } from "./csi.ts";
 import { replicasMax } from "../../model/deployment/spec.ts";
+import { warningsSchema } from "./warnings.ts";
 
 const updateSchema = v.object({
   parallel: v.exactOptional(v.pipe(countSchema, v.minValue(1))),
@@ -184,6 +185,7 @@ export const reportSchema = v.object({
   network: v.exactOptional(networkSchema),
   sealedOutput: v.exactOptional(sealedOutputSchema),
   problems: v.exactOptional(reportedProblemsSchema),
+  warnings: v.exactOptional(warningsSchema),
   sleep: v.exactOptional(sleepStatusSchema),
   containers: containerReportsSchema,
 });

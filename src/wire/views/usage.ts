@@ -29,6 +29,8 @@ export function nodeUsageViewOf(is: ViewRules): Checked<NodeUsageView> {
         id: text,
         sleep: v.exactOptional(is.word(sleepStatuses)),
         cpuMicros: number,
+        cpuWaitMicros: v.exactOptional(number),
+        throttledPeriods: v.exactOptional(is.count),
         memoryBytes: is.count,
         memoryLimitBytes: is.count,
         pids: is.count,

@@ -15,6 +15,7 @@ import { afterOption, limitOption, noteNextPage, pageFrom } from "../../terminal
 import { requireComplete } from "../../../model/fleet/listing.ts";
 import { memberStatuses } from "../../../model/fleet/member.ts";
 import { formatNodeStatus } from "../../../format/node-status.ts";
+import { formatNodeWarning } from "../../../format/resource-warnings.ts";
 
 export function registerNodes(program: Program, context: CliContext): void {
   program
@@ -34,6 +35,10 @@ export function registerNodes(program: Program, context: CliContext): void {
       await noteNextPage(context, page);
       for (const { name } of nodes.filter(needsUpgrade))
         await context.console.writeError(withoutControlChars(`note: ${formatOutdated(name)}\n`));
+      for (const { what, next } of flags.json === true ? [] : nodes.flatMap(warningsOf))
+        await context.console.writeError(
+          withoutControlChars(`warning: ${[what, next].filter(Boolean).join("; ")}\n`),
+        );
       requireComplete(page);
     });
 }
@@ -48,6 +53,10 @@ function needsUpgrade({ status, protocol }: NodeView): boolean {
   return status !== "left" && protocol !== undefined && isOutdated(protocol);
 }
 
+function warningsOf({ name, warnings = [] }: NodeView) {
+  return warnings.map((one) => formatNodeWarning(name, one));
+}
+
 function formatDisk({ free, capacity }: NodeView): string {
   if (capacity.diskBytes === undefined) return "";
   return `${formatBytes(free.diskBytes ?? 0)} of ${formatBytes(capacity.diskBytes)}`;
@@ -58,6 +67,7 @@ function formatNodes(nodes: readonly NodeView[]): string {
   const hasRuntimes = nodes.some(({ runtimes }) => runtimes !== undefined);
   const hasDisk = nodes.some(({ capacity }) => capacity.diskBytes !== undefined);
   const hasOutages = nodes.some(({ outages }) => outages !== undefined);
+  const hasWarnings = nodes.some(({ warnings }) => warnings !== undefined);
   return formatTable(
     [
       ...["NAME", "ID", "STATUS", "ADDRESS", "CPU FREE", "MEMORY FREE", "ZONE", "LABELS"],
@@ -66,6 +76,7 @@ function formatNodes(nodes: readonly NodeView[]): string {
       ...(hasRuntimes ? ["RUNTIMES"] : []),
       ...(hasDisk ? ["DISK FREE"] : []),
       ...(hasOutages ? ["OUTAGES"] : []),
+      ...(hasWarnings ? ["WARNINGS"] : []),
     ],
     nodes.map((node) => [
       node.self ? `${node.name} *` : node.name,
@@ -81,6 +92,7 @@ function formatNodes(nodes: readonly NodeView[]): string {
       ...(hasRuntimes ? [formatNodeRuntimes(node)] : []),
       ...(hasDisk ? [formatDisk(node)] : []),
       ...(hasOutages ? [formatOutages(node, Date.now())] : []),
+      ...(hasWarnings ? [[...new Set(warningsOf(node).map(({ brief }) => brief))].join(", ")] : []),
     ]),
   );
 }

@@ -12,6 +12,7 @@ import { areSameProblems } from "../../../model/problems/reported-problems.ts";
 import { isSpent } from "../run-once.ts";
 import type { CohortState, PromiseRecord } from "../state.ts";
 import type { LeaderStep } from "./leader-step.ts";
+import { areSameWarnings } from "../../../model/usage/warnings.ts";
 
 type Batches = readonly {
   readonly node: NodeId;
@@ -173,6 +174,7 @@ function mustBeLogged(promise: PromiseRecord, report: InstanceReport): boolean {
   if (report.phase === "stopped" || promise.stage === "awarded") return true;
   if (promise.stage !== "promised") return false;
   if (report.sleep !== promise.sleep || !areSameProblems(report.problems, promise.problems)) return true;
+  if (!areSameWarnings(report.warnings, promise.warnings)) return true;
   if (isCause(report.message, "stopped-for-restore") !== isCause(promise.message, "stopped-for-restore"))
     return true;
   if (mountFailureKey(report) !== mountFailureKey(promise)) return true;

@@ -116,6 +116,7 @@ function applyReport(draft: Draft, node: NodeId, report: InstanceReport): void {
     chosenPorts: _ports,
     network: _network,
     problems: _problems,
+    warnings: _warnings,
     sleep: _sleep,
     ...rest
   } = promise;
@@ -134,6 +135,7 @@ function applyReport(draft: Draft, node: NodeId, report: InstanceReport): void {
       chosenPorts: report.chosenPorts,
       network: report.network,
       problems: report.problems,
+      warnings: report.warnings,
       sleep: report.sleep,
     }),
   });

@@ -26,7 +26,7 @@ import { isStoppedForRestore } from "../containers/restore-hold.ts";
 
 function reportOf(entry: PromiseEntry): InstanceReport {
   const problems = (entry.reported?.problems ?? []).concat(entry.sleepProblem ?? []);
-  const { chosenPorts, network, containers, phase, ready, sinceMs, sleep } = entry;
+  const { chosenPorts, network, containers, phase, ready, sinceMs, sleep, warnings = [] } = entry;
   const isStopping = phase === "stopping";
   // Omit the exit code while the replica is stopping. The final status report includes the exit code.
   const exitCode = isStopping ? undefined : entry.exitCode;
@@ -43,6 +43,7 @@ function reportOf(entry: PromiseEntry): InstanceReport {
     sinceMs,
     ...omitUndefined({ imageDigest, chosenPorts, network, sleep }),
     ...(problems.length === 0 || entry.desired === "released" ? {} : { problems }),
+    ...(warnings.length > 0 && { warnings }),
     containers: isStopping || phase === "stopped" ? [] : containerReports(entry),
   };
 }

@@ -192,7 +192,7 @@ function replicaView(state: CohortState, promise: PromiseRecord, fleet: FleetVie
     ...omitUndefined({ chosenPorts: promise.chosenPorts }),
     ...(promise.network === undefined ? {} : { ipv4: promise.network.ipv4 }),
     ...(unfit === undefined ? {} : { misfit: unfit, ...wantedOnField(state) }),
-    ...omitUndefined({ problems: promise.problems }),
+    ...omitUndefined({ problems: promise.problems, warnings: promise.warnings }),
     containers: promise.containers,
     address: replicaAddress(fleet.fleetPrefix, state.deployment, promise.replica),
   };

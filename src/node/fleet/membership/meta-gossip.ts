@@ -14,6 +14,7 @@ import type { AgentOptions } from "../../options.ts";
 import type { Outages } from "../../../model/fleet/outages.ts";
 import type { Store } from "../../../ports/store.ts";
 import type { Maintenance } from "../../../model/fleet/maintenance.ts";
+import { areSameWarnings, type ResourceWarning } from "../../../model/usage/warnings.ts";
 
 /** Free resources are gossiped at most this often. */
 const debounceMs = 1_000;
@@ -46,6 +47,7 @@ export class MetaGossip {
   #wireguard: string | undefined;
   #surroundings: HostNetworkMeta = {};
   #keys: string | undefined;
+  #warnings: readonly ResourceWarning[] = [];
   /** A random boot ID that identifies this agent run. */
   readonly #bootId: number;
   #isRestarting = false;
@@ -92,6 +94,12 @@ export class MetaGossip {
     this.#gossip();
   }
 
+  setWarnings(warnings: readonly ResourceWarning[]): void {
+    if (areSameWarnings(warnings, this.#warnings)) return;
+    this.#warnings = warnings;
+    this.conditionChanged();
+  }
+
   setSurroundings(surroundings: HostNetworkMeta): void {
     if (Bun.deepEquals(surroundings, this.#surroundings) || this.#isClosed) return;
     this.#surroundings = surroundings;
@@ -127,6 +135,7 @@ export class MetaGossip {
       ...(block === undefined || this.#wireguard === undefined ? {} : { wireguard: this.#wireguard }),
       ...omitUndefined({ keys: this.#keys }),
       ...this.#surroundings,
+      ...(this.#warnings.length > 0 && { warnings: this.#warnings }),
       ...omitUndefined({ metricsListen, runtimeBits }),
       ...(this.#ports.hasLoadedImages() ? { hasLoadedImages: true } : {}),
       ...this.#placementHints(),

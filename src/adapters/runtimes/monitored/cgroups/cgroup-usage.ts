@@ -4,17 +4,24 @@ import { join } from "node:path";
 import { readIfExists } from "../../../../linux/files.ts";
 import type { ContainerUsage } from "../../../../ports/container-runtime.ts";
 import type { CgroupTree } from "./cgroups.ts";
+import { readStallMicros } from "../../../../linux/pressure.ts";
+import { omitUndefined } from "../../../../model/omit-undefined.ts";
 
 export type GroupUsage = Omit<ContainerUsage, "id" | "labels" | "atMs">;
 
 /** cgroup v1 represents "no limit" as the largest multiple of the page size. */
 const noLimit = 2 ** 60;
+/** Bounds the cost of a sample on a kernel without PSI. */
+const threadsReadMax = 32;
 
 export function readUsage(tree: CgroupTree, group: string, pid: number | undefined): GroupUsage {
   const read = readerOf(tree, group);
   const network = pid === undefined ? { receivedBytes: 0, sentBytes: 0 } : readNetwork(pid);
+  const cpu = read("cpu", "cpu.stat");
   return {
     cpuMicros: readCpuMicros(tree, group),
+    ...omitUndefined({ cpuWaitMicros: readCpuWaitMicros(tree, group) }),
+    ...(fieldIn(cpu, "nr_periods") > 0 && { throttledPeriods: fieldIn(cpu, "nr_throttled") }),
     ...(tree.isV2 ? readUnified(read) : readSeparate(read)),
     pids: numberIn(read("pids", "pids.current")),
     ...network,
@@ -26,6 +33,20 @@ export function readCpuMicros(tree: CgroupTree, group: string): number {
   const read = readerOf(tree, group);
   if (tree.isV2) return fieldIn(read("cpu", "cpu.stat"), "usage_usec");
   return Math.floor(numberIn(read("cpuacct", "cpuacct.usage")) / 1_000);
+}
+
+/** Without PSI, adds up the threads' time on a run queue, which is the second field of `schedstat`, in nanoseconds. */
+function readCpuWaitMicros(tree: CgroupTree, group: string): number | undefined {
+  const stalled =
+    tree.unified === undefined
+      ? undefined
+      : readStallMicros(join(tree.unified, group, "cpu.pressure"), "some");
+  if (stalled !== undefined) return stalled;
+  const threads = readerOf(tree, group)("cpu", tree.isV2 ? "cgroup.threads" : "tasks")
+    .split("\n", threadsReadMax)
+    .filter(Boolean);
+  const waits = threads.flatMap((id) => readIfExists(`/proc/${id}/schedstat`)?.split(" ")[1] ?? []);
+  return waits.length === 0 ? undefined : waits.reduce((sum, ns) => sum + Math.floor(Number(ns) / 1_000), 0);
 }
 
 function readerOf(tree: CgroupTree, group: string): Read {

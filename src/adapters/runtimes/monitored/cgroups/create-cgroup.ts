@@ -3,6 +3,7 @@ import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { readIfExists } from "../../../../linux/files.ts";
 import type { CgroupTree } from "./cgroups.ts";
+import { cpuPeriodMicros } from "../../../../model/usage/usage.ts";
 
 /**
  * The v1 controller in which no cgroup is created, because a new cpuset cgroup accepts no process until
@@ -17,7 +18,6 @@ export interface GroupLimits {
   readonly pids: number;
 }
 
-const periodUs = 100_000;
 /** The kernel refuses quotas under one millisecond. */
 const quotaUsMin = 1_000;
 
@@ -38,10 +38,10 @@ export function createCgroup(tree: CgroupTree, group: string, limits: GroupLimit
     const mount = controllers.get(controller);
     if (mount !== undefined) writeFileSync(join(mount, group, file), value);
   };
-  const quotaUs = Math.max(quotaUsMin, Math.round((limits.cpuMillis * periodUs) / 1_000));
-  if (limits.cpuMillis > 0 && isV2) set("cpu", "cpu.max", `${quotaUs} ${periodUs}`);
+  const quotaUs = Math.max(quotaUsMin, Math.round((limits.cpuMillis * cpuPeriodMicros) / 1_000));
+  if (limits.cpuMillis > 0 && isV2) set("cpu", "cpu.max", `${quotaUs} ${cpuPeriodMicros}`);
   if (limits.cpuMillis > 0 && !isV2) {
-    set("cpu", "cpu.cfs_period_us", String(periodUs));
+    set("cpu", "cpu.cfs_period_us", String(cpuPeriodMicros));
     set("cpu", "cpu.cfs_quota_us", String(quotaUs));
   }
   if (limits.memoryBytes > 0)

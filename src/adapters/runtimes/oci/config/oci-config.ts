@@ -21,6 +21,7 @@ import type { OciDevice } from "./devices.ts";
 import { initPathOf } from "./init-program.ts";
 import type { Sandbox } from "../sandbox.ts";
 import { seccompFilter } from "../security/seccomp.ts";
+import { cpuPeriodMicros } from "../../../../model/usage/usage.ts";
 
 export interface ConfigInput {
   readonly spec: ContainerSpec;
@@ -92,8 +93,6 @@ const maskedPaths = [
 ] as const;
 
 const readonlyPaths = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"] as const;
-
-const cpuPeriodUs = 100_000;
 
 /**
  * Paths to mask when the host's /sys is bind-mounted, because they would show the host's network interfaces.
@@ -223,7 +222,7 @@ function resources(input: ConfigInput): object {
       : {}),
     // The kernel refuses quotas under one millisecond.
     ...(cpuMillis > 0
-      ? { quota: Math.max(1_000, (cpuMillis * cpuPeriodUs) / 1_000), period: cpuPeriodUs }
+      ? { quota: Math.max(1_000, (cpuMillis * cpuPeriodMicros) / 1_000), period: cpuPeriodMicros }
       : {}),
   };
   const memory = input.hasSwapLimit ? { limit: memoryBytes, swap: memoryBytes } : { limit: memoryBytes };
