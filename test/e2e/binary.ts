@@ -56,7 +56,8 @@ export async function run(
   input?: string,
 ): Promise<Ran> {
   const child = Bun.spawn([...words], {
-    env: { ...process.env, ...env },
+    // Other tests saturate the machine, so agents would warn of its load at random.
+    env: { ...process.env, TEST_MUSTER_IGNORE_LOAD: "1", ...env },
     stdin: input === undefined ? "ignore" : new Blob([input]),
     stdout: "pipe",
     stderr: "pipe",
