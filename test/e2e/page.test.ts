@@ -254,6 +254,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     );
     await fleet.text("n1", "apply", "-f", file);
     await shows(named.locator(".needs"), "muster add ingress");
+    await shows(named.locator(".matrix"), "1/1, down");
     expect(await named.locator(".names .site").getAttribute("href")).toBe("https://shop.example.org/api");
     expect(await accessibilityFaults(named)).toEqual([]);
     await named.locator(".names").getByRole("link", { name: "default/shop:80" }).click();

@@ -66,7 +66,7 @@ export function withIngress(
     const more = problemRows(problems.get(row.name) ?? []);
     if (more.length === 0) return named;
     const parts = more.map(({ what }) => what);
-    const health = healthOf(named);
+    const health = healthOf(named, more);
     if (row.needsAttention)
       return {
         ...named,
@@ -86,10 +86,12 @@ export function withIngress(
   });
 }
 
-/** A deployment is down if it publishes no port, and other deployments have taken all its hosts. */
-function healthOf({ name, health, names, ports }: DeploymentRow): Health {
+/** A deployment is down if it publishes no port, and its hosts are all taken or have no ingress. */
+function healthOf({ name, health, names, ports }: DeploymentRow, problems: readonly ProblemRow[]): Health {
   const cause = { kind: "deployment", name } as const;
-  const isUnrouted = names.length > 0 && names.every(({ takenBy }) => takenBy !== undefined);
+  const isUnrouted =
+    problems.some(({ kind }) => kind === "entrance-no-entrance") ||
+    (names.length > 0 && names.every(({ takenBy }) => takenBy !== undefined));
   return isUnrouted && ports.length === 0 && health.serving === "yes"
     ? { severity: "down", serving: "no", cause }
     : { cause, ...health, severity: worstOf([health.severity, "at-risk"]) };

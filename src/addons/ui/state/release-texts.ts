@@ -12,7 +12,7 @@ export const noReleasesText =
 
 export function formatReleaseDetails({ commit, changed }: Release): readonly string[] {
   return [
-    ...(commit === undefined ? [] : [`${formatCommit(commit)} ${commit.subject ?? ""}`]),
+    ...(commit === undefined ? [] : [`commit ${formatCommit(commit)} ${commit.subject ?? ""}`]),
     ...(changed.length === 0 ? [] : [`changed ${shortList(changed, 8)}`]),
   ];
 }

@@ -170,6 +170,17 @@ export function viewModelOf(state: DashboardState, localNowMs: number): FleetVie
   };
 }
 
+/** Returns a node's warnings, without one that already has an entry as the cause of other problems. */
+export function otherWarningsOf(
+  { warnings, is }: NodeRow,
+  causes: FleetViewModel["causes"],
+): NodeRow["warnings"] {
+  const isCause = causes.some(({ cause }) => cause.kind === "disk" && cause.name === is.name);
+  const disks = warnings.filter((_, at) => is.warnings?.[at]?.kind === "space");
+  // With several full disks, the cause does not say which of them it means.
+  return warnings.filter((one) => !(isCause && disks.length === 1 && one === disks[0]));
+}
+
 function urgencyOf({ needsAttention, health }: DeploymentRow): number {
   return needsAttention ? severities.indexOf(health.severity) : 0;
 }

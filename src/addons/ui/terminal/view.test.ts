@@ -15,6 +15,7 @@ import { ChangeReporter } from "./line-mode.ts";
 import { withBatch } from "./logs/log-keys.ts";
 import { entryOf, logLinesMax } from "./logs/log.ts";
 import type { Size } from "./screen.ts";
+import { causeLines } from "./screens/health.ts";
 import { frameOf } from "./screens/frame.ts";
 import { firstState, withFleet, type Effect, type Fleet } from "./state.ts";
 import { step } from "./step.ts";
@@ -488,6 +489,15 @@ test("a machine's warning is shown with its fix, until the machine stops respond
   const harness = new Harness([...usual, full("alive")]);
   expect(harness.lines[2]).toStartWith("! The disk of n2 is nearly full");
   expect(new ChangeReporter().changes(harness.state.fleet).join()).toContain("nearly full. Next: ");
+  const { viewModel } = harness.state.fleet;
+  const disk = {
+    cause: { kind: "disk", name: "n2" },
+    text: "Full",
+    severity: "at-risk",
+    rows: [],
+    isShared: true,
+  } as const;
+  expect(causeLines({ ...viewModel, causes: [disk] }, 3)).toHaveLength(1);
   expect(harness.press("n").text).toContain("muster image prune");
   expect(harness.hear(full("dead")).text).not.toContain("nearly full");
 });

@@ -12,7 +12,7 @@ import type { NodeRow } from "../state/view-model.ts";
 import { usePropose } from "./changes.tsx";
 import { hrefOf } from "./route.ts";
 import { capitalize, sentence } from "./sentences.ts";
-import { Command, Name, useWithTarget } from "./widgets.tsx";
+import { Command, Name, ReleasesLink, useWithTarget } from "./widgets.tsx";
 import { withVolumeNames } from "../../../format/volume-names.ts";
 
 interface Props {
@@ -34,6 +34,7 @@ export function ProblemItem({ row, problem, isNamed = false }: Props) {
           {helps.map((help) => (
             <HintAction key={help.kind} row={row} help={help} />
           ))}
+          {problem.kind === "version-failed" && <ReleasesLink row={row} />}
         </p>
       )}
       {problem.kind.startsWith("entrance-") && (

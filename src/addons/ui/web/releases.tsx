@@ -59,15 +59,16 @@ export function ReleasesPage({ live, application }: { readonly live: Live; reado
                 </small>
               </td>
               <td class="figure">
-                {user.mayChange && (
-                  <button
-                    type="button"
-                    class="offer"
-                    onClick={() => setTarget({ ...application, to: at === 0 ? undefined : one.number })}
-                  >
-                    {at === 0 ? "Undo" : `Return to ${one.number}`}
-                  </button>
-                )}
+                {user.mayChange &&
+                  (at > 0 || one.undoTo === undefined || ["incomplete", "failed"].includes(one.outcome)) && (
+                    <button
+                      type="button"
+                      class="offer"
+                      onClick={() => setTarget({ ...application, to: at === 0 ? undefined : one.number })}
+                    >
+                      {at > 0 ? `Return to ${one.number}` : one.undoTo === undefined ? "Undo" : "Repeat"}
+                    </button>
+                  )}
               </td>
             </tr>
           )}

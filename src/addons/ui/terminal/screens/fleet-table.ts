@@ -9,6 +9,7 @@ import {
   type DeploymentRow,
   type ReplicaRow,
   mountedVolumes,
+  seriousProblemsOf,
 } from "../../state/deployment-row.ts";
 import { applicationKinds, groupHealth, formatGroupName, type Group } from "../../state/groups.ts";
 import type { NodeRow } from "../../state/view-model.ts";
@@ -181,7 +182,12 @@ export function fleetTable(state: State, size: Size): Frame {
 
   const restOf = (row: DeploymentRow): Line => {
     const text = row.needsAttention
-      ? withSeverity(`${formatSeverity(row.health)}: ${row.status}`, row.health.severity)
+      ? withSeverity(
+          `${formatSeverity(row.health)}: ${seriousProblemsOf(row)
+            .map(({ what }) => what)
+            .join("; ")}`,
+          row.health.severity,
+        )
       : dim(row.needs === undefined ? (row.sleep ?? "") : row.status);
     if (row.needsAttention && !isMatrixPage && (!hasMatrix || statusColumns < statusColumnsMin))
       return [text];

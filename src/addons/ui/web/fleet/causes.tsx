@@ -5,7 +5,7 @@ import { formatSeverity } from "../../../../format/health.ts";
 import { causeKey } from "../../../../model/problems/health.ts";
 import { seriousProblemsOf, type DeploymentRow } from "../../state/deployment-row.ts";
 import type { CauseRow } from "../../state/health.ts";
-import type { FleetViewModel } from "../../state/view-model.ts";
+import { otherWarningsOf, type FleetViewModel } from "../../state/view-model.ts";
 import { NodeWarnings, ProblemItem } from "../problem.tsx";
 import { capitalize } from "../sentences.ts";
 import { hrefOf, nodeHref } from "../route.ts";
@@ -18,6 +18,7 @@ export function Causes({ viewModel: { causes, machines } }: { readonly viewModel
   const entries = [
     ...causes.map((one) => <Cause key={causeKey(one.cause)} {...one} />),
     ...machines
+      .map((one) => ({ ...one, warnings: otherWarningsOf(one, causes) }))
       .filter(({ warnings }) => warnings.length > 0)
       .map(({ id, name, warnings }) => (
         <li key={id}>
