@@ -54,6 +54,11 @@ test("an editor or viewer of all namespaces cannot read the log of a hook's run"
   expect(await logs("viewer")).toContain("operator role");
   expect(await logs("editor")).toContain("operator role");
   expect(await logs("operator")).toMatchObject({ ok: true });
+  const { containers } = apiFor(node.agent, { name: "ann", role: "viewer" });
+  const all = await Array.fromAsync(
+    await containers.namespaceLogs("muster", { follow: false, signal: stop.signal }),
+  );
+  expect(all.map(({ name }) => name)).not.toContain(run.name);
   stop.abort();
   await call;
 });

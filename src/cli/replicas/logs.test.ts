@@ -63,6 +63,7 @@ test("--previous of a version that never failed names the command that shows its
   expect((await node.muster("logs web --previous --of-version 1")).errors).toContain(
     "logs default/web --of-version 1",
   );
+  expect((await node.muster("logs web --previous --of-version 9")).errors).toContain("--since 1h");
   expect(await prefixesOf("web --of-version 1")).toEqual(["web/0 v1"]);
 });
 
@@ -88,6 +89,15 @@ test("the logs of a stopped or deleted deployment stay readable, also with --all
   const deleted = expect.stringMatching(/^brief\/0 [0-9a-f]{7}$/);
   expect(await prefixesOf(`brief -f ${since}`)).toEqual([deleted]);
   expect(await prefixesOf(`--all ${since}`)).toEqual(["web/0 v1", "web/1 v2", deleted]);
+});
+
+test("the logs of a sleeping replica are readable", async () => {
+  await outputOf(
+    "apply -f - --wait",
+    "{ name: nap, image: web, ports: ['8080:80'], scale: { min: 0, idle: 5s } }",
+  );
+  await waitFor("nap sleeps", async () => (await outputOf("ps")).includes("asleep"));
+  expect(await prefixesOf(`nap ${since}`)).toEqual(["nap/0 v1"]);
 });
 
 test("--since shows each run of a job once", async () => {

@@ -208,7 +208,7 @@ function withHint(error: unknown, name: string, { namespace, ofVersion }: LogFla
   const kind = error.problem.helps?.[0]?.kind;
   if (kind === "read-logs" && ofVersion !== undefined)
     return hinted(`${command} --of-version ${ofVersion} shows all logs of that version`);
-  if (kind === "read-logs" || kind === "inspect")
+  if (kind === "read-logs" || kind === "inspect" || kind === "list-versions")
     return hinted(`${error.problem.next}; ${command} --since 1h includes removed replicas`);
   return error;
 }

@@ -61,14 +61,20 @@ test("a replica with api gets a socket that identifies it, inside a root-only di
   expect((await as("read", "whoami")).out).toStartWith("shop/read/0 has api: read (connected to ");
 });
 
-test.each(["ps", "inspect self", "logs self", "events self", "cohort show self", "rollout status self"])(
-  "api: self runs muster %s",
-  async (text) => {
-    const { code, out, errors } = await as("self", text);
-    expect(code, errors).toBe(0);
-    expect(out).not.toContain("plain");
-  },
-);
+test.each([
+  "ps",
+  "inspect self",
+  "logs self",
+  "logs self --since 1970-01-02T00:00:00Z",
+  "logs --all --since 1970-01-02T00:00:00Z",
+  "events self",
+  "cohort show self",
+  "rollout status self",
+])("api: self runs muster %s", async (text) => {
+  const { code, out, errors } = await as("self", text);
+  expect(code, errors).toBe(0);
+  expect(out).not.toContain("plain");
+});
 
 test.each([
   ["mounts: [data:/run/muster]\napi: self", "is reserved for the API socket"],

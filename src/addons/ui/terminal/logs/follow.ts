@@ -65,7 +65,7 @@ export async function followLog(
         timer ??= setTimeout(flush, batchMs);
       }
       flush();
-      if (isEnded) return;
+      if (isEnded || version !== undefined) return;
       // The job has finished, or the deployment is deleted. Load the history again only if there is new output.
       const probe = { signal, sinceMs, follow: false, tail: 1, ...omitUndefined({ container }) };
       for (let hasNew = false; !hasNew && !signal.aborted;) {

@@ -22,3 +22,8 @@ test("the oldest lines are dropped when the line or size limit is exceeded", () 
   );
   expect(long.lines.map(({ atMs }) => atMs)).toEqual([2, 3]);
 });
+
+test("a repeated note about a missing node is kept once, apart from the lines", () => {
+  const note = { replica: 0, stream: "stderr", atMs: 1, text: "no response from n2", isNote: true } as const;
+  expect(withLines(emptyLog, [note, note])).toMatchObject({ lines: [], warnings: [note.text] });
+});
