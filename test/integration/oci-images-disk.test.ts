@@ -105,6 +105,23 @@ describe.skipIf(isSkipped)("a full disk", () => {
     await expectConsistent(harness);
   });
 
+  test.each([
+    ["the estimate", () => noise(4 * megabyte)],
+    ["unpacking", () => Buffer.alloc(10 * megabyte)],
+  ])("if %s shows that space is short, old logs are dropped and unused images stay", async (_when, data) => {
+    const dropLogs = () =>
+      rm(filler()).then(
+        () => true,
+        () => false,
+      );
+    harness = await openOciStore({ root: join(disk, "images") }, { dropLogs });
+    const unused = await harness.store.ensure(serve(imageOf(megabyte)), { signal });
+    await writeFile(filler(), Buffer.alloc(12 * megabyte));
+    await harness.store.ensure(serve(serveImage([[{ path: "data", data: data() }]])), { signal });
+    expect(existsSync(filler())).toBe(false);
+    expect(await harness.store.find(unused.reference)).toBeDefined();
+  });
+
   test("a disk that fills during a download keeps no partial layer, and the pull succeeds once space is freed", async () => {
     await open({ diskHighPercent: 100, diskLowPercent: 100 });
     const kept = await harness.store.ensure(serve(imageOf(megabyte)), { signal });

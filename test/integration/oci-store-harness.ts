@@ -5,6 +5,7 @@ import { join } from "node:path";
 import {
   OciImageStore,
   type OciImageStoreOptions,
+  type OciImageStorePorts,
   ociImageStoreDefaults,
 } from "../../src/adapters/images/oci/oci-image-store.ts";
 import { LineLogger } from "../../src/adapters/system/line-logger.ts";
@@ -25,7 +26,10 @@ export interface OciStoreHarness {
 }
 
 /** Opens a store. If `options.root` is given, the caller must remove that directory. */
-export async function openOciStore(options: Partial<OciImageStoreOptions> = {}): Promise<OciStoreHarness> {
+export async function openOciStore(
+  options: Partial<OciImageStoreOptions> = {},
+  ports: Pick<OciImageStorePorts, "dropLogs"> = {},
+): Promise<OciStoreHarness> {
   const own = options.root === undefined ? await mkdtemp(join(tmpdir(), "muster-images-")) : undefined;
   const root = options.root ?? join(own ?? "", "store");
   const clock = new SystemClock();
@@ -35,7 +39,7 @@ export async function openOciStore(options: Partial<OciImageStoreOptions> = {}):
   );
   const open = () =>
     new OciImageStore(
-      { clock, entropy: new SystemEntropy(), log },
+      { clock, entropy: new SystemEntropy(), log, ...ports },
       {
         ...ociImageStoreDefaults,
         root,

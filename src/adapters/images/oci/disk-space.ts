@@ -18,11 +18,16 @@ export interface DiskLimits {
  */
 const ampleFreeBytes = 10 * 1024 ** 3;
 
+/** Drops old logs until the disk has room for `bytes` more. Returns whether any were dropped. */
+export type DropLogs = (bytes: number) => Promise<boolean>;
+
 export class DiskSpace {
+  readonly #dropLogs: DropLogs | undefined;
   readonly #path: string;
   readonly #limits: DiskLimits;
 
-  constructor(path: string, limits: DiskLimits) {
+  constructor(path: string, limits: DiskLimits, dropLogs?: DropLogs) {
+    this.#dropLogs = dropLogs;
     this.#path = path;
     this.#limits = limits;
   }
@@ -43,6 +48,17 @@ export class DiskSpace {
   async isBelowLowWatermark(bytes: number): Promise<boolean> {
     const { percent, left } = await this.#after(bytes);
     return percent <= this.#limits.diskLowPercent || left >= 2 * ampleFreeBytes;
+  }
+
+  /** Runs a write of unknown size. If the disk fills, drops all old logs and tries once more. */
+  async retryWithoutLogs<T>(write: () => Promise<T>): Promise<T> {
+    try {
+      return await write();
+    } catch (error) {
+      const isFull = error instanceof ImageError && error.info.code === "disk-full";
+      if (isFull && (await this.#dropLogs?.(Infinity)) === true) return write();
+      throw error;
+    }
   }
 
   async diskFullError(bytes: number): Promise<ImageError> {

@@ -107,6 +107,10 @@ export class ImagePull {
    * garbage collection until `commit` returns. Rejects with ImageError.
    */
   async pull(request: PullRequest, signal: AbortSignal): Promise<ImageRecord> {
+    return this.#ports.disk.retryWithoutLogs(() => this.#attempt(request, signal));
+  }
+
+  async #attempt(request: PullRequest, signal: AbortSignal): Promise<ImageRecord> {
     // The failure of one layer aborts the other layers.
     const controller = new AbortController();
     const both = AbortSignal.any([signal, controller.signal]);

@@ -36,7 +36,7 @@ import {
 import type { Logger } from "../../../ports/logger.ts";
 import { type RegistryOptions, RegistryProcess } from "../registry/registry-process.ts";
 import { BlobStore } from "./blob-store.ts";
-import { DiskSpace } from "./disk-space.ts";
+import { DiskSpace, type DropLogs } from "./disk-space.ts";
 import { Holds } from "./holds.ts";
 import { isComplete, readDetails } from "./image-details.ts";
 import { OciImageExchange } from "./archives/image-exchange.ts";
@@ -57,8 +57,8 @@ export interface OciImageStorePorts {
   readonly log: Logger;
   /** Called after layers were removed, to remove the files that runtimes derived from those layers. */
   readonly pruneDerived?: () => Promise<void>;
-  /** Drops old logs until the disk has room for `bytes` more. Called before any image is removed. */
-  readonly dropLogs?: (bytes: number) => Promise<void>;
+  /** Called before any image is removed for lack of space. */
+  readonly dropLogs?: DropLogs;
 }
 
 export interface OciImageStoreOptions extends RegistryOptions {
@@ -139,7 +139,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
       () => this.#use().digests,
     );
     const holds = new Holds();
-    const disk = new DiskSpace(root, options);
+    const disk = new DiskSpace(root, options, ports.dropLogs);
     this.#index = new ImageIndex(ports, join(root, "index.json"));
     this.#blobs = new BlobStore(join(root, "blobs"), staging);
     this.#served = new ServedBlobs(this.#blobs, holds);

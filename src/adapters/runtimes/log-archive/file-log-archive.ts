@@ -115,11 +115,16 @@ export class FileLogArchive implements LogArchive, LogArchiver {
     this.#hasStaleLinks = true;
   }
 
-  /** Drops files until the archive is within its limits, and the disk has room for `bytes` more. */
-  trim(bytes = 0): Promise<void> {
-    return this.#enqueue(async () => {
-      while (!this.#isClosed && (await this.#dropOne(bytes)));
+  /**
+   * Drops files until the archive is within its limits, and the disk has room for `bytes` more. Returns
+   * whether any file was dropped.
+   */
+  async trim(bytes = 0): Promise<boolean> {
+    let hasDropped = false;
+    await this.#enqueue(async () => {
+      while (!this.#isClosed && (await this.#dropOne(bytes))) hasDropped = true;
     });
+    return hasDropped;
   }
 
   metrics(): readonly MetricFamily[] {

@@ -13,7 +13,7 @@ export interface LogArchiver {
   /** Archives a log. Call after the last write, and before the files are removed. */
   keep(id: string, paths: LogPaths): void;
   /** Applies the limits. Call after the files are removed, because their space is in use until then. */
-  trim(): Promise<void>;
+  trim(): Promise<unknown>;
 }
 
 export interface MonitoredContainersPorts {

@@ -10,6 +10,7 @@ import type { BlobStore } from "../blob-store.ts";
 import type { Holds } from "../holds.ts";
 import { readManifest } from "../image-details.ts";
 import type { ImageIndex, ImageRecord } from "../image-index.ts";
+import type { DiskSpace } from "../disk-space.ts";
 import type { ImagePull } from "../image-pull.ts";
 import type { Manifest } from "../manifest.ts";
 import { type ImageReference, parseReference } from "../reference.ts";
@@ -23,6 +24,7 @@ import { omittedFiles, withOmitted } from "./omitted-files.ts";
 export interface ImageExchangePorts {
   readonly index: ImageIndex;
   readonly blobs: BlobStore;
+  readonly disk: DiskSpace;
   readonly holds: Holds;
   readonly served: ServedBlobs;
   readonly puller: ImagePull;
@@ -47,7 +49,9 @@ export class OciImageExchange {
   async load(path: string, options: ArchiveOptions): Promise<readonly ImageRecord[]> {
     const { name, signal, onProgress: report = () => {}, onForeign } = options;
     const { index, puller, served, holds } = this.#ports;
-    const files = await openArchive(path, this.#options.staging, this.#options.archiveBytesMax, signal);
+    const files = await this.#ports.disk.retryWithoutLogs(() =>
+      openArchive(path, this.#options.staging, this.#options.archiveBytesMax, signal),
+    );
     let release = (): void => {};
     try {
       const omitted = await omittedFiles(path, files);
