@@ -68,6 +68,7 @@ describe.skipIf(!canRun("one spec on every runtime", programs))("one spec on eve
     test("the service changes to the runtime without a failed request", async () => {
       await startDaemons();
       for (const machine of fleet.machines) await untilServed(machine);
+      const replaced = fleet.containers("web");
       await withoutFailedRequests(async () => {
         // The long run also updates the service on the new runtime.
         for (const version of isLong ? ["1", "2"] : ["2"]) await apply(runtime, version);
@@ -77,6 +78,13 @@ describe.skipIf(!canRun("one spec on every runtime", programs))("one spec on eve
           container,
         );
       expect(await fleet.text("n2", "exec", "web", "--", "sh", "-c", "echo $VERSION")).toBe("2\n");
+      for (const { machine, container } of replaced) {
+        const log = new Bun.Glob(`containers/old-logs/*/${container}/log`);
+        await waitFor(
+          "the replaced container's log is kept",
+          () => [...log.scanSync(fleet.dataDirectory(machine))].length === 1,
+        );
+      }
       if (runtime === "vm") expect(await fleet.text("n3", "ps")).toMatch(/emulated|kvm/);
     });
 

@@ -30,6 +30,7 @@ import {
   listIds,
   readPid,
   runtimeDirectories,
+  syncMeta,
   type RuntimeDirectories,
 } from "./bundle/layout.ts";
 import { readCpuMicros, readUsage } from "./cgroups/cgroup-usage.ts";
@@ -392,6 +393,8 @@ export class MonitoredContainers implements ContainerRuntime {
         if (replaced === undefined) return;
         const limits = { ...logs, ephemeralBytes: spec.ephemeralBytes ?? 0 };
         inheritLog(replaced.log, paths.log, limits);
+        // Otherwise a power cut could leave the inherited log without the labels that say whose it is.
+        void syncMeta(paths);
       },
       monitor: (runtime) => {
         // A stale exit file from an earlier container with this ID would be taken for this container's exit.

@@ -178,7 +178,7 @@ function isNoPeerAlive(nodes: readonly NodeView[]): boolean {
 }
 
 function forgottenText(directory: string): string {
-  return `the fleet's keys were removed from ${directory}; volumes, images and logs were kept\n`;
+  return `the fleet's keys were removed from ${directory}, and so were the containers' logs; volumes and images were kept\n`;
 }
 
 /** Throws unless the data directory belongs to the agent on the socket. */

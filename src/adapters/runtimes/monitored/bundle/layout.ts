@@ -19,6 +19,7 @@
  *     <root>/runtime/<id>      the OCI runtime's own state
  */
 import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
+import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { isErrno, readIfExists } from "../../../../linux/files.ts";
 import type { LogLimits } from "../../../../model/deployment/spec.ts";
@@ -146,6 +147,16 @@ export function createBundle(
   mkdirSync(paths.work, { mode: 0o700 });
   mkdirSync(paths.merged, { mode: 0o755 });
   return meta;
+}
+
+/** Makes `meta.json` durable, if possible. Never rejects. */
+export async function syncMeta(paths: BundlePaths): Promise<void> {
+  try {
+    await using file = await open(paths.meta);
+    await file.sync();
+  } catch {
+    // The container may have been removed already.
+  }
 }
 
 /**
