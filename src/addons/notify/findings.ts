@@ -28,6 +28,7 @@ import {
   type Health,
   type RatedDeployment,
 } from "../../model/problems/health.ts";
+import { hasFailed } from "../../model/jobs/job-problems.ts";
 import { warningKey } from "../../model/usage/warnings.ts";
 
 export interface Finding {
@@ -206,7 +207,7 @@ function deploymentFinding(rated: RatedDeployment): Finding {
   if (first === undefined)
     return {
       ...plain,
-      state: problems.length > 0 || health.serving === "no" ? "unsettled" : "well",
+      state: problems.length > 0 || health.serving === "no" || isRetrying(rated) ? "unsettled" : "well",
       headline: formatRecovery(rated),
     };
   const [namespace = "", name = ""] = deployment.split("/");
@@ -224,6 +225,13 @@ function deploymentFinding(rated: RatedDeployment): Finding {
       ...rest.flatMap(({ what, problem }) => [what, ...hintsFor(problem)]),
     ],
   };
+}
+
+/** The diagnosis hides the failure of a job or a migration during its retry, which may fail too. */
+function isRetrying({ view, health }: RatedDeployment): boolean {
+  if (view?.job === undefined) return health.serving === "idle" && (view?.running ?? 0) > 0;
+  const { working, last } = view.job;
+  return working !== undefined && last !== undefined && hasFailed(last);
 }
 
 function formatRecovery(rated: RatedDeployment): string {

@@ -2,6 +2,7 @@ import { expect, test } from "bun:test";
 import { crashing, hosts, nodeView, ready, watched } from "../../../test/watched-views.ts";
 import { defined } from "../../model/assert.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
+import type { JobView } from "../../model/jobs/job.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { WatchedDeployment } from "../../model/watch/stream.ts";
 import { FleetState } from "./fleet-state.ts";
@@ -82,4 +83,13 @@ test("a machine's warning is reported once, and the machine's death does not res
   expect(titles({ status: "dead" })).toEqual(["n1 died"]);
   expect(titles({ warnings: [{ kind: "space" }] })).toEqual(["n1 is back"]);
   expect(titles({})).toEqual(["the disks of n1 have room again"]);
+});
+
+test("the retry of a failed job is no recovery until it succeeds", () => {
+  const after = listen();
+  const job = (state: object) => watched("copy", [], { job: state as JobView });
+  const last = { number: 1, result: "failed" };
+  expect(after(15, job({ last }))).toMatchObject([{ title: "[needs attention] shop/copy: run 1 failed" }]);
+  expect(after(60, job({ last, working: { number: 2 } }))).toEqual([]);
+  expect(after(15, job({ last: { number: 2, result: "ok" } }))).toMatchObject([{ severity: "ok" }]);
 });

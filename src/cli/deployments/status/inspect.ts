@@ -47,6 +47,7 @@ import { defined } from "../../../model/assert.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { groupByCause } from "../../../model/problems/health-groups.ts";
 import { causeKey, type Health, type RatedDeployment } from "../../../model/problems/health.ts";
+import { ignoreRefusal } from "../../../model/problems/problem.ts";
 
 const withheldNote = `viewers see ${withheld} instead of commands, variables and file contents`;
 
@@ -68,13 +69,14 @@ export function registerInspect(program: Program, context: CliContext): void {
         await show(context, flags, shortManifest(view.spec), manifestText);
         return;
       }
-      const isUnwell = diagnosed(view).troubles.some(({ needs }) => needs !== "time");
+      // Only the specs of other deployments show that this one is a task, such as a migration.
+      const mayBeTask = view.spec.template.restart !== "always" && view.spec.job === undefined;
       const needsList =
-        isUnwell ||
+        mayBeTask ||
         isHolder(view) ||
         view.spec.after !== undefined ||
         heldVolumesOf(view.spec.template).length > 0;
-      const all = needsList ? await client.deployments(key.namespace) : [];
+      const all = needsList ? ((await client.deployments(key.namespace).catch(ignoreRefusal)) ?? []) : [];
       if (isHolder(view)) {
         const holder = diagnosed(view);
         return show(context, flags, sharedVolumeView(holder, all), (volume) => formatVolume(volume, holder));
