@@ -159,7 +159,10 @@ test.if(isLong)(
       manifests(`web\n${uploads}`, `worker\n${uploads}${place}`) + replicatedUploads;
     await apply(file("\nplace: { on: [node=n2] }"));
     expect(await ps()).toMatchInlineSnapshot(`
-    "if shop loses a machine:
+    "shop is serving, at risk: volume uploads has only one current copy
+    cause: volume shop/uploads has only one current copy
+      serving, at risk: volume shop/uploads
+    if shop loses a machine:
       without n2, web and worker stop: no other machine matches node=n2
         remove \`deploy.placement.constraints\` from worker (manifest: \`place.on\`), or let a second machine match
     "
