@@ -71,6 +71,7 @@ import { RestoreRecovery } from "./snapshots/restore/recovery.ts";
 import { ResourceMonitor } from "./containers/resource-monitor.ts";
 import { warningMetric } from "./metrics/usage-metrics.ts";
 import type { MetricFamily } from "../model/usage/metric.ts";
+import { imagesOfPrunedDeployments } from "./documents/release-images.ts";
 
 /** Callbacks from the modules to the agent. */
 export interface ModuleEvents {
@@ -316,6 +317,7 @@ export class Modules {
         fleet: () => this.fleetSnapshot(),
         deployments: () =>
           listDeployments(ports, undefined, (record) => reads.read(record), { complete: true }),
+        releaseImages: () => imagesOfPrunedDeployments(this.documents),
         cohortStates: () =>
           cohortMembers.all().flatMap(({ state }) => (state?.status === "active" ? [state] : [])),
       },

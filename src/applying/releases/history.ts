@@ -32,13 +32,15 @@ export async function withCurrentOutcome(
   client: MusterClient,
   { namespace }: ApplicationKey,
   history: History,
+  { skipsWatch = false } = {},
 ): Promise<History> {
   const last = history.at(-1);
   if (last?.outcome !== "in-progress") return history;
+  const versions = expectedVersions(namespace, last).map((one) =>
+    skipsWatch ? { ...one, skipsWatch } : one,
+  );
   const { outcome, cause } =
-    (await readProgress(client, expectedVersions(namespace, last), Date.now() - last.atMs).catch(
-      ignoreRefusal,
-    )) ?? last;
+    (await readProgress(client, versions, Date.now() - last.atMs).catch(ignoreRefusal)) ?? last;
   return history.with(-1, { ...last, outcome, cause });
 }
 

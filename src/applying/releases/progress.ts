@@ -29,8 +29,8 @@ const [outageAgeMs, crashAgeMs] = [15 * 60_000, 24 * 3_600_000];
 export interface ExpectedVersion extends Key {
   /** Undefined if the write's response was not recorded. The current version then counts. */
   readonly templateHash?: string | undefined;
-  /** A restored version has run before, and only has to become ready. */
-  readonly isRestored?: boolean;
+  /** The version only has to be ready, because it has run before or is about to be replaced. */
+  readonly skipsWatch?: boolean;
 }
 
 interface Progress {
@@ -43,9 +43,9 @@ interface Progress {
 }
 
 export function expectedVersions(namespace: string, release: StoredRelease): readonly ExpectedVersion[] {
-  const isRestored = release.undoTo !== undefined;
+  const skipsWatch = release.undoTo !== undefined;
   return release.deployments.flatMap(({ name, templateHash, isPruned }) =>
-    isPruned === true ? [] : { namespace, name, templateHash, isRestored },
+    isPruned === true ? [] : { namespace, name, templateHash, skipsWatch },
   );
 }
 
@@ -129,7 +129,7 @@ function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined,
   if (ageMs >= outageAgeMs && job === undefined && (rollout?.status ?? "done") === "done")
     return { outcome: "succeeded" };
   const stuck = problems.find(({ kind, needs }) => needs === "person" || kind === "missing");
-  if (stuck !== undefined && !(expected.isRestored === true && isStopped(spec)))
+  if (stuck !== undefined && !(expected.skipsWatch === true && isStopped(spec)))
     return { ...waiting, failure: waitFailure(view, stuck) };
   const live = replicas.filter(({ phase }) => !["completed", "broken", "stopped"].includes(phase));
   const isMixed = !isScheduledJob(spec) && live.length > view.desired;
@@ -142,7 +142,7 @@ function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined,
   const isWatched =
     rollout?.status === "under-way" ||
     live.some(({ sinceMs }) => !isSettled && Math.abs(nowMs - sinceMs) < watchMs);
-  return isWatched && live.length > 0 && job === undefined && expected.isRestored !== true
+  return isWatched && live.length > 0 && job === undefined && expected.skipsWatch !== true
     ? { ...waiting, state: `${name}: watching the new replicas` }
     : { outcome: "succeeded" };
 }

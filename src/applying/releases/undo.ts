@@ -13,7 +13,7 @@ import { reconcileNamespaces } from "../resolved.ts";
 import { deploymentBefore, objectBefore, withSettings } from "./before.ts";
 import { withCurrentOutcome } from "./history.ts";
 import { withMoreChanges, withRelease } from "./recorder.ts";
-import { combined, updateHistory, updateRelease, type Changes } from "./stored.ts";
+import { combined, updateHistory, updateRelease, type ChangedDeployment, type Changes } from "./stored.ts";
 import { prepareUndo, rangeOf, type UndoOptions } from "./undo-plan.ts";
 import { restoredSpec, type Decision } from "./undo-steps.ts";
 import type { DeploymentView } from "../../model/views.ts";
@@ -151,12 +151,12 @@ function stepsOf({ deployments, objects }: Prepared): readonly Step[] {
         : documents.put({ ...key, content, ...omitUndefined(rest) }, condition),
     );
   }
-  const inOrder = deployments.toSorted(
-    (a, b) => Number(a.before !== undefined) - Number(b.before !== undefined),
-  );
+  const inOrder = deployments.toSorted((a, b) => Number(endsStopped(b)) - Number(endsStopped(a)));
   for (const { name, before, view, decision } of inOrder) {
     const { text, version } = decision;
     if (text === undefined) continue;
+    // The version of a stopped deployment may never have worked, so no replica may start with it.
+    if (version !== undefined && endsStopped({ before })) add(name, (client, key) => client.scale(key, 0));
     if (version !== undefined) add(name, (client, key) => client.steer(key, { kind: "undo", to: version }));
     if (view === undefined && before?.pruned !== undefined) {
       const { pruned: template, settings, pins } = before;
@@ -175,10 +175,14 @@ function stepsOf({ deployments, objects }: Prepared): readonly Step[] {
   return steps;
 }
 
-/** Waits until the new deployments that the undo has stopped have no replicas. */
+function endsStopped({ before }: Pick<ChangedDeployment, "before">): boolean {
+  return before === undefined || before.settings["replicas"] === 0;
+}
+
+/** Waits until the deployments that the undo has stopped have no replicas. */
 async function waitUntilStopped(client: MusterClient, deployments: Prepared["deployments"]): Promise<void> {
   const options = { timeoutMs: stopWaitMs, beganMs: performance.now(), signal: new AbortController().signal };
-  for (const key of deployments.flatMap(({ before, view }) => (before === undefined && view) || []))
+  for (const key of deployments.filter(endsStopped).flatMap(({ view }) => view ?? []))
     await poll(
       { name: deploymentName(key), lacks: "has not stopped", next: "repeat the undo" },
       options,

@@ -30,6 +30,7 @@ import { announceLoss } from "../../terminal/confirm.ts";
 import { gitCommitOf } from "../../../applying/releases/git-commit.ts";
 import { authorOf, undoCommand } from "../releases/application.ts";
 import { applyAtomically, requireApplication } from "../releases/atomic.ts";
+import type { Write } from "../../../applying/changes.ts";
 
 export function registerApply(program: Program, context: CliContext): void {
   program
@@ -99,11 +100,10 @@ export function registerApply(program: Program, context: CliContext): void {
       const { left, releases, warnings, ...rest } = await (options.atomic === true
         ? applyAtomically(context, client, { declared, options: applyOptions }, { ...flags, outlastsJobs })
         : apply(client, declared, applyOptions));
-      await announceLoss(context.console, flags, warnings);
       const undoCommands = releases.flatMap((key) =>
         key.number > 1 && options.atomic !== true ? undoCommand(key) : [],
       );
-      const writes = withMessages(rest.writes);
+      const writes = withMessages(withWarnings(rest.writes, warnings));
       await noteGitops(writes);
       await printOrphanNotes(context, flags, left);
       const shown = {
@@ -120,4 +120,10 @@ export function registerApply(program: Program, context: CliContext): void {
       if (flags.json !== true) await printCrashOutput(context, client, failed);
       await showWrites(context, client, writes, unwaiting, { ...rest, refusals });
     });
+}
+
+/** The JSON output is a list of writes, so the first write carries the warnings of the whole apply. */
+function withWarnings([first, ...rest]: readonly Write[], warnings: readonly string[]): readonly Write[] {
+  const notes = warnings.map((reason) => ({ kind: "release", reason }) as const);
+  return first === undefined ? [] : [{ ...first, notes: [...(first.notes ?? []), ...notes] }, ...rest];
 }

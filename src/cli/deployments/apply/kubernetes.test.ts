@@ -16,6 +16,7 @@ import {
 } from "../../../applying/testing/kubernetes-files.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import { bytesOfContent } from "../../../model/container/file-content.ts";
+import { isReleaseHistory } from "../../../model/deployment/release.ts";
 
 let node: MemoryNode;
 let client: MusterClient;
@@ -44,7 +45,8 @@ const read = (...documents: readonly string[]) =>
 
 async function stored(): Promise<readonly string[]> {
   const active = (await client.deployments(undefined)).filter(({ status }) => status === "active");
-  return [...active, ...(await client.documents.list(undefined))].map(({ name }) => name).toSorted();
+  const objects = (await client.documents.list(undefined)).filter((one) => !isReleaseHistory(one));
+  return [...active, ...objects].map(({ name }) => name).toSorted();
 }
 
 const prune = "apply --application app --prune";

@@ -18,6 +18,7 @@ const formatList = (items: readonly string[]): string => new Intl.ListFormat("en
 export function formatNote(key: Key, note: Note): string {
   switch (note.kind) {
     case "file":
+    case "release":
     case "unnamed-data":
     case "not-known":
     case "not-scraped":

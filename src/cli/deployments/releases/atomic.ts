@@ -70,6 +70,7 @@ export async function applyAtomically(
   };
   const undone: ReleaseKey[] = [];
   const left: unknown[] = [];
+  const kept: string[] = [];
   const changed = writes.flatMap(({ kind, key, response }) =>
     kind === "deployment" && response.changed ? key : [],
   );
@@ -82,6 +83,7 @@ export async function applyAtomically(
         await context.console.writeError(withoutControlChars(formatUndo(first.plan, first.number)));
       // A held update or an interrupted write may have taken effect during the first attempt.
       left.push(...failuresOf(await attempt()));
+      kept.push(...first.plan.kept.map(({ name }) => name));
       undone.push({ ...key, number: first.number });
     } catch (error) {
       const message = `release ${key.number} of ${key.application} was not undone`;
@@ -100,9 +102,10 @@ export async function applyAtomically(
       waitForReleases(lasting, undone, wait),
     ).catch((error: unknown) => left.push(error));
   if (left.length > 0) throw new SeveralFailures([...failures, ...left]);
+  const except = kept.length === 0 ? "" : `, except for ${kept.join(", ")}`;
   // The advice of a refusal still applies. The advice of a wait describes the state before the undo.
   const next = (own: string | undefined): string =>
-    `the release was undone; ${(refusals.length > 0 && !applied.isCutOff && own) || "fix the cause, then apply again"}`;
+    `the release was undone${except}; ${(refusals.length > 0 && !applied.isCutOff && own) || "fix the cause, then apply again"}`;
   throw new SeveralFailures(
     problems.map((problem) => new CommandFailure(withNext(problem, next(problem.next)))),
   );

@@ -11,6 +11,7 @@ import { MusterClient } from "../../../client/muster-client.ts";
 import { refused } from "../../../model/outcome.ts";
 import { runAgainst } from "../../testing/cli-harness.ts";
 import { combined, updateHistory } from "../../../applying/releases/stored.ts";
+import { imagesOfPrunedDeployments } from "../../../node/documents/release-images.ts";
 
 let node: MemoryNode;
 let client: MusterClient;
@@ -147,12 +148,19 @@ test("a failed atomic installation is stopped, and the corrected files then inst
 
 test("an undo of a rename creates the pruned deployment again, with its port and secret file", async () => {
   const fields = ['ports: ["8080:80"]', "files: [{path: /key, content: hunter2, secret: true}]"];
-  await run(apply, service("old", 1, ...fields));
+  await run(`${apply} --wait`, service("old", 1, ...fields));
   const before = await specOf("old");
   await run(`${apply} --prune --wait`, service("new", 2, ...fields));
   expect((await client.documents.get(historyKey))?.content).not.toContain("hunter2");
+  expect(await imagesOfPrunedDeployments(node.agent.documents)).toEqual([
+    expect.stringMatching(/^web@sha256:/),
+  ]);
   await run(`${undo} --wait`);
   expect([await specOf("old"), (await view("new")).desired]).toEqual([before, 0]);
+  await run(`${apply} --prune --wait`, service("new", 3, ...fields));
+  await run(`${undo} --wait`);
+  const events = await run("events new");
+  expect(events).toMatch(/rollback to version \d+: 0 replicas/);
 });
 
 test("an undo leaves a replica with files in an unnamed volume, unless --discard-unnamed is given", async () => {
@@ -206,6 +214,9 @@ test("without a writable history, --atomic changes nothing and a plain apply war
   expect((await attempt(`${apply} --atomic`, service("web", 1))).errors).toContain("nothing was applied");
   expect(await client.deployments(undefined)).toEqual([]);
   expect(await run(apply, service("web", 1))).toContain("cannot record the release");
+  expect(JSON.parse(await run(`${apply} --json`, service("web", 2)))[0].notes).toContainEqual(
+    expect.stringContaining("cannot record"),
+  );
 });
 
 test("concurrent applies get separate releases, which no backup has and a deletion removes", async () => {
@@ -246,4 +257,33 @@ test("missing replicas do not change the outcome of an old release", async () =>
   expect(await outcomes()).toEqual(["in-progress"]);
   await updateHistory(client, shop, (history) => history.map((one) => ({ ...one, atMs: 0 })));
   expect(await outcomes()).toEqual(["succeeded"]);
+});
+
+test("an undo restores a reloaded config, autoscaling and a schedule, which create no version", async () => {
+  const files = (value: number, count: string) => [
+    service(
+      "web",
+      1,
+      count,
+      "resources: {cpu: 0.1}",
+      `configs: {page: {content: "${value}"}}`,
+      "files: [{path: /page, from: page, reload: none}]",
+    ),
+    `{name: report, image: job, job: {schedule: "0 0 1 ${value} *"}}`,
+  ];
+  await run(apply, ...files(6, "replicas: 1"));
+  await run(apply, ...files(7, "scale: {min: 2, max: 3, cpu: 50%}"));
+  await run(undo);
+  expect(await run("plan -f - --application shop", ...files(6, "replicas: 1"))).toContain("2 unchanged");
+});
+
+test("a release whose replicas are ready has succeeded if the next one comes within its watch time", async () => {
+  const watched = (version: number) => service("web", version).replace("10ms", "10m");
+  await run(`${apply} --wait`, watched(1));
+  const { replicas } = await view("web");
+  using _now = spyOn(Date, "now").mockReturnValue(replicas[0]?.sinceMs ?? 0);
+  await updateHistory(client, shop, (history) => history.map((one) => ({ ...one, atMs: Date.now() })));
+  expect(await outcomes()).toEqual(["in-progress"]);
+  await run(apply, watched(2));
+  expect((await outcomes())[0]).toBe("succeeded");
 });

@@ -42,12 +42,12 @@ export function neededLoads(index: LoadIndex, references: readonly string[]): Re
  */
 export function prunableLoads(
   index: LoadIndex,
-  views: readonly DeploymentView[],
+  references: readonly string[],
   nowMs: number,
 ): readonly LoadEntry[] {
   const loadedMs = ({ version, loadedAtMs }: LoadEntry): number => Math.max(version, loadedAtMs);
   const repositoryOf = ({ reference }: LoadEntry): string => pulledName(splitVersion(reference).name);
-  const needed = [...neededLoads(index, views.flatMap(historyImages))];
+  const needed = [...neededLoads(index, references)];
   const neededOf = Map.groupBy(needed, repositoryOf);
   const loads = index.entries.filter(({ isRemoved }) => !isRemoved);
   const undeployed = loads.filter(

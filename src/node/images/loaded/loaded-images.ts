@@ -35,6 +35,8 @@ import { locateAll } from "../../fleet/listings.ts";
 export type LoadedImagesPorts = Omit<LoadRecordPorts, "recordChanged"> &
   Omit<ImageHoldersPorts, "record" | "resolver"> & {
     readonly deployments: () => Promise<readonly ListedDeployment[]>;
+    /** Returns the images that only the undo of a release needs. */
+    readonly releaseImages: () => Promise<readonly string[]>;
   };
 
 type Options = Pick<AgentOptions, "name" | "architecture" | "policy">;
@@ -176,8 +178,9 @@ export class LoadedImages {
   async prune(): Promise<PruneReport> {
     await this.record.read();
     const views = await this.#views("Muster cannot determine which loaded images it needs");
+    const images = [...views.flatMap(historyImages), ...(await this.#ports.releaseImages())];
     const { index } = this.record;
-    const loads = prunableLoads(index, views, this.#ports.clock.wallMs());
+    const loads = prunableLoads(index, images, this.#ports.clock.wallMs());
     const names = loads.map((load) => (index.isCurrent(load) ? load.reference : digestReference(load)));
     return { images: [...new Set(names)], bytes: await this.#removeLoads(loads) };
   }

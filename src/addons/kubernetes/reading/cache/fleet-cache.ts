@@ -9,6 +9,7 @@ import { possibleOwners } from "../objects/deployment-objects.ts";
 import type { Inputs, Needs } from "../objects/kinds.ts";
 import { DeploymentCache } from "./deployment-cache.ts";
 import { DocumentCache } from "./document-cache.ts";
+import { isReleaseHistory } from "../../../../model/deployment/release.ts";
 
 export class FleetCache {
   readonly deployments: DeploymentCache;
@@ -112,7 +113,9 @@ export class FleetCache {
 
   #namespacesInWatch(): Set<string> {
     const slots = [...this.deployments.slots.in(undefined), ...this.documents.slots.in(undefined)];
-    return new Set(slots.filter(({ watched }) => watched).map(({ key }) => key.namespace));
+    return new Set(
+      slots.filter(({ key, watched }) => watched && !isReleaseHistory(key)).map(({ key }) => key.namespace),
+    );
   }
 
   async #readViewSetting({ documents }: Needs): Promise<void> {
@@ -137,7 +140,7 @@ export class FleetCache {
     this.#occupied = new Set([
       ...watched,
       ...listed.filter(({ deployments }) => deployments > 0).map(({ name }) => name),
-      ...documents.map(({ namespace }) => namespace),
+      ...documents.filter((one) => !isReleaseHistory(one)).map(({ namespace }) => namespace),
     ]);
     const names = new Set(["default", ...this.#occupied, ...listed.map(({ name }) => name)]);
     this.#namespaces = [...names].filter((name) => hasNamespace(this.#caller, name));
