@@ -1,22 +1,15 @@
 /** Measures a filesystem in a child process, because statfs(2) on a hung mount would block a thread of the agent. */
-import { programOutput } from "../../linux/run-program.ts";
+import { runProgram } from "../../linux/run-program.ts";
 import type { FilesystemUsage } from "../../model/usage/thresholds.ts";
 
 const timeoutMs = 20_000;
 
-/** Returns undefined if the path does not exist. Does not settle while the kernel cannot kill the process. */
+/** Returns undefined for a missing or unreadable path. Does not settle while the kernel cannot kill the process. */
 export async function readFilesystemUsage(path: string): Promise<FilesystemUsage | undefined> {
-  try {
-    const env = { PATH: process.env["PATH"], LC_ALL: "C" };
-    const text = await programOutput(["stat", "-f", "-c", "%i %S %b %f %a %c %d", "--", path], {
-      timeoutMs,
-      env,
-    });
-    return parseFilesystemUsage(text);
-  } catch (error) {
-    if (String(error).endsWith("No such file or directory")) return undefined;
-    throw error;
-  }
+  const command = ["stat", "-f", "-c", "%i %S %b %f %a %c %d", "--", path];
+  const { exitCode, isKilled, stdout } = await runProgram(command, { timeoutMs });
+  if (isKilled) throw new Error(`the filesystem of ${path} does not respond`);
+  return exitCode === 0 ? parseFilesystemUsage(stdout) : undefined;
 }
 
 export function parseFilesystemUsage(text: string): FilesystemUsage {
