@@ -93,6 +93,14 @@ describe.skipIf(isSkipped)("a full disk", () => {
     await expectConsistent(harness);
   });
 
+  test("a prune frees space on a disk that has no room for a new index", async () => {
+    await open({});
+    const { reference } = await harness.store.ensure(serve(imageOf(megabyte)), { signal });
+    expect(await writeFile(filler(), Buffer.alloc(64 * megabyte)).catch(String)).toContain("ENOSPC");
+    expect((await harness.store.prune({ all: true })).images).toEqual([reference]);
+    await expectConsistent(harness);
+  });
+
   test("unused images are evicted oldest first, and only as many as needed", async () => {
     await open({ diskHighPercent: 70, diskLowPercent: 65 });
     const references = [1, 2, 3, 4].map(() => serve(imageOf(2 * megabyte)));

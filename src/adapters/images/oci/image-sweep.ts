@@ -5,6 +5,7 @@
  */
 import { readFile } from "node:fs/promises";
 import { basename, dirname } from "node:path";
+import { isErrno } from "../../../linux/files.ts";
 import type { PruneReport } from "../../../model/images/image.ts";
 import { ImageError } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
@@ -40,7 +41,14 @@ export class ImageSweep {
       const all = index.all();
       const chosen = new Set(choose(all));
       const kept = all.filter((record) => !chosen.has(record));
-      if (chosen.size > 0) await write(kept);
+      if (chosen.size > 0)
+        await write(kept).catch(async (error: unknown) => {
+          if (!isErrno(error, "ENOSPC", "EDQUOT")) throw error;
+          // Blobs make room for the new index. An image still runs without them if the write fails again.
+          await this.#discardUnused(all, kept);
+          await blobs.emptyTrash();
+          await write(kept);
+        });
       await this.#discardUnused(kept);
       return [...chosen];
     });
@@ -81,10 +89,10 @@ export class ImageSweep {
     });
   }
 
-  async #discardUnused(records: readonly ImageRecord[]): Promise<void> {
+  async #discardUnused(records: readonly ImageRecord[], withBlobs = records): Promise<void> {
     const { layers, blobs, holds } = this.#ports;
     const mounted = await mountedLayers(layers.directory);
-    const blobsInUse = new Set((await Promise.all(records.map((one) => this.#blobsOf(one)))).flat());
+    const blobsInUse = new Set((await Promise.all(withBlobs.map((one) => this.#blobsOf(one)))).flat());
     const blobsHere = await blobs.digests();
     const layersInUse = new Set(records.flatMap((record) => record.layers));
     // Check and discard synchronously, so that a concurrent pull never sees partly removed content.
