@@ -317,7 +317,7 @@ export class Modules {
         fleet: () => this.fleetSnapshot(),
         deployments: () =>
           listDeployments(ports, undefined, (record) => reads.read(record), { complete: true }),
-        releaseImages: () => imagesOfPrunedDeployments(this.documents),
+        releaseImages: (namespace) => imagesOfPrunedDeployments(this.documents, namespace),
         cohortStates: () =>
           cohortMembers.all().flatMap(({ state }) => (state?.status === "active" ? [state] : [])),
       },

@@ -82,6 +82,10 @@ function registerRemovals(image: ImageCommand, context: CliContext): void {
       const flags = command.optsWithGlobals();
       const report = await connect(flags, context).pruneImages({ all: false, ...options });
       await show(context, flags, report, formatReport);
+      if (options.loaded === true && report.images.length === 0 && flags.json !== true)
+        await context.console.writeError(
+          "note: the remaining loaded images are new, in use, or kept for rollbacks; muster image rm removes an image that only a rollback needs\n",
+        );
     });
 }
 

@@ -64,6 +64,19 @@ test("a restart takes an image load, and after a rollback only a repeated load",
   expect(await buildsAfter("restart shop/web")).toBe("loaded");
 });
 
+test("no prune removes the build of a deleted service that an undo creates again", async () => {
+  compose("", 'worker: {image: "worker:1", build: .}');
+  await buildsAfter("apply --build -n shop", "released");
+  await buildsAfter("apply --build -n staging", "untested");
+  compose();
+  await buildsAfter("apply --prune -n shop");
+  await muster("image prune --all");
+  expect(await muster("image prune --loaded")).toMatchObject({ code: 0, out: "0 B freed\n" });
+  expect(await buildsAfter("rollout undo --application shop -n shop")).toBe(
+    "released,released,untested,untested",
+  );
+});
+
 test("plan --build leaves a host's port open until the first build", async () => {
   compose("x-hosts: [shop.example.com]");
   expect((await muster("plan --build")).out).toContain("gets its port from the image, after the build");

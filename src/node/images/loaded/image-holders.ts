@@ -171,7 +171,7 @@ export class ImageHolders {
     for (const entry of record.takeForgotten()) await this.#deleteUnused(entry);
     const { alive } = fleet();
     for (const entry of record.index.held()) await this.#attempt(entry, () => this.#repair(entry, alive));
-    // Holders keep only a tag's newest images. A cohort keeps the older images of its deployment's versions.
+    // Holders repair only a tag's newest images. A cohort keeps the older images of its deployment's versions.
     for (const state of cohortStates())
       for (const reference of imagesOfVersions(state)) {
         const [pinned] = record.index.loadsOf(reference);

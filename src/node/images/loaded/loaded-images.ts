@@ -36,7 +36,7 @@ export type LoadedImagesPorts = Omit<LoadRecordPorts, "recordChanged"> &
   Omit<ImageHoldersPorts, "record" | "resolver"> & {
     readonly deployments: () => Promise<readonly ListedDeployment[]>;
     /** Returns the images that only the undo of a release needs. */
-    readonly releaseImages: () => Promise<readonly string[]>;
+    readonly releaseImages: (namespace: string) => Promise<readonly string[]>;
   };
 
 type Options = Pick<AgentOptions, "name" | "architecture" | "policy">;
@@ -52,6 +52,8 @@ export class LoadedImages {
   readonly forwarding: LoadForwarding;
   readonly #ports: LoadedImagesPorts;
   readonly #options: Options;
+  /** The images of deleted deployments in release histories, as last read. */
+  #releaseImages: readonly string[] = [];
 
   constructor(ports: LoadedImagesPorts, options: Options) {
     this.#ports = ports;
@@ -177,17 +179,16 @@ export class LoadedImages {
   /** Removes the loads that no version of a deployment needs from the fleet. */
   async prune(): Promise<PruneReport> {
     await this.record.read();
-    const views = await this.#views("Muster cannot determine which loaded images it needs");
-    const images = [...views.flatMap(historyImages), ...(await this.#ports.releaseImages())];
+    const needed = await this.#pinnedImages();
     const { index } = this.record;
-    const loads = prunableLoads(index, images, this.#ports.clock.wallMs());
+    const loads = prunableLoads(index, needed, this.#ports.clock.wallMs());
     const names = loads.map((load) => (index.isCurrent(load) ? load.reference : digestReference(load)));
     return { images: [...new Set(names)], bytes: await this.#removeLoads(loads) };
   }
 
   /**
    * Adds the images that this node holds for the fleet, and those that it runs for pins of other architectures.
-   * A replaced load that a rollback needs has no holders and no registry, so even a full disk keeps it.
+   * A replaced load that a rollback needs is in no registry, so even a full disk keeps it.
    */
   protect(use: ImageUse): ImageUse {
     const withVariants = (references: Iterable<string>): readonly string[] =>
@@ -197,11 +198,11 @@ export class LoadedImages {
         return own === undefined || own === load ? [reference] : [reference, digestReference(own)];
       });
     const { index } = this.record;
-    const kept = withVariants(use.kept ?? []);
+    const kept = withVariants([...(use.kept ?? []), ...this.#releaseImages]);
     const replaced = kept.filter((one) =>
       index.loadsOf(one).some((load) => !load.isRemoved && !index.isCurrent(load)),
     );
-    const held = this.holders.held().map(digestReference);
+    const held = this.#copies().map(digestReference);
     return { ...use, references: [...withVariants(use.references), ...held, ...replaced], kept };
   }
 
@@ -211,7 +212,7 @@ export class LoadedImages {
    */
   withStatus(images: readonly StoredImage[], use: ImageUse): readonly StoredImage[] {
     const { index } = this.record;
-    const held = new Set(this.holders.held().map(({ digest }) => digest));
+    const held = new Set(this.#copies().map(({ digest }) => digest));
     const named = [...use.references, ...(use.kept ?? [])].flatMap((one) => index.loadsOf(one).slice(0, 1));
     const used = new Set([...use.digests, ...named.map((load) => this.resolver.ownVariant(load)?.digest)]);
     return images.map((image) => {
@@ -222,6 +223,15 @@ export class LoadedImages {
       const isInUse = image.isInUse && (!held.has(digest) || used.has(digest));
       return { ...image, isInUse, isReplaced: image.isReplaced || isOutdated };
     });
+  }
+
+  /** A holder also keeps replaced builds until a prune, because it cannot see whether a release needs them. */
+  #copies(): readonly LoadEntry[] {
+    const { index } = this.record;
+    const builds = index.entries
+      .filter((load) => isBuild(load) && !load.isRemoved && load.holders.includes(this.#ports.peers.self))
+      .filter((load) => !index.sinceCurrent(load.reference).includes(load));
+    return [...this.holders.held(), ...builds];
   }
 
   async #keepLocal(reference: string, warnings: readonly string[]): Promise<ImageDistribution> {
@@ -265,8 +275,15 @@ export class LoadedImages {
     return views;
   }
 
+  /** Returns the images that any version of a deployment or any release needs. */
   async #pinnedImages(): Promise<readonly string[]> {
-    return (await this.#views("Muster cannot determine which old load to forget")).flatMap(historyImages);
+    const views = await this.#views("Muster cannot determine which loaded images it needs");
+    const images: string[] = [];
+    // Only the list of a single namespace fails if it is incomplete.
+    for (const namespace of new Set(views.map((view) => view.namespace)))
+      images.push(...(await this.#ports.releaseImages(namespace)));
+    this.#releaseImages = images;
+    return [...views.flatMap(historyImages), ...images];
   }
 
   /** Returns the loads of `NAME@DIGEST` if they are replaced, and at most a rollback needs them. */
