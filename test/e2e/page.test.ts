@@ -92,7 +92,10 @@ describe.skipIf(missing.length > 0)("the page", () => {
 
   test("the keyboard suffices to find a problem, see its cause, read the log and restart", async () => {
     await page.keyboard.press("j");
-    await hasFocus(".needs a");
+    // The deployment that is down comes before the task that has failed.
+    await hasFocus(".needs a[href$=odd]");
+    await page.keyboard.press("j");
+    await hasFocus(".needs a[href$=mailer]");
     await page.keyboard.press("Enter");
     await shows(page.locator("h1:focus"), "mailer");
     await shows(page.locator(".troubles"), "exited with 3");
