@@ -61,6 +61,10 @@ files:
               for: 1m
               labels: { severity: critical }
               annotations:
+                description: |-
+                  {{ range printf "group by (health, namespace, deployment) (muster_deployment_health{cause=%q})" (print "node:" $labels.instance) | query | sortByLabel "health" -}}
+                  {{ .Labels.health }}: {{ .Labels.namespace }}/{{ .Labels.deployment }}
+                  {{ end }}
                 summary: "{{ $labels.instance }} is dead. Start it, or {{ if eq $value 2.0 }}silence this alert and remove the node by its ID: muster node forget ID{{ else }}remove it from the fleet: muster node forget {{ $labels.instance }}{{ end }}"
             - alert: MusterMachineCutOff
               expr: |
@@ -152,6 +156,8 @@ files:
               for: 3m
               labels: { severity: critical }
               annotations:
+                # The cause is not a label, because a changed label would resolve the alert.
+                cause: '{{ with printf "muster_deployment_health{namespace=%q,deployment=%q}" $labels.namespace $labels.deployment | query }}{{ first . | label "cause" }}{{ end }}'
                 summary: "{{ $labels.namespace }}/{{ $labels.deployment }} is down, because no replica is ready: muster inspect {{ $labels.namespace }}/{{ $labels.deployment }}"
             - alert: MusterDeploymentUnwell
               # A single restart or limit hit counts as a problem for at most ten minutes. This alert is suppressed if a more specific one fires.
@@ -166,6 +172,7 @@ files:
               for: 15m
               labels: { severity: warning }
               annotations:
+                cause: '{{ with printf "muster_deployment_health{namespace=%q,deployment=%q}" $labels.namespace $labels.deployment | query }}{{ first . | label "cause" }}{{ end }}'
                 summary: "{{ $labels.namespace }}/{{ $labels.deployment }} has been at risk for 15 minutes: muster events {{ $labels.namespace }}/{{ $labels.deployment }}"
             - alert: MusterDeploymentNoSteward
               expr: max by (namespace, deployment) (max_over_time(muster_deployment_troubles{kind="no-steward"}[1m]))

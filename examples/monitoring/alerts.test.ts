@@ -325,11 +325,11 @@ function testOf([name, { series, fires, lasts = minutes }]: readonly [string, Ti
   };
 }
 
-function expectAlerts(expected: Readonly<Record<string, Timeline>>): void {
+function expectAlerts(expected: Readonly<Record<string, Timeline>>, more: object = {}): void {
   const directory = mkdtempSync(join(tmpdir(), "muster-alerts-"));
   try {
     const file = join(directory, "stories.yml");
-    const tests = Object.entries(expected).map(testOf);
+    const tests = Object.entries(expected).map((one) => ({ ...testOf(one), ...more }));
     writeFileSync(file, JSON.stringify({ rule_files: [rulesPath], evaluation_interval: "15s", tests }));
     const ran = Bun.spawnSync(["promtool", "test", "rules", file]);
     expect(ran.stderr.toString()).toBe("");
@@ -342,6 +342,43 @@ function expectAlerts(expected: Readonly<Record<string, Timeline>>): void {
 test.skipIf(!hasPromtool)("each alert fires for exactly the expected period", () => {
   expectAlerts(stories);
 });
+
+test.skipIf(!hasPromtool)(
+  "a dead machine's alert lists its deployments, and their alerts name the machine",
+  () => {
+    const series = {
+      [up("n2")]: always(0),
+      [n2IsDead]: always(1),
+      [running]: always(0),
+      [health("down", "node:n2")]: always(1),
+      [health("at-risk", "node:n2").replace("web", "api")]: always(1),
+    };
+    const firing = (alertname: string, labels: object, annotations: object): object => ({
+      alertname,
+      eval_time: "10m",
+      exp_alerts: [{ exp_labels: { severity: "critical", ...labels }, exp_annotations: annotations }],
+    });
+    const alerts = [
+      firing(
+        "MusterMachineDead",
+        { instance: "n2" },
+        {
+          description: "at-risk: shop/api\ndown: shop/web\n",
+          summary: "n2 is dead. Start it, or remove it from the fleet: muster node forget n2",
+        },
+      ),
+      firing(
+        "MusterDeploymentDown",
+        { namespace: "shop", deployment: "web" },
+        {
+          cause: "node:n2",
+          summary: "shop/web is down, because no replica is ready: muster inspect shop/web",
+        },
+      ),
+    ];
+    expectAlerts({ dead: { series, fires: {} } }, { promql_expr_test: [], alert_rule_test: alerts });
+  },
+);
 
 /** The required parameters of each add-on. Simulated containers do not run the add-on's code. */
 const addOns: Readonly<Record<string, string>> = {

@@ -18,6 +18,10 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
+          description: |-
+            {{ range printf "group by (health, namespace, deployment) (muster_deployment_health{cause=%q})" (print "node:" $labels.instance) | query | sortByLabel "health" -}}
+            {{ .Labels.health }}: {{ .Labels.namespace }}/{{ .Labels.deployment }}
+            {{ end }}
           summary: "{{ $labels.instance }} is dead. Start it, or {{ if eq $value 2.0 }}silence this alert and remove the node by its ID: muster node forget ID{{ else }}remove it from the fleet: muster node forget {{ $labels.instance }}{{ end }}"
       - alert: MusterMachineCutOff
         expr: |
@@ -109,6 +113,8 @@ groups:
         for: 3m
         labels: { severity: critical }
         annotations:
+          # The cause is not a label, because a changed label would resolve the alert.
+          cause: '{{ with printf "muster_deployment_health{namespace=%q,deployment=%q}" $labels.namespace $labels.deployment | query }}{{ first . | label "cause" }}{{ end }}'
           summary: "{{ $labels.namespace }}/{{ $labels.deployment }} is down, because no replica is ready: muster inspect {{ $labels.namespace }}/{{ $labels.deployment }}"
       - alert: MusterDeploymentUnwell
         # A single restart or limit hit counts as a problem for at most ten minutes. This alert is suppressed if a more specific one fires.
@@ -123,6 +129,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
+          cause: '{{ with printf "muster_deployment_health{namespace=%q,deployment=%q}" $labels.namespace $labels.deployment | query }}{{ first . | label "cause" }}{{ end }}'
           summary: "{{ $labels.namespace }}/{{ $labels.deployment }} has been at risk for 15 minutes: muster events {{ $labels.namespace }}/{{ $labels.deployment }}"
       - alert: MusterDeploymentNoSteward
         expr: max by (namespace, deployment) (max_over_time(muster_deployment_troubles{kind="no-steward"}[1m]))
