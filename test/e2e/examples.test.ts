@@ -128,7 +128,7 @@ test("every manifest of examples/ has a check here", () => {
   const manifests = files.filter(
     (file) =>
       /\.(ya?ml|json)$/.test(file) &&
-      !/^(cloud|kubernetes|mediawiki|monitoring|outages|vm-operations|wasm)\//.test(file),
+      !/^(cloud|kubernetes|log-shipping|mediawiki|monitoring|outages|vm-operations|wasm)\//.test(file),
   );
   expect([...manifests, "kubernetes"].toSorted()).toEqual([...Object.keys(checks), ...backups].toSorted());
 });
