@@ -183,7 +183,10 @@ interface ImageRoutes {
     { path: string; name?: string; local?: boolean; build?: boolean },
     ImageEvents
   >;
-  "POST /v1/images/upload": WithArchive<{ name?: string; local?: boolean; build?: boolean }, ImageEvents>;
+  "POST /v1/images/upload": WithArchive<
+    { name?: string; local?: boolean; build?: boolean; zstd?: boolean },
+    ImageEvents
+  >;
   "POST /v1/images/save": WithBody<{ references: readonly string[] }, AsyncIterable<Uint8Array>>;
   "POST /v1/images/push": WithBody<Reference & { destination?: string }, ImageEvents>;
   "POST /v1/images/prune": WithBody<{ all: boolean; loaded?: boolean }, PruneReport>;

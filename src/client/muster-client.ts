@@ -563,7 +563,10 @@ export class MusterClient {
   }
 
   /** Like `loadImages`, but uploads the archive from the caller's machine. */
-  uploadImages(archive: ReadableStream<Uint8Array>, { signal, ...query }: LoadOptions & Abortable) {
+  uploadImages(
+    archive: ReadableStream<Uint8Array>,
+    { signal, ...query }: LoadOptions & { zstd?: boolean } & Abortable,
+  ) {
     return this.#values("POST /v1/images/upload", { query, archive }, signal);
   }
 

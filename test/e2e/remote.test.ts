@@ -4,6 +4,8 @@ import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { readBackup } from "../../src/backup/backup-file.ts";
 import { allPids, argumentsOf } from "../../src/lab/processes.ts";
+import { largeImage, writeLayout } from "../integration/served-image.ts";
+import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
@@ -79,6 +81,33 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
     );
     expect(await fleet.text("n2", "image", "ls")).toContain("idle:1");
   });
+
+  test.if(isLong)(
+    "a slow upload shows its progress, and another machine needs no second upload",
+    async () => {
+      const layout = join(laptop.home, "large");
+      await writeLayout(layout, largeImage(3, 1));
+      await Bun.$`tar -cf ${layout}.tar -C ${layout} .`;
+      const load = (machine: string) =>
+        laptop.run(
+          "--host",
+          `ssh://${machine}`,
+          "image",
+          "load",
+          `${layout}.tar`,
+          "--name",
+          "large:1",
+          "--local",
+        );
+      await fleet.inSwitch(..."tc qdisc add dev br0 root tbf rate 1mbit burst 32k latency 200ms".split(" "));
+      const first = await load("n1").finally(() => fleet.inSwitch(..."tc qdisc del dev br0 root".split(" ")));
+      expect(first).toMatchObject({ code: 0, errors: expect.stringContaining("MB of 3.1 MB") });
+      expect(await load("n2")).toMatchObject({
+        code: 0,
+        errors: expect.stringContaining("the fleet has the other 3.1 MB"),
+      });
+    },
+  );
 
   test("backup and doctor run the remote machine's own binary, and the backup is saved on the laptop", async () => {
     const host = ["--host", `ssh://root@n2${fleet.dataDirectory("n2")}/muster.sock`];

@@ -81,7 +81,7 @@ async function layoutArchive(text: string): Promise<string> {
   return `${path}.tar`;
 }
 
-/** Uploads to `node`, whose only peer is `holder`. Returns the size of each upload. */
+/** Uploads to `node`, whose only peer is `holder`. Returns the uncompressed size of each upload. */
 async function upload(path: string, node: Node, holder: Node, afterQuery: () => unknown = () => {}) {
   const sharing = {
     missing: node.sharing.missing.bind(node.sharing),
@@ -134,11 +134,11 @@ describe.skipIf(isSkipped)("an upload", () => {
   ])("of %s omits a layer that another node has, and keeps the image's digest", async (_, archive) => {
     const { holder, node, path } = await startPair(archive);
     const { digest, sizes, output } = await upload(path, node, holder);
-    expect(Math.max(...sizes)).toBeLessThan(2_000);
+    expect(Math.max(...sizes)).toBeLessThan(20_000);
     expect(output).toContain("the fleet has the other 20");
     expect(await holder.store.load(path, options)).toMatchObject([{ digest }]);
     fleet.powerOff(holder.id);
-    expect(Math.max(...(await upload(path, node, holder)).sizes)).toBeLessThan(2_000);
+    expect(Math.max(...(await upload(path, node, holder)).sizes)).toBeLessThan(20_000);
   });
 
   test("is repeated in full if a layer is pruned after the query", async () => {
@@ -178,8 +178,14 @@ describe.skipIf(isSkipped)("an upload", () => {
         },
       }),
     );
-    expect(Math.max(...(await upload(path, node, holder)).sizes)).toBeLessThan(2_000);
+    expect(Math.max(...(await upload(path, node, holder)).sizes)).toBeLessThan(20_000);
     expect(await target.store.find("app:1")).toBeDefined();
+  });
+
+  test("with invalid zstd data is refused", async () => {
+    const body = new Blob(["this is plain text"]).stream();
+    const events = new MusterClient(server.socketPath).uploadImages(body, { signal, zstd: true });
+    expect(await Array.fromAsync(events).catch(String)).toContain("not valid zstd data");
   });
 
   test.each(["{", '{"a":{"digest":"../a","size":1}}'])("with the list %s is refused", async (data) => {

@@ -28,7 +28,21 @@ export async function loadArchive(
     });
   if (context.remote === undefined) return load("loading", () => client.loadImages(path, settings));
   const files = await listFiles(path);
-  if (files.length === 0) return load("uploading", () => client.uploadImages(archiveAt(path), settings));
+  const present = await withSteps({ context, flags }, (setStep) => {
+    setStep(`comparing the layers of ${label} with the fleet's`);
+    return filesInFleet(client, path, files, options.name, signal);
+  });
+  if (present === undefined)
+    return load("uploading", (setStep) => {
+      let done = 0;
+      const counter = new TransformStream<Uint8Array, Uint8Array>({
+        transform(chunk, next) {
+          setStep(`uploading ${label}`, `: ${formatSize((done += chunk.length))}`);
+          next.enqueue(chunk);
+        },
+      });
+      return client.uploadImages(archiveAt(path).pipeThrough(counter), settings);
+    });
 
   const upload = async (omitted: OmittedList): Promise<readonly ImageResult[]> => {
     const sent = files.filter(({ names }) => !names.some((name) => Object.hasOwn(omitted, name)));
@@ -40,17 +54,13 @@ export async function loadArchive(
       let done = 0;
       const onBytes = (bytes: number): void =>
         setStep(`uploading ${label}`, `: ${formatSize((done += bytes))} of ${formatSize(total)}`);
-      return client.uploadImages(repack(path, sent, omitted, onBytes), settings);
+      return client.uploadImages(repack(path, sent, omitted, onBytes), { ...settings, zstd: true });
     });
   };
-  const omitted = await withSteps({ context, flags }, (setStep) => {
-    setStep(`comparing the layers of ${label} with the fleet's`);
-    return filesInFleet(client, path, files, options.name, signal);
-  });
   try {
-    return await upload(omitted);
+    return await upload(present);
   } catch (error) {
-    if (Object.keys(omitted).length === 0 || !hasCode(error, "not-found")) throw error;
+    if (Object.keys(present).length === 0 || !hasCode(error, "not-found")) throw error;
     await print(
       `note: a layer of ${label} is no longer available in the fleet, so Muster uploads all layers`,
     );
@@ -58,13 +68,15 @@ export async function loadArchive(
   }
 }
 
+/** Returns undefined if the archive must be uploaded as it is. */
 async function filesInFleet(
   client: MusterClient,
   path: string,
   files: readonly ArchivedFile[],
   image: string | undefined,
   signal: AbortSignal,
-): Promise<OmittedList> {
+): Promise<OmittedList | undefined> {
+  if (files.length === 0) return undefined;
   const blobs = await identify(path, files, signal);
   try {
     const { missing } = await client.missingBlobs({
@@ -75,7 +87,7 @@ async function filesInFleet(
     return Object.fromEntries(present.flatMap(([{ names }, blob]) => names.map((name) => [name, blob])));
   } catch (error) {
     // An agent of 0.3.0 lacks the route.
-    if (hasCode(error, "not-found")) return {};
+    if (hasCode(error, "not-found")) return undefined;
     throw error;
   }
 }

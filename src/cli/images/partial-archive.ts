@@ -19,8 +19,6 @@ export interface ArchivedFile extends FileExtent {
 
 /** The size of an empty layer. A query for a smaller file would save nothing. */
 const queriedBytesMin = 1024;
-/** An agent decompresses at most 20 GiB. */
-const compressedBytesMax = 16 * 1024 ** 3;
 
 export function sizeOf(files: readonly ArchivedFile[]): number {
   return files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
@@ -59,7 +57,7 @@ export async function identify(
   return blobs;
 }
 
-/** Returns an archive of `files` that lists the `omitted` files. `onBytes` counts uncompressed content. */
+/** Returns a zstd-compressed archive of `files` that lists the `omitted` files. `onBytes` counts uncompressed content. */
 export function repack(
   path: string,
   files: readonly ArchivedFile[],
@@ -88,7 +86,7 @@ export function repack(
   }
   const plain = Readable.from(tar(), { objectMode: false });
   // A failed pipeline destroys its last stream, whose reader then gets the error.
-  const packed = sizeOf(files) > compressedBytesMax ? plain : pipeline(plain, createZstdCompress(), () => {});
+  const packed = pipeline(plain, createZstdCompress(), () => {});
   const chunks = packed[Symbol.asyncIterator]();
   return new ReadableStream({
     async pull(controller) {

@@ -17,6 +17,9 @@ export interface CallOptions {
   readonly signal?: AbortSignal;
 }
 
+/** ssh queues a probe behind up to 2 MiB of an upload, which takes this long at 300 kbit/s. */
+const uploadProbeMs = 60_000;
+
 interface Through {
   readonly connection: AgentConnection;
   readonly connector: Connector;
@@ -52,7 +55,8 @@ export async function send<const R extends Route>(
         ...omitUndefined({ body: content, signal: options.signal }),
       },
     );
-    response = await unlessHung(connection, pending);
+    const isRemoteUpload = archive !== undefined && connection.host !== undefined;
+    response = await unlessHung(connection, pending, isRemoteUpload ? uploadProbeMs : undefined);
   } catch (error) {
     if (error instanceof ProblemError) throw error;
     throw options.signal?.aborted === true

@@ -17,7 +17,7 @@ import {
 } from "../requests/request-schemas.ts";
 import { archive, archiveResponse, body, endpoint, json, lines, noInput, query } from "../http/endpoint.ts";
 import { valueOf } from "../http/requests.ts";
-import { spool } from "../http/spooled-archive.ts";
+import { decompressed, spool } from "../http/spooled-archive.ts";
 import { selectionQuery } from "../requests/listing-queries.ts";
 import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
 
@@ -112,10 +112,14 @@ export const storageEndpoints = [
     takes: archive(uploadQuery),
     response: lines("imageEvent"),
     async handle({ api, given }) {
-      const spooled = await spool(given.archive, "the uploaded archive");
+      const { zstd, ...options } = given.query;
+      const spooled = await spool(
+        zstd === true ? decompressed(given.archive) : given.archive,
+        "the uploaded archive",
+      );
       return (async function* () {
         await using file = spooled;
-        yield* api.images.load(file.path, given.query);
+        yield* api.images.load(file.path, options);
       })();
     },
   }),

@@ -5,6 +5,9 @@
 import { mkdtemp, open, rm, statfs } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { pipeline } from "node:stream";
+import { createZstdDecompress } from "node:zlib";
+import { errorCode } from "../../model/error-message.ts";
 import { formatBytes } from "../../format/bytes.ts";
 import { compressionOf } from "../../model/images/compression.ts";
 import { wasmKindOf } from "../../model/images/wasm.ts";
@@ -45,6 +48,19 @@ export async function spool(chunks: AsyncIterable<Uint8Array>, label: string): P
     notWritten(error);
   }
   return { path, [Symbol.asyncDispose]: remove };
+}
+
+/** Decompresses zstd on arrival. The image store would need a second temporary file for that. */
+export async function* decompressed(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  try {
+    yield* pipeline(chunks, createZstdDecompress(), () => {});
+  } catch (error) {
+    if (!/^Z_|ZSTD/.test(errorCode(error) ?? "")) throw error;
+    throw new ProblemError(
+      { code: "invalid-request", message: "the body is not valid zstd data" },
+      { cause: error },
+    );
+  }
 }
 
 /**

@@ -413,6 +413,7 @@ export const uploadQuery = closedObject({
   name: v.exactOptional(text),
   local: v.exactOptional(queryFlag),
   build: v.exactOptional(queryFlag),
+  zstd: v.exactOptional(queryFlag),
 });
 const blobSchema = closedObject({
   digest: v.pipe(text, v.regex(/^sha256:[0-9a-f]{64}$/, "expected a sha256 digest")),

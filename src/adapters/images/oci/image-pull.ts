@@ -170,7 +170,10 @@ export class ImagePull {
       const missing = new ImageError(message, { code: "missing-layer" });
       if (holders === undefined) throw missing;
       await this.#blobLock
-        .run(digest, () => blobs.add(digest, (path) => copyBlob(holders, blob, path, options)))
+        .run(digest, async () => {
+          if (!(await blobs.has(blob)))
+            await blobs.add(digest, (path) => copyBlob(holders, blob, path, options));
+        })
         .catch((error: unknown) => {
           if (isDiskFull(error)) throw diskFull(this.#options.root);
           throw error instanceof ImageError ? missing : error;
