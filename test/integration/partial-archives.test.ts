@@ -56,13 +56,13 @@ async function written(entries: readonly ArchiveEntry[]): Promise<string> {
 }
 
 /** The format of buildah and of Docker before 25, in which a repeated layer is a symlink. */
-function legacyArchive(text: string): Promise<string> {
+function legacyArchive(text: string, upperName = "c.tar"): Promise<string> {
   const [lower, upper] = [tarArchive(base), tarArchive([{ path: "page", data: text }])];
   const rootfs = { type: "layers", diff_ids: [lower, lower, upper].map(digestOf) };
   return written([
     { path: "a/layer.tar", data: lower },
     { path: "b/layer.tar", type: "2", link: "../a/layer.tar" },
-    { path: "c.tar", data: upper },
+    { path: upperName, data: upper },
     { path: "c/layer.tar", type: "2", link: "../c.tar" },
     { path: "config.json", data: JSON.stringify({ os: "linux", architecture: goArchitecture(), rootfs }) },
     {
@@ -180,6 +180,13 @@ describe.skipIf(isSkipped)("an upload", () => {
     );
     expect(Math.max(...(await upload(path, node, holder)).sizes)).toBeLessThan(20_000);
     expect(await target.store.find("app:1")).toBeDefined();
+  });
+
+  test("of an archive that lacks one of its layers fails once, and names the layer", async () => {
+    const { holder, node } = await startPair();
+    const path = await legacyArchive("two", "misplaced.tar");
+    expect(await upload(path, node, holder).catch(String)).toContain('"c/layer.tar": it is missing');
+    expect(server.agent.images.load).toHaveBeenCalledTimes(1);
   });
 
   test("with invalid zstd data is refused", async () => {

@@ -42,11 +42,12 @@ export function formatImage({ distribution, ...image }: ImageResult): string {
   return `${image.reference}  ${shortDigest(image.digest)}  ${formatSize(image.sizeBytes)}${nodes}${scope}\n`;
 }
 
-/** Consumes all events and returns the resulting images. Shows a progress line on a terminal. */
+/** Returns the events' images, and shows progress on a terminal. `next` is the advice after an interruption. */
 export async function imagesOf(
   events: AsyncIterable<ImageEvent>,
   what: string,
   context: CliContext,
+  next = "completed layers are kept, so the next attempt transfers only the remaining layers",
 ): Promise<readonly ImageResult[]> {
   const images: ImageResult[] = [];
   const line = new ProgressLine(context);
@@ -59,11 +60,7 @@ export async function imagesOf(
     await line.clear();
   }
   if (context.console.interrupted.aborted)
-    throw new CommandFailure({
-      code: "interrupted",
-      message: `${what} was interrupted`,
-      next: "completed layers are kept, so the next attempt transfers only the remaining layers",
-    });
+    throw new CommandFailure({ code: "interrupted", message: `${what} was interrupted`, next });
   return images;
 }
 

@@ -24,7 +24,12 @@ export async function loadArchive(
   const load = (verb: string, start: (setStep: SetStep) => AsyncIterable<ImageEvent>) =>
     withSteps({ context, flags }, (setStep) => {
       setStep(`${verb} ${label}`);
-      return imagesOf(showingStages(start(setStep), label, setStep), `loading ${label}`, context);
+      return imagesOf(
+        showingStages(start(setStep), label, setStep),
+        `loading ${label}`,
+        context,
+        "run the command again",
+      );
     });
   if (context.remote === undefined) return load("loading", () => client.loadImages(path, settings));
   const files = await listFiles(path);
