@@ -118,7 +118,7 @@ describe("an overloaded node", () => {
     expect([reads, warningsOf(node)]).toEqual([1, "inodes images; throttled main"]);
   });
 
-  test("does not warn of a throttled job", async () => {
+  test.if(isLong)("does not warn of a throttled job", async () => {
     await bootWorld({ seed: 4, nodes: 3 });
     const node = await overload({
       job: jobDefaults,
@@ -162,7 +162,7 @@ async function fillVolumes(fleet: World): Promise<unknown> {
 
 const ofData = [{ kind: "space", subject: "data" }];
 
-test("a nearly full replicated volume has a warning", async () => {
+test.if(isLong)("a nearly full replicated volume has a warning", async () => {
   await using fleet = await OneVolume.start();
   expect(await fillVolumes(fleet.world)).toEqual(ofData);
 });

@@ -92,6 +92,7 @@ export function details(
 ): ReturnType<typeof summary> {
   const groups = Map.groupBy(problems, (one) => {
     if (one.kind === "volume-warning") return `volume ${one.warning}`;
+    if (one.kind === "volume-nearly-full") return `${one.resource} of ${one.volume}`;
     return one.kind === "reported" ? `reported ${one.id}` : one.kind;
   });
   return [...groups.values()].flatMap((group) => summary(group, format));

@@ -12,11 +12,15 @@ export interface NodeWarningText {
 export function formatNodeWarning(nodeName: string, { kind, subject }: ResourceWarning): NodeWarningText {
   const disk = `the disk of ${nodeName}${subject === undefined ? "" : ` (${subject} directory)`}`;
   const next = `muster stats -A shows the replicas on ${nodeName}; limit or move the busiest, or add a machine`;
+  const hasImages = subject === undefined || subject === "images";
+  const free = hasImages
+    ? `run muster image prune on ${nodeName}, delete other files there, or enlarge the disk`
+    : formatFreeDisk(nodeName);
   switch (kind) {
     case "space":
-      return { brief: "disk nearly full", what: `${disk} is nearly full`, next: formatFreeDisk(nodeName) };
+      return { brief: "disk nearly full", what: `${disk} is nearly full`, next: free };
     case "inodes":
-      return { brief: "few inodes", what: `${disk} is nearly out of inodes`, next: formatFreeDisk(nodeName) };
+      return { brief: "few inodes", what: `${disk} is nearly out of inodes`, next: free };
     case "cpu":
       return { brief: "CPU saturated", what: `${nodeName} is saturated: processes wait for a CPU`, next };
     case "memory":
@@ -29,7 +33,7 @@ export function formatNodeWarning(nodeName: string, { kind, subject }: ResourceW
 }
 
 export function formatFreeDisk(nodeName: string): string {
-  return `run muster image prune on ${nodeName}, delete other files there, or enlarge the disk`;
+  return `delete files from that disk of ${nodeName}, or enlarge it`;
 }
 
 export function formatResourceSymptom(symptom: ResourceSymptom): string {
