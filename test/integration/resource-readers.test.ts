@@ -32,7 +32,8 @@ test.each([
     const ticks = [100, 0, 25, 25, 25, 0, 0, 25, 90, 0].map((one) => one * seconds).join(" ");
     await write({
       stat: `cpu  ${ticks}\ncpu0 0\ncpu1 0\nprocs_running 4\n`,
-      meminfo: "MemTotal:  1000 kB\nMemAvailable:  400 kB\n",
+      meminfo: "MemTotal:  1000 kB\nMemAvailable:  100 kB\n",
+      "spl/kstat/zfs/arcstats": "c_min  4  102400\nmfu_size  4  1\nsize  4  409600\n",
       diskstats: ` 254  0 vda 1 2 3 4 5 6 7 8 9 ${seconds * 900} 11\n   7  0 loop${seconds} 1 2 3 4 5 6 7 8 9 99999 11\n`,
       ...(mode === "with" && {
         "pressure/cpu": psi(seconds * 700_000, 0),

@@ -29,9 +29,14 @@ function readCounters(proc: string, atMs: number) {
   const disks = read("diskstats")
     .split("\n")
     .map((line) => line.trim().split(/\s+/));
+  const zfs = read("spl/kstat/zfs/arcstats");
+  const zfsBytes = (name: string): number =>
+    Number(new RegExp(`^${name} +4 +(\\d+)`, "m").exec(zfs)?.[1] ?? 0);
   return {
     ...parseMachineUsage(stat, read("meminfo")),
     atMs,
+    // ZFS shrinks its cache on demand, but MemAvailable does not include that memory.
+    reclaimableBytes: Math.max(0, zfsBytes("size") - zfsBytes("c_min")),
     ticks: ticks.reduce((sum, one) => sum + one, 0),
     idle: ticks[3] ?? 0,
     iowait: ticks[4] ?? 0,
@@ -56,7 +61,7 @@ function loadBetween(before: Counters, after: Counters): MachineLoad | undefined
   return {
     cpuBusy: 1 - (after.idle - before.idle) / ticks - iowait,
     cpuWait: stalled("cpu") ?? Math.min(1, Math.max(0, after.runnable / after.cpuCount - 1)),
-    memoryUsed: after.memoryBytes / after.memoryTotalBytes,
+    memoryUsed: (after.memoryBytes - after.reclaimableBytes) / after.memoryTotalBytes,
     memoryWait: stalled("memory") ?? 0,
     diskBusy: Math.max(0, ...busyMs) / ms,
     ioWait: stalled("io") ?? iowait,
