@@ -24,7 +24,7 @@ export interface ReleaseOptions {
   /** Defaults to the caller's name. */
   readonly author?: string | undefined;
   readonly commit?: GitCommit | undefined;
-  /** An apply with the same ID as the last release extends that release. */
+  /** An apply with the same ID as the last release extends that release; an atomic one only until it has ended. */
   readonly id?: string | undefined;
   /** Writes nothing unless the release is recorded, and stops at the first refusal. The caller runs the undo. */
   readonly isAtomic?: boolean | undefined;

@@ -9,7 +9,7 @@ import {
 } from "../../model/deployment/release.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import { expectedVersions, readProgress } from "./progress.ts";
-import { readHistory, type History } from "./stored.ts";
+import { readHistory, undoneBy, type History } from "./stored.ts";
 import type { Key } from "../declared.ts";
 
 /** How long an unavailable history may delay a command that also works without it. */
@@ -19,9 +19,9 @@ export const historyTimeoutMs = 10_000;
 export async function readReleases(client: MusterClient, key: ApplicationKey): Promise<readonly Release[]> {
   const history = await withCurrentOutcome(client, key, (await readHistory(client, key)).history);
   return history.map(
-    ({ deployments, objects, source: _source, byEditor: _by, isAtomic: _is, ...release }, at) => ({
+    ({ deployments, objects, source: _source, byEditor: _by, isAtomic: _is, ...release }) => ({
       ...release,
-      undoneBy: history.slice(at + 1).find(({ undoTo = Infinity }) => undoTo < release.number)?.number,
+      undoneBy: undoneBy(history, release),
       changed: [...deployments, ...objects].map(({ name }) => name),
     }),
   );

@@ -48,17 +48,19 @@ export class ReleaseRecorder {
     const client = isAtomic === true ? this.#client : this.#client.withTimeout(historyTimeoutMs);
     const author = this.#options.author ?? (await client.self()).caller;
     const source =
-      this.#options.id ?? Bun.SHA256.hash(JSON.stringify(pending.map(({ spec }) => spec)), "hex");
+      this.#options.id ??
+      Bun.SHA256.hash(JSON.stringify([commit?.id, pending.map(({ spec }) => spec)]), "hex");
     const own = this.releases.find(
       (one) => one.namespace === key.namespace && one.application === key.application,
     );
     let number: number | undefined;
     await updateHistory(client, key, async (stored) => {
       const last = stored.at(-1);
-      const isUnfinished =
-        last?.outcome === "incomplete" || (last?.isAtomic === true && last.outcome !== "succeeded");
-      const isSame = last?.source === source && (isUnfinished || this.#options.id !== undefined);
-      const continues = last !== undefined && (isSame || last.number === own?.number);
+      const extendsSame = this.#options.id !== undefined && isAtomic !== true;
+      const continues =
+        last !== undefined &&
+        (last.number === own?.number ||
+          (last.source === source && (extendsSame || (await isUnfinished(client, key, last)))));
       number = undefined;
       if (!continues && changes.deployments.length + changes.objects.length === 0) return stored;
       const next = continues
@@ -97,6 +99,17 @@ export class ReleaseRecorder {
       });
     }
   }
+}
+
+/** An atomic release may have succeeded after its command was killed. A later failure must not undo it. */
+async function isUnfinished(
+  client: MusterClient,
+  key: ApplicationKey,
+  last: StoredRelease,
+): Promise<boolean> {
+  if (last.isAtomic !== true) return last.outcome === "incomplete";
+  const [{ outcome } = last] = await withCurrentOutcome(client, key, [last]);
+  return outcome !== "succeeded" && outcome !== "replaced";
 }
 
 /** A deleted application starts a new history. An application without a history gets an entry to return to. */

@@ -108,12 +108,21 @@ export async function updateHistory(
   }
 }
 
-/** Returns the last earlier release that did not fail. After an undo, returns the target of that undo. */
+/** Returns the number of the first undo that went back past a release. */
+export function undoneBy(history: History, release: { readonly number: number }): number | undefined {
+  return history.find(({ number, undoTo = Infinity }) => number > release.number && undoTo < release.number)
+    ?.number;
+}
+
+/** Returns the last earlier release that neither failed nor was undone. After an undo, returns that undo's target. */
 export function defaultTarget(history: History): number {
   const { number = 1, undoTo } = history.at(-1) ?? {};
   const good = history
     .slice(0, -1)
-    .findLast(({ outcome }) => outcome !== "failed" && outcome !== "incomplete");
+    .findLast(
+      (one) =>
+        one.outcome !== "failed" && one.outcome !== "incomplete" && undoneBy(history, one) === undefined,
+    );
   return undoTo ?? good?.number ?? number - 1;
 }
 

@@ -101,6 +101,15 @@ test("an apply that was cut off is skipped as a target, and a repeated undo fini
   expect(await outcomes()).toHaveLength(4);
 });
 
+test("a release whose undo was cut off is not the target of a later undo", async () => {
+  const both = (version: number) => [service("web", version), service("worker", version)];
+  for (const version of [1, 2]) await run(apply, ...both(version));
+  await cutOff("steer", undo);
+  await run(apply, ...both(3));
+  await run(undo);
+  expect([await versionOf("web"), await versionOf("worker")]).toEqual(["1", "1"]);
+});
+
 test.each([
   ["a refused declaration", "", [service("db", 2, "guarantee: exclusive")], 1],
   ["a failed migration", "", [migration(2, 9), service("db", 2, afterMigration)], 1],
@@ -286,4 +295,13 @@ test("a release whose replicas are ready has succeeded if the next one comes wit
   expect(await outcomes()).toEqual(["in-progress"]);
   await run(apply, watched(2));
   expect((await outcomes())[0]).toBe("succeeded");
+});
+
+test("--atomic does not undo an earlier release of the same files whose command was killed", async () => {
+  const files = [service("web", 1), service("db", 1)];
+  await run(`${apply} --atomic`, ...files);
+  await updateHistory(client, shop, (all) => all.map((one) => ({ ...one, outcome: "in-progress", atMs: 0 })));
+  await run("scale web 2");
+  await cutOff("declare", `${apply} --atomic`, ...files);
+  expect([(await view("web")).desired, (await view("db")).desired]).toEqual([2, 1]);
 });
