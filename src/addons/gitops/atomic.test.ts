@@ -5,6 +5,8 @@ import { userAt, type User } from "../../../test/callers.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { notYet, waitFor } from "../../../test/wait-for.ts";
 import { readReleases } from "../../applying/releases/history.ts";
+import { updateHistory } from "../../applying/releases/stored.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import type { Checkout } from "./checkout.ts";
 import { problemsOf } from "./problems.ts";
 import { round } from "./round.ts";
@@ -12,6 +14,7 @@ import { statusLines, type Status } from "./status.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 
 const self = { namespace: "shop", name: "gitops" };
+const application = { ...self, application: self.name };
 const { signal } = new AbortController();
 let node: MemoryNode;
 let editor: User;
@@ -21,6 +24,7 @@ let values: Record<string, string>;
 const web = (version: number, more = "") => `{ name: web, image: web, env: { V: ${version} }, ${more} }`;
 const worker = (more = "") => `{ name: worker, image: web, ${more} }`;
 const crashing = worker("entrypoint: [exit, 3]");
+const neverStarting = "{ name: zoo, image: web, after: { absent: ready } }";
 const migration = (code: number) =>
   `{ name: migrate, image: job, entrypoint: [/job, ${code}], job: { tries: 1 } }`;
 
@@ -110,4 +114,46 @@ test("a failed migration runs once, and no commit is applied in part around it",
   });
   expect(await webVersion()).toBe("1");
   expect((await view("migrate")).job?.last?.number).toBe(1);
+});
+
+test("a good commit stays if the response to its last write was lost", async () => {
+  const declare = editor.client.declare.bind(editor.client);
+  using _lost = spyOn(MusterClient.prototype, "declare").mockImplementationOnce((...request) =>
+    declare(...request).then(() => Promise.reject(new Error("reset"))),
+  );
+  expect((await push("b", web(2), worker())).trouble).toBeDefined();
+  await until("applied");
+  expect((await readReleases(editor.client, application)).at(-1)?.outcome).toBe("succeeded");
+});
+
+test("a failure after a return to an applied commit does not undo that commit's release", async () => {
+  await push("b", web(2), worker());
+  await until("applied");
+  expect(await push("c", "{ name: web, invalid: 1 }")).toMatchObject({ outcome: "refused" });
+  await node.muster("scale shop/web 2");
+  await node.muster("scale shop/worker 2");
+  const declare = editor.client.declare.bind(editor.client);
+  using _refused = spyOn(MusterClient.prototype, "declare")
+    .mockImplementationOnce(declare)
+    .mockImplementationOnce(() => Promise.reject(new ProblemError({ code: "conflict", message: "refused" })));
+  await push("b", web(2), worker());
+  await until("undone");
+  expect(await webVersion()).toBe("2");
+});
+
+test("a release that is slower than 15 minutes is not reported as applied", async () => {
+  values["timeout"] = "60m";
+  await push("b", web(1), worker("replicas: 2, place: { on: [disk=none] }"));
+  await updateHistory(editor.client, application, (all) =>
+    all.map((one) => ({ ...one, atMs: one.atMs - 20 * 60_000 })),
+  );
+  const status = await sync();
+  expect(status).toMatchObject({ outcome: "applying" });
+  expect(problemsOf(self, status, Date.now() + 30 * 60_000)).toMatchObject([{ id: "commit" }]);
+});
+
+test("a manual change of one deployment does not end the watch of the others", async () => {
+  await push("b", web(2), worker(), neverStarting);
+  await node.muster("delete shop/web");
+  expect(await sync()).toMatchObject({ outcome: "applying" });
 });

@@ -2,7 +2,8 @@
  * `atomic=true`: watches the release of a commit, and undoes it if a part fails. Each round takes one step and
  * saves it in the status, so another instance of the add-on can continue.
  */
-import { readReleases } from "../../applying/releases/history.ts";
+import { expectedVersions, readProgress } from "../../applying/releases/progress.ts";
+import { readHistory, updateRelease } from "../../applying/releases/stored.ts";
 import { undoRelease } from "../../applying/releases/undo.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { isScheduledJob } from "../../model/deployment/workload.ts";
@@ -18,37 +19,50 @@ export const timeoutDefault = "10m";
 
 type Watch = NonNullable<Status["watch"]>;
 
+/** A branch may return to an earlier commit. That commit then gets a new release. */
+export function releaseId(commit: Status["commit"], source: string): string {
+  return `${commit?.id} ${commit?.seenMs} ${source}`;
+}
+
 /** Clears `watch` in the status once the release has succeeded or is undone. */
 export async function watchRelease(
   running: RunContext,
-  { watch, commit, faults }: Status,
+  { watch, commit, faults, pauseVersion }: Status,
   save: Save,
 ): Promise<void> {
   if (watch === undefined) return;
   if (running.values["atomic"] !== "true") return save({ watch: undefined });
   if (watch.undo !== undefined) return undo(running, watch, watch.undo, faults, save);
   const { client, self, values } = running;
-  const last = (await readReleases(client, { ...self, application: self.name })).at(-1);
-  const isOwn =
-    last !== undefined &&
-    last.author === releaseAuthor &&
-    last.commit?.id === commit?.id &&
-    last.undoTo === undefined;
-  if (!isOwn || last.outcome === "succeeded" || last.outcome === "replaced")
-    return save({ watch: undefined, ...(watch.isWritten && { outcome: "applied" }) });
-  const timeout = values["timeout"] ?? timeoutDefault;
-  const number = last.number;
-  // Before all writes are made, a failure may be a leader that did not respond. The next round tries again.
-  if (last.outcome === "failed" && watch.isWritten)
-    return undo(running, watch, { number, cause: last.cause ?? "a deployment failed" }, faults, save);
-  if (Date.now() - (await timeoutStartMs(running, watch, last.changed)) >= intervalMs(timeout))
-    return undo(
-      running,
-      watch,
-      { number, cause: `the release was not complete after ${timeout}` },
-      faults,
-      save,
+  const key = { namespace: self.namespace, application: self.name };
+  const last = (await readHistory(client, key)).history.at(-1);
+  // After a manual undo the commit stays new, so that the add-on applies it atomically again.
+  if (last?.source?.startsWith(releaseId(commit, "")) !== true || last.outcome === "succeeded")
+    return save({
+      watch: undefined,
+      ...(watch.isWritten && last?.undoTo === undefined && { outcome: "applied" }),
+    });
+  const { number, deployments, atMs } = last;
+  const fail = (cause: string) => undo(running, watch, { number, cause }, faults, save);
+  if (watch.isWritten && faults.length > 0) return fail("a change was refused");
+  // The recorded outcome may be that of an attempt whose writes took effect without a response.
+  if (watch.isWritten || (last.outcome === "in-progress" && faults.length === 0)) {
+    // An outage that began during a long pause is not the fault of the release.
+    const ageMs = pauseVersion === undefined ? 0 : Date.now() - atMs;
+    const parts = await Promise.all(
+      expectedVersions(self.namespace, last).map((one) => readProgress(client, [one], ageMs)),
     );
+    const failed = parts.find(({ outcome }) => outcome === "failed");
+    if (failed !== undefined) return fail(failed.cause ?? "a deployment failed");
+    if (parts.every(({ outcome }) => outcome !== "in-progress")) {
+      await updateRelease(client, { ...key, number }, () => ({ outcome: "succeeded", cause: undefined }));
+      return save({ watch: undefined, ...(watch.isWritten && { outcome: "applied" }) });
+    }
+  }
+  const timeout = values["timeout"] ?? timeoutDefault;
+  const changed = deployments.map(({ name }) => name);
+  if (Date.now() - (await timeoutStartMs(running, watch, changed)) >= intervalMs(timeout))
+    return fail(`the release was not complete after ${timeout}`);
 }
 
 /** A migration may take any time, so the timeout starts when the release's jobs have ended. */

@@ -13,6 +13,8 @@ import type { Status } from "./status.ts";
  * reported as a problem.
  */
 const pruneWaitMs = 5 * 60_000;
+/** An atomic release has no timeout while its job runs. A wait longer than this is reported as a problem. */
+const releaseWaitMs = 30 * 60_000;
 
 const failureTexts: Partial<Record<NonNullable<Status["outcome"]>, string>> = {
   refused: "was rejected",
@@ -53,7 +55,8 @@ export function problemsOf(
       next,
     });
   const isEarly = isOnlyWaiting === true && nowMs - (commit?.seenMs ?? 0) < pruneWaitMs;
-  const result = outcome && failureTexts[outcome];
+  const isSlow = nowMs - (status.watch?.sinceMs ?? nowMs) >= releaseWaitMs;
+  const result = isSlow ? "is still being applied, and newer commits wait" : outcome && failureTexts[outcome];
   if (commit !== undefined && result !== undefined && !(outcome === "partly" && isEarly)) {
     problems.push({ id: "commit", message: `commit ${commit.id.slice(0, 12)} ${result}`, next });
   }

@@ -25,7 +25,7 @@ import { readStatus, statusKey, statusLines, type Status, isUndone, type Save } 
 import type { Write } from "../../applying/changes.ts";
 import { isHolderName, withVolumeNames } from "../../format/volume-names.ts";
 import { isCausedByCommit, lineLengthMax, linesMax, linesOf, shortened } from "./errors.ts";
-import { releaseAuthor, watchRelease } from "./atomic.ts";
+import { releaseAuthor, releaseId, watchRelease } from "./atomic.ts";
 
 const putBackMax = 10;
 
@@ -92,7 +92,7 @@ async function applyCommit(
   const isWritten = before.outcome === "applied" || before.outcome === "partly";
   const isNew = known === undefined || before.source !== source || !isWritten;
   const isAtomic = isNew && values["atomic"] === "true";
-  const release = { id: `${commit.id} ${source}`, author: releaseAuthor, commit, isAtomic };
+  const release = { id: releaseId(commit, source), author: releaseAuthor, commit, isAtomic };
   try {
     const files = await readCommit(running, checkout.folder);
     const views = (await client.deployments(self.namespace))
@@ -111,6 +111,9 @@ async function applyCommit(
     let { putBack, watch } = before;
     if (isAtomic && watch === undefined && failed.length + faults.length > 0)
       return await save({ commit, outcome: "refused", faults: shortened(faults), failed, notes });
+    // A repeated attempt must not leave out a deployment whose leader does not respond.
+    if (watch !== undefined && failed.length === 0 && faults.length > 0)
+      return await save({ faults: shortened(faults) });
     // A rename looks like one removed and one new deployment. The old deployment is pruned only after a later
     // round sees the new one running. If the old deployment prevents the new one from starting, `apply`
     // deletes the old one immediately.
