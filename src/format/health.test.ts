@@ -61,6 +61,11 @@ test.each<[string, string, Given]>([
   ["a sleeping replica", "serving", [watched("web", [{ ...ready, sleep: "asleep" }])]],
   ["one of two replicas lost", "serving, at risk: machine n3 is down", [watched("web", [ready, lost])]],
   ["a lost database", "down: machine n3 is down", [web, watched("db", [lost])]],
+  [
+    "a failed database that is not restarted",
+    "down: db has no ready replica",
+    [web, input(watched("db", [ended]), failed)],
+  ],
   ["a stopped database", "down: db is not serving", [web, watched("db", [])]],
   [
     "a starting database",

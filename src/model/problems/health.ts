@@ -83,17 +83,19 @@ export function rateDeployments(
   inputs: readonly HealthInput[],
   nodes: Nodes,
 ): ReadonlyMap<DeploymentName, RatedDeployment> {
-  const tasks = new Set(
-    inputs.flatMap(({ view }) =>
-      Object.entries({ ...view?.after, ...view?.awaits, ...view?.heldUpdate?.awaits }).flatMap(
-        ([name, condition]) => (condition === "ended" ? name : []),
-      ),
-    ),
+  const conditions = inputs.flatMap(({ view }) =>
+    Object.entries({ ...view?.after, ...view?.awaits, ...view?.heldUpdate?.awaits }),
   );
+  const awaitedAs = (wanted: string) =>
+    new Set(conditions.flatMap(([name, one]) => (one === wanted ? name : [])));
+  const [tasks, services] = [awaitedAs("ended"), awaitedAs("ready")];
   const down = nodes.filter(({ status }) => status === "dead" || status === "left");
   const up = new Set(nodes.flatMap(({ name, status }) => (status === "alive" ? name : [])));
   const own = new Map(
-    inputs.map((one) => [one.name, { ...one, health: ownHealth(one, tasks.has(one.name), { down, up }) }]),
+    inputs.map((one) => {
+      const serving = tasks.has(one.name) ? "idle" : servingOf(one, services.has(one.name), { down, up });
+      return [one.name, { ...one, health: ownHealth(one, serving, { down, up }) }];
+    }),
   );
   return new Map(own.values().map((one) => [one.name, { ...one, health: withDependencies(one, own, down) }]));
 }
@@ -104,9 +106,8 @@ interface NodeStates {
   readonly up: ReadonlySet<string>;
 }
 
-function ownHealth(input: HealthInput, isTask: boolean, nodes: NodeStates): Health {
+function ownHealth(input: HealthInput, serving: Health["serving"], nodes: NodeStates): Health {
   const { name, problems } = input;
-  const serving = isTask ? "idle" : servingOf(input, nodes);
   const serious = problems.filter(({ needs }) => needs !== "time");
   if (serious.length === 0)
     return { severity: problems.length > 0 || serving === "no" ? "in-progress" : "ok", serving };
@@ -124,7 +125,7 @@ function ownHealth(input: HealthInput, isTask: boolean, nodes: NodeStates): Heal
   return { severity, serving, cause: cause ?? { kind: "deployment", name } };
 }
 
-function servingOf(input: HealthInput, { down, up }: NodeStates): Health["serving"] {
+function servingOf(input: HealthInput, isService: boolean, { down, up }: NodeStates): Health["serving"] {
   const { view, problems } = input;
   if (view === undefined) return "unknown";
   const { replicas, desired } = view;
@@ -132,7 +133,7 @@ function servingOf(input: HealthInput, { down, up }: NodeStates): Health["servin
   if (view.status !== "active" || view.job !== undefined || view.outline.isOneOff === true) return "idle";
   if (desired === 0) return has("missing") ? "no" : "idle";
   if (replicas.length > 0 && replicas.every(({ phase }) => phase === "completed"))
-    return has("failed") && (view.ports.length > 0 || hasHosts(input)) ? "no" : "idle";
+    return has("failed") && (isService || view.ports.length > 0 || hasHosts(input)) ? "no" : "idle";
   if (!hasWorkingReplica(input, down)) return "no";
   if (has("no-steward")) return "unknown";
   return isUnreachable(input, up) ? "no" : "yes";
