@@ -8,7 +8,7 @@ import { portsOf, sharedVolumesOf } from "../../model/deployment/template.ts";
 import { namespaceOf } from "../../model/ingress/owners.ts";
 import { ingressKey } from "../../model/ingress/status.ts";
 import type { NetworkView } from "../../model/network/network-views.ts";
-import { ignoreRefusal } from "../../model/problems/problem.ts";
+import { ignoreRefusal, hasCode } from "../../model/problems/problem.ts";
 import { csiVolumesOf } from "../../model/storage/csi.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { MusterClient } from "../muster-client.ts";
@@ -27,6 +27,8 @@ export interface RelatedState {
   readonly nodes: readonly NodeView[] | undefined;
   /** The deployments of the other namespaces that the specs depend on. */
   readonly others: readonly ListedDeployment[];
+  /** A spec has hosts, and the fleet certainly has no ingress. */
+  readonly lacksIngress?: boolean;
 }
 
 export async function readRelatedState(
@@ -39,7 +41,14 @@ export async function readRelatedState(
     client.nodes(isSelective ? {} : { scope: "view" }).catch(ignoreRefusal),
     readDependencies(client, specs),
   ]);
-  return { nodes, others };
+  const isListed = [...specs, ...others].some((one) => deploymentName(one) === deploymentName(ingressKey));
+  if (isListed || !specs.some(hasHosts)) return { nodes, others };
+  // A list omits what the caller may not read.
+  const lacksIngress = await client.inspect(ingressKey).then(
+    ({ status }) => status !== "active",
+    (error: unknown) => hasCode(error, "not-found"),
+  );
+  return { nodes, others, lacksIngress };
 }
 
 /** Omits a namespace in which a deployment has no leader, because any answer for it would be a guess. */

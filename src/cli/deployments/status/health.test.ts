@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
 import { runAgainst } from "../../testing/cli-harness.ts";
+import { userAt } from "../../../../test/callers.ts";
 
 const manifests = `{name: db, application: shop, image: web}
 ---
@@ -42,5 +43,23 @@ test("ps and inspect show a ready service as down while its database is stopped"
     });
   } finally {
     await node.close();
+  }
+});
+
+test("a site is down without an ingress, but not because the caller may not read the ingress", async () => {
+  const node = await createMemoryNode();
+  const viewer = userAt(node, { name: "reader", role: "viewer", namespaces: ["shop"] });
+  try {
+    await node.muster(
+      "apply -n shop -f - --wait",
+      "{name: web, application: shop, image: web, ports: [80], hosts: [a.test]}",
+    );
+    expect((await node.muster("ps -n shop")).errors).toStartWith("shop is down: the ingress is not serving");
+    expect(await viewer.muster("ps -n shop")).toMatchObject({
+      code: 0,
+      errors: expect.not.stringContaining("is down"),
+    });
+  } finally {
+    await viewer.close().then(() => node.close());
   }
 });
