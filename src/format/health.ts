@@ -107,7 +107,7 @@ function formatNames(members: readonly RatedDeployment[], max: number, namespace
   return shortList(names.toSorted(), max);
 }
 
-function shortName(name: DeploymentName, namespace?: string): string {
+export function shortName(name: DeploymentName, namespace?: string): string {
   if (name === ingressProgram) return "the ingress";
   const isLocal = namespace !== undefined && name.startsWith(`${namespace}/`);
   return sanitize(withVolumeNames(isLocal ? name.slice(namespace.length + 1) : name));

@@ -225,6 +225,7 @@ describe("a fleet of two", () => {
     expect(screen).toContain("→ correct its A record");
     const narrow = frameOf(state, { ...size, columns: 80 }).lines.map(textOf);
     expect(narrow.join("\n")).toMatch(/\n! shop.example.org +300 +2 +3 +17 ms +1.4 s/);
+    expect(narrow.find((line) => line.endsWith("ABANDONED"))?.length).toBeLessThanOrEqual(80);
     const lines = new ChangeReporter().changes(fleet).join("\n");
     expect(lines).toContain("shop.example.org routes to shop/web:80; its certificate expires on");
     expect(lines).toContain("blog/web is down: shop.example.org is not routed to blog/web");

@@ -80,7 +80,7 @@ function Links({ rows }: { readonly rows: readonly DeploymentRow[] }) {
         <Fragment key={name}>
           {at > 0 && ", "}
           <a class="node" href={hrefOf(name)}>
-            {label}
+            <Name text={label} />
           </a>
         </Fragment>
       ))}

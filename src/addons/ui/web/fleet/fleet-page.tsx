@@ -1,7 +1,7 @@
 /** The start page: the applications that serve, the problems, and the matrix of all deployments. */
 import { useLayoutEffect, useState } from "preact/hooks";
 import type { Live } from "../live.ts";
-import { Command, useWithTarget } from "../widgets.tsx";
+import { Command, Name, useWithTarget } from "../widgets.tsx";
 import { Causes } from "./causes.tsx";
 import { layoutOf } from "./layout.ts";
 import { Machines } from "./nodes.tsx";
@@ -26,7 +26,7 @@ export function FleetPage({ live: { viewModel }, find, onFind }: Props) {
           ? headline
           : serving.map(({ text, severity }) => [
               <span key={text} class={severity}>
-                {text}
+                <Name text={text} />
               </span>,
               " ",
             ])}

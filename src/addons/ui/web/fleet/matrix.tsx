@@ -4,7 +4,7 @@ import { formatByteSize } from "../../../../format/bytes.ts";
 import { counted } from "../../../../format/counting.ts";
 import { formatCpuPercent } from "../../../../format/cpu.ts";
 import { byName, type DeploymentRow, type ReplicaRow, countRows } from "../../state/deployment-row.ts";
-import { formatSeverity } from "../../../../format/health.ts";
+import { formatSeverity, shortName } from "../../../../format/health.ts";
 import type { HealthViewModel, Statement } from "../../state/health.ts";
 import { hrefOf, nodeHref } from "../route.ts";
 import { More, Name, ReleasesLink } from "../widgets.tsx";
@@ -194,6 +194,7 @@ function Head({ column: { name, members }, layout }: { readonly column: Column; 
 }
 
 function Row({ row, layout }: { readonly row: DeploymentRow; readonly layout: Layout }) {
+  const { blockedBy } = row.health;
   const seats = layout.columns.map((column) => cellModelOf(row, column, layout));
   // Memoized, because usage values change every two seconds but the thousands of cells rarely do.
   const cells = useMemo(
@@ -217,6 +218,9 @@ function Row({ row, layout }: { readonly row: DeploymentRow; readonly layout: La
             {row.volume === undefined ? (row.sleep ?? row.runs) : "volume"}
             {row.replicas.some(({ vm }) => vm !== "") && " VM"}
             {row.needsAttention && `, ${formatSeverity(row.health).replace("serving, ", "")}`}
+            {row.needsAttention &&
+              blockedBy !== undefined &&
+              `: needs ${shortName(blockedBy, row.key.namespace)}`}
           </small>
         </div>
       </th>
