@@ -13,7 +13,7 @@ export type CommandPrefixes = readonly (readonly [start: string, program: string
 const program = "muster ";
 
 export const suggestedCommands = [
-  ...new Set([...Object.values(adviceCommands), "run", "stats", "add", "entrance"]),
+  ...new Set([...Object.values(adviceCommands), "run", "stats", "add", "entrance", "gitops"]),
 ];
 
 export function commandPrefixesOf(withTarget: (advice: string) => string): CommandPrefixes {
