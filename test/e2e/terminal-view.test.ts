@@ -132,7 +132,8 @@ describe.skipIf(missing.length > 0)("the terminal dashboard", () => {
     await view.after("y", /was updated while the prompt was open/);
     await view.after("u", /back to version 2\?/);
     await view.after(`${csi}Dy`, /is rolling back to version 1/);
-    await view.after("y", /RELEASE: \(hidden\)/);
+    await view.after("u", /version 3 was undone by the last rollback/);
+    await view.after("ny", /RELEASE: \(hidden\)/);
     await view.after("x", /RELEASE: one/);
     await view.after("0", /web[^]*shop \/ billing[^]*shop\/report +job/);
     await apply("four");

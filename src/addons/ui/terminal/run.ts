@@ -30,6 +30,7 @@ import {
 import { step } from "./step.ts";
 import { Tty, type Device } from "./tty.ts";
 import { FleetWatcher, type WatchOptions } from "./fleet-watcher.ts";
+import { undoneVersion } from "../../../client/queries/undone-version.ts";
 
 export interface ScreenOptions extends WatchOptions {
   /** Formats a spec as `muster inspect --manifest` does. */
@@ -148,7 +149,8 @@ class View {
       return { page: "manifest", firstLine: 0, manifest: manifestOf(request, view.spec, yamlOf) };
     const [note] = await managementNotes(client, request.key);
     const undo = undoOf(request, view, note && withTarget(note));
-    return undo.ok ? { prompt: undo.value } : { notice: { text: undo.error, isBad: true } };
+    const undone = (await undoneVersion(client, view, this.#stopped.signal))?.version;
+    return undo.ok ? { prompt: { ...undo.value, undone } } : { notice: { text: undo.error, isBad: true } };
   }
 
   async #pollReleases({ key }: Releases): Promise<void> {

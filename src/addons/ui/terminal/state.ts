@@ -133,6 +133,8 @@ export interface Undo extends Target {
   readonly to: number;
   /** A warning that GitOps or Helm can revert the rollback. */
   readonly revertWarning: string | undefined;
+  /** The version that the latest rollback replaced. */
+  readonly undone?: number | undefined;
 }
 
 /**

@@ -42,7 +42,10 @@ export function withOtherVersion(undo: Undo, by: number): Undo {
 }
 
 /** Returns the prompt's paragraphs: both versions, the warning about GitOps or Helm, and the question. */
-export function undoQuestion({ label, view, to, revertWarning }: Undo, nowMs: number): readonly Line[] {
+export function undoQuestion(
+  { label, view, to, undone, revertWarning }: Undo,
+  nowMs: number,
+): readonly Line[] {
   const { rollout, heldUpdate, spec } = view;
   const former = rollout?.former.find(({ version }) => version === to);
   const question =
@@ -51,6 +54,7 @@ export function undoQuestion({ label, view, to, revertWarning }: Undo, nowMs: nu
     [span(`current version ${rollout?.version}: ${versionContents(spec.template)}`)],
     ...(heldUpdate === undefined ? [] : [[span(`waiting update, to be cancelled: ${heldUpdate.images}`)]]),
     ...(former === undefined ? [] : [formerLine(former, view, nowMs)]),
+    ...(to === undone ? [[bad(`! version ${to} was undone by the last rollback`)]] : []),
     ...(revertWarning === undefined ? [] : [[bad(`! ${revertWarning}`)]]),
     [bold(question), dim(versionsOf(view).length > 1 ? " (← and → select a version)" : ""), span(" y/n")],
   ];
