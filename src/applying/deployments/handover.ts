@@ -17,7 +17,7 @@ import { OpenQuestion } from "../failures.ts";
 import { nothingWritten, writeEach, type SeveralWrites } from "../batch-writes.ts";
 import { conflictingPorts } from "./port-conflicts.ts";
 import { overQuotaError } from "./quota-check.ts";
-import { deletion } from "./writes.ts";
+import { deletion, waitUntilStopped } from "./writes.ts";
 import type { DeploymentWrite } from "../changes.ts";
 import { sharedVolumeNamesOf, isSharedMount } from "../../model/storage/held-mounts.ts";
 import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
@@ -31,7 +31,7 @@ export interface Handover {
   /** New deployments that need the port or the volume of a blocker. */
   readonly successors: readonly DeploymentSpec[];
   /**
-   * Deployments other than `successors` that need the port or the quota of a blocker. They are written last.
+   * Deployments other than `successors` that need a blocker's port, volume or quota. They are written last.
    */
   readonly last: readonly DeploymentSpec[];
 }
@@ -57,9 +57,7 @@ export async function handoverOf(
     holders.filter(
       (holder) =>
         conflictingPorts(spec, before, [holder]).length > 0 ||
-        (isPruning &&
-          before === undefined &&
-          writableVolumesOf(spec).some((volume) => writableVolumesOf(holder.spec).includes(volume))),
+        (isPruning && (before === undefined || isStopped(before.spec)) && writeSameVolume(spec, holder.spec)),
     );
   const candidates = specs.filter((spec) => !isStopped(spec) && blockersOf(spec).length > 0);
   const names = new Set(candidates.map(deploymentName));
@@ -93,6 +91,10 @@ function blocksConversion(user: DeploymentSpec, specs: readonly DeploymentSpec[]
     if (volume === undefined || !sharedVolumeNamesOf(user).includes(volume)) return false;
     return heldVolumesOf(user.template).includes(volume) === (spec.template.copies === undefined);
   });
+}
+
+export function writeSameVolume(a: DeploymentSpec, b: DeploymentSpec): boolean {
+  return writableVolumesOf(a).some((volume) => writableVolumesOf(b).includes(volume));
 }
 
 /**
@@ -198,7 +200,11 @@ export async function handOver(
   }
   const deleted = await writeEach(blockers, (view) => deletion(client, view));
   if (deleted.isCutOff) return deleted;
-  const started = await writeEach([...successors, ...last], declare);
+  const started = await writeEach([...successors, ...last], async (spec) => {
+    for (const blocker of blockers.filter((one) => writeSameVolume(spec, one.spec)))
+      await waitUntilStopped(client, blocker, "apply again once it has stopped");
+    return declare(spec);
+  });
   return {
     writes: [...started.writes, ...deleted.writes],
     refusals: [...deleted.refusals, ...started.refusals],

@@ -31,7 +31,7 @@ const stuckPollsMax = 4;
  * Time for every ingress replica to receive a change and to reload HAProxy. A replica reloads at most once a
  * second.
  */
-const propagationMs = 2_000;
+export const propagationMs = 2_000;
 
 /** The host names that move from one deployment (`from`) to others (`to`). */
 export interface HostMove {
@@ -226,7 +226,7 @@ export class HostMoves {
   }
 }
 
-async function untilServing(
+export async function untilServing(
   client: MusterClient,
   { from, hosts }: HostMove,
   successor: DeploymentSpec,

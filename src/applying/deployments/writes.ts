@@ -1,17 +1,38 @@
 /** Deletes a deployment, and waits for a write to take effect. */
 import type { MusterClient } from "../../client/muster-client.ts";
-import { waitUntilGone, readinessWaiter, type WaitOptions } from "../../client/waiting/wait.ts";
+import { poll, waitUntilGone, readinessWaiter, type WaitOptions } from "../../client/waiting/wait.ts";
 import type { Reached } from "../kind.ts";
 import { isScheduledJob, workloadOf } from "../../model/deployment/workload.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ignoreNotFound, ProblemError } from "../../model/problems/problem.ts";
 import type { Key } from "../declared.ts";
 import type { DeploymentWrite } from "../changes.ts";
 import { waitUntilExported } from "../volumes/export-wait.ts";
+import type { DeploymentView } from "../../model/views.ts";
+
+const stopMarginMs = 60_000;
 
 export async function deletion(client: MusterClient, key: Key): Promise<DeploymentWrite> {
   return { kind: "deployment", key, response: await client.delete(key), end: "deleted" };
+}
+
+/** Waits until a stopped or deleted deployment has no replica left. Returns at once for any other deployment. */
+export async function waitUntilStopped(
+  client: MusterClient,
+  old: DeploymentView,
+  next: string,
+): Promise<void> {
+  const timeoutMs = old.spec.template.stopTimeoutMs + stopMarginMs;
+  const options = { timeoutMs, beganMs: performance.now(), signal: new AbortController().signal };
+  await poll({ name: deploymentName(old), lacks: "has not stopped", next }, options, async () => {
+    const view = await client.uninterrupted().inspect(old).catch(ignoreNotFound);
+    const isDone =
+      view === undefined ||
+      (view.status === "active" && view.spec.replicas > 0) ||
+      view.replicas.every(({ phase }) => phase === "broken");
+    return { done: isDone || undefined, state: "a replica is still running" };
+  });
 }
 
 export function waitFor(

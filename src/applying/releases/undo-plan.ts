@@ -22,6 +22,8 @@ export interface UndoOptions {
   readonly discardUnnamed?: boolean | undefined;
 }
 
+export type Prepared = Awaited<ReturnType<typeof prepareUndo>>;
+
 export async function prepareUndo(
   client: MusterClient,
   { namespace, application }: ApplicationKey,

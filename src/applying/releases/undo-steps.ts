@@ -9,6 +9,8 @@ import type { DeploymentView } from "../../model/views.ts";
 import { changedSettings, runsOnce, volumeStorageOf, withSettings } from "./before.ts";
 import type { Before, ChangedDeployment, ChangedObject } from "./stored.ts";
 import { claimedPlaces } from "../../model/network/port-claims.ts";
+import { counted } from "../../format/counting.ts";
+import { hostItemsOf } from "../../model/ingress/claims.ts";
 
 /** A decision without `text` needs no write. */
 export interface Decision {
@@ -50,7 +52,9 @@ export function decideDeployment(
     if (before === undefined) return {};
     if (before.runsOnce) return { kept: "was deleted, and creating it would run it again" };
     if (before.pruned === undefined) return blocked("was deleted with its versions; apply its earlier file");
-    return { text: "is created again", restored: before };
+    const text =
+      before.settings["replicas"] === 0 ? "is created again, with no replicas" : "is created again";
+    return { text, restored: before };
   }
   const isAwaited = others.some(({ spec }) => spec.after?.[deploymentName(view)] === "ended");
   // A service whose bad version exits with 0 is not a job.
@@ -81,12 +85,17 @@ export function decideDeployment(
     return blocked(`keeps its new version, because the storage of its volume ${moved} has changed`);
   const lasting = changed.filter((name) => lastingSettings.includes(name));
   const fields = changed.filter((name) => name in before.settings && !lasting.includes(name));
-  const named = Bun.deepEquals(wanted.template, view.spec.template) ? fields : [...fields, "configs"];
+  const named = [
+    ...fields.flatMap((name) => (name === "replicas" ? [] : settingLabel(name, view.spec, wanted))),
+    ...(Bun.deepEquals(wanted.template, view.spec.template) ? [] : ["configs"]),
+  ];
   const isNewer = templateHash !== undefined && baseHash(templateHash) !== baseHash(view.templateHash);
   const texts = [
     target && `returns to version ${target.version} (${target.images})`,
     target && isNewer && "loses a change that no release has recorded",
-    named.length > 0 && `gets its earlier ${named.join(", ")}`,
+    fields.includes("replicas") &&
+      (wanted.replicas === 0 ? "is stopped" : `is scaled to ${counted(wanted.replicas, "replica")}`),
+    named.length > 0 && `gets its earlier ${[...new Set(named)].join(", ")}`,
   ];
   const settings = Object.fromEntries(fields.map((name) => [name, before.settings[name]]));
   return {
@@ -95,6 +104,22 @@ export function decideDeployment(
     version: target?.version,
     restored: { ...before, settings },
   };
+}
+
+const settingLabels: Readonly<Record<string, string>> = {
+  after: "dependencies",
+  aliases: "aliases",
+  aliasMaps: "aliases",
+  allow: "network policy",
+  allowPorts: "network policy",
+  private: "network policy",
+  place: "placement",
+  scale: "autoscaling",
+};
+
+function settingLabel(name: string, current: DeploymentSpec, wanted: DeploymentSpec): string {
+  if (name === "programs" && !Bun.deepEquals(hostItemsOf(current), hostItemsOf(wanted))) return "host names";
+  return settingLabels[name] ?? `${name} settings`;
 }
 
 function decideCreated({ spec, awaits, running }: DeploymentView, isJob: boolean): Decision {

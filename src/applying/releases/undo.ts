@@ -6,7 +6,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import type { ApplicationKey, UndoPlan } from "../../model/deployment/release.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { isAllowed } from "../../model/permissions/caller.ts";
-import { ProblemError, withNext } from "../../model/problems/problem.ts";
+import { ignoreRefusal, ProblemError, withNext } from "../../model/problems/problem.ts";
 import { named } from "../batch-writes.ts";
 import type { Key } from "../declared.ts";
 import { reconcileNamespaces } from "../resolved.ts";
@@ -14,15 +14,17 @@ import { deploymentBefore, objectBefore, withSettings } from "./before.ts";
 import { withCurrentOutcome } from "./history.ts";
 import { withMoreChanges, withRelease } from "./recorder.ts";
 import { combined, updateHistory, updateRelease, type ChangedDeployment, type Changes } from "./stored.ts";
-import { prepareUndo, rangeOf, type UndoOptions } from "./undo-plan.ts";
+import { prepareUndo, rangeOf, type Prepared, type UndoOptions } from "./undo-plan.ts";
 import { restoredSpec, type Decision } from "./undo-steps.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { poll } from "../../client/waiting/wait.ts";
-import { deploymentName } from "../../model/deployment/spec.ts";
+import { waitUntilStopped } from "../deployments/writes.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { sleep } from "../../client/sleep.ts";
+import { hostItemsOf, withHosts } from "../../model/ingress/claims.ts";
+import { propagationMs, untilServing, type HostMove } from "../deployments/host-moves.ts";
+import { hostMovesOfUndo } from "./undo-hosts.ts";
 
-const stopWaitMs = 60_000;
-
-type Prepared = Awaited<ReturnType<typeof prepareUndo>>;
+const servingWaitMs = 60_000;
 
 interface Step {
   readonly name: string;
@@ -46,7 +48,7 @@ export async function planUndo(
   return (await prepareUndo(client, key, options)).plan;
 }
 
-/** Resolves once the writes are accepted. */
+/** Resolves once the writes are accepted. A host name that moves delays the last writes. */
 export async function undoRelease(
   client: MusterClient,
   key: ApplicationKey,
@@ -56,7 +58,8 @@ export async function undoRelease(
   const { namespace } = key;
   const prepared = await prepareUndo(client, key, options);
   const { plan, undone, objects, deployments } = prepared;
-  const steps = stepsOf(prepared);
+  const moves = hostMovesOfUndo(prepared);
+  const { early, late } = stepsOf(prepared, moves);
   // An editor can write anything into the history, so the agent must check such steps as it would an editor's.
   const byEditor = combined(undone.filter((one) => one.byEditor === true));
   const untrusted = new Set([...byEditor.deployments, ...byEditor.objects].map(({ name }) => name));
@@ -81,10 +84,12 @@ export async function undoRelease(
       failures.set(step, named(target, isLimited ? new ProblemError(withNext(error.problem, next)) : error));
     });
   };
-  for (const step of steps) await attempt(step);
+  for (const step of early) await attempt(step);
+  if (failures.size === 0 && moves.length > 0) await moveHosts(client, moves, attempt);
+  for (const step of late) await attempt(step);
   // A later step may have freed a port or a part of the quota.
-  if (failures.size > 0) await waitUntilStopped(client, deployments);
-  for (const step of steps.filter((one) => failures.has(one))) await attempt(step);
+  if (failures.size > 0) await waitForStops(client, deployments);
+  for (const step of [...early, ...late].filter((one) => failures.has(one))) await attempt(step);
   const isKubernetes =
     objects.length > 0 || deployments.some(({ view }) => view?.spec.template.document !== undefined);
   const refusals = [
@@ -115,8 +120,10 @@ async function record(
 ): Promise<number> {
   const hasStep = ({ decision }: { readonly decision: Decision }): boolean => decision.text !== undefined;
   const changes: Changes = {
-    deployments: deployments.filter(hasStep).map(({ name, view, decision }) => ({
+    deployments: deployments.filter(hasStep).map(({ name, before, view, decision }) => ({
       name,
+      // With the expected version, the history shows when GitOps or another request has replaced the undo.
+      templateHash: decision.version === undefined ? undefined : before?.templateHash,
       before: view && deploymentBefore(view, restoredSpec(view.spec, decision)),
     })),
     objects: objects.filter(hasStep).map(({ name, current }) => ({ name, before: objectBefore(current) })),
@@ -135,9 +142,14 @@ async function record(
   return recorded.at(-1)?.number ?? 0;
 }
 
-/** Held updates go first, so that none starts during the undo. New deployments then free their ports. */
-function stepsOf({ deployments, objects }: Prepared): readonly Step[] {
-  const steps: Step[] = [];
+/**
+ * Held updates go first, so that none starts during the undo. New deployments then free their ports. The `late`
+ * steps change the deployments that must first hand over a host name.
+ */
+function stepsOf({ deployments, objects }: Prepared, moves: readonly HostMove[]) {
+  const early: Step[] = [];
+  const late: Step[] = [];
+  let steps = early;
   const add = (name: string, write: Step["write"]): void => void steps.push({ name, write });
   for (const { name, view } of deployments)
     if (view?.heldUpdate !== undefined) add(name, (client) => declare(client, view, {}));
@@ -155,6 +167,10 @@ function stepsOf({ deployments, objects }: Prepared): readonly Step[] {
   for (const { name, before, view, decision } of inOrder) {
     const { text, version } = decision;
     if (text === undefined) continue;
+    const move = moves.find(({ from }) => from.name === name);
+    if (move !== undefined && !endsStopped({ before }))
+      early.push({ name, write: (client) => declareHosts(client, move.interim) });
+    steps = move === undefined ? early : late;
     // The version of a stopped deployment may never have worked, so no replica may start with it.
     if (version !== undefined && endsStopped({ before })) add(name, (client, key) => client.scale(key, 0));
     if (version !== undefined) add(name, (client, key) => client.steer(key, { kind: "undo", to: version }));
@@ -163,16 +179,43 @@ function stepsOf({ deployments, objects }: Prepared): readonly Step[] {
       // `after` may name the migration that has failed. The next step restores that field.
       add(name, async (client, key) => {
         // A renamed database must not write to its volume beside its successor.
-        await waitUntilStopped(client, deployments);
+        await waitForStops(client, deployments);
         await client.declare(withSettings({ ...key, replicas: 0, template }, { ...settings, after: null }), {
           createOnly: true,
           pins,
         });
       });
     }
-    add(name, async (client, key) => declare(client, await client.inspect(key), decision));
+    add(name, async (client, key) => {
+      if (view?.spec.replicas === 0 && !endsStopped({ before })) await waitForStops(client, deployments);
+      await declare(client, await client.inspect(key), decision);
+    });
   }
-  return steps;
+  return { early, late };
+}
+
+/** Follows the order of `HostMoves`, but continues if an earlier owner does not become ready. */
+async function moveHosts(
+  client: MusterClient,
+  moves: readonly HostMove[],
+  attempt: (step: Step) => Promise<void>,
+): Promise<void> {
+  const deadlineMs = performance.now() + servingWaitMs;
+  for (const move of moves)
+    for (const owner of move.to) await untilServing(client, move, owner, deadlineMs).catch(ignoreRefusal);
+  await sleep(propagationMs);
+  for (const { from } of moves)
+    await attempt({ name: from.name, write: (writer) => declareHosts(writer, from) });
+  await sleep(propagationMs);
+}
+
+/** Declares only the host names of `spec`. A refusal is left to the deployment's last step. */
+async function declareHosts(client: MusterClient, spec: DeploymentSpec): Promise<void> {
+  const settings = { programs: withHosts(spec, hostItemsOf(spec)).programs };
+  await client
+    .inspect(spec)
+    .then((view) => declare(client, view, { restored: { settings } }))
+    .catch(ignoreRefusal);
 }
 
 function endsStopped({ before }: Pick<ChangedDeployment, "before">): boolean {
@@ -180,18 +223,9 @@ function endsStopped({ before }: Pick<ChangedDeployment, "before">): boolean {
 }
 
 /** Waits until the deployments that the undo has stopped have no replicas. */
-async function waitUntilStopped(client: MusterClient, deployments: Prepared["deployments"]): Promise<void> {
-  const options = { timeoutMs: stopWaitMs, beganMs: performance.now(), signal: new AbortController().signal };
-  for (const key of deployments.filter(endsStopped).flatMap(({ view }) => view ?? []))
-    await poll(
-      { name: deploymentName(key), lacks: "has not stopped", next: "repeat the undo" },
-      options,
-      async () => {
-        const { spec, replicas } = await client.uninterrupted().inspect(key);
-        const isDone = spec.replicas > 0 || replicas.every(({ phase }) => phase === "broken");
-        return { done: isDone || undefined, state: "a replica is still running" };
-      },
-    );
+async function waitForStops(client: MusterClient, deployments: Prepared["deployments"]): Promise<void> {
+  for (const old of deployments.filter(endsStopped).flatMap(({ view }) => view ?? []))
+    await waitUntilStopped(client, old, "repeat the undo");
 }
 
 /** Declaring the running template also discards a held update, and clears the report of a failed one. */

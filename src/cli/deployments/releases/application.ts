@@ -65,6 +65,8 @@ export async function undoApplication(
       waitForReleases(client, [{ ...key, number }], wait),
     );
   if (failures.length > 0) throw new SeveralFailures(failures);
+  if (flags.wait === true && flags.json !== true && plan.steps.length > 0)
+    await context.console.write(`application ${key.application}: the undo is complete\n`);
 }
 
 /** Under sudo, the agent knows the caller only as root. */
@@ -94,7 +96,10 @@ export function failuresOf({ plan, refusals }: Undone): readonly unknown[] {
   if (refusals.length === 0 && !plan.kept.some(({ isBlocked }) => isBlocked)) return [];
   const message = `the undo of ${plan.namespace}/${plan.application} is incomplete`;
   const hasFiles = plan.kept.some(({ hasUnnamedData }) => hasUnnamedData);
-  const next = `${undoCommand(plan, plan.to)} ${hasFiles ? "--discard-unnamed deletes those files and finishes it" : "tries the rest again"}`;
+  const next =
+    refusals.length === 0 && !hasFiles
+      ? 'apply the earlier files to restore the deployments that are listed as "not undone"'
+      : `${undoCommand(plan, plan.to)} ${hasFiles ? "--discard-unnamed deletes those files and finishes it" : "tries the rest again"}`;
   return [...refusals, new CommandFailure({ code: "failed", message, next })];
 }
 

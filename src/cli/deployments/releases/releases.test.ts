@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { userAt } from "../../../../test/callers.ts";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
+import { isLong } from "../../../../test/rounds.ts";
 import { readReleases } from "../../../applying/releases/history.ts";
 import { undoRelease } from "../../../applying/releases/undo.ts";
 import { deployment, fileOf, object, secret } from "../../../applying/testing/kubernetes-files.ts";
@@ -304,4 +305,51 @@ test("--atomic does not undo an earlier release of the same files whose command 
   await run("scale web 2");
   await cutOff("declare", `${apply} --atomic`, ...files);
   expect([(await view("web")).desired, (await view("db")).desired]).toEqual([2, 1]);
+});
+
+test("an undo that another request reverts is listed as replaced", async () => {
+  for (const version of [1, 2]) await run(`${apply} --wait`, service("web", version));
+  expect(await run(`${undo} --wait`)).toContain("the undo is complete");
+  await run("rollout undo web --wait");
+  expect((await outcomes()).at(-1)).toBe("replaced");
+});
+
+test("an application is found without access to the default namespace, and behind a deployment of its name", async () => {
+  await run(`${apply} -n shop`, service("shop", 1));
+  const editor = userAt(node, { name: "editor", role: "editor", namespaces: ["shop", "blog"] });
+  expect((await editor.muster("rollout history shop")).out).toContain("RELEASE");
+  await editor.close();
+  expect(await run("rollout history shop/shop")).toContain("--application shop -n shop");
+});
+
+test("a renamed service never shares its volume with its predecessor, also after an undo", async () => {
+  const mount = "mounts: [{volume: data, target: /data, shared: true}]";
+  await run(`${apply} --wait`, service("old", 1, mount));
+  const declare = client.declare.bind(client);
+  const overlaps: string[] = [];
+  using _spy = spyOn(MusterClient.prototype, "declare").mockImplementation(async (spec, options) => {
+    const other = await view(spec.name === "old" ? "new" : "old").catch(() => undefined);
+    if (spec.replicas > 0 && other !== undefined && other.replicas.length > 0) overlaps.push(spec.name);
+    return declare(spec, options);
+  });
+  for (const _round of [1, 2]) {
+    await run(`${apply} --prune --wait`, service("new", 1, mount));
+    expect(await run(`${undo} --wait`)).toContain("default/new is stopped");
+  }
+  await run(`${undo} --to 4 --wait`);
+  expect(overlaps).toEqual([]);
+});
+
+test.if(isLong)("a host name always has a ready replica while an undo returns it", async () => {
+  const host = "hosts: [{host: shop.example.org, port: 80}]";
+  await run(`${apply} --wait`, service("old", 1, host));
+  await run(`${apply} --prune --wait`, service("new", 1, host));
+  const declare = client.declare.bind(client);
+  const ready: number[] = [];
+  using _spy = spyOn(MusterClient.prototype, "declare").mockImplementation(async (spec, options) => {
+    if (spec.name === "new") ready.push((await view("old").catch(() => undefined))?.running ?? 0);
+    return declare(spec, options);
+  });
+  await run(undo);
+  expect([new Set(ready), (await view("new")).desired]).toEqual([new Set([1]), 0]);
 });

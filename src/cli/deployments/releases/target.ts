@@ -3,7 +3,7 @@ import { defaultComposeFiles } from "../../../applying/files.ts";
 import { readHistory } from "../../../applying/releases/stored.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { ApplicationKey } from "../../../model/deployment/release.ts";
-import { ignoreNotFound, ignoreRefusal } from "../../../model/problems/problem.ts";
+import { hasCode, ignoreNotFound, ignoreRefusal } from "../../../model/problems/problem.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { deploymentTarget } from "../../terminal/target.ts";
@@ -14,8 +14,13 @@ interface Choice {
   readonly application?: string;
   /** Other commands have `--all`, so users try it here. */
   readonly all?: true;
+  readonly json?: true;
   readonly namespace: string;
   readonly explicitNamespace: string | undefined;
+}
+
+async function hasReleases(client: MusterClient, key: ApplicationKey): Promise<boolean> {
+  return (await readHistory(client, key).catch(ignoreRefusal))?.etag !== undefined;
 }
 
 /** Returns the application, or the name of the deployment. */
@@ -40,12 +45,21 @@ export async function rolloutTarget(
     return { namespace: spec.namespace, application: spec.application };
   }
   const key = deploymentTarget(name, choice.namespace);
-  if (application === undefined && (await client.find(key).catch(ignoreNotFound)) !== undefined) return name;
+  // The caller's role may exclude the default namespace.
+  const ignoreAbsent = (error: unknown) => (hasCode(error, "forbidden") ? undefined : ignoreNotFound(error));
+  if (application === undefined && (await client.find(key).catch(ignoreAbsent)) !== undefined) {
+    const namesake = { namespace: key.namespace, application: key.name };
+    if (choice.json !== true && (await hasReleases(client, namesake)))
+      await context.console.writeError(
+        `note: ${name} means the deployment; for the whole application, use --application ${key.name} -n ${key.namespace}\n`,
+      );
+    return name;
+  }
   // A Compose project is in the namespace of its own name, unless the user chose another.
   const isDefault = explicitNamespace === undefined && !name.includes("/");
   for (const namespace of isDefault ? [key.namespace, key.name] : [key.namespace]) {
     const found = { namespace, application: key.name };
-    if ((await readHistory(client, found).catch(ignoreRefusal))?.etag !== undefined) return found;
+    if (await hasReleases(client, found)) return found;
   }
   return application === undefined ? name : { namespace: key.namespace, application: key.name };
 }
