@@ -5,6 +5,7 @@ import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import type { FilesystemUsage } from "../../src/model/usage/thresholds.ts";
 import { warningKey } from "../../src/model/usage/warnings.ts";
+import { problemsOf } from "../../src/model/problems/diagnosis.ts";
 import { muster } from "../storage/command-line.ts";
 import { CsiFleet, dbSpec } from "../storage/csi-harness.ts";
 import { agent, agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
@@ -72,6 +73,7 @@ describe("an overloaded node", () => {
     const { out } = await muster("inspect db");
     expect(out).toContain("the disk of volume data is nearly full");
     expect(out).toContain("throttled by its CPU limit");
+    expect((await muster("logs db --since 1h")).errors).toContain(`disk space is low on ${node.name}`);
     expect((await muster("stats")).out).toMatch(/ 80% +\d+%\n/);
     expect((await muster("scale db 1 --wait")).code).toBe(0);
     const metrics = await world.settle(agentOf(node).fleet.metrics(), 5_000);
@@ -178,4 +180,12 @@ test("a nearly full CSI volume has a warning", async () => {
   await fleet.boot({ fences: true });
   await fleet.declare(dbSpec());
   expect(await fillVolumes(fleet.world)).toEqual(ofData);
+});
+
+test("a full shared volume is not also called nearly full", async () => {
+  await using fleet = await startShared();
+  for (const mount of fleet.primary.disks.mounts.values()) mount.freeInodes = 0;
+  await fillVolumes(fleet.world);
+  const problems = problemsOf(defined(await fleet.view(volume()), "a view"), { nowMs: 0 });
+  expect(problems).toMatchObject([{ kind: "volume-warning", warning: "full" }]);
 });

@@ -46,7 +46,10 @@ function formatFault({ view, problems, health }: RatedDeployment): string {
   if (kinds.has("version-failed")) return "has a failed update";
   if (health.serving === "yes" && view.running < view.desired)
     return `has ${view.running} of ${view.desired} replicas ready`;
-  if (kinds.has("volume-nearly-full")) return "has a nearly full volume";
+  if (problems.some((one) => one.kind === "volume-warning" && one.warning === "full"))
+    return view.outline.isHolder === true ? "is full" : "has a full volume";
+  if (kinds.has("volume-nearly-full"))
+    return view.outline.isHolder === true ? "is nearly full" : "has a nearly full volume";
   if (kinds.has("throttled")) return "is throttled";
   return kinds.has("one-copy") ? "has only one current copy" : "has a problem";
 }

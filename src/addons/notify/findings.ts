@@ -216,7 +216,7 @@ function deploymentFinding(rated: RatedDeployment): Finding {
   return {
     ...plain,
     state: "unwell",
-    marks: [...new Set(serious.map(markOf))],
+    marks: [...new Set(serious.flatMap(marksOf))],
     isIncident: serious.some(({ kind }) => ["run-failed", "run-missed", "version-failed"].includes(kind)),
     headline: blocked === undefined ? `${deployment}: ${first.what}` : `${deployment} ${blocked}`,
     details: [
@@ -242,7 +242,10 @@ function formatRecovery(rated: RatedDeployment): string {
   return `${deployment} has recovered${run}`;
 }
 
-function markOf(problem: DeploymentProblem): string {
+function marksOf(problem: DeploymentProblem): string | readonly string[] {
+  // A volume that is no longer full stays "nearly full" for a while, which is not a new problem.
+  if (problem.kind === "volume-warning" && problem.warning === "full")
+    return [`${backgroundMark}volume full`, `${backgroundMark}volume-nearly-full`];
   if (problem.kind === "run-failed" || problem.kind === "run-missed") return `run ${problem.number}`;
   if (problem.kind === "reported") return `${backgroundMark}${problem.id}`;
   if (problem.kind === "version-failed") return `version ${problem.version}`;

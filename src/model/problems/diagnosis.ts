@@ -150,14 +150,21 @@ export function problemsOfWatched(
   const isExplained =
     job !== undefined ||
     own.some(({ kind }) => !["restarted", "misplaced", "version-failed", "paused", "held"].includes(kind));
+  const ofCopies = copiesProblems(deployment, view, around.nowMs);
+  const full = ofCopies.flatMap((one) =>
+    one.kind === "volume-warning" && one.warning === "full" ? one.replica : [],
+  );
   const all = [
     ...missingProblems(view),
     ...own,
     ...(isExplained || isComplete(view) ? [] : [problem({ kind: "changing" }, "time")]),
-    ...copiesProblems(deployment, view, around.nowMs),
+    ...ofCopies,
     ...problemsOfReports(deployment, view.replicas.filter(mayReport)),
     ...view.replicas.flatMap((replica) => limitProblems(replica, around.nowMs)),
-    ...view.replicas.filter(mayReport).flatMap(resourceProblems),
+    ...view.replicas
+      .filter(mayReport)
+      .flatMap(resourceProblems)
+      .filter((one) => one.kind !== "volume-nearly-full" || one.isNodeDisk || !full.includes(one.replica)),
     ...(view.scale?.isOverloaded === true
       ? [problem({ kind: "overloaded", max: view.scale.max }, "attention", { kind: "raise-max" })]
       : []),

@@ -82,7 +82,13 @@ export async function findLogNodes(
       : [found.unreachable, found.next !== undefined];
   const behind = ports.discovery.behind(logHistorySince);
   const { old, silent } = Object.groupBy(unreachable, (name) => (behind.includes(name) ? "old" : "silent"));
+  const full = found.rows.flatMap(({ member: { name, meta } }) =>
+    meta.warnings?.some(({ kind }) => kind === "space") === true ? name : [],
+  );
   const notes = [
+    full.length > 0
+      ? `disk space is low on ${joined(full)}, so logs of removed replicas may have been dropped`
+      : undefined,
     silent && `no response from ${joined(silent)}; any logs stored there are missing`,
     old && `the older Muster release on ${joined(old)} keeps no logs of removed replicas`,
     isTruncated ? `only ${found.rows.length} nodes are read; select one deployment or replica` : undefined,
