@@ -92,6 +92,7 @@ export function decideDeployment(
   const isNewer = templateHash !== undefined && baseHash(templateHash) !== baseHash(view.templateHash);
   const texts = [
     target && `returns to version ${target.version} (${target.images})`,
+    target && view.spec.template.initContainers.length > 0 && "runs any init containers of that version",
     target && isNewer && "loses a change that no release has recorded",
     fields.includes("replicas") &&
       (wanted.replicas === 0 ? "is stopped" : `is scaled to ${counted(wanted.replicas, "replica")}`),

@@ -353,3 +353,8 @@ test.if(isLong)("a host name always has a ready replica while an undo returns it
   await run(undo);
   expect([new Set(ready), (await view("new")).desired]).toEqual([new Set([1]), 0]);
 });
+
+test("an unreadable history is not reported as a missing deployment", async () => {
+  await client.documents.put({ ...historyKey, content: "{" }, {});
+  expect((await attempt(undo)).errors).toContain("the release history of default/shop is not valid");
+});

@@ -20,7 +20,11 @@ interface Choice {
 }
 
 async function hasReleases(client: MusterClient, key: ApplicationKey): Promise<boolean> {
-  return (await readHistory(client, key).catch(ignoreRefusal))?.etag !== undefined;
+  return readHistory(client, key).then(
+    ({ etag }) => etag !== undefined,
+    // A history without a leader or with invalid content exists, and the command then reports that error.
+    (error: unknown) => hasCode(error, "no-steward", "conflict") || (ignoreRefusal(error) ?? false),
+  );
 }
 
 /** Returns the application, or the name of the deployment. */
