@@ -12,7 +12,7 @@ import { ProblemError } from "../../src/model/problems/problem.ts";
 import { isKnown } from "../../src/model/deployment/listed-deployment.ts";
 import { processesByContainer } from "../../src/lab/cgroups.ts";
 import { readLabFile } from "../../src/lab/lab-file.ts";
-import { allPids, argumentsOf } from "../../src/lab/processes.ts";
+import { allPids, argumentsOf, innerPid } from "../../src/lab/processes.ts";
 import { buildBusyboxImage } from "../integration/registry.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
@@ -60,7 +60,7 @@ export interface Container {
   readonly machine: string;
   readonly container: string;
   readonly replica: number;
-  /** The container's processes, by host PID. */
+  /** The container's processes, by host PID, with its first process first. */
   readonly pids: readonly number[];
 }
 
@@ -267,9 +267,12 @@ export class Fleet {
   containers(name: string): readonly Container[] {
     const pattern = new RegExp(`^${name}-(\\d+)-[0-9a-f]{16}-\\d+-\\d+$`);
     return this.machines.flatMap((machine) =>
-      [...processesByContainer(`muster-${this.name}/${machine}`)].flatMap(([container, pids]) => {
+      [...processesByContainer(`muster-${this.name}/${machine}`)].flatMap(([container, all]) => {
         const replica = pattern.exec(container)?.[1];
-        return replica === undefined ? [] : [{ machine, container, replica: Number(replica), pids }];
+        if (replica === undefined) return [];
+        // Host PIDs wrap around, so the lowest may belong to a short-lived child.
+        const pids = all.toSorted((a, b) => Number(innerPid(b) === 1) - Number(innerPid(a) === 1));
+        return [{ machine, container, replica: Number(replica), pids }];
       }),
     );
   }
