@@ -9,7 +9,9 @@ export interface LogOrigin {
 /** Returns `run 7`, `v3`, the start of the template hash for a version that has no number, or "". */
 export function formatLogOrigin({ run, version, templateHash = "" }: LogOrigin): string {
   if (run !== undefined) return `run ${run}`;
-  return version === undefined ? templateHash.slice(0, 7) : `v${version}`;
+  if (version !== undefined) return `v${version}`;
+  // Two builds of one template differ only in the suffix.
+  return templateHash.slice(0, 7) + (/\+\d+/.exec(templateHash)?.[0] ?? "");
 }
 
 /** Returns the dashboards' label of a line, such as `0 v3`. */
