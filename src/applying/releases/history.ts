@@ -35,13 +35,15 @@ export async function withCurrentOutcome(
   { skipsWatch = false } = {},
 ): Promise<History> {
   const last = history.at(-1);
-  if (last?.outcome !== "in-progress") return history;
+  // GitOps or a user may still revert an undo that has succeeded.
+  const isCompletedUndo = last?.outcome === "succeeded" && last.undoTo !== undefined;
+  if (last?.outcome !== "in-progress" && !isCompletedUndo) return history;
   const versions = expectedVersions(namespace, last).map((one) =>
     skipsWatch ? { ...one, skipsWatch } : one,
   );
   const { outcome, cause } =
     (await readProgress(client, versions, Date.now() - last.atMs).catch(ignoreRefusal)) ?? last;
-  return history.with(-1, { ...last, outcome, cause });
+  return isCompletedUndo && outcome !== "replaced" ? history : history.with(-1, { ...last, outcome, cause });
 }
 
 /** Returns false only if the application certainly has no deployment. */

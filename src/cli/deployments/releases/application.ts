@@ -1,7 +1,7 @@
 /** `muster rollout history` and `muster rollout undo` for a whole application. */
 import { readReleases } from "../../../applying/releases/history.ts";
 import { expectedVersions, waitForVersions } from "../../../applying/releases/progress.ts";
-import { readHistory, type ReleaseKey } from "../../../applying/releases/stored.ts";
+import { readHistory, type ReleaseKey, updateRelease } from "../../../applying/releases/stored.ts";
 import { undoRelease, type Undone } from "../../../applying/releases/undo.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
@@ -19,6 +19,7 @@ import { formatTable } from "../../terminal/table.ts";
 import { prepareGitopsNotes } from "../gitops-notes.ts";
 import { waitWithProgress } from "../wait-with-progress.ts";
 import type { WriteFlags } from "../writes.ts";
+import { ignoreRefusal } from "../../../model/problems/problem.ts";
 
 export async function showReleases(
   context: CliContext,
@@ -75,6 +76,7 @@ export async function authorOf({ env }: CliContext, client: MusterClient): Promi
   return (caller === "root" && env["SUDO_USER"]) || caller;
 }
 
+/** Records the success, so that a later outage does not change the outcome. */
 export async function waitForReleases(
   client: MusterClient,
   keys: readonly ReleaseKey[],
@@ -86,6 +88,10 @@ export async function waitForReleases(
     ),
   );
   await waitForVersions(client, (await Promise.all(versions)).flat(), wait);
+  for (const key of keys)
+    await updateRelease(client, key, ({ outcome }) =>
+      outcome === "failed" ? {} : { outcome: "succeeded" },
+    ).catch(ignoreRefusal);
 }
 
 export function undoCommand(key: ApplicationKey, to?: number): string {

@@ -3,12 +3,12 @@ import { apply, type Applied } from "../../../applying/apply.ts";
 import type { Declared } from "../../../applying/declared.ts";
 import type { ApplyOptions, AreRunning } from "../../../applying/kind.ts";
 import { waitForVersions } from "../../../applying/releases/progress.ts";
-import { updateRelease, type ReleaseKey } from "../../../applying/releases/stored.ts";
+import type { ReleaseKey } from "../../../applying/releases/stored.ts";
 import { undoRelease } from "../../../applying/releases/undo.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { WaitOptions } from "../../../client/waiting/wait.ts";
-import { ignoreRefusal, withNext } from "../../../model/problems/problem.ts";
+import { withNext } from "../../../model/problems/problem.ts";
 import { withoutControlChars } from "../../../model/sanitize.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { reportsOf, SeveralFailures, usageFailure } from "../../terminal/failure.ts";
@@ -55,11 +55,8 @@ export async function applyAtomically(
   const applied = await apply(client, declared, { ...options, areRunning });
   const { releases, refusals, writes } = applied;
   failures.push(...refusals);
-  if (failures.length === 0 && (await succeeds((wait) => waitForReleases(client, releases, wait)))) {
-    for (const key of releases)
-      await updateRelease(client, key, () => ({ outcome: "succeeded" })).catch(ignoreRefusal);
+  if (failures.length === 0 && (await succeeds((wait) => waitForReleases(client, releases, wait))))
     return applied;
-  }
   if (releases.length === 0) throw new SeveralFailures(failures);
   // After Ctrl-C the undo still runs. A second Ctrl-C ends the process.
   const lasting = client.uninterrupted();

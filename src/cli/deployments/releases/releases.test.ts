@@ -358,3 +358,10 @@ test("an unreadable history is not reported as a missing deployment", async () =
   await client.documents.put({ ...historyKey, content: "{" }, {});
   expect((await attempt(undo)).errors).toContain("the release history of default/shop is not valid");
 });
+
+test("an undo that was awaited stays listed as succeeded while replicas are missing", async () => {
+  for (const version of [1, 2]) await run(`${apply} --wait`, service("web", version, "place: {perNode: 1}"));
+  await run(`${undo} --wait`);
+  await run("scale web 2");
+  expect((await outcomes()).at(-1)).toBe("succeeded");
+});
