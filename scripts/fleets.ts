@@ -14,7 +14,7 @@ import { isLong, rounds, runSeed } from "../test/rounds.ts";
 
 const root = join(import.meta.dir, "..");
 const compiled = join(root, "dist", "fleets");
-const fixedSeeds = 20;
+const fixedSeeds = isLong ? 20 : 4;
 /** A rare pair of faults gets up to this many storms of its own. */
 const attemptsPerPair = 100;
 const moreSeeds = Number(process.env["FLEETS"] ?? rounds(0, 1_000));
@@ -91,7 +91,9 @@ const outcomes = await Promise.all([
     pairs: permittedPairs,
     runs: [
       fixed,
-      ["--view-size=10", "--nodes=16", "--with=quorum loss,watch clients", `--seeds=${rounds(1, 3)}`],
+      ...(isLong
+        ? [["--view-size=10", "--nodes=16", "--with=quorum loss,watch clients", `--seeds=${rounds(0, 3)}`]]
+        : []),
       ...shards(moreSeeds),
       ...shards(rounds(0, 30)).map((flags) => ["--view-size=10", ...flags]),
     ],

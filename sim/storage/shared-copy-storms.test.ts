@@ -40,7 +40,7 @@ function write({ world }: OneVolume, acknowledged: string[]): void {
     }
 }
 
-test.each(seeds(2, 100))(
+test.each(seeds(1, 100))(
   "seed %d loses no synced file, and the users run again",
   async (seed) => {
     const rng = createRng(seed);
