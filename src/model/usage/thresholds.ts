@@ -6,7 +6,7 @@ export const levels = { low: 0, between: 1, high: 2 } as const;
 
 export interface Measurement {
   readonly warning: ResourceWarning;
-  /** One of `levels`. Undefined if the value is unknown, which leaves the warning as it is. */
+  /** The level is a value of `levels`. An unknown level is undefined, and leaves the warning as it is. */
   readonly level: number | undefined;
 }
 
