@@ -10,6 +10,7 @@ import { installMissingPackages } from "../src/client/provisioning/cloud-init.ts
 import { installAdvice, unattendedInstall } from "../src/doctor/packages.ts";
 import { runProgram } from "../src/linux/run-program.ts";
 import { hasPrograms } from "./integration/machine-needs.ts";
+import { list } from "./tree.ts";
 
 const project = join(import.meta.dir, "..");
 const work = mkdtempSync(join(tmpdir(), "muster-apt-"));
@@ -97,19 +98,15 @@ describe.skipIf(!hasPrograms("install commands", ["apt-get"]))("with apt", () =>
   });
 });
 
-test("every apt command for a user's machine has --no-remove", async () => {
-  const places = [
-    "README.md",
-    "docs",
-    "examples",
-    "packaging",
-    "scripts",
-    "src",
-    ":!*.test.ts",
-    ":!*Dockerfile",
-  ];
-  const search = ["git", "-C", project, "grep", "-E", String.raw`\bapt(-get)? (-\S+ )*(install|satisfy) `];
-  const { stdout } = await runProgram([...search, "--", ...places], { timeoutMs: 60_000 });
-  const lines = stdout.trim().split("\n");
+test("every apt command for a user's machine has --no-remove", () => {
+  const lines = list("README.md", "{docs,examples,packaging,scripts,src}/**")
+    .filter((path) => !/(\.test\.ts|Dockerfile)$/.test(path))
+    .flatMap((path) =>
+      readFileSync(join(project, path), "utf8")
+        .split("\n")
+        .filter((line) => /\bapt(-get)? (-\S+ )*(install|satisfy) /.test(line))
+        .map((line) => `${path}: ${line}`),
+    );
+  expect(lines).not.toBeEmpty();
   expect(lines.filter((line) => !line.includes("--no-remove"))).toEqual([]);
 });
