@@ -136,6 +136,7 @@ function emptyFleetContext(objects: readonly KubernetesObject[]): ChangeContext 
   const clusterObjects = objects.filter(({ metadata }) => metadata.namespace === undefined);
   return {
     isOperator: true,
+    isFleetBehind: false,
     nowMs: 0,
     newUid: () => crypto.randomUUID(),
     takenPorts: new Set(),

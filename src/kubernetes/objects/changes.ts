@@ -15,6 +15,7 @@ import { escalationErrors } from "./escalation.ts";
 import { canonicalJson, documentKeyOf, formatRecord, specOf } from "./records.ts";
 import type { ChangeContext, NamespaceSnapshot } from "./snapshot.ts";
 import type { ObjectRecord } from "./stored-object.ts";
+import { compatibilityOf } from "./compatibility.ts";
 
 export interface Put extends ObjectRecord {
   /** Defaults to the object's current application. */
@@ -71,12 +72,17 @@ export function planChanges(
     ...records.values().map(({ object }) => object),
     ...context.clusterObjects.filter((object) => !records.has(idOf(keyOf(object)))),
   ];
-  const translation = translate(put.length + remove.length === 0 ? { objects } : { objects, changed });
+  const compatibility = compatibilityOf(snapshot, objects, context);
+  const translation = translate({
+    objects,
+    compatibility,
+    ...(put.length + remove.length === 0 ? {} : { changed }),
+  });
   const deployments = translation.workloads.flatMap((workload) => {
     const record = records.get(idOf(workload.key));
     if (record === undefined) return [];
     const change = deploymentChangeOf(workload, record, snapshot, written.has(idOf(workload.key)));
-    const errors = escalationErrors(change, workload, { record, snapshot, objects, context });
+    const errors = escalationErrors(change, workload, { record, snapshot, objects, context, compatibility });
     diagnostics.push(...errors, ...takeoverNotes(change), ...missingNotes(change));
     return errors.length === 0 ? [change] : [];
   });

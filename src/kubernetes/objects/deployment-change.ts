@@ -12,6 +12,7 @@ import type { NamespaceSnapshot } from "./snapshot.ts";
 import type { ObjectRecord, StoredObject } from "./stored-object.ts";
 import { hookAnnotation } from "../files/skipped.ts";
 import { withDefaults } from "../schema/defaults.ts";
+import { translationVersion } from "./compatibility.ts";
 
 export interface DeploymentChange {
   readonly key: ObjectKey;
@@ -40,9 +41,10 @@ export function deploymentChangeOf(
   const isHeld = started === undefined && missing.length > 0;
   const keepsTemplate = started !== undefined && (isFinal || missing.length > 0);
   const spec = keepsTemplate ? withTemplateOf(started, workload.spec) : workload.spec;
+  const latest = workload.hasLegacyPods ? undefined : translationVersion;
   const text = formatRecord({
     object,
-    ...omitUndefined({ managers }),
+    ...omitUndefined({ managers, translation: keepsTemplate ? current?.translation : latest }),
     ...(missing.length > 0 ? { missing } : {}),
     ...(isHeld ? { isHeld } : {}),
     ...(isPaused ? { isPaused } : {}),

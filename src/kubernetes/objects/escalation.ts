@@ -7,7 +7,7 @@ import { wildcardsOf } from "../../model/ingress/claims.ts";
 import { declarationProblem, specProblem } from "../../model/permissions/confinement.ts";
 import { formatKey, keyOf, type Diagnostic, type KubernetesObject } from "../object.ts";
 import { translate } from "../translate/translate.ts";
-import type { TranslatedWorkload } from "../translate/translation.ts";
+import type { TranslatedWorkload, Compatibility } from "../translate/translation.ts";
 import type { DeploymentChange } from "./deployment-change.ts";
 import { documentKeyOf, podSpecPath } from "./records.ts";
 import type { ChangeContext, NamespaceSnapshot } from "./snapshot.ts";
@@ -25,6 +25,7 @@ interface Surroundings {
   /** All objects after the change. */
   readonly objects: readonly KubernetesObject[];
   readonly context: ChangeContext;
+  readonly compatibility: Compatibility;
 }
 
 export function escalationErrors(
@@ -101,7 +102,7 @@ function workloadError(
 function documentError(
   { key, before }: DeploymentChange,
   { spec }: TranslatedWorkload,
-  { snapshot, objects }: Surroundings,
+  { snapshot, objects, compatibility }: Surroundings,
 ): string | undefined {
   if (!needsOperator(spec, before?.spec)) return undefined;
   const trusted = objects.filter(
@@ -109,7 +110,7 @@ function documentError(
   );
   if (trusted.length === objects.length) return undefined;
   const changed = trusted.filter(({ kind, metadata }) => kind === key.kind && metadata.name === key.name);
-  const own = translate({ objects: trusted, changed }).workloads.find(
+  const own = translate({ objects: trusted, changed, compatibility }).workloads.find(
     (one) => one.key.name === key.name,
   )?.spec;
   const isSafe =

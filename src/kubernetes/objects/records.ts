@@ -43,8 +43,15 @@ export function revisionOf(object: KubernetesObject): number {
   return Number(Bun.hash.xxHash64(canonicalJson(object)) % 1_000_000n);
 }
 
-export function formatRecord({ object, managers, missing, isHeld, isPaused }: ObjectRecord): string {
-  return canonicalJson({ object, managers, missing, isHeld, isPaused });
+export function formatRecord({
+  object,
+  managers,
+  missing,
+  isHeld,
+  isPaused,
+  translation,
+}: ObjectRecord): string {
+  return canonicalJson({ object, managers, missing, isHeld, isPaused, translation });
 }
 
 const recordSchema = v.pipe(
@@ -56,6 +63,7 @@ const recordSchema = v.pipe(
     missing: v.exactOptional(v.array(v.string())),
     isHeld: v.exactOptional(v.literal(true)),
     isPaused: v.exactOptional(v.literal(true)),
+    translation: v.exactOptional(v.number()),
   }),
 );
 

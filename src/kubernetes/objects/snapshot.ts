@@ -11,6 +11,7 @@ import { idOf, keyOf, type KubernetesObject, type ObjectKey } from "../object.ts
 import { isWorkload } from "../resources.ts";
 import { objectInDeployment, objectInDocument, objectKeyOf, specOf } from "./records.ts";
 import type { StoredObject } from "./stored-object.ts";
+import { isBehind, oldestProtocol, podLifecycleSince } from "../../model/fleet/protocol.ts";
 
 const parallelReads = 8;
 
@@ -145,6 +146,8 @@ export async function findDeployment(
 /** The facts from outside the namespace that a change depends on. */
 export interface ChangeContext {
   readonly isOperator: boolean;
+  /** Whether a machine still runs 0.3.0. */
+  readonly isFleetBehind: boolean;
   readonly nowMs: number;
   readonly newUid: () => string;
   /** The published ports, such as `80/tcp`. `planChanges` adds the ports that it assigns. */
@@ -159,8 +162,12 @@ export async function readChangeContext(
 ): Promise<ChangeContext> {
   const all = objects.some(isPublishedService) ? await client.deployments(undefined) : [];
   const ports = all.filter(isKnown).flatMap(({ spec }) => claimedPlaces(portsOf(spec.template)));
+  const [{ role }, nodes] = await Promise.all([client.self(), client.nodes({})]);
   return {
-    isOperator: (await client.self()).role === "operator",
+    isOperator: role === "operator",
+    isFleetBehind: nodes.some(
+      ({ status, protocol = oldestProtocol }) => status !== "left" && isBehind(protocol, podLifecycleSince),
+    ),
     nowMs: Date.now(),
     newUid: () => crypto.randomUUID(),
     takenPorts: new Set(ports.map(({ port, protocol }) => `${port}/${protocol}`)),

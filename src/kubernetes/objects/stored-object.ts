@@ -13,6 +13,8 @@ export interface ObjectRecord {
   readonly isHeld?: true;
   /** The workload has asked to pause its updates. */
   readonly isPaused?: true;
+  /** The version of the translation that produced the template. Absent for that of 0.3.0. */
+  readonly translation?: number;
 }
 
 export interface StoredObject extends ObjectRecord {

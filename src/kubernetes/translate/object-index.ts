@@ -7,6 +7,7 @@ import { withDefaults } from "../schema/defaults.ts";
 import { Field } from "./field.ts";
 import { matches, type Selector } from "./selectors.ts";
 import { referencesOf, workloadOf, type Workload } from "./workload.ts";
+import type { Compatibility } from "./translation.ts";
 
 export class MultiMap<Key, Value> {
   private readonly lists = new Map<Key, Value[]>();
@@ -34,6 +35,7 @@ export class ObjectIndex {
   /** Sorted by kind and name, so that the order of the input has no effect. */
   readonly roots: readonly Field[];
   readonly workloads: readonly Workload[];
+  readonly isFleetBehind: boolean;
   /** The number of keys that workloads have imported from whole ConfigMaps and Secrets so far. */
   importedKeys = 0;
   private readonly byName = new Map<string, Field>();
@@ -43,11 +45,18 @@ export class ObjectIndex {
   private readonly byReference = new MultiMap<string, Workload>();
   private readonly selections = new Map<string, readonly Workload[]>();
 
-  constructor(objects: readonly KubernetesObject[], diagnostics: Diagnostic[]) {
+  constructor(
+    objects: readonly KubernetesObject[],
+    diagnostics: Diagnostic[],
+    compatibility?: Compatibility,
+  ) {
+    this.isFleetBehind = compatibility?.isFleetBehind === true;
     this.roots = objects
       .map((object) => rootOf(object, diagnostics))
       .sort((a, b) => order(idOf(a.object), idOf(b.object)));
-    this.workloads = this.roots.filter(({ object }) => isWorkload(object)).map(workloadOf);
+    this.workloads = this.roots
+      .filter(({ object }) => isWorkload(object))
+      .map((root) => workloadOf(root, compatibility));
     for (const root of this.roots) this.byName.set(`${root.object.kind}/${root.object.name}`, root);
     for (const workload of this.workloads) {
       this.workloadsByName.add(workload.name, workload);

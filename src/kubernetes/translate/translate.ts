@@ -35,9 +35,9 @@ interface Context extends Services {
   readonly boundAccounts: ReadonlySet<string>;
 }
 
-export function translate({ objects, changed }: TranslationInput): Translation {
+export function translate({ objects, changed, compatibility }: TranslationInput): Translation {
   const diagnostics: Diagnostic[] = [];
-  const index = new ObjectIndex(objects, diagnostics);
+  const index = new ObjectIndex(objects, diagnostics, compatibility);
   if (selectsTooMany(index)) return { workloads: [], diagnostics };
   const context: Context = {
     index,
@@ -161,5 +161,6 @@ function translateWorkload(workload: Workload, context: Context): TranslatedWork
     spec: overlaps ? { ...spec, update: { ...spec.update, order: "start-first" } } : spec,
     missing: [...references.missing].sort(),
     isPaused: rollout.isPaused === true,
+    hasLegacyPods: workload.hasLegacyPods,
   };
 }

@@ -2,7 +2,16 @@
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { Diagnostic, KubernetesObject, ObjectKey } from "../object.ts";
 
+/** The parts of a namespace that are translated as in Muster 0.3.0. */
+export interface Compatibility {
+  /** A machine still runs 0.3.0, so the agents refuse the fields of protocol version 5. */
+  readonly isFleetBehind: boolean;
+  /** The workloads, by name, whose replicas would be replaced if their unchanged pods were translated anew. */
+  readonly legacyPods: ReadonlySet<string>;
+}
+
 export interface TranslationInput {
+  readonly compatibility?: Compatibility | undefined;
   /** All objects of one namespace, and any cluster-scoped objects. Their order has no effect on the specs. */
   readonly objects: readonly KubernetesObject[];
   /**
@@ -20,6 +29,7 @@ export interface TranslatedWorkload {
   readonly missing: readonly string[];
   /** Whether an update to this spec starts paused. */
   readonly isPaused: boolean;
+  readonly hasLegacyPods: boolean;
 }
 
 export interface Translation {

@@ -3,6 +3,7 @@ import type { CronJob } from "kubernetes-types/batch/v1";
 import type { Container, PodSpec, PodTemplateSpec } from "kubernetes-types/core/v1";
 import type { LabelSelector } from "kubernetes-types/meta/v1";
 import type { Field } from "./field.ts";
+import type { Compatibility } from "./translation.ts";
 
 interface ControllerSpec {
   readonly replicas?: number;
@@ -22,6 +23,10 @@ export interface Workload {
   readonly labels: ReadonlyMap<string, string>;
   readonly annotations: ReadonlyMap<string, string>;
   readonly isJob: boolean;
+  /** The spec must have no field of protocol version 5. */
+  readonly isFleetBehind: boolean;
+  /** The template must have the hash that 0.3.0 gave it. Always true if the fleet is behind. */
+  readonly hasLegacyPods: boolean;
 }
 
 export const podNameLabel = "statefulset.kubernetes.io/pod-name";
@@ -37,7 +42,8 @@ const bookkeeping = [
   "batch.kubernetes.io/controller-uid",
 ];
 
-export function workloadOf(root: Field): Workload {
+export function workloadOf(root: Field, compatibility?: Compatibility): Workload {
+  const { isFleetBehind = false, legacyPods } = compatibility ?? {};
   const { kind, name, namespace = "default" } = root.object;
   const parent: Field = kind === "CronJob" ? root.as<CronJob>().get("spec").get("jobTemplate") : root;
   const spec = parent.as<{ spec: ControllerSpec }>().get("spec");
@@ -54,6 +60,8 @@ export function workloadOf(root: Field): Workload {
     labels: metadataMap(labels.with({ ...jobLabels, ...labels.value })),
     annotations: metadataMap(template.get("metadata").get("annotations")),
     isJob: kind === "Job" || kind === "CronJob",
+    isFleetBehind,
+    hasLegacyPods: isFleetBehind || legacyPods?.has(name) === true,
   };
 }
 

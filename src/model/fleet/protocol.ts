@@ -61,6 +61,9 @@ export const snapshotsSince = 5;
 /** The protocol version that added resource warnings to gossip and to status reports. */
 export const resourceWarningsSince = 5;
 
+/** The protocol version that added ordered replicas, disruption budgets, sidecars and related fields. */
+export const podLifecycleSince = 5;
+
 /**
  * Returns whether a node whose newest protocol version is `protocol` is too old to take part in the fleet at
  * all.

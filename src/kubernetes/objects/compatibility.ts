@@ -1,0 +1,36 @@
+/** Decides which workloads keep the translation of 0.3.0, so that an upgrade of Muster restarts none. */
+import { oldestProtocol, protocolOfSpec } from "../../model/fleet/protocol.ts";
+import { keyOf, type KubernetesObject } from "../object.ts";
+import { isWorkload } from "../resources.ts";
+import { withDefaults } from "../schema/defaults.ts";
+import { valueAt } from "../schema/json.ts";
+import type { Compatibility } from "../translate/translation.ts";
+import { podSpecPath } from "./records.ts";
+import type { ChangeContext, NamespaceSnapshot } from "./snapshot.ts";
+
+export const translationVersion = 2;
+
+/** `objects` are those of the namespace after the change. */
+export function compatibilityOf(
+  snapshot: NamespaceSnapshot,
+  objects: readonly KubernetesObject[],
+  context: ChangeContext,
+): Compatibility {
+  const legacy = objects.filter(isWorkload).filter((object) => {
+    const stored = snapshot.get(keyOf(object));
+    if (stored === undefined || stored.translation !== undefined || stored.isHeld === true) return false;
+    return stored.object === object || Bun.deepEquals(podTemplateOf(stored.object), podTemplateOf(object));
+  });
+  // An old machine that joins late must not take the newer fields from running workloads.
+  const isFleetBehind =
+    context.isFleetBehind &&
+    snapshot.objects.every(({ translation }) => translation === undefined) &&
+    snapshot.deployments.values().every(({ spec }) => protocolOfSpec(spec) === oldestProtocol);
+  return { isFleetBehind, legacyPods: new Set(legacy.map(({ metadata }) => metadata.name)) };
+}
+
+/** Returns the part of a workload whose change replaces its pods. */
+function podTemplateOf(workload: KubernetesObject): unknown {
+  const path = podSpecPath(workload);
+  return valueAt(withDefaults(workload), ...(workload.kind === "Pod" ? path : path.slice(0, -1)));
+}
