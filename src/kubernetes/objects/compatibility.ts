@@ -1,6 +1,6 @@
 /** Decides which workloads keep the translation of 0.3.0, so that an upgrade of Muster restarts none. */
 import { oldestProtocol, protocolOfSpec } from "../../model/fleet/protocol.ts";
-import { keyOf, type KubernetesObject } from "../object.ts";
+import { keyOf, type KubernetesObject, idOf, type Diagnostic } from "../object.ts";
 import { isWorkload } from "../resources.ts";
 import { withDefaults } from "../schema/defaults.ts";
 import { valueAt } from "../schema/json.ts";
@@ -26,11 +26,23 @@ export function compatibilityOf(
     context.isFleetBehind &&
     snapshot.objects.every(({ translation }) => translation === undefined) &&
     snapshot.deployments.values().every(({ spec }) => protocolOfSpec(spec) === oldestProtocol);
-  return { isFleetBehind, legacyPods: new Set(legacy.map(({ metadata }) => metadata.name)) };
+  const byId = new Map(objects.map((object) => [idOf(keyOf(object)), object]));
+  const isStored = ({ object: key, path }: Diagnostic): boolean => {
+    const [before, after] = [snapshot.get(key)?.object, byId.get(idOf(key))];
+    return before !== undefined && Bun.deepEquals(fieldAt(before, path), fieldAt(after, path));
+  };
+  return { isFleetBehind, isStored, legacyPods: new Set(legacy.map(({ metadata }) => metadata.name)) };
 }
 
 /** Returns the part of a workload whose change replaces its pods. */
 function podTemplateOf(workload: KubernetesObject): unknown {
   const path = podSpecPath(workload);
   return valueAt(withDefaults(workload), ...(workload.kind === "Pod" ? path : path.slice(0, -1)));
+}
+
+function fieldAt(object: unknown, path: Diagnostic["path"]): unknown {
+  return path.reduce<unknown>(
+    (value, key) => (Array.isArray(value) ? value[Number(key)] : valueAt(value, String(key))),
+    object,
+  );
 }

@@ -68,6 +68,17 @@ export class Field<T = unknown> {
     return this.report("error", message);
   }
 
+  /** Refuses a value that 0.3.0 accepted, unless the value is already stored. The translation continues. */
+  harmful(message: string): undefined {
+    this.diagnostics.push({
+      severity: "warning",
+      object: this.object,
+      path: this.path,
+      message,
+      isHarmful: true,
+    });
+  }
+
   warning(message: string): undefined {
     return this.report("warning", message);
   }

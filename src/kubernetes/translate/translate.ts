@@ -72,7 +72,10 @@ export function translate({ objects, changed, compatibility }: TranslationInput)
   const relevant = diagnostics.filter(({ severity, object }) =>
     severity === "note" ? written.has(idOf(object)) : coveredKeys.has(object),
   );
-  return { workloads, diagnostics: withoutRepeats(relevant) };
+  const rated = relevant.map((one): Diagnostic =>
+    one.isHarmful && !compatibility?.isStored(one) ? { ...one, severity: "error" } : one,
+  );
+  return { workloads, diagnostics: withoutRepeats(rated) };
 }
 
 function isError({ severity }: Diagnostic): boolean {

@@ -8,6 +8,8 @@ export interface Compatibility {
   readonly isFleetBehind: boolean;
   /** The workloads, by name, whose replicas would be replaced if their unchanged pods were translated anew. */
   readonly legacyPods: ReadonlySet<string>;
+  /** Returns whether the field of a diagnostic had its value before this write. */
+  readonly isStored: (diagnostic: Diagnostic) => boolean;
 }
 
 export interface TranslationInput {

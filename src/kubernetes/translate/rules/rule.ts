@@ -17,13 +17,13 @@ export type Unsupported = (field: Field) => void;
 
 /** Returns a rule that reports every value but empty ones and those in `harmless`. */
 function reporting(
-  severity: Diagnostic["severity"],
+  severity: Diagnostic["severity"] | "harmful",
   message: string,
   harmless: readonly unknown[],
 ): Unsupported {
   return (field) => {
     if (!isEmpty(field.value) && !harmless.some((value) => Bun.deepEquals(value, field.value)))
-      field.report(severity, message);
+      field[severity](message);
   };
 }
 
@@ -37,6 +37,11 @@ export function unenforced(reason: string, ...harmless: readonly unknown[]): Uns
 
 export function refused(advice: string, ...harmless: readonly unknown[]): Unsupported {
   return reporting("error", `is not supported: ${advice}`, harmless);
+}
+
+/** Like `refused`, for a field that 0.3.0 accepted: see `Field.harmful`. */
+export function harmful(advice: string, ...harmless: readonly unknown[]): Unsupported {
+  return reporting("harmful", `is not supported: ${advice}`, harmless);
 }
 
 /** Gives one rule to several fields, whose names are separated by white space. */
