@@ -10,12 +10,12 @@ import type { Backend } from "./desired-state.ts";
 const listedMax = 64;
 
 export interface SiteHealth {
-  readonly backend: Backend;
+  readonly backend: Omit<Backend, "members">;
   readonly replicas: readonly BackendStatus[];
 }
 
 /**
- * Returns the health of each backend's replicas. `workerBackends` maps each desired backend to its name in
+ * Returns the health of each backend's replicas, by deployment. `workerBackends` maps each desired backend to its name in
  * the running HAProxy worker process. A replica that HAProxy does not have yet is `unchecked`. A replica that
  * may sleep has no health check, and counts as `up`.
  */
@@ -25,7 +25,8 @@ export function healthOf(
   servers: readonly ServerState[],
 ): readonly SiteHealth[] {
   const checks = new Map(servers.map(({ backend, name, check }) => [`${backend}/${name}`, check]));
-  return backends.map((backend) => ({
+  const parts = backends.flatMap((backend) => backend.members.map((member) => ({ ...backend, ...member })));
+  return parts.map((backend) => ({
     backend,
     replicas: backend.servers.map(({ name, replica }) => {
       const path = `${workerBackends.get(backend.name)}/${name}`;

@@ -28,6 +28,7 @@ import { ProxyProblems } from "./proxy-problems.ts";
 import { keepReporting, type Report } from "../../client/keep-reporting.ts";
 import { serveStatus } from "./status-server.ts";
 import type { DesiredState } from "./desired-state.ts";
+import { servingClaims } from "../../model/ingress/shared-sites.ts";
 
 export interface ControllerOptions {
   /** An in-memory directory that is shared with the proxy. */
@@ -195,7 +196,9 @@ class IngressController {
     for (let readMs = -Infinity; !signal.aborted; await sleep(500, signal)) {
       const [storedBefore, before] = [this.#store.owners, textOf()];
       try {
-        const isBlocked = this.#state.claims.some((claim) => !has(this.#state.owners, claim));
+        const { claims } = this.#state;
+        const isBlocked =
+          [...servingClaims(this.#state.owners, claims).values()].flat().length < claims.length;
         if (performance.now() >= readMs + (isBlocked ? blockedRereadMs : rereadMs)) {
           await this.#store.read();
           readMs = performance.now();
@@ -271,7 +274,8 @@ class IngressController {
       const health = bySite.get(site);
       const backend = health?.backend;
       const workerBackend = backend && this.#driver.homes.get(backend.name);
-      const counters = counted?.byBackend.get(workerBackend ?? "");
+      // The counters of a shared site appear once, with its owner.
+      const counters = has(owners, claim) ? counted?.byBackend.get(workerBackend ?? "") : undefined;
       const path = site.kind === "tls" ? "/" : site.prefix.endsWith("/") ? site.path : `${site.path}*`;
       return [
         {
@@ -282,7 +286,7 @@ class IngressController {
           ...(workerBackend === undefined ? {} : backendFields(health)),
           ...(site.kind === "redirect" ? {} : { port: site.port }),
           ...(site.kind === "tls" ? { listen: site.listen } : {}),
-          ...blockOf(owners, claim),
+          ...(backend === undefined && blockOf(owners, claim)),
           ...omitUndefined({ counters }),
         },
       ];

@@ -13,12 +13,13 @@ import { hostsForwardingChallenges, nothingCertified, passedHosts } from "./cert
 import { addedBytesOf } from "./haproxy/buffers.ts";
 import { backendRules, fixedBackends, flagKey, baseConfigOf, plainRules } from "./haproxy/configuration.ts";
 import type { ErrorPages } from "./haproxy/error-pages.ts";
-import { serverOptions, type BackendServers } from "./haproxy/servers.ts";
+import { serverOptions, type BackendServers, type Server } from "./haproxy/servers.ts";
 import { proxySettingsOf, type ProxySettings } from "./haproxy/settings.ts";
 import { waitingRules } from "./haproxy/waiting.ts";
 import type { Listening } from "./listening.ts";
 import { has, placeOf, wildcardOver, type Claim, type Owners } from "../../model/ingress/owners.ts";
 import type { Certified } from "./certificates/served.ts";
+import { replicaWeights, servingClaims } from "../../model/ingress/shared-sites.ts";
 
 export interface Backend extends Claim, BackendServers {
   /** The key of the backend's entry in HAProxy's routing map. */
@@ -34,6 +35,8 @@ export interface Backend extends Claim, BackendServers {
    */
   readonly poolGroup: string;
   readonly rules: readonly string[];
+  /** The deployments that serve the site, each with its part of `servers`. */
+  readonly members: readonly (Claim & Pick<BackendServers, "servers">)[];
   /**
    * Whether the site has only default options. Such a site needs no reload, because it can use one of the
    * spare backends that every configuration predefines.
@@ -92,7 +95,7 @@ function digest(...parts: readonly unknown[]): string {
 
 export function claimsOf(
   deployment: DeploymentName,
-  { settings, ports, hasApi }: Route,
+  { settings, ports, hasApi, hasHostAccess }: Route,
   { further }: Listening,
 ): { readonly claims: readonly Claim[]; readonly invalid: readonly InvalidItem[] } {
   const { sites, faults } = readSites(settings, ports);
@@ -102,16 +105,16 @@ export function claimsOf(
       : [],
   );
   return {
-    claims: sites.map((site) => ({ deployment, site, hasApi })),
+    claims: sites.map((site) => ({ deployment, site, hasApi, hasHostAccess })),
     invalid: [...faults.map(formatSiteError), ...closedPortErrors].map((fault) => ({ deployment, fault })),
   };
 }
 
 export function desiredStateOf(facts: DesiredStateInputs): DesiredState {
   const { routes, owners, thumbprint, settings = proxySettingsOf({}) } = facts;
-  const backends = facts.claims
-    .filter((claim) => has(owners, claim) && claim.site.kind !== "closed")
-    .map((claim) => backendOf(claim, routes.get(claim.deployment)))
+  const backends = [...servingClaims(owners, facts.claims)]
+    .filter(([owner]) => owner.site.kind !== "closed")
+    .map(([owner, claims]) => backendOf(owner, claims, routes))
     .toSorted(
       (a, b) => Number(b.key.includes("*")) - Number(a.key.includes("*")) || (a.key < b.key ? -1 : 1),
     );
@@ -171,22 +174,27 @@ function keyOf(host: string, place: string): string {
   return place.startsWith(":") ? `${place}:${host}/` : `${host}${place}`;
 }
 
-function backendOf({ deployment, site }: Claim, route: Route | undefined): Backend {
+/** The owner's options apply to the whole site. Each of `claims` adds its replicas, with their port, protocol and weight. */
+function backendOf(
+  { deployment, site }: Claim,
+  claims: readonly Claim[],
+  routes: DesiredStateInputs["routes"],
+): Backend {
+  const route = claims.map((one) => routes.get(one.deployment)).find((one) => one?.waitMs !== undefined);
+  const replicasOf = (claim: Claim) => routes.get(claim.deployment)?.replicas ?? [];
+  const weights = replicaWeights(claims.map((one) => ({ ...one, replicas: replicasOf(one).length })));
   const key = keyOf(site.host, placeOf(site));
   const waitMs = site.kind === "redirect" ? undefined : route?.waitMs;
   const maySleep = waitMs !== undefined;
   const rules = [...backendRules(site, digest(key)), ...(maySleep ? waitingRules(site, waitMs) : [])];
+  // `leastconn` ignores the weights of idle servers.
+  if (weights !== undefined) rules.push("balance roundrobin");
   const group = digest(key, deployment, site.kind, accessRestrictionsOf(site));
-  const servers = (route?.replicas ?? []).flatMap(({ replica, node, instance, ipv4, ipv6, families }) => {
-    if (site.kind !== "web" && site.kind !== "tls") return [];
-    // Every node must pick the same one of the replica's addresses, because the sticky cookie is derived from
-    // the address.
-    const isSix = isIP(ipv4) === 0 || (families?.includes("ipv6") === true && !families.includes("ipv4"));
-    if (isSix && isIP(ipv6) === 0) return [];
-    const address = `${isSix ? `[${ipv6}]` : ipv4}:${site.port}`;
-    const options = `${address} ${serverOptions(site, maySleep)}`.trim();
-    const name = `${digest(deployment)}_${instance}_${digest(options, maySleep).slice(0, 8)}`;
-    return { name, options, replica: { replica, node, address } };
+  const members = claims.map((claim, index) => {
+    const weight = weights?.[index];
+    if (!("port" in claim.site) || weight === 0) return { ...claim, servers: [] };
+    const settings = `${serverOptions(claim.site, maySleep)}${weight === undefined ? "" : ` weight ${weight}`}`;
+    return { ...claim, servers: serversOf(claim, replicasOf(claim), settings, maySleep) };
   });
   const isPlain = rules.join("\n") === plainRules.join("\n");
   return {
@@ -197,10 +205,29 @@ function backendOf({ deployment, site }: Claim, route: Route | undefined): Backe
     poolGroup: group,
     rules,
     isPlain,
-    servers,
+    members,
+    servers: members.flatMap(({ servers }) => servers),
     maySleep,
     clientsWait: route?.clientsWait === true,
   };
+}
+
+function serversOf(
+  { deployment, site }: Claim,
+  replicas: Route["replicas"],
+  settings: string,
+  maySleep: boolean,
+): readonly Server[] {
+  return replicas.flatMap(({ replica, node, instance, ipv4, ipv6, families }) => {
+    // Every node must pick the same one of the replica's addresses, because the sticky cookie is derived from
+    // the address.
+    const isSix = isIP(ipv4) === 0 || (families?.includes("ipv6") === true && !families.includes("ipv4"));
+    if (!("port" in site) || (isSix && isIP(ipv6) === 0)) return [];
+    const address = `${isSix ? `[${ipv6}]` : ipv4}:${site.port}`;
+    const options = `${address} ${settings}`.trim();
+    const name = `${digest(deployment)}_${instance}_${digest(options, maySleep).slice(0, 8)}`;
+    return { name, options, replica: { replica, node, address } };
+  });
 }
 
 export function accessRestrictionsOf(site: Site): readonly unknown[] {

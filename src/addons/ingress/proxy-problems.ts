@@ -63,7 +63,7 @@ export class ProxyProblems {
       const { site, deployment } = backend;
       // Skip a site without ready replicas, because the deployment's own status already reports that.
       if (!("port" in site) || replicas.length === 0) return [];
-      const id = `backends:${placeOfSite(site)}`;
+      const id = `backends:${placeOfSite(site)}${site.backends === undefined ? "" : `:${deployment}`}`;
       const known = before.get(id);
       // A reload resets the check results, so only a passing check clears a failure.
       if (!replicas.every(({ state }) => (known === undefined ? state === "down" : state !== "up")))

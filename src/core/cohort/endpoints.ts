@@ -19,6 +19,7 @@ import { hasFailedDependency } from "./dependencies.ts";
 import { portsClaimedField } from "./port-claims.ts";
 import { waitingUpdate } from "./versions/held-update.ts";
 import { volumeNodesOf } from "./shared-volumes/volume-nodes.ts";
+import { machineAccessOf } from "../../model/permissions/machine-access.ts";
 
 /**
  * Returns the endpoint list. Replicas that are being released or deleted are omitted, so that clients stop
@@ -43,6 +44,7 @@ export function endpointsOf(state: CohortState): DeploymentEndpoints {
     ...reachOf(spec),
     ...forPrograms(state),
     ...forAliasMaps(state),
+    ...(machineAccessOf(spec.template).length > 0 && { hasHostAccess: true }),
     ...waitOf(state),
     ...omitUndefined({ failover: spec.failover }),
     ...(heldVolumesOf(spec.template).length > 0 && { followsVolume: true }),

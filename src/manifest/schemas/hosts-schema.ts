@@ -36,6 +36,13 @@ const siteDocs: Readonly<Record<SiteField, FieldDocs>> = {
     example: "8080",
     absent: "the only TCP port in `ports`, or else in the image's `EXPOSE`",
   },
+  backends: {
+    type: "map of weights",
+    meaning:
+      "Shares the host and path with the other deployments of the namespace that set this field. Each key names a group of replicas, which gets requests in proportion to its weight.",
+    example: "{stable: 90}",
+    absent: "not shared",
+  },
   stripPath: {
     type: "true or false",
     meaning: "Removes the `path` prefix from the request before forwarding it.",

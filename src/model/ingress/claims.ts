@@ -5,6 +5,7 @@ import { portsOf } from "../deployment/template.ts";
 import type { Claim } from "./owners.ts";
 import { isList, isMap, itemOfText, siteValues } from "./site-values.ts";
 import { ingressProgram, readSites } from "./site.ts";
+import { machineAccessOf } from "../permissions/machine-access.ts";
 
 type Item = { readonly [field: string]: Json };
 
@@ -28,7 +29,8 @@ export function lacksPort(item: Item): boolean {
 export function claimsOfSpec(spec: DeploymentSpec): readonly Claim[] {
   const { sites } = readSites(spec.programs?.[ingressProgram] ?? [], portsOf(spec.template));
   const hasApi = spec.template.api === undefined ? undefined : true;
-  return sites.map((site) => ({ deployment: deploymentName(spec), site, hasApi }));
+  const hasHostAccess = machineAccessOf(spec.template).length > 0 || undefined;
+  return sites.map((site) => ({ deployment: deploymentName(spec), site, hasApi, hasHostAccess }));
 }
 
 /**

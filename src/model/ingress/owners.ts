@@ -13,6 +13,7 @@ export interface Claim {
   readonly site: Site;
   /** Set if the deployment has the field `api`. Only an operator can declare such a deployment. */
   readonly hasApi?: true | undefined;
+  readonly hasHostAccess?: true | undefined;
 }
 
 /** The owner of one host name. This type is persisted, so later releases may only add fields. */

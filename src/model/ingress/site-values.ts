@@ -263,10 +263,19 @@ const proxyVersions = new Map<string, "v1" | "v2" | undefined>([
 ]);
 
 /** The parser for each field of an item. */
+function backends(given: Json): Read<Readonly<Record<string, number>>> {
+  const entries = isMap(given) ? Object.entries(given) : [];
+  const isWeight = (one: Json): boolean => typeof one !== "object" && /^(\d{1,6}|1000000)$/.test(String(one));
+  return entries.length > 0 && entries.every(([, weight]) => isWeight(weight))
+    ? ok(Object.fromEntries(entries.map(([name, weight]) => [name, Number(weight)])))
+    : refused("expected a map of names to weights from 0 to 1000000, such as {stable: 90}");
+}
+
 export const siteValues = {
   host: scalar("a name such as shop.example.org", (text) => (text === anyHost ? ok(text) : parseHost(text))),
   path: scalar("a path such as /api", parsePath),
   port: scalar("a port, 1 to 65535", parsePort),
+  backends,
   stripPath: flag,
   protocol: scalar("http, h2c (for gRPC), https or tls", (text) => {
     const known = protocols.find((one) => one === text);

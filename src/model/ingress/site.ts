@@ -43,6 +43,8 @@ interface HttpSettings extends Named, SitePath, AddressFilter {
 interface BackendSettings {
   /** The replicas' port. */
   readonly port: number;
+  /** The weight of each group that the replicas belong to. If set, other deployments may serve the site too. */
+  readonly backends?: Readonly<Record<string, number>>;
   /** How long the proxy waits for data from a replica before it times out. */
   readonly timeoutMs: number;
   /** The PROXY protocol version with which the client's address is sent to the replica. */
@@ -107,7 +109,7 @@ export interface Sites {
 export type SiteField = keyof typeof siteValues;
 
 const httpFields = ["host", "path", "addresses", "redirect", "headers", "users", "rateLimit"] as const;
-const backendFields = ["port", "protocol", "timeout", "proxyProtocol"] as const;
+const backendFields = ["port", "backends", "protocol", "timeout", "proxyProtocol"] as const;
 const fieldsOf: Readonly<Record<Exclude<Site["kind"], "closed">, readonly SiteField[]>> = {
   web: [...httpFields, ...backendFields, "stripPath", "sticky", "maxBody", "requestHeaders"],
   redirect: [...httpFields, "redirectTo"],
@@ -240,7 +242,12 @@ function siteOf(host: string, values: Values, ports: readonly PortSpec[]): Outco
   if (!port.ok) return refused({ at: [], message: `${host} needs a port: ${port.error}` });
   const { protocol = "http", proxyProtocol, maxBody, sticky = false, requestHeaders = [] } = values;
   const timeoutMs = values.timeout ?? timeoutMsOf[protocol === "tls" ? "tls" : "web"];
-  const leads = { port: port.value, timeoutMs, ...(proxyProtocol && { proxyProtocol }) };
+  const leads = {
+    port: port.value,
+    timeoutMs,
+    ...(values.backends && { backends: values.backends }),
+    ...(proxyProtocol && { proxyProtocol }),
+  };
   if (protocol === "tls")
     return ok({ kind: "tls", host, addresses, listen: values.listen ?? httpsPort, ...leads });
   const stripPath = values.stripPath === true && path.path !== "/";

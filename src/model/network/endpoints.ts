@@ -71,6 +71,8 @@ export interface DeploymentEndpoints extends Reach {
   readonly programs?: Programs;
   /** Whether the template has the field `api`. Set only if the deployment has `programs`. */
   readonly hasApi?: true;
+  /** Whether only operators may change the deployment. */
+  readonly hasHostAccess?: true;
   /**
    * Running replicas that are not in `replicas`, because they are not ready or are about to be stopped. Set
    * only if the deployment has `programs` or `allowPorts`, or has `aliasMaps` and restricts its callers.

@@ -32,6 +32,8 @@ export interface Route {
   readonly ports: readonly PortSpec[];
   /** Set if the deployment has the field `api`, so an operator has declared it. */
   readonly hasApi?: true;
+  /** Set if only operators may change the deployment. */
+  readonly hasHostAccess?: true;
   /**
    * Set if the replicas may sleep. A connection attempt wakes a replica, and may take this long. Health checks
    * and idle connections would keep the replica awake.

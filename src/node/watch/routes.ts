@@ -211,7 +211,7 @@ export class Routes {
     { program, clientWaits }: Reader,
     machines: Machines,
   ): VersionedRoute | undefined {
-    const { deployment, programs, ports, hasApi, waitMs, replicas, draining = [] } = endpoints;
+    const { deployment, programs, ports, hasApi, hasHostAccess, waitMs, replicas, draining = [] } = endpoints;
     const settings = programs?.[program];
     if (settings === undefined) return undefined;
     const shown = ({ replica, node, network, instance = "" }: ReplicaEndpoint): readonly RouteReplica[] => {
@@ -226,6 +226,7 @@ export class Routes {
       settings,
       ports,
       ...(hasApi && { hasApi }),
+      ...(hasHostAccess && { hasHostAccess }),
       ...omitUndefined({ waitMs }),
       ...(clientsWait && { clientsWait }),
       replicas: ready,

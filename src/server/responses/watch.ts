@@ -43,6 +43,7 @@ function watchLineOf(is: {
     settings: jsonSchema,
     ports: v.array(is.port),
     hasApi: v.exactOptional(yes),
+    hasHostAccess: v.exactOptional(yes),
     waitMs: v.exactOptional(v.number()),
     clientsWait: v.exactOptional(yes),
     replicas,

@@ -14,6 +14,7 @@ import { OwnersStore } from "../../../client/ingress/owners-store.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { Note } from "../../note.ts";
 import { hostMovesOf, type MoveFacts } from "../host-moves.ts";
+import { servingClaims } from "../../../model/ingress/shared-sites.ts";
 
 export interface HostSurvey extends Pick<MoveFacts, "live" | "isOperator"> {
   readonly notesOf: (spec: DeploymentSpec) => readonly Note[];
@@ -82,7 +83,9 @@ function blockedNotes(facts: MoveFacts, stored: Owners | undefined): HostSurvey[
     for (const [host, namespace] of transfers)
       if (owners.get(host)?.namespace === from.namespace) owners.set(host, { namespace, places: {} });
   const replaced = new Set([...specs, ...pruned].map(deploymentName));
-  const after = settled(owners, [...before.filter((spec) => !replaced.has(deploymentName(spec))), ...specs]);
+  const final = [...before.filter((spec) => !replaced.has(deploymentName(spec))), ...specs];
+  const after = settled(owners, final);
+  const serving = [...servingClaims(after, final.flatMap(claimsOfSpec)).values()].flat();
   // Without the stored owners, it is unknown which of two existing claims came first, so neither gets a
   // warning.
   const unknownOrder = new Set(
@@ -95,6 +98,7 @@ function blockedNotes(facts: MoveFacts, stored: Owners | undefined): HostSurvey[
       const { site, deployment } = claim;
       const { takenBy, ...why } = blockOf(after, claim);
       if (takenBy === undefined || unknownOrder.has(`${deployment} ${site.host}`)) return [];
+      if (serving.some((one) => Bun.deepEquals(one, claim))) return [];
       const place = site.kind === "tls" ? `:${site.listen}` : site.path.replace(/^\/$/, "");
       return [{ kind: "host-taken", host: site.host, name: `${site.host}${place}`, takenBy, ...why }];
     });

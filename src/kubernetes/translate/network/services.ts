@@ -37,19 +37,29 @@ function targetOf(port: Field<ServicePort>, workload: Workload): number | undefi
   return declaredPort(runningContainers(workload), target, port.get("protocol").value);
 }
 
+export interface Backend {
+  readonly workload: Workload;
+  readonly target: number;
+}
+
+/** Returns the workloads that get a port's connections from outside the fleet. */
+export function backendsOf(selected: readonly Workload[], port: Field<ServicePort>): readonly Backend[] {
+  const all = selected.flatMap((workload) => {
+    const target = targetOf(port, workload);
+    return target === undefined ? [] : { workload, target };
+  });
+  const servers = all.filter(({ workload }) => workload.pod.get("restartPolicy").value === "Always");
+  return servers.length > 0 ? servers : all;
+}
+
 /** Returns the only workload behind a port. Refuses several at `origin`, because `what` belongs to one deployment. */
 export function backendOf(
   selected: readonly Workload[],
   port: Field<ServicePort>,
   origin: Field,
   what: string,
-): { readonly workload: Workload; readonly target: number } | undefined {
-  const all = selected.flatMap((workload) => {
-    const target = targetOf(port, workload);
-    return target === undefined ? [] : { workload, target };
-  });
-  const servers = all.filter(({ workload }) => workload.pod.get("restartPolicy").value === "Always");
-  const [first, second] = servers.length > 0 ? servers : all;
+): Backend | undefined {
+  const [first, second] = backendsOf(selected, port);
   if (first === undefined || second === undefined) return first;
   return origin.error(
     `${formatKey(port.object)} selects ${formatKey(first.workload)} and ${formatKey(second.workload)}, but ${what} routes to one workload: narrow the Service's selector`,
