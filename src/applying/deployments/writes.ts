@@ -51,7 +51,7 @@ export function waitFor(
   return async (options) => {
     const { running, desired, spec } = await untilReady(options);
     if (workloadOf(spec).kind === "job")
-      return !isScheduledJob(spec) && !isStopped(spec) && !spec.job?.paused ? "completed" : "accepted";
+      return !isScheduledJob(spec) && !isStopped(spec) ? "completed" : "accepted";
     return running === 0 && desired > 0 ? "completed" : "running";
   };
 }

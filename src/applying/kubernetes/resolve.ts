@@ -137,7 +137,6 @@ function emptyFleetContext(objects: readonly KubernetesObject[]): ChangeContext 
   return {
     isOperator: true,
     isFleetBehind: false,
-    namespacesWithQuota: new Set(),
     nowMs: 0,
     newUid: () => crypto.randomUUID(),
     takenPorts: new Set(),

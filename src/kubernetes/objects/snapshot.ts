@@ -148,8 +148,6 @@ export interface ChangeContext {
   readonly isOperator: boolean;
   /** Whether a machine still runs 0.3.0. */
   readonly isFleetBehind: boolean;
-  /** Read only if a CronJob is being written. */
-  readonly namespacesWithQuota?: ReadonlySet<string> | undefined;
   readonly nowMs: number;
   readonly newUid: () => string;
   /** The published ports, such as `80/tcp`. `planChanges` adds the ports that it assigns. */
@@ -165,10 +163,8 @@ export async function readChangeContext(
   const all = objects.some(isPublishedService) ? await client.deployments(undefined) : [];
   const ports = all.filter(isKnown).flatMap(({ spec }) => claimedPlaces(portsOf(spec.template)));
   const [{ role }, nodes] = await Promise.all([client.self(), client.nodes({})]);
-  const namespaces = objects.some(({ kind }) => kind === "CronJob") ? await client.namespaces() : undefined;
   return {
     isOperator: role === "operator",
-    namespacesWithQuota: namespaces && new Set(namespaces.flatMap(({ name, quota }) => (quota ? name : []))),
     isFleetBehind: nodes.some(
       ({ status, protocol = oldestProtocol }) => status !== "left" && isBehind(protocol, podLifecycleSince),
     ),

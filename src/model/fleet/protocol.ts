@@ -21,7 +21,6 @@ import {
 } from "../deployment/spec.ts";
 import { runtimeOf } from "../runtimes/runtime-table.ts";
 import { heldVolumesOf } from "../storage/guest.ts";
-import { jobSince, type JobSpec } from "../jobs/job.ts";
 
 /**
  * The oldest protocol version that can share a fleet with this release. Every node in the fleet supports this
@@ -107,11 +106,7 @@ export function protocolOfTemplate(template: ReplicaTemplate): number {
  * guarantee, job and sleep settings.
  */
 export function protocolOfReplica({ template, guarantee, job, sleep }: DeploymentSpec): number {
-  return Math.max(protocolOfTemplate(template), newestIn({ guarantee, job, sleep }, deploymentSince), protocolOfJob(job));
-}
-
-export function protocolOfJob(job: JobSpec | undefined): number {
-  return newestIn(job ?? {}, jobSince);
+  return Math.max(protocolOfTemplate(template), newestIn({ guarantee, job, sleep }, deploymentSince));
 }
 
 function protocolOfContainer(container: ContainerTemplate): number {
@@ -129,7 +124,7 @@ function protocolOfContainer(container: ContainerTemplate): number {
 /** Returns the protocol version that a node must support to lead a deployment with this spec. */
 export function protocolOfSpec(spec: DeploymentSpec): number {
   const held = heldVolumesOf(spec.template).length > 0 ? deploymentSince.holder : oldestProtocol;
-  return Math.max(protocolOfTemplate(spec.template), newestIn(spec, deploymentSince), protocolOfJob(spec.job), held);
+  return Math.max(protocolOfTemplate(spec.template), newestIn(spec, deploymentSince), held);
 }
 
 /** Returns the problem that names the machines whose older release blocks a feature. */

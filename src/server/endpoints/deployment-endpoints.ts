@@ -15,7 +15,6 @@ import {
   listQuery,
   nodeQuery,
   recoverySchema,
-  endRunQuery,
   restartQuery,
   rolloutSchema,
   scaleSchema,
@@ -264,14 +263,14 @@ export const deploymentEndpoints = [
     path: "/v1/deployments/:namespace/:name/runs/end",
     needs: "change",
     summary: "Stop the active run of a job",
-    takes: query(endRunQuery),
+    takes: noInput,
     headers: [idempotent],
     response: json("write"),
-    handle: async ({ api, caller, key, given: { expire, ...run }, headers, isGivenUp }) =>
+    handle: async ({ api, caller, key, headers, isGivenUp }) =>
       valueOf(
         await api.deployments.steerRun(
           key,
-          { kind: "end-run", ...run, ...(expire && { expires: true }) },
+          { kind: "end-run" },
           writeOptions({ caller, headers, isGivenUp }),
         ),
       ),

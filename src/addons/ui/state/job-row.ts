@@ -36,9 +36,8 @@ export function jobRow(job: JobView, nowMs: number): JobRow {
   };
 }
 
-function stateOf({ isStopped, isPaused, working, schedule, nextDueMs, last }: JobView): string {
+function stateOf({ isStopped, working, schedule, nextDueMs, last }: JobView): string {
   if (isStopped === true) return "is stopped";
-  if (isPaused && (working === undefined || schedule === undefined)) return "is paused";
   if (working !== undefined) return `is running (run ${working.number})`;
   if ((schedule ?? nextDueMs) !== undefined) return "runs on a schedule";
   if (last === undefined) return "has not run yet";

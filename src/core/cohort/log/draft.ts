@@ -208,7 +208,7 @@ export function slotsWithout(draft: Draft, counts: (promise: PromiseRecord) => b
   const slots = new Set<number>();
   for (const promise of draft.promises.values())
     if (isWantedSlot(draft, promise.replica) && counts(promise)) slots.add(promise.replica);
-  const wanted = (draft.job?.work && activeTasks(draft.job).length) ?? draft.spec.replicas + draft.replacements.size;
+  const wanted = draft.job?.work?.tasks.length ?? draft.spec.replicas + draft.replacements.size;
   return wanted - slots.size;
 }
 
@@ -243,7 +243,7 @@ function dropOldest(map: Map<string, unknown>, count: number): void {
 
 function neededTemplates(draft: Draft): CohortState["templates"] {
   const templates = new Map([[draft.templateHash, withoutDocument(draft.spec.template)]]);
-  for (const { templateHash: ofRun } of activeRuns(draft.job))
+  const ofRun = draft.job?.work?.templateHash ?? draft.templateHash;
   if (!templates.has(ofRun)) templates.set(ofRun, draft.base.templates.get(ofRun) ?? draft.spec.template);
   const former = new Map(draft.rollout?.former.map((one) => [one.templateHash, one.template]));
   for (const promise of draft.promises.values()) {

@@ -45,10 +45,9 @@ export async function runsOf(
   if (job === undefined) return refused(await noLeader(ports, record));
   const nodes = job.runs.flatMap((run) => run.nodes);
   const view = await locatedView(ports, [...new Set(nodes)]);
-  const { plan: _plan, ...unplanned } = job;
   return ok(
     runsView(
-      known.spec.job?.paused === true ? unplanned : job,
+      job,
       (node) => nodeNameOf(view, node),
       (sealed) => seal.open(sealed),
     ),
