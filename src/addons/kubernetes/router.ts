@@ -117,6 +117,6 @@ async function read({ caller, reader, store }: Session, target: Target, request:
   const { diagnostics } = translate({ objects: stored ? [stored.object] : [] });
   return withWarnings(
     response,
-    diagnostics.filter(({ severity }) => severity === "warning"),
+    diagnostics.filter(({ severity, isHarmful }) => severity === "warning" || isHarmful),
   );
 }

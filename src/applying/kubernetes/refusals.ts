@@ -2,11 +2,14 @@
 import type { CauseCode } from "../../model/causes/table.ts";
 import { findCause } from "../../model/causes/parse.ts";
 import type { FileObject } from "../../kubernetes/files/file-object.ts";
-import { keyOf, type Diagnostic, type KubernetesObject } from "../../kubernetes/object.ts";
+import { keyOf, type Diagnostic, type KubernetesObject, type ObjectKey } from "../../kubernetes/object.ts";
 import type { CheckedChange } from "../../kubernetes/objects/dry-run.ts";
 import { podSpecPath } from "../../kubernetes/objects/records.ts";
 import { valueAt } from "../../kubernetes/schema/json.ts";
-import { hasCode } from "../../model/problems/problem.ts";
+import { hasCode, type Problem } from "../../model/problems/problem.ts";
+import type { PlannedChanges } from "../../kubernetes/objects/changes.ts";
+import type { NamespaceSnapshot } from "../../kubernetes/objects/snapshot.ts";
+import { editorProblem } from "../../kubernetes/objects/operator-workloads.ts";
 
 /** Causes in the agent's message, and the pod fields that they refer to. */
 const causes: readonly (readonly [readonly CauseCode[], readonly string[]])[] = [
@@ -46,4 +49,20 @@ function pathOf(object: KubernetesObject | undefined, message: string): readonly
     object && findCause(message, ...codes) ? fields.map((field) => [...podSpecPath(object), field]) : [],
   );
   return paths.find((path) => valueAt(object, ...path) !== undefined) ?? ["metadata", "name"];
+}
+
+/** Returns the changed and the pruned objects that an editor may not touch. */
+export function editorRefusals(
+  { documents, deployments }: PlannedChanges,
+  leaving: readonly ObjectKey[],
+  snapshot: NamespaceSnapshot,
+): readonly (readonly [ObjectKey, Problem])[] {
+  const changed = documents.filter(
+    ({ spec, before }) => !Bun.deepEquals(before, { ...spec, etag: before?.etag }),
+  );
+  const written = [...changed, ...deployments.filter(({ isWritten }) => isWritten)];
+  return [...written.map(({ key }) => key), ...leaving].flatMap((key) => {
+    const problem = editorProblem(key, snapshot);
+    return problem === undefined ? [] : [[key, problem]];
+  });
 }

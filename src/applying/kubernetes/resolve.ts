@@ -35,7 +35,7 @@ import type { ResolveOptions } from "../resolved.ts";
 import { planNamespace } from "./merge.ts";
 import { messagesOf, storageKeyOf } from "./messages.ts";
 import { objectDifferences } from "./object-differences.ts";
-import { refusalDiagnostics } from "./refusals.ts";
+import { refusalDiagnostics, editorRefusals } from "./refusals.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 
 type Report = (severity: Diagnostic["severity"], object: ObjectKey, message: string) => void;
@@ -100,6 +100,10 @@ export async function withObjects(
     for (const change of planned.documents) {
       declarations.push({ kind: "document", spec: change.spec });
       documents.set(deploymentName(change.spec), resolvedDocument(change, snapshot));
+    }
+    for (const [key, problem] of context.isOperator ? [] : editorRefusals(planned, leaving, snapshot)) {
+      report("error", key, problem.message);
+      refusal ??= problem;
     }
     const released = [...snapshot.deployments.values()]
       .map(({ spec }) => spec)

@@ -4,12 +4,13 @@ import type { FileMessage, FileObject } from "../../kubernetes/files/file-object
 import { formatKey, keyOf, type Diagnostic, type ObjectKey } from "../../kubernetes/object.ts";
 import { removalNotes } from "../../kubernetes/objects/changes.ts";
 import { documentKeyOf, objectInDeployment } from "../../kubernetes/objects/records.ts";
-import { findDeployment } from "../../kubernetes/objects/snapshot.ts";
+import { findDeployment, readChangeContext, readNamespace } from "../../kubernetes/objects/snapshot.ts";
 import { isWorkload } from "../../kubernetes/resources.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DocumentView } from "../../model/storage/document.ts";
 import { namespaceOfObject, type Key } from "../declared.ts";
 import { messagesOf, storageKeyOf } from "./messages.ts";
+import { checkRemoval } from "../../kubernetes/objects/dry-run.ts";
 
 export interface Stored {
   readonly deployments: readonly Key[];
@@ -28,7 +29,8 @@ export async function findStored(
   const diagnostics: Diagnostic[] = [];
   const note = (object: ObjectKey, text: string): void =>
     void diagnostics.push({ severity: "note", object, path: [], message: `${formatKey(object)} ${text}` });
-  const isOperator = (await client.self()).role === "operator";
+  const context = await readChangeContext(client, []);
+  const { isOperator } = context;
   const keys: ObjectKey[] = [];
   for (const { object } of objects)
     if (isOperator || namespaceOfObject(object) !== undefined) keys.push(keyOf(object));
@@ -55,5 +57,12 @@ export async function findStored(
       }
     }
   }
+  const stored = new Set([...deployments, ...documents].map(deploymentName));
+  const found = keys.filter((key) => stored.has(deploymentName(storageKeyOf(key))));
+  for (const [namespace, own] of Map.groupBy(isOperator ? [] : found, (key) => documentKeyOf(key).namespace))
+    await checkRemoval(client, own, {
+      snapshot: await readNamespace(client, namespace, { skipsHelmReleases: true }),
+      context,
+    });
   return { deployments, documents, messages: messagesOf(diagnostics, objects) };
 }

@@ -23,6 +23,7 @@ import { sleep } from "../../client/sleep.ts";
 import { hostItemsOf, withHosts } from "../../model/ingress/claims.ts";
 import { propagationMs, untilServing, type HostMove } from "../deployments/host-moves.ts";
 import { hostMovesOfUndo } from "./undo-hosts.ts";
+import { sourceProblem } from "../../model/permissions/source-documents.ts";
 
 const servingWaitMs = 60_000;
 
@@ -54,10 +55,11 @@ export async function undoRelease(
   key: ApplicationKey,
   options: UndoOptions = {},
 ): Promise<Undone> {
-  const { caller } = await requireEditor(client, key);
+  const { caller, role } = await requireEditor(client, key);
   const { namespace } = key;
   const prepared = await prepareUndo(client, key, options);
   const { plan, undone, objects, deployments } = prepared;
+  if (role !== "operator") await checkObjects(client, prepared);
   const moves = hostMovesOfUndo(prepared);
   const { early, late } = stepsOf(prepared, moves);
   // An editor can write anything into the history, so the agent must check such steps as it would an editor's.
@@ -111,6 +113,20 @@ async function requireEditor(client: MusterClient, { namespace }: ApplicationKey
   if (isAllowed({ ...self, name: self.caller }, "change", namespace)) return self;
   const message = `an undo requires the editor role in the namespace ${namespace}`;
   throw new ProblemError({ code: "forbidden", message, next: "ask an editor or an operator" });
+}
+
+/** Throws before the first write if the agent would refuse an editor one of the objects. */
+async function checkObjects(client: MusterClient, { plan: { namespace }, objects }: Prepared): Promise<void> {
+  const changed = objects.filter(({ decision }) => decision.text !== undefined);
+  const deployments = changed.length === 0 ? [] : await client.deployments(namespace);
+  for (const { name, current } of changed) {
+    const problem = sourceProblem(
+      deployments,
+      { namespace, name },
+      current !== undefined && !current.byEditor,
+    );
+    if (problem !== undefined) throw new ProblemError(problem);
+  }
 }
 
 async function record(

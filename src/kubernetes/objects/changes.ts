@@ -16,6 +16,7 @@ import { canonicalJson, documentKeyOf, formatRecord, specOf } from "./records.ts
 import type { ChangeContext, NamespaceSnapshot } from "./snapshot.ts";
 import type { ObjectRecord } from "./stored-object.ts";
 import { compatibilityOf } from "./compatibility.ts";
+import { isLeftAlone, sourceFields } from "./operator-workloads.ts";
 
 export interface Put extends ObjectRecord {
   /** Defaults to the object's current application. */
@@ -73,16 +74,17 @@ export function planChanges(
     ...context.clusterObjects.filter((object) => !records.has(idOf(keyOf(object)))),
   ];
   const compatibility = compatibilityOf(snapshot, objects, context);
-  const translation = translate({
-    objects,
-    compatibility,
-    ...(put.length + remove.length === 0 ? {} : { changed }),
-  });
+  const input = { objects, compatibility, ...(put.length + remove.length === 0 ? {} : { changed }) };
+  const translation = translate(input);
   const deployments = translation.workloads.flatMap((workload) => {
-    const record = records.get(idOf(workload.key));
-    if (record === undefined) return [];
+    const sent = records.get(idOf(workload.key));
+    if (sent === undefined) return [];
+    const record = { ...sent, ...sourceFields(workload, { record: sent, snapshot, input, context }) };
+    const surroundings = { record, snapshot, input, context };
     const change = deploymentChangeOf(workload, record, snapshot, written.has(idOf(workload.key)));
-    const errors = escalationErrors(change, workload, { record, snapshot, objects, context, compatibility });
+    if (isLeftAlone(change, workload, surroundings))
+      return [{ ...change, spec: (change.before ?? change).spec }];
+    const errors = escalationErrors(change, workload, surroundings);
     diagnostics.push(...errors, ...takeoverNotes(change), ...missingNotes(change));
     return errors.length === 0 ? [change] : [];
   });

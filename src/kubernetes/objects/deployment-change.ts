@@ -29,7 +29,7 @@ export interface DeploymentChange {
 
 export function deploymentChangeOf(
   workload: TranslatedWorkload,
-  { object, managers, application }: Omit<StoredObject, "revision">,
+  { object, managers, application, sources, ownDigest }: Omit<StoredObject, "revision">,
   snapshot: NamespaceSnapshot,
   isWritten: boolean,
 ): DeploymentChange {
@@ -44,6 +44,8 @@ export function deploymentChangeOf(
   const latest = workload.hasLegacyPods ? undefined : translationVersion;
   const text = formatRecord({
     object,
+    sources,
+    ownDigest,
     ...omitUndefined({ managers, translation: keepsTemplate ? current?.translation : latest }),
     ...(missing.length > 0 ? { missing } : {}),
     ...(isHeld ? { isHeld } : {}),

@@ -9,6 +9,8 @@ import { planChanges } from "./changes.ts";
 import type { DeploymentChange } from "./deployment-change.ts";
 import { checkDeployment } from "./reconcile.ts";
 import type { ChangeContext, NamespaceSnapshot } from "./snapshot.ts";
+import { editorProblem, isOperatorOnly } from "./operator-workloads.ts";
+import type { ObjectKey } from "../object.ts";
 
 export interface CheckedChange extends DeploymentChange {
   readonly refusal?: ProblemError;
@@ -68,4 +70,21 @@ function withoutPorts(spec: DeploymentSpec, places: readonly HostPort[]): Deploy
     ports: container.ports.filter((port) => isOutside(port, places)),
   }));
   return { ...spec, template: { ...spec.template, containers } };
+}
+
+/** Throws if the caller may not delete an object, or change a workload that depends on it. */
+export async function checkRemoval(
+  client: MusterClient,
+  remove: readonly ObjectKey[],
+  surroundings: Surroundings,
+): Promise<void> {
+  const { snapshot, context } = surroundings;
+  if (context.isOperator || remove.length === 0) return;
+  for (const problem of remove.flatMap((key) => editorProblem(key, snapshot) ?? []))
+    throw new ProblemError(problem);
+  // An operator-only deployment keeps its spec when an editor deletes another workload.
+  const { deployments } = planChanges(snapshot, { put: [], remove }, context);
+  const editable = deployments.filter((change) => !isOperatorOnly(change));
+  for (const { refusal } of await dryRunChanges(client, editable, surroundings))
+    if (hasCode(refusal, "forbidden")) throw refusal;
 }

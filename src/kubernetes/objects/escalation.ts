@@ -5,28 +5,25 @@
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { wildcardsOf } from "../../model/ingress/claims.ts";
 import { declarationProblem, specProblem } from "../../model/permissions/confinement.ts";
-import { formatKey, keyOf, type Diagnostic, type KubernetesObject } from "../object.ts";
+import { formatKey, type Diagnostic, type KubernetesObject } from "../object.ts";
 import { translate } from "../translate/translate.ts";
-import type { TranslatedWorkload, Compatibility } from "../translate/translation.ts";
+import type { TranslatedWorkload } from "../translate/translation.ts";
 import type { DeploymentChange } from "./deployment-change.ts";
-import { documentKeyOf, podSpecPath } from "./records.ts";
-import type { ChangeContext, NamespaceSnapshot } from "./snapshot.ts";
+import { podSpecPath } from "./records.ts";
+import type { NamespaceSnapshot } from "./snapshot.ts";
 import { isSealed } from "../../model/container/secret-file.ts";
 import { readLastApplied } from "../patch/last-applied.ts";
 import { withDefaults } from "../schema/defaults.ts";
 import { valueAt } from "../schema/json.ts";
 import { validateObject } from "../schema/validate.ts";
 import type { ObjectRecord } from "./stored-object.ts";
-
-interface Surroundings {
-  /** The workload after the change. */
-  readonly record: ObjectRecord;
-  readonly snapshot: NamespaceSnapshot;
-  /** All objects after the change. */
-  readonly objects: readonly KubernetesObject[];
-  readonly context: ChangeContext;
-  readonly compatibility: Compatibility;
-}
+import {
+  editorsObjectsError,
+  isChangedByEditor,
+  labelsError,
+  trustedSpec,
+  type Surroundings,
+} from "./operator-workloads.ts";
 
 export function escalationErrors(
   change: DeploymentChange,
@@ -39,7 +36,8 @@ export function escalationErrors(
     (surroundings.context.isOperator
       ? (workloadError(change, workload, surroundings.snapshot) ??
         mergeError(change, workload, surroundings.record) ??
-        documentError(change, workload, surroundings))
+        documentError(change, workload, surroundings) ??
+        labelsError(change, surroundings))
       : undefined);
   return message === undefined ? [] : [{ severity: "error", object: change.key, path: [], message }];
 }
@@ -102,21 +100,13 @@ function workloadError(
 function documentError(
   { key, before }: DeploymentChange,
   { spec }: TranslatedWorkload,
-  { snapshot, objects, compatibility }: Surroundings,
+  surroundings: Surroundings,
 ): string | undefined {
   if (!needsOperator(spec, before?.spec)) return undefined;
-  const trusted = objects.filter(
-    (object) => snapshot.documents.get(documentKeyOf(keyOf(object)).name)?.byEditor !== true,
-  );
-  if (trusted.length === objects.length) return undefined;
-  const changed = trusted.filter(({ kind, metadata }) => kind === key.kind && metadata.name === key.name);
-  const own = translate({ objects: trusted, changed, compatibility }).workloads.find(
-    (one) => one.key.name === key.name,
-  )?.spec;
+  const trusted = trustedSpec(spec, surroundings);
   const isSafe =
     specProblem(spec) === undefined
-      ? !needsOperator(spec, own)
-      : Bun.deepEquals([spec.template, spec.programs], [own?.template, own?.programs]);
-  if (isSafe) return undefined;
-  return `${formatKey(key)} needs an operator, but depends on an object that an editor wrote; delete that object and apply it again (muster document ls --json marks it with byEditor)`;
+      ? !needsOperator(spec, trusted)
+      : !isChangedByEditor(spec, before?.spec, trusted);
+  return isSafe ? undefined : editorsObjectsError(key, surroundings);
 }

@@ -2,7 +2,7 @@
 import type { MusterClient } from "../../client/muster-client.ts";
 import { defined } from "../../model/assert.ts";
 import { unknownProblem } from "../../model/deployment/listed-deployment.ts";
-import { hasCode, ProblemError } from "../../model/problems/problem.ts";
+import { hasCode, ProblemError, ignoreRefusal } from "../../model/problems/problem.ts";
 import { keyOf, type Diagnostic, type ObjectKey } from "../object.ts";
 import { isWorkload } from "../resources.ts";
 import { planChanges, type DocumentChange, type PlannedChanges } from "./changes.ts";
@@ -26,7 +26,8 @@ import {
   type WriteOptions,
 } from "./stored-object.ts";
 import { demandOf } from "../../model/quota/quota.ts";
-import { dryRunChanges } from "./dry-run.ts";
+import { dryRunChanges, checkRemoval } from "./dry-run.ts";
+import { isOperatorOnly } from "./operator-workloads.ts";
 
 /** A write is retried for this long, which outlasts a recovery after quorum loss with default settings. */
 const retryMsMax = 20_000;
@@ -74,6 +75,7 @@ class FleetObjectStore implements ObjectStore {
         if (document !== undefined) await this.#put(document, snapshot);
         if (workload !== undefined) await writeDeployment(this.#client, workload);
         if (workload !== undefined) snapshot.isOutdated = true;
+        if (context.isOperator) await this.#updateOperatorOnly(planned, snapshot);
       }
       const stored = document
         ? objectInDocument(document.spec)
@@ -93,15 +95,12 @@ class FleetObjectStore implements ObjectStore {
       const remove = isNamespace ? contentsOf(snapshot) : [key];
       const context = await readChangeContext(this.#client, []);
       const planned = planChanges(snapshot, { put: [], remove }, context);
-      // An object can always be deleted, unless that would change a workload that the caller may not change.
-      const owned = remove.filter(isWorkload).flatMap(({ name }) => snapshot.deployments.get(name) ?? []);
-      for (const { refusal } of await dryRunChanges(this.#client, planned.deployments, { snapshot, context }))
-        throwIfForbidden(refusal);
-      for (const { spec } of owned) await this.#client.sealed(spec).catch(throwIfForbidden);
+      await checkRemoval(this.#client, remove, { snapshot, context });
       if (options.dryRun !== true) {
         if (!isHelmRelease(key)) queue.markDirty();
         if (isNamespace) queue.snapshot = undefined;
         for (const one of remove) await this.#remove(one, snapshot);
+        if (context.isOperator) await this.#updateOperatorOnly(planned, snapshot);
       }
       const warnings = planned.diagnostics.filter(({ severity }) => severity !== "note");
       return {
@@ -196,6 +195,21 @@ class FleetObjectStore implements ObjectStore {
     if (declared.length > 0) await this.#client.planQuota(snapshot.namespace, { declared, deleted: [] });
   }
 
+  /** The later reconciliation cannot tell that an operator has changed which workloads these deployments admit. */
+  async #updateOperatorOnly({ deployments }: PlannedChanges, snapshot: NamespaceSnapshot): Promise<void> {
+    for (const change of deployments.filter((one) => isOperatorOnly(one) && !one.isWritten)) {
+      // A new template waits for the reconciliation, so that a Helm upgrade causes one update.
+      const [before, after] = [change.before ?? change, change].map(({ spec }) => ({
+        ...spec,
+        template: undefined,
+      }));
+      if (Bun.deepEquals(before, after)) continue;
+      snapshot.isOutdated = true;
+      // The object is stored, so its write must not be repeated. The reconciliation reports a lasting error.
+      await writeDeployment(this.#client, change).catch(ignoreRefusal);
+    }
+  }
+
   async #put({ spec, before }: DocumentChange, snapshot: NamespaceSnapshot): Promise<void> {
     if (before?.content === spec.content) return;
     const { etag } = await this.#client.documents.put(
@@ -228,10 +242,6 @@ class FleetObjectStore implements ObjectStore {
       if (found?.status !== "deleting") return;
     }
   }
-}
-
-function throwIfForbidden(error: unknown): void {
-  if (hasCode(error, "forbidden")) throw error;
 }
 
 /** Returns the object of a namespace that exists only through its contents. */

@@ -33,7 +33,7 @@ export async function reconcile(client: MusterClient, namespace: string): Promis
         if (await writeDeployment(client, change)) isSettled = false;
       } catch (error) {
         if (isConcurrentWrite(error)) isSettled = false;
-        else if (!hasCode(error, "forbidden") || differsVisibly(change)) failures.push(error);
+        else failures.push(error);
       }
     }
     if (isSettled && failures.length > 0) throw failures[0];
@@ -41,17 +41,6 @@ export async function reconcile(client: MusterClient, namespace: string): Promis
   }
   const message = `other writers keep changing the namespace ${namespace}`;
   throw new ProblemError({ code: "changed", message, next: "apply again when they have finished" });
-}
-
-/** Compares without secret contents, which an editor cannot have sealed for an operator's workload. */
-function differsVisibly({ spec, before }: DeploymentChange): boolean {
-  const masked = ({ template, ...rest }: DeploymentSpec): DeploymentSpec => {
-    const ownConfigs = (template.ownConfigs ?? []).map((one) =>
-      one.secret ? { name: one.name, content: "" } : one,
-    );
-    return { ...rest, template: { ...template, ownConfigs } };
-  };
-  return !isSameSpec(masked(spec), before && masked(before.spec));
 }
 
 function isSameSpec(spec: DeploymentSpec, before: DeploymentSpec | undefined): boolean {

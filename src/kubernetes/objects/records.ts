@@ -50,8 +50,10 @@ export function formatRecord({
   isHeld,
   isPaused,
   translation,
+  sources,
+  ownDigest,
 }: ObjectRecord): string {
-  return canonicalJson({ object, managers, missing, isHeld, isPaused, translation });
+  return canonicalJson({ object, managers, missing, isHeld, isPaused, translation, sources, ownDigest });
 }
 
 const recordSchema = v.pipe(
@@ -64,6 +66,8 @@ const recordSchema = v.pipe(
     isHeld: v.exactOptional(v.literal(true)),
     isPaused: v.exactOptional(v.literal(true)),
     translation: v.exactOptional(v.number()),
+    sources: v.exactOptional(v.array(v.string())),
+    ownDigest: v.exactOptional(v.string()),
   }),
 );
 

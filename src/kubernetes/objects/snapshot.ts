@@ -12,8 +12,10 @@ import { isWorkload } from "../resources.ts";
 import { objectInDeployment, objectInDocument, objectKeyOf, specOf } from "./records.ts";
 import type { StoredObject } from "./stored-object.ts";
 import { isBehind, oldestProtocol, podLifecycleSince } from "../../model/fleet/protocol.ts";
+import { addHiddenPorts } from "./hidden-ports.ts";
 
 const parallelReads = 8;
+export const helmReleasePrefix = "sh.helm.release.v1.";
 
 export class NamespaceSnapshot {
   readonly namespace: string;
@@ -79,7 +81,7 @@ function assign<Value>(map: Map<string, Value>, key: string, value: Value | unde
 
 /** Returns whether the object is one of Helm's release Secrets, which are large and affect no workload. */
 export function isHelmRelease({ kind, name }: ObjectKey): boolean {
-  return kind === "Secret" && name.startsWith("sh.helm.release.v1.");
+  return kind === "Secret" && name.startsWith(helmReleasePrefix);
 }
 
 interface ReadOptions {
@@ -163,6 +165,10 @@ export async function readChangeContext(
   const all = objects.some(isPublishedService) ? await client.deployments(undefined) : [];
   const ports = all.filter(isKnown).flatMap(({ spec }) => claimedPlaces(portsOf(spec.template)));
   const [{ role }, nodes] = await Promise.all([client.self(), client.nodes({})]);
+  const takenPorts = new Set(ports.map(({ port, protocol }) => `${port}/${protocol}`));
+  if (role !== "operator")
+    for (const service of objects.filter(isPublishedService))
+      await addHiddenPorts(client, service, takenPorts);
   return {
     isOperator: role === "operator",
     isFleetBehind: nodes.some(
@@ -170,7 +176,7 @@ export async function readChangeContext(
     ),
     nowMs: Date.now(),
     newUid: () => crypto.randomUUID(),
-    takenPorts: new Set(ports.map(({ port, protocol }) => `${port}/${protocol}`)),
+    takenPorts,
     clusterObjects: objects.filter((object) => keyOf(object).namespace === undefined),
   };
 }

@@ -15,6 +15,10 @@ export interface ObjectRecord {
   readonly isPaused?: true;
   /** The version of the translation that produced the template. Absent for that of 0.3.0. */
   readonly translation?: number;
+  /** For an operator-only workload: the documents that it uses, which the agent protects from editors. */
+  readonly sources?: readonly string[] | undefined;
+  /** For an operator-only workload: a digest of the spec that it would have without the other workloads. */
+  readonly ownDigest?: string | undefined;
 }
 
 export interface StoredObject extends ObjectRecord {

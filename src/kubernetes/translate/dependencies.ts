@@ -1,6 +1,6 @@
 /** Finds the workloads whose specs depend on an object. */
 import type { NetworkPolicy } from "kubernetes-types/networking/v1";
-import type { KubernetesObject } from "../object.ts";
+import type { KubernetesObject, ObjectKey } from "../object.ts";
 import { isWorkload } from "../resources.ts";
 import { selectedByAutoscaler } from "./autoscalers.ts";
 import type { Field } from "./field.ts";
@@ -49,4 +49,18 @@ export function affectedBy(objects: readonly KubernetesObject[], index: ObjectIn
       podTermsOf(workload).some(({ selector }) => selectsChanged(selector)),
     ),
   ]);
+}
+
+/** Returns the objects, other than workloads, on which a workload's spec depends. */
+export function sourcesOf({ name }: ObjectKey, objects: readonly KubernetesObject[]): readonly ObjectKey[] {
+  const index = new ObjectIndex(
+    objects.filter((one) => !isWorkload(one) || one.metadata.name === name),
+    [],
+  );
+  const sources = index.roots.filter(
+    (root) => !isWorkload(root.object) && dependentsOf(root, index).length > 0,
+  );
+  // A policy may select its own namespace by a label.
+  const hasPolicy = sources.some(({ object }) => object.kind === "NetworkPolicy");
+  return [...sources, ...(hasPolicy ? index.ofKind("Namespace") : [])].map(({ object }) => object);
 }

@@ -41,6 +41,8 @@ import { storesFor } from "./stores.ts";
 import { refuseNewWildcards } from "./wildcards.ts";
 import { isBounding } from "../../model/quota/quota.ts";
 import { withoutEarlierStates } from "../../model/deployment/release.ts";
+import { sourceProblem } from "../../model/permissions/source-documents.ts";
+import type { DocumentKey } from "../../model/storage/document.ts";
 
 const confined: Confinement = { isConfined: true };
 
@@ -89,7 +91,7 @@ export function apiFor(api: NodeApi, caller: Caller): NodeApi {
     moves: movesFor(api.moves, deployments, caller),
     snapshots: snapshotsFor(api.snapshots, caller, refuse),
     stores: storesFor(api, caller),
-    documents: documentsFor(api.documents, caller),
+    documents: documentsFor(api, caller),
     watch: watchFor(api.watch, caller),
   };
 }
@@ -321,7 +323,21 @@ function networkFor(api: NodeApi["network"], caller: Caller): NodeApi["network"]
   };
 }
 
-function documentsFor(api: NodeApi["documents"], caller: Caller): NodeApi["documents"] {
+function documentsFor({ documents: api, deployments }: NodeApi, caller: Caller): NodeApi["documents"] {
+  const unlessSource = async <T>(
+    key: DocumentKey,
+    write: () => Promise<Outcome<T, Problem>>,
+  ): Promise<Outcome<T, Problem>> => {
+    const listed = await deployments.list(key.namespace, { complete: true });
+    if (sourceProblem(listed, key, true) === undefined) return write();
+    const found = await api.get(key);
+    const problem = sourceProblem(
+      listed,
+      key,
+      found.ok ? found.value.byEditor !== true : found.error.code !== "not-found",
+    );
+    return problem === undefined ? write() : refused(problem);
+  };
   return {
     async list(namespace) {
       requirePermission(caller, "look", namespace);
@@ -335,8 +351,8 @@ function documentsFor(api: NodeApi["documents"], caller: Caller): NodeApi["docum
       if (found.value.secret === true) requirePermission(caller, "reveal", key.namespace);
       return ok({ ...found.value, content: withoutEarlierStates(found.value.content) });
     },
-    put: (spec, options) => api.put({ ...spec, byEditor: true }, options),
-    delete: (key, options) => api.delete(key, options),
+    put: (spec, options) => unlessSource(spec, () => api.put({ ...spec, byEditor: true }, options)),
+    delete: (key, options) => unlessSource(key, () => api.delete(key, options)),
     saved: operatorsOnly(caller),
     ofVersions: (key) => api.ofVersions(key),
   };

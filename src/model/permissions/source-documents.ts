@@ -1,0 +1,54 @@
+/**
+ * Protects the documents from which a tool derives an operator-only deployment. The tool lists their names as
+ * `sources` in the JSON of `template.document`, which agents of every release store. A final `*` matches any rest.
+ */
+import { isKnown, unknownProblem, type ListedDeployment } from "../deployment/listed-deployment.ts";
+import { isReleaseHistory } from "../deployment/release.ts";
+import { deploymentName } from "../deployment/spec.ts";
+import { isMap } from "../is-map.ts";
+import type { Problem } from "../problems/problem.ts";
+import type { DocumentKey } from "../storage/document.ts";
+import { viewProblem } from "./confinement.ts";
+
+/**
+ * Returns an error if only an operator may write or delete the document. If a deployment's sources are not
+ * known, every document that an operator wrote counts as one.
+ */
+export function sourceProblem(
+  deployments: Iterable<ListedDeployment>,
+  document: DocumentKey,
+  isByOperator: boolean,
+): Problem | undefined {
+  if (isReleaseHistory(document)) return undefined;
+  const { name } = document;
+  for (const view of deployments) {
+    if (view.status !== "active") continue;
+    if (!isKnown(view)) {
+      if (isByOperator) return unknownProblem(view, `it is not known whether ${name} requires an operator`);
+      continue;
+    }
+    const sources = viewProblem(view) === undefined ? [] : sourcesIn(view.spec.template.document);
+    const owner = `${deploymentName(view)}, which only an operator may change`;
+    if (sources === undefined && isByOperator)
+      return {
+        code: "forbidden",
+        message: `${name} may configure ${owner}`,
+        next: `ask an operator to apply ${view.name} again, which records the objects that it uses`,
+      };
+    if (sources?.some((one) => (one.endsWith("*") ? name.startsWith(one.slice(0, -1)) : one === name)))
+      return { code: "forbidden", message: `${name} configures ${owner}`, next: "ask an operator" };
+  }
+  return undefined;
+}
+
+/** Returns undefined for a record of 0.3.0, which has an `object` but lists no sources. */
+function sourcesIn(document = "{}"): readonly string[] | undefined {
+  try {
+    const record: unknown = JSON.parse(document);
+    if (!isMap(record)) return [];
+    if (Array.isArray(record["sources"])) return record["sources"].map(String);
+    return "object" in record ? undefined : [];
+  } catch {
+    return [];
+  }
+}
