@@ -148,8 +148,16 @@ function addContainer(
   add(fields, path, rest);
   for (const mount of container.mounts) add(fields, [...path, "mounts", mount.target], formatMount(mount));
   for (const mount of container.mounts) {
-    const { bare, memory, size } = writtenMount(mount);
-    add(fields, [...path, "mounts", mount.target], { bare, memory, size });
+    const { bare, memory, size, group, groupChange, create, bind, subpath } = writtenMount(mount);
+    add(fields, [...path, "mounts", mount.target], {
+      bare,
+      memory,
+      size,
+      group,
+      groupChange,
+      create,
+      subpath: bind && subpath,
+    });
     if (mount.kind !== "volume") continue;
     add(fields, [...path, "mounts", mount.target, "from"], isHeld(mount) ? undefined : mount.from);
     if (mount.csi !== undefined)

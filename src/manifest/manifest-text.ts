@@ -177,13 +177,15 @@ function shortMount(mount: Mount): Written {
       ? (mount.csi ??
           mount.cache ??
           mount.bare ??
+          mount.group ??
           mount.perReplica ??
           mount.shared ??
           mount.subpath ??
           mount.from ??
           mount.snapshot ??
           mount.remote) !== undefined
-      : mount.kind === "bind" && mount.propagation !== undefined;
+      : mount.kind === "bind" &&
+        (mount.propagation ?? mount.subpath ?? mount.create ?? mount.group) !== undefined;
   if (isLong || target.includes(":") || (mount.kind === "bind" && mount.source.includes(":")))
     return writtenMount(mount);
   if (mount.kind === "tmpfs")

@@ -158,7 +158,7 @@ const mount: fc.Arbitrary<Mount> = fc.oneof(
     .record({ kind: fc.constant("scratch" as const), target: path, readOnly: fc.boolean() })
     .chain((scratch) =>
       fc.constantFrom<Mount>(
-        { ...scratch, name: "disk", subpath: "a/b" },
+        { ...scratch, name: "disk", subpath: "a/b", group: 0, groupChange: "on-root-mismatch" },
         { ...scratch, name: "ram", memory: true, sizeBytes: 2 ** 26 },
       ),
     ),

@@ -38,6 +38,10 @@ export type ContainerMount =
       readonly isVolume?: true;
       /** Marks a volume that gets nothing from the image. A new file system is made writable for every user. */
       readonly isBare?: true;
+      /** Creates a missing source. */
+      readonly create?: "directory" | "file";
+      /** Gives all of `source` to a group. The instance's directory `markers` records the finished changes. */
+      readonly ownership?: { readonly group: number; readonly trustsRoot: boolean; readonly markers: string };
       /** Mounts with `nosuid` and `nodev`, because a less privileged user may have written the files. */
       readonly isUntrusted?: true;
       /**

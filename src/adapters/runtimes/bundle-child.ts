@@ -13,6 +13,7 @@ import { removeStaged, stagingDirectory } from "./oci/mounts/staging.ts";
 import { fillVolumes } from "./oci/volumes/populate.ts";
 import { stageShares, type Share } from "./vm/host/virtiofs.ts";
 import { hangingMountsOf } from "./monitored/bundle/hanging-mounts.ts";
+import { changeGroups, pendingGroupChanges } from "./oci/volumes/ownership.ts";
 
 /** Entry point. Returns the exit status. */
 export async function bundleMain([operation, directory = ""]: readonly string[]): Promise<number> {
@@ -21,11 +22,13 @@ export async function bundleMain([operation, directory = ""]: readonly string[])
     if (operation === "fill") {
       const assembly = await readRequest<BundleAssembly>();
       await fillVolumes({ ...assembly.spec, mounts: hangingMountsOf(assembly.spec) }, assembly.paths, mounts);
+      changeGroups(pendingGroupChanges(hangingMountsOf(assembly.spec)));
       await assembleBundle(assembly, mounts);
     } else if (operation === "share") {
       const request = await readRequest<MonitoredContainer & { readonly shares: readonly Share[] }>();
       await Bun.stdout.write(stageShares(request, request.shares, mounts));
-    } else if (operation === "unstage") removeStaged(mounts, stagingDirectory(directory));
+    } else if (operation === "group") changeGroups(await readRequest());
+    else if (operation === "unstage") removeStaged(mounts, stagingDirectory(directory));
     else throw new Error("internal-bundle is an internal command that only the agent may run");
     return 0;
   } catch (error) {

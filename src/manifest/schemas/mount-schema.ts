@@ -45,6 +45,19 @@ function parseSnapshotId(text: string): Outcome<string, string> {
       );
 }
 
+function parseGroupId(text: string): Outcome<number, string> {
+  return /^\d+$/.test(text) && Number(text) < 2 ** 31
+    ? ok(Number(text))
+    : refused("expected a numeric group ID below 2147483648");
+}
+
+function oneOf<const Word extends string>(...words: readonly Word[]) {
+  return parsedText(words.join(" or "), (text): Outcome<Word, string> => {
+    const word = words.find((one) => one === text);
+    return word === undefined ? refused(`expected ${words.join(" or ")}`) : ok(word);
+  });
+}
+
 const longMount = v.pipe(
   closedObject({
     target: field(parsedText("an absolute path", parsePath), {
@@ -73,7 +86,7 @@ const longMount = v.pipe(
       field(parsedText("a path inside the volume", parseSubpath), {
         type: "relative path",
         meaning:
-          "Directory or file within `volume` or `scratch` to mount. If it does not exist, it is created as a directory with the owner and mode of its parent. The path must not contain symbolic links.",
+          "Directory or file within `volume`, `scratch` or `bind` to mount. If it does not exist, it is created as a directory with the owner and mode of its parent. The path must not contain symbolic links.",
         example: "media/clips",
         absent: "the whole volume",
       }),
@@ -100,6 +113,31 @@ const longMount = v.pipe(
         type: "absolute path",
         meaning: "Host path to bind-mount. The replica is scheduled on a node where the path exists.",
         example: "/srv/www",
+      }),
+    ),
+    create: v.optional(
+      field(oneOf("directory", "file"), {
+        type: "directory or file",
+        meaning:
+          "Creates `bind` if it is missing, so the replica can run on any node. A file's directory must exist.",
+        example: "directory",
+      }),
+    ),
+    group: v.optional(
+      field(parsedText("a group ID", parseGroupId), {
+        type: "number",
+        meaning:
+          "Group that gets all files of a writable mount, with read and write access, when a replica starts (Kubernetes: fsGroup). Add the group to the container's `groups` too.",
+        example: "1001",
+      }),
+    ),
+    groupChange: v.optional(
+      field(oneOf("always", "on-root-mismatch"), {
+        type: "always or on-root-mismatch",
+        meaning:
+          "With `on-root-mismatch`, `group` changes no file if the top directory is already right, which saves time on a large volume.",
+        example: "on-root-mismatch",
+        absent: "always",
       }),
     ),
     tmpfs: v.optional(
@@ -210,9 +248,15 @@ const longMount = v.pipe(
       });
       return NEVER;
     }
-    const { csi } = dataset.value;
-    if (propagation !== undefined && bind === undefined)
-      addIssue({ message: "has propagation, which applies only to bind mounts" });
+    const { csi, create, group, groupChange } = dataset.value;
+    const ownership = omitUndefined({
+      group,
+      groupChange: groupChange === "always" ? undefined : groupChange,
+    });
+    if (group === undefined ? groupChange !== undefined : (tmpfs ?? snapshot) !== undefined)
+      addIssue({ message: "cannot change its group: set group, on a volume, scratch or bind mount" });
+    for (const name of bind === undefined ? Object.keys(omitUndefined({ propagation, create })) : [])
+      addIssue({ message: `has ${name}, which applies only to bind mounts` });
     if (scratch === undefined && (memory || size !== undefined))
       addIssue({ message: `has ${memory ? "memory" : "size"}, which applies only to scratch mounts` });
     const kinds = Object.entries({ cache, perReplica, shared }).flatMap(([kind, isSo]) => (isSo ? kind : []));
@@ -230,11 +274,12 @@ const longMount = v.pipe(
         ...(shared ? { shared } : {}),
         ...(bare ? { bare } : {}),
         ...omitUndefined({ from, remote, subpath }),
+        ...ownership,
       };
     }
     for (const name of Object.keys(
       omitUndefined({
-        subpath: scratch === undefined ? subpath : undefined,
+        subpath: (scratch ?? bind) === undefined ? subpath : undefined,
         from,
         csi,
         bare: bare || undefined,
@@ -250,6 +295,7 @@ const longMount = v.pipe(
         target,
         readOnly,
         ...omitUndefined({ subpath, memory: memory || undefined, sizeBytes: size }),
+        ...ownership,
       };
     if (bind !== undefined)
       return {
@@ -257,7 +303,8 @@ const longMount = v.pipe(
         source: bind,
         target,
         readOnly,
-        ...omitUndefined({ propagation }),
+        ...omitUndefined({ propagation, subpath, create }),
+        ...ownership,
       };
     if (readOnly) addIssue({ message: "is a tmpfs, which cannot be read-only: leave readOnly out" });
     return { kind: "tmpfs", target, sizeBytes: tmpfs ?? 0 };
@@ -405,17 +452,25 @@ export function writtenMount(mount: Mount): { readonly [key: string]: Written } 
   const { target } = mount;
   if (mount.kind === "tmpfs") return { target, tmpfs: exactBytes(mount.sizeBytes) };
   const readOnly = `${mount.readOnly}`;
+  const ownership = omitUndefined({ group: mount.group?.toString(), groupChange: mount.groupChange });
   if (mount.kind === "scratch") {
     const { name, subpath, memory, sizeBytes } = mount;
     const size = sizeBytes === undefined ? undefined : exactBytes(sizeBytes);
-    return { target, scratch: name, readOnly, ...omitUndefined({ subpath, memory: memory && "true", size }) };
+    return {
+      target,
+      scratch: name,
+      readOnly,
+      ...omitUndefined({ subpath, memory: memory && "true", size }),
+      ...ownership,
+    };
   }
   if (mount.kind === "bind")
     return {
       target,
       bind: mount.source,
       readOnly,
-      ...omitUndefined({ propagation: mount.propagation }),
+      ...omitUndefined({ propagation: mount.propagation, subpath: mount.subpath, create: mount.create }),
+      ...ownership,
     };
   if (mount.snapshot !== undefined) return { target, snapshot: mount.snapshot, readOnly };
   return {
@@ -429,5 +484,6 @@ export function writtenMount(mount: Mount): { readonly [key: string]: Written } 
     ...(mount.perReplica === true ? { perReplica: "true" } : {}),
     ...(mount.shared === true ? { shared: "true" } : {}),
     ...(mount.bare === true ? { bare: "true" } : {}),
+    ...ownership,
   };
 }

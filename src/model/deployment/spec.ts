@@ -87,10 +87,17 @@ export type PullPolicy = (typeof pullPolicies)[number];
 export const propagations = ["slave", "shared"] as const;
 export type Propagation = (typeof propagations)[number];
 
+export interface MountOwnership {
+  /** The ID of a group that gets the files, with write access, before an instance first mounts them writable. */
+  readonly group?: number;
+  /** Leaves the files alone if the top directory already has the group and its permissions. */
+  readonly groupChange?: "on-root-mismatch";
+}
+
 /** A mount in the container's file system. Targets are absolute, normalized paths, and may be nested. */
 export type Mount =
   /** A named directory that the node manages. It outlives replicas, and stays on its node. */
-  | {
+  | (MountOwnership & {
       readonly kind: "volume";
       readonly volume: string;
       readonly target: string;
@@ -119,9 +126,9 @@ export type Mount =
       readonly bare?: true;
       /** The ID of a snapshot on the replica's node (storage/snapshot-mount.ts). */
       readonly snapshot?: string;
-    }
+    })
   /** A directory that starts empty, is shared by the replica's containers, and is removed with the instance. */
-  | {
+  | (MountOwnership & {
       readonly kind: "scratch";
       readonly name: string;
       readonly target: string;
@@ -130,9 +137,9 @@ export type Mount =
       /** The directory is a tmpfs. By default, it is on the node's disk. */
       readonly memory?: true;
       readonly sizeBytes?: number;
-    }
+    })
   /** A bind mount of a host path. */
-  | {
+  | (MountOwnership & {
       readonly kind: "bind";
       readonly source: string;
       readonly target: string;
@@ -141,7 +148,10 @@ export type Mount =
        * By default, later mounts do not propagate, unless the source contains the host's whole file system.
        */
       readonly propagation?: Propagation;
-    }
+      readonly subpath?: string;
+      /** Creates a missing source. By default, the replica needs a node that has the source. */
+      readonly create?: "directory" | "file";
+    })
   /**
    * A tmpfs, which counts towards the container's memory. Size 0 means the kernel's default of half the
    * host's memory.
@@ -479,9 +489,11 @@ export const mountSince: {
     csi: 4,
     bare: 4,
     snapshot: 5,
+    group: 5,
+    groupChange: 5,
   },
-  scratch: { subpath: 4, memory: 4, sizeBytes: 4 },
-  bind: { propagation: 2 },
+  scratch: { subpath: 4, memory: 4, sizeBytes: 4, group: 5, groupChange: 5 },
+  bind: { propagation: 2, subpath: 5, create: 5, group: 5, groupChange: 5 },
   tmpfs: {},
 };
 export const containerSince: Since<ContainerTemplate> = {

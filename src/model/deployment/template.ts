@@ -309,7 +309,11 @@ export function needsOf(
 /** Returns the host paths that the containers bind-mount. */
 export function boundPathsOf({ initContainers, containers }: ReplicaTemplate): readonly string[] {
   const mounts = [...initContainers, ...containers].flatMap((container) => container.mounts);
-  return [...new Set(mounts.flatMap((mount) => (mount.kind === "bind" ? mount.source : [])))];
+  return [
+    ...new Set(
+      mounts.flatMap((mount) => (mount.kind === "bind" && mount.create === undefined ? mount.source : [])),
+    ),
+  ];
 }
 
 /** Returns the placement requirements that a leader sends to nodes when it requests offers. */

@@ -147,6 +147,7 @@ const rules: TemplateRules = {
   sharedMemory: integerInRange(sizeBytesMin, Number.MAX_SAFE_INTEGER),
   pids: integerInRange(1, values.pidsMax),
   mode: integerInRange(0, 0o7777),
+  groupId: integerInRange(0, 2 ** 31 - 1),
   logBytes: integerInRange(logBytesMin, Number.MAX_SAFE_INTEGER),
   logFiles: integerInRange(1, fields.logFilesMax),
   delay: integerInRange(0, fields.durationMsMax),

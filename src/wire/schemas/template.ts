@@ -107,6 +107,7 @@ export interface TemplateRules {
   /** The size of /dev/shm, which always has a limit. */
   readonly sharedMemory: Checked<number>;
   readonly pids: Checked<number>;
+  readonly groupId: Checked<number>;
   readonly mode: Checked<number>;
   readonly logBytes: Checked<number>;
   readonly logFiles: Checked<number>;
@@ -210,11 +211,10 @@ function csiSourceOf(is: TemplateRules): Checked<CsiSource> {
   } satisfies FieldsOf<CsiSource>);
 }
 
-function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
-  const { exec, http } = actionsOf(is);
-  const probe = probeOf(is);
+function mountOf(is: TemplateRules): Checked<ContainerTemplate["mounts"][number]> {
   const { path: target } = is;
-  const mount = is.kinds("a mount of kind volume, scratch, bind or tmpfs", [
+  const ownership = { group: optional(is.groupId), groupChange: optional(is.choice(["on-root-mismatch"])) };
+  return is.kinds("a mount of kind volume, scratch, bind or tmpfs", [
     is.object({
       kind: v.literal("volume"),
       volume: is.volume,
@@ -225,6 +225,7 @@ function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
       csi: optional(csiSourceOf(is)),
       shared: optional(is.mark),
       bare: optional(is.mark),
+      ...ownership,
       from: optional(volumeOwnerSchema),
       snapshot: optional(v.pipe(v.string(), v.regex(snapshotIdPattern, "expected the ID of a snapshot"))),
       subpath: optional(is.subpath),
@@ -238,6 +239,9 @@ function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
       target,
       readOnly: is.flag,
       propagation: optional(is.choice(propagations)),
+      subpath: optional(is.subpath),
+      create: optional(is.choice(["directory", "file"])),
+      ...ownership,
     }),
     is.object({ kind: v.literal("tmpfs"), target, sizeBytes: is.size }),
     is.object({
@@ -247,9 +251,15 @@ function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
       readOnly: is.flag,
       subpath: optional(is.subpath),
       memory: optional(is.mark),
+      ...ownership,
       sizeBytes: optional(is.size),
     }),
   ]);
+}
+
+function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
+  const { exec, http } = actionsOf(is);
+  const probe = probeOf(is);
   const capabilities = is.list("capabilities", is.capability);
   return is.object({
     name: is.name,
@@ -293,7 +303,7 @@ function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
     allSystemCalls: optional(is.mark),
     groups: optional(is.list("groups", is.group)),
     devices: optional(is.list("devices", is.device)),
-    mounts: is.list("mounts", mount),
+    mounts: is.list("mounts", mountOf(is)),
     files: is.list(
       "files",
       is.object({
@@ -423,6 +433,7 @@ export const peerRules: TemplateRules = {
   sharedMemory: countSchema,
   pids: countSchema,
   mode: countSchema,
+  groupId: countSchema,
   logBytes: countSchema,
   logFiles: countSchema,
   delay: countSchema,

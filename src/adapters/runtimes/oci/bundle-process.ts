@@ -12,7 +12,7 @@ export const runtimeErrorExitCode = 3;
 export async function runBundleProcess(
   command: readonly string[],
   { paths, signal }: Pick<NewContainer, "paths" | "signal">,
-  operation: "fill" | "share" | "unstage",
+  operation: "fill" | "group" | "share" | "unstage",
   request: object = {},
 ): Promise<string> {
   // The teardown of an interrupted create finds this process by the bundle directory in its arguments.

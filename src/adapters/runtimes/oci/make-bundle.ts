@@ -1,5 +1,5 @@
 /** Creates a container's OCI bundle: its directory, root filesystem, files and config. */
-import { chmodSync, chownSync, writeFileSync } from "node:fs";
+import { chmodSync, chownSync, existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { SystemCallError } from "../../../linux/libc.ts";
 import { runProgram } from "../../../linux/run-program.ts";
@@ -35,6 +35,8 @@ import { unsupportedIn } from "../unsupported-spec.ts";
 import { hangingMountsOf, hangingTargetsOf, writeHangingMounts } from "../monitored/bundle/hanging-mounts.ts";
 import { runBundleProcess } from "./bundle-process.ts";
 import type { KernelMounts } from "./mounts/kernel-mounts.ts";
+import { pendingGroupChanges } from "./volumes/ownership.ts";
+import { errorMessage } from "../../../model/error-message.ts";
 
 export interface BundlePorts {
   readonly machine: Machine;
@@ -78,6 +80,7 @@ export function openBundle(
   if (spec.args.length === 0) throw badCommand(spec.id, "neither the spec nor the image specifies a command");
   if (spec.sandbox !== undefined && !isContainerId(spec.sandbox))
     throw badSpec(spec.id, `${JSON.stringify(spec.sandbox)} is not a valid sandbox name`);
+  for (const mount of spec.mounts ?? []) createSource(spec.id, mount);
   const problem = mountProblem(spec);
   if (problem !== undefined) throw badSpec(spec.id, problem);
   const grantable = machine.capabilities.difference(new Set(program.unknownCapabilities));
@@ -99,6 +102,16 @@ export function openBundle(
   const range = spec.userNamespace === true ? rangeFor(spec, metas) : undefined;
   open({ runtime: program.name, ...(range === undefined ? {} : { idBase: range.base }) });
   return { capabilities: capabilities.names, rlimits: ulimits.limits, devices: devices.devices, range };
+}
+
+function createSource(id: string, mount: ContainerMount): void {
+  if (mount.kind !== "bind" || mount.create === undefined || existsSync(mount.source)) return;
+  try {
+    if (mount.create === "file") writeFileSync(mount.source, "", { flag: "wx", mode: 0o644 });
+    else mkdirSync(mount.source, { recursive: true, mode: 0o755 });
+  } catch (error) {
+    throw badSpec(id, `${mount.source} cannot be created on this node: ${errorMessage(error)}`);
+  }
 }
 
 function propagationProblem({ mounts = [] }: ContainerSpec, program: RuntimeFeatures): string | undefined {
@@ -143,7 +156,11 @@ export async function fillBundle(
   const targets = hangingTargetsOf(spec);
   // The child must not hold the lock of a plain volume, because other replicas would wait with it.
   const plain = { ...spec, mounts: spec.mounts?.filter(({ target }) => !targets.includes(target)) ?? [] };
-  await withVolumeLocks(plain.mounts, fills, () => fillVolumes(plain, paths, mounts));
+  await withVolumeLocks(plain.mounts, fills, async () => {
+    await fillVolumes(plain, paths, mounts);
+    const changes = pendingGroupChanges(plain.mounts);
+    if (changes.length > 0) await runBundleProcess(bundleCommand, container, "group", changes);
+  });
   if (targets.length === 0) return assembleBundle(assembly, mounts);
   writeHangingMounts(paths, targets);
   await withVolumeLocks(hangingMountsOf(spec), fills, async () => {

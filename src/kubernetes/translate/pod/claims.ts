@@ -4,7 +4,7 @@ import type { PersistentVolumeClaim } from "kubernetes-types/core/v1";
 import { storageBytesMin } from "../../../model/storage/replication.ts";
 import { formatKey } from "../../object.ts";
 import type { DraftMap } from "../draft.ts";
-import type { Field } from "../field.ts";
+import { choose, type Field } from "../field.ts";
 import { volumeNameOf } from "../names.ts";
 import type { ObjectIndex } from "../object-index.ts";
 import type { Workload } from "../workload.ts";
@@ -113,5 +113,19 @@ export function replicationOf(claims: readonly Claim[], workload: Workload, repl
     copies: origin.with(2),
     guarantee: origin.with("exclusive"),
     storage: sizeOf(first).with(Math.max(bytes, storageBytesMin)),
+  };
+}
+
+/** Returns the fields of a mount that give its files to the pod's `fsGroup`. */
+export function ownershipOf({ pod, hasLegacyPods }: Workload): DraftMap {
+  const context = pod.get("securityContext");
+  const policy = context.get("fsGroupChangePolicy");
+  if (hasLegacyPods || !context.get("fsGroup").isSet) return {};
+  return {
+    group: context.get("fsGroup"),
+    groupChange: choose(policy, {
+      Always: "always",
+      OnRootMismatch: "on-root-mismatch",
+    }),
   };
 }

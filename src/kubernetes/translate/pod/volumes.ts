@@ -8,7 +8,7 @@ import type { Draft, DraftMap } from "../draft.ts";
 import { choose, type Field } from "../field.ts";
 import { volumeNameOf } from "../names.ts";
 import { allContainers, type Workload } from "../workload.ts";
-import { claimSource, claimTemplatesOf, type Claim } from "./claims.ts";
+import { claimSource, claimTemplatesOf, ownershipOf, type Claim } from "./claims.ts";
 import { literalOf, quantityOf } from "./downward-api.ts";
 import type { Environment } from "./environment.ts";
 import { projectedFilesOf, relativePathOf, type ProjectedFile } from "./projected-files.ts";
@@ -16,6 +16,10 @@ import type { References } from "./references.ts";
 
 /** The size of an `emptyDir` at /dev/shm without `sizeLimit`. A tmpfs uses memory only for its contents. */
 const unlimitedSharedMemory = "64Gi";
+const createdKinds = new Map<string | undefined, string>([
+  ["DirectoryOrCreate", "directory"],
+  ["FileOrCreate", "file"],
+]);
 const cgroups = "/sys/fs/cgroup";
 
 function targetOf(mount: Field<VolumeMount>): string {
@@ -110,6 +114,11 @@ export class Volumes {
       Bidirectional: "shared",
     });
     if (template === undefined && volume?.get("hostPath").isSet) {
+      const create = this.workload.hasLegacyPods
+        ? undefined
+        : createdKinds.get(volume.get("hostPath").get("type").value);
+      if (create !== undefined)
+        return { bind: volume.get("hostPath").get("path").map(posix.normalize), create, propagation };
       const bind = volume
         .get("hostPath")
         .get("path")
@@ -146,8 +155,13 @@ export class Volumes {
       this.sharedMemory = size.or(volume.with(unlimitedSharedMemory));
       return undefined;
     }
-    if (size.isSet && !memory.isSet) size.note("is enforced only with medium: Memory");
-    return { scratch: name.map(volumeNameOf), memory, size: memory.isSet ? size : undefined };
+    const hasLimit = memory.isSet || !this.workload.hasLegacyPods;
+    return {
+      scratch: name.map(volumeNameOf),
+      memory,
+      size: hasLimit ? size : undefined,
+      ...ownershipOf(this.workload),
+    };
   }
 
   private mountClaim(claim: Claim, mount: Field<VolumeMount>): DraftMap {
@@ -155,7 +169,7 @@ export class Volumes {
     if ((this.claims.get(name) ?? claim).value !== claim.value)
       mount.error(`a claim and a claim template are both named ${name}: rename one`);
     this.claims.set(name, claim);
-    return claimSource(claim);
+    return { ...claimSource(claim), ...ownershipOf(this.workload) };
   }
 
   /** Returns whether the replica's own /dev/shm can replace the volume. */

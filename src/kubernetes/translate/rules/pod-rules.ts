@@ -101,17 +101,7 @@ const downwardFiles: Rules = { items: { ...downwardValue, ...supported("path mod
 const volume: Rules = {
   name: "supported",
   emptyDir: supported("medium sizeLimit"),
-  hostPath: {
-    path: "supported",
-    type: ignored(
-      "Muster does not create the path, and runs the pod on a node that has it",
-      "Directory",
-      "File",
-      "Socket",
-      "CharDevice",
-      "BlockDevice",
-    ),
-  },
+  hostPath: supported("path type"),
   persistentVolumeClaim: supported("claimName readOnly"),
   ephemeral: {
     volumeClaimTemplate: {
@@ -169,7 +159,8 @@ export const podSpec: Rules = {
     ...security,
     ...supported("fsGroup supplementalGroups"),
     sysctls: supported("name value"),
-    ...each("fsGroupChangePolicy seLinuxChangePolicy", "informational"),
+    fsGroupChangePolicy: "supported",
+    seLinuxChangePolicy: "informational",
     supplementalGroupsPolicy: unenforced("the user keeps its groups from the image", "Merge"),
   },
   affinity: {

@@ -9,6 +9,9 @@ import type { ScratchStore } from "../../../ports/scratch-store.ts";
 import type { ContainerStatus } from "../../../ports/container-runtime.ts";
 import type { PromiseId } from "../../../model/ids.ts";
 
+/** The directory that records which mounts have got their `group`. No mount can have a name with a dot. */
+export const groupMarkers = "group.markers";
+
 export interface ScratchPorts {
   readonly scratch: ScratchStore;
   readonly logger: Logger;
@@ -30,6 +33,11 @@ export class ScratchDirectories {
       const request = memory === true ? { name, memoryBytes: tmpfsBytesOf(mount, terms.template) } : { name };
       paths.set(name, await this.#ports.scratch.directory(endpointIdOf(terms), request));
     }
+    if (mounts.some((mount) => "group" in mount))
+      paths.set(
+        groupMarkers,
+        await this.#ports.scratch.directory(endpointIdOf(terms), { name: groupMarkers }),
+      );
     return paths;
   }
 

@@ -3,7 +3,7 @@ import { containerLabels, endpointIdOf } from "../../../core/supervisor/containe
 import type { ContainerRun } from "../../../core/supervisor/protocol.ts";
 import type { Image } from "../../../model/images/image.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
-import type { ContainerTemplate, RuntimeSettings } from "../../../model/deployment/spec.ts";
+import type { ContainerTemplate, MountOwnership, RuntimeSettings } from "../../../model/deployment/spec.ts";
 import {
   machineNamespacesOf,
   sharedOf,
@@ -16,6 +16,7 @@ import { placeOfVolume } from "./volume-locations.ts";
 import { assert, defined } from "../../../model/assert.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { defaultHostname } from "../../../model/deployment/dns-label.ts";
+import { groupMarkers } from "../instances/scratch-directories.ts";
 
 /** The inputs for a container's run, in addition to the terms of its promise. */
 export interface ContainerStart {
@@ -61,8 +62,10 @@ export function containerSpecOf(terms: PromiseTerms, image: Image, start: Contai
     ...template.resources,
     ...settingsOf(template),
     mounts: template.mounts.map((mount): ContainerMount => {
-      if (mount.kind === "scratch") return scratchMountOf(mount, start);
-      if (mount.kind !== "volume") return mount;
+      if (mount.kind === "tmpfs") return mount;
+      const ownership = ownershipOf(mount, start);
+      if (mount.kind === "scratch") return { ...scratchMountOf(mount, start), ...ownership };
+      if (mount.kind !== "volume") return { ...mount, ...ownership };
       const mounted = start.mounted?.get(mount.target);
       const source = mounted ?? start.volumes.get(placeOfVolume(terms, mount).key) ?? "";
       const { target, readOnly, subpath } = mount;
@@ -74,6 +77,7 @@ export function containerSpecOf(terms: PromiseTerms, image: Image, start: Contai
         readOnly,
         ...(mount.bare === true ? { isBare: true } : { isVolume: true }),
         ...(mounted === undefined ? {} : { mayHang: true }),
+        ...ownership,
         ...omitUndefined({ subpath }),
       };
     }),
@@ -82,6 +86,15 @@ export function containerSpecOf(terms: PromiseTerms, image: Image, start: Contai
     ...(terms.template.oneOff !== undefined || closesInput ? { hasOneCaller: true } : {}),
     ...omitUndefined({ replaces: start.run.replaces }),
   };
+}
+
+function ownershipOf(
+  { group, groupChange, readOnly }: MountOwnership & { readonly readOnly: boolean },
+  { scratch }: ContainerStart,
+): Pick<Extract<ContainerMount, { readonly kind: "bind" }>, "ownership"> {
+  if (group === undefined || readOnly) return {};
+  const markers = defined(scratch?.get(groupMarkers), "the directory of the group markers");
+  return { ownership: { group, trustsRoot: groupChange !== undefined, markers } };
 }
 
 function scratchMountOf(

@@ -18,7 +18,7 @@ import { isErrno } from "../../../../linux/files.ts";
 
 /** `O_PATH` in open(2), which needs no read permission. */
 const pathOnly = 0o10000000;
-const step = pathOnly | constants.O_NOFOLLOW;
+export const withoutFollowing = pathOnly | constants.O_NOFOLLOW;
 const newFile = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL | constants.O_NOFOLLOW;
 
 /** Thrown when a path component is a symlink or has the wrong type. The message names the component. */
@@ -78,13 +78,13 @@ export function openPathInside(directory: string, wanted: PathRequest): OpenPath
   return { path: heldPath(fd), [Symbol.dispose]: () => closeSync(fd) };
 }
 
-function heldPath(fd: number): string {
+export function heldPath(fd: number): string {
   return `/proc/self/fd/${fd}`;
 }
 
 function openStep(path: string, isDirectory: boolean): { readonly fd: number; readonly isMade: boolean } {
   try {
-    return { fd: openSync(path, step), isMade: false };
+    return { fd: openSync(path, withoutFollowing), isMade: false };
   } catch (error) {
     if (!isErrno(error, "ENOENT")) throw error;
   }
@@ -94,9 +94,9 @@ function openStep(path: string, isDirectory: boolean): { readonly fd: number; re
   } catch (error) {
     // Another container that uses this volume created the entry first.
     if (!isErrno(error, "EEXIST")) throw error;
-    return { fd: openSync(path, step), isMade: false };
+    return { fd: openSync(path, withoutFollowing), isMade: false };
   }
-  return { fd: openSync(path, step), isMade: true };
+  return { fd: openSync(path, withoutFollowing), isMade: true };
 }
 
 /**

@@ -28,7 +28,7 @@ import { isSubpathMount, openSubpath } from "./subpaths.ts";
 
 const permissionBits = 0o7777;
 /** The errors with which a file server refuses a new owner or mode. */
-const refusals = ["EACCES", "EPERM", "EROFS", "EINVAL", "ENOTSUP"] as const;
+export const refusals = ["EACCES", "EPERM", "EROFS", "EINVAL", "ENOTSUP"] as const;
 
 type Volume = Extract<ContainerMount, { readonly kind: "bind" }>;
 
@@ -76,7 +76,13 @@ export function withVolumeLocks(
   fills: KeyedMutex,
   work: () => Promise<void>,
 ): Promise<void> {
-  const sources = [...new Set(volumesIn(mounts).map(({ source }) => source))].toSorted();
+  const sources = [
+    ...new Set(
+      mounts.flatMap((mount) =>
+        mount.kind === "bind" && (mount.isVolume ?? mount.ownership) ? mount.source : [],
+      ),
+    ),
+  ].toSorted();
   return sources.reduceRight((next, source) => () => fills.run(source, next), work)();
 }
 
