@@ -24,7 +24,7 @@ test("every manifest on the reference page is valid", async () => {
 /** Sibling fields that an example needs in order to be valid. */
 const companions: readonly { readonly below: RegExp; readonly text: Readonly<Record<string, string>> }[] = [
   {
-    below: /\.probes\.\w+\.(initialDelay|period|timeout|successThreshold|failureThreshold)$/,
+    below: /\.probes\.\w+\.(initialDelay|stopTimeout|period|timeout|successThreshold|failureThreshold)$/,
     text: { tcp: "80", period: "10s" },
   },
   { below: /\.ports\.(local|address|direct)$/, text: { published: "8080" } },
@@ -32,6 +32,7 @@ const companions: readonly { readonly below: RegExp; readonly text: Readonly<Rec
   { below: /\.mounts\.(target|readOnly|cache|perReplica|shared|subpath|bare)$/, text: { volume: "data" } },
   { below: /\.mounts\.(memory|size)$/, text: { scratch: "work" } },
   { below: /\.files\.binary$/, text: { content: "/u0A" } },
+  { below: /\.startsBefore$/, text: { name: "proxy", sidecar: "true" } },
   { below: /\.sidecar$/, text: { name: "proxy" } },
   { below: /\.files\.reload$/, text: { from: "web.conf" } },
   { below: /\.mounts\.(propagation|create|group)$/, text: { bind: "/srv" } },
@@ -77,7 +78,7 @@ function manifestWith(field: FieldManual): string {
       members.set("copies", "2").set("containers", '[{image: postgres, mounts: ["data:/data"]}]');
     members.set(keys[depth] ?? "", text);
     const map = `{${[...members].map(([name, value]) => `${name}: ${value}`).join(", ")}}`;
-    const first = field.name === "sidecar" ? "{name: main, image: nginx}, " : "";
+    const first = ["sidecar", "startsBefore"].includes(field.name) ? "{name: main, image: nginx}, " : "";
     text = parent?.isList === true ? `[${first}${map}]` : map;
   }
   return text;
@@ -86,7 +87,8 @@ function manifestWith(field: FieldManual): string {
 describe("every field", () => {
   for (const field of everyField(manualOfSpec()))
     test(`${field.path} has a valid example`, () => {
-      const text = manifestWith(field);
+      // All probes share one schema, but a readiness probe stops no container.
+      const text = manifestWith({ ...field, path: field.path.replace("readiness.stop", "liveness.stop") });
       expect([text, parseManifests([{ text }], "default")]).toMatchObject([text, { ok: true }]);
       expect(field.meaning).toEndWith(".");
     });

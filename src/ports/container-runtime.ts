@@ -107,6 +107,10 @@ export interface ContainerSpec extends Partial<RuntimeSettings & ContainerResour
    * Matches `[a-z0-9][a-z0-9.-]{0,126}`.
    */
   readonly sandbox?: string;
+  /** Containers with the same name here share a PID namespace, in which none of them is PID 1. */
+  readonly pidSandbox?: string;
+  /** The path of a PID namespace to join. The adapter derives it from `pidSandbox`. */
+  readonly pidNamespace?: string;
   /** The CPU limit in millicores. 0 means unlimited. */
   readonly cpuMillis: number;
   readonly memoryBytes: number;

@@ -36,7 +36,12 @@ export class NetworkProber implements Prober {
 function probeFor(action: NetworkAction): Probe {
   switch (action.kind) {
     case "http":
-      return (address, signal) => probeHttp(action, address, signal);
+      return (address, signal) =>
+        probeHttp(
+          action,
+          `${action.scheme}://${formatHostAddress(address)}:${action.port}${action.path}`,
+          signal,
+        );
     case "tcp":
       return (address, signal) => probeTcp(action.port, address, signal);
     case "grpc":
@@ -63,14 +68,20 @@ function withinSignal(attempt: Promise<Attempt>, signal: AbortSignal): Promise<A
  * mid-response, and make it log an error for each probe.
  */
 const bodyBytesMax = 10 * 1024;
+const redirectsMax = 9;
 
 async function probeHttp(
-  { port, path, scheme, headers }: Extract<NetworkAction, { readonly kind: "http" }>,
-  address: string,
+  action: Extract<NetworkAction, { readonly kind: "http" }>,
+  url: string,
   signal: AbortSignal,
+  redirectsLeft = redirectsMax,
 ): Promise<Attempt> {
-  const response = await fetch(`${scheme}://${formatHostAddress(address)}:${port}${path}`, {
-    headers: { "user-agent": "muster-probe", connection: "close", ...headers },
+  const response = await fetch(url, {
+    headers: {
+      "user-agent": "muster-probe",
+      connection: "close",
+      ...Object.fromEntries(new Headers(action.headers)),
+    },
     redirect: "manual",
     keepalive: false,
     // The agent's HTTP proxy is for registries, and cannot reach this machine's replicas.
@@ -85,7 +96,16 @@ async function probeHttp(
     if (bytes > bodyBytesMax) break;
   }
   const { status } = response;
-  return { isHealthy: status >= 200 && status < 400, detail: causeText("http-status", { status }) };
+  const detail = causeText("http-status", { status });
+  const location =
+    status >= 300 && status < 400 && action.followRedirects && response.headers.get("location");
+  const next = location ? new URL(location, url) : undefined;
+  // The agent must send no request to another host on a replica's behalf.
+  if (next !== undefined && /^https?:$/.test(next.protocol) && next.hostname === new URL(url).hostname)
+    return redirectsLeft > 0
+      ? probeHttp(action, next.href, signal, redirectsLeft - 1)
+      : { isHealthy: false, detail };
+  return { isHealthy: status >= 200 && status < 400, detail };
 }
 
 const refusals: ReadonlySet<unknown> = new Set(["ECONNREFUSED", "ConnectionRefused"]);

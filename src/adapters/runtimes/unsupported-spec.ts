@@ -13,6 +13,7 @@ export function unsupportedIn(spec: ContainerSpec, kind: RuntimeKind): string | 
   const shared = spec.machineNamespaces ?? [];
   return unsupportedOf(kind, {
     ...fields,
+    ...(spec.pidSandbox !== undefined && { shareProcesses: true }),
     ...(shared.includes("network") ? { networkMode: "host" } : {}),
     ...(shared.includes("pid") ? { pid: "host" } : {}),
     ...(shared.includes("ipc") ? { ipc: "host" } : {}),

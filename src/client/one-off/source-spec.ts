@@ -28,7 +28,8 @@ export function oneOffFrom(
     csi: _csi,
     ...shared
   } = view.spec.template;
-  const { preStop: _hook, sidecar: _sidecar, stdin: _stdin, terminal: _terminal, ...kept } = chosen;
+  const { postStart: _postStart, preStop: _preStop, startsBefore: _startsBefore, ...program } = chosen;
+  const { sidecar: _sidecar, stdin: _stdin, terminal: _terminal, ...kept } = program;
   // Omit the content of secret files. The agent copies the content from the source deployment and encrypts
   // it for the one-off run.
   const files = chosen.files.map(({ content, ...file }) =>

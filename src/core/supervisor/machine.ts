@@ -316,6 +316,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     const { promise, step, container, error } = input;
     if (part === undefined) networkStepFailed(instance, step, error, now, this.#options);
     else partStepFailed(instance, part, { step, error }, now, this.#options);
+    if ((step === "post-start" || step === "pre-stop") && part?.isAborting === true) return;
     const { code, message } = error;
     const where = container === undefined ? { promise, step } : { promise, step, container };
     this.#effects.event({ name: "step-failed", ...where, code, message });

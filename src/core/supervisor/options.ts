@@ -1,6 +1,6 @@
 /** Settings of the supervisor, which runs a node's containers. All times are milliseconds. */
 export interface SupervisorOptions {
-  /** Maximum number of concurrent operations of each class: image pulls, starts, stops and hooks. */
+  /** Maximum number of concurrent operations of each class: image pulls, starts and stops. */
   readonly stepsMax: number;
   /** Maximum number of concurrent probes on the node. */
   readonly probesMax: number;

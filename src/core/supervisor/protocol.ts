@@ -49,6 +49,8 @@ export interface ContainerEntry extends VmStart {
   readonly isDone: boolean;
   /** True if the latest run passed its startup probe, or has none. */
   readonly hasStartedUp: boolean;
+  /** True until the latest run's `postStart` hook has succeeded. A restarted agent runs the hook again. */
+  readonly awaitsHook?: boolean;
   /**
    * True if the wait for the container to listen on its port timed out, and the port has not opened since.
    * While the flag is set, a restarted container is ready without waiting again.
@@ -168,6 +170,8 @@ export type StepName =
   /** Create the container in the endpoint's network namespace. */
   | "create"
   | "start"
+  /** Run the container's post-start hook. `abort` cancels this step. */
+  | "post-start"
   /** Run the container's pre-stop hook, for at most the stop timeout. */
   | "pre-stop"
   /** Send the stop signal to the container's main process. */
@@ -438,7 +442,7 @@ export type SupervisorEffect =
    */
   | StepEffect
   /**
-   * Cancel the `ensure-image` or `create` step in flight. The cancelled step still results in `step-done`
+   * Cancel the `ensure-image`, `create` or hook step in flight. The cancelled step still results in `step-done`
    * or `step-failed`.
    */
   | { readonly kind: "abort"; readonly promise: PromiseId; readonly container: string }
@@ -491,6 +495,8 @@ export interface ContainerRun {
    * container's output, and the previous container is removed once the new one is created.
    */
   readonly replaces?: string;
+  /** For `pre-stop`: replaces the template's stop timeout. */
+  readonly stopTimeoutMs?: number;
 }
 
 /** `port` checks whether a container without a probe is listening yet. */

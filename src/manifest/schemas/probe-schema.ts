@@ -2,11 +2,13 @@
 import * as v from "valibot";
 import { formatDuration } from "../../format/duration.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Probe, ProbeAction, Probes, StopHook } from "../../model/container/probe.ts";
+import type { Probe, ProbeAction, Probes, Hook } from "../../model/container/probe.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { closedObject } from "../validation/check.ts";
 import { parseHttpTarget, parseThreshold } from "../values/container.ts";
 import { headerNamePattern, httpPathPattern, parsePortNumber, durationMsMax } from "../values/fields.ts";
+import { optionalTrueForm } from "../tables/forms.ts";
+import { parseStopTimeout } from "../values/replica.ts";
 import { parseDuration } from "../values/quantity.ts";
 import {
   choice,
@@ -86,8 +88,13 @@ const httpSchema = shortOrLong(
         ),
         {},
       ),
+      followRedirects: field(optionalTrueForm.schema, {
+        type: "true or false",
+        meaning: "Follows up to 9 redirects to the replica's own address. The last response decides.",
+        example: "true",
+      }),
     }),
-    v.transform(({ port, path, scheme, headers }): Http => ({ kind: "http", port, path, scheme, headers })),
+    v.transform((request): Http => ({ kind: "http", ...omitUndefined(request) })),
   ),
 );
 
@@ -147,19 +154,11 @@ const probeActions = {
   ),
 };
 
-/** Returns the probe's action. Fails unless exactly one is given. */
-function onlyAction(given: {
-  readonly exec?: readonly string[] | undefined;
-  readonly http?: Http | undefined;
-  readonly tcp?: number | undefined;
-  readonly grpc?: Grpc | undefined;
-}): Outcome<ProbeAction, string> {
-  const actions: ProbeAction[] = [];
-  if (given.exec !== undefined) actions.push({ kind: "exec", command: given.exec });
-  if (given.http !== undefined) actions.push(given.http);
-  if (given.tcp !== undefined) actions.push({ kind: "tcp", port: given.tcp });
-  if (given.grpc !== undefined) actions.push(given.grpc);
-  const [action, second] = actions;
+/** Returns the action of a probe or hook. Fails unless exactly one is given. */
+function onlyAction<Action extends Hook | ProbeAction>(
+  given: readonly (Action | undefined)[],
+): Outcome<Action, string> {
+  const [action, second] = given.filter((one) => one !== undefined);
   if (action === undefined) return refused("has no action");
   return second === undefined ? ok(action) : refused(`has both ${action.kind} and ${second.kind}`);
 }
@@ -213,10 +212,24 @@ const probeSchema = v.pipe(
       }),
       "3",
     ),
+    stopTimeout: v.optional(
+      field(parsedText("a duration such as 10s", parseStopTimeout), {
+        type: "duration",
+        meaning: "Grace period of a container that this startup or liveness probe stops.",
+        example: "5s",
+        absent: "the replica's",
+      }),
+    ),
   }),
   v.rawTransform(({ dataset, addIssue, NEVER }): Probe => {
     const { initialDelay, period, timeout, successThreshold, failureThreshold } = dataset.value;
-    const action = onlyAction(dataset.value);
+    const { exec, http, tcp, grpc } = dataset.value;
+    const action = onlyAction<ProbeAction>([
+      exec && { kind: "exec", command: exec },
+      http,
+      tcp === undefined ? undefined : { kind: "tcp", port: tcp },
+      grpc,
+    ]);
     if (!action.ok) {
       addIssue({ message: `${action.error}: set exactly one of exec, http, tcp and grpc` });
       return NEVER;
@@ -228,6 +241,7 @@ const probeSchema = v.pipe(
       timeoutMs: timeout,
       successThreshold,
       failureThreshold,
+      ...omitUndefined({ stopTimeoutMs: dataset.value.stopTimeout }),
     };
   }),
 );
@@ -269,16 +283,26 @@ export const probesSchema = v.pipe(
   })),
 );
 
-export const stopHookSchema = v.pipe(
-  closedObject(hookActions),
-  v.rawTransform(({ dataset, addIssue, NEVER }): StopHook => {
-    const { exec, http } = dataset.value;
-    if (exec !== undefined && http === undefined) return { kind: "exec", command: exec };
-    if (http !== undefined && exec === undefined) return http;
-    addIssue({
-      message:
-        exec === undefined ? "has no action: set exec or http" : "has both exec and http: set only one",
-    });
+export const hookSchema = v.pipe(
+  closedObject({
+    ...hookActions,
+    sleep: v.optional(
+      field(durationSchema, {
+        type: "duration",
+        meaning: "Time to wait. The image needs no `sleep` command.",
+        example: "5s",
+      }),
+    ),
+  }),
+  v.rawTransform(({ dataset, addIssue, NEVER }): Hook => {
+    const { exec, http, sleep } = dataset.value;
+    const hook = onlyAction<Hook>([
+      exec && { kind: "exec", command: exec },
+      http,
+      sleep === undefined ? undefined : { kind: "sleep", durationMs: sleep },
+    ]);
+    if (hook.ok) return hook.value;
+    addIssue({ message: `${hook.error}: set exactly one of exec, http and sleep` });
     return NEVER;
   }),
 );
@@ -302,17 +326,21 @@ export function writtenProbe(probe: Probe): { readonly [key: string]: Written } 
     timeout: formatDuration(probe.timeoutMs),
     successThreshold: `${probe.successThreshold}`,
     failureThreshold: `${probe.failureThreshold}`,
+    ...(probe.stopTimeoutMs !== undefined && { stopTimeout: formatDuration(probe.stopTimeoutMs) }),
   };
 }
 
-export function writtenAction(action: ProbeAction): { readonly [key: string]: Written } {
+export function writtenAction(action: ProbeAction | Hook): { readonly [key: string]: Written } {
   switch (action.kind) {
     case "exec":
       return { exec: action.command };
     case "http": {
       const { port, path, scheme, headers } = action;
-      return { http: { port: `${port}`, path, scheme, headers } };
+      const redirects = action.followRedirects && { followRedirects: "true" };
+      return { http: { port: `${port}`, path, scheme, headers, ...redirects } };
     }
+    case "sleep":
+      return { sleep: formatDuration(action.durationMs) };
     case "tcp":
       return { tcp: `${action.port}` };
     case "grpc":

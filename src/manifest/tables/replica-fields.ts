@@ -107,6 +107,15 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     compose: undefined,
     otherNames: ["stop_grace_period", "terminationGracePeriodSeconds"],
   },
+  stopTogether: {
+    form: optionalTrueForm,
+    type: "true or false",
+    meaning:
+      "Stops all containers at once, within one `stopTimeout`. Sidecars run `preStop` at once too, but get their stop signals last, in reverse order. If false, the containers stop one by one, each with its own timeout.",
+    example: "true",
+    flags: [],
+    compose: undefined,
+  },
   runtime: {
     form: optional(parsedText("a runtime", parseRuntime)),
     type: "name, or absolute path",
@@ -302,6 +311,15 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     flags: [{ usage: "--pid <mode>", help: "use the host's PID namespace", choices: [ofMachine] }],
     compose: undefined,
     otherNames: ["hostPID"],
+  },
+  shareProcesses: {
+    form: optionalTrueForm,
+    type: "true or false",
+    meaning:
+      "Gives the replica's containers one PID namespace, so that they can see and signal each other's processes. Requires runc or crun, and catatonit on the node.",
+    example: "true",
+    flags: [],
+    compose: undefined,
   },
   ipc: {
     form: optional(machineOnly),

@@ -65,6 +65,7 @@ export function conflictsOf(
         ...(needsImages(template) ? [] : programConflicts(container)),
         ...(template.extraHosts === undefined ? [] : hostsConflicts(container)),
         ...(template.api === undefined ? [] : socketConflicts(container)),
+        ...orderConflicts(container, template),
         ...containerSharingConflicts(container, template),
       ];
       for (const conflict of own) conflicts.push({ ...conflict, path: [...path, ...conflict.path] });
@@ -131,6 +132,13 @@ function sidecarConflicts({ containers: [first] }: ReplicaTemplate, path: Path):
   const message =
     "the first container cannot be a sidecar: list the main program first; sidecars still start before it";
   return first?.sidecar === true ? [{ path: [...path, "sidecar"], message }] : [];
+}
+
+function orderConflicts({ sidecar, startsBefore }: ContainerTemplate, template: ReplicaTemplate): Conflict[] {
+  const names = [...template.initContainers, ...template.containers.slice(0, 1)].map(({ name }) => name);
+  if (startsBefore === undefined || (sidecar && names.includes(startsBefore))) return [];
+  const message = sidecar ? `must be one of ${names.join(", ")}` : "requires sidecar: true";
+  return [{ path: ["startsBefore"], message }];
 }
 
 function socketConflicts({ mounts, files }: ContainerTemplate): readonly Conflict[] {
@@ -268,6 +276,8 @@ function containerConflicts(container: ContainerTemplate, stopTimeoutMs: number)
       path: ["probes"],
       message: "has both the image's health check and a readiness probe; set only one",
     });
+  if (probes.readiness?.stopTimeoutMs !== undefined)
+    conflicts.push({ path: ["probes", "readiness"], message: "stops no container: remove its grace period" });
   for (const [name, probe] of Object.entries(probes)) {
     if (probe.timeoutMs > probe.periodMs && !isHealthCheck(name, probe))
       conflicts.push({

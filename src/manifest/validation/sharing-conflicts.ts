@@ -14,6 +14,8 @@ export function sharingConflicts(template: ReplicaTemplate): readonly Conflict[]
       ["dns", "servers"],
       "cannot be combined with network: internal, which blocks external DNS servers",
     );
+  if (template.shareProcesses && template.pid === "host")
+    refuse(["shareProcesses"], "cannot be combined with the host's PID namespace");
   if (ipc === "host" && sharedMemoryBytes !== undefined)
     refuse(["sharedMemory"], "cannot be combined with ipc: host, which uses the host's /dev/shm");
   for (const name of Object.keys(sysctls)) {
@@ -44,6 +46,9 @@ export function containerSharingConflicts(
       path: ["init"],
       message: "cannot be combined with pid: host, where the host's init is PID 1",
     });
+  for (const key of ["init", "userNamespace"] as const)
+    if (template.shareProcesses && container[key])
+      conflicts.push({ path: [key], message: "cannot be combined with a shared PID namespace" });
   if (template.networkMode === "host") conflicts.push(...portConflicts(container));
   if (template.networkMode === "none") conflicts.push(...networkNeeds(container));
   return conflicts;
@@ -68,7 +73,7 @@ function portConflicts({ ports }: ContainerTemplate): readonly Conflict[] {
   });
 }
 
-function networkNeeds({ ports, probes, preStop }: ContainerTemplate): readonly Conflict[] {
+function networkNeeds({ ports, probes, postStart, preStop }: ContainerTemplate): readonly Conflict[] {
   const message = "needs a network, but the deployment has network: none";
   const { startup, readiness, liveness } = probes;
   const networkProbes = Object.entries({ startup, readiness, liveness }).filter(
@@ -77,6 +82,7 @@ function networkNeeds({ ports, probes, preStop }: ContainerTemplate): readonly C
   return [
     ...ports.map((_port, index) => ({ path: ["ports", index], message })),
     ...networkProbes.map(([name]) => ({ path: ["probes", name], message })),
-    ...(preStop === undefined || preStop.kind === "exec" ? [] : [{ path: ["preStop"], message }]),
+    ...(postStart?.kind === "http" ? [{ path: ["postStart"], message }] : []),
+    ...(preStop?.kind === "http" ? [{ path: ["preStop"], message }] : []),
   ];
 }

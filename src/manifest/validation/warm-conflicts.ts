@@ -20,6 +20,8 @@ export function warmConflict({ job, guarantee, template }: WarmFields): string |
     return conflict("scratch mounts", "a snapshot cannot include them");
   if (containers.some(({ mounts }) => mounts.some(({ kind }) => kind !== "tmpfs")))
     return conflict("volumes or bind mounts", "a snapshot cannot include them");
+  if (containers.some(({ postStart }) => postStart !== undefined))
+    return conflict("postStart", "a clone would run the hook a second time");
   const hasPort = networkMode !== "none" && portsOf(template).some(({ protocol }) => protocol === "tcp");
   const hasProbe = containers.some(({ probes }) => (probes.startup ?? probes.readiness) !== undefined);
   return hasPort || hasProbe

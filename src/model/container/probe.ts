@@ -1,4 +1,4 @@
-/** Health probes and pre-stop hooks of a container. */
+/** Health probes and lifecycle hooks of a container. */
 
 export type ProbeAction =
   /** Runs a command inside the container. Exit code 0 is success. */
@@ -10,6 +10,8 @@ export type ProbeAction =
       readonly path: string;
       readonly scheme: "http" | "https";
       readonly headers: Readonly<Record<string, string>>;
+      /** Follows redirects to the replica's own address. The last response decides. */
+      readonly followRedirects?: true;
     }
   /** Opens a TCP connection. An accepted connection is success. */
   | { readonly kind: "tcp"; readonly port: number }
@@ -26,6 +28,8 @@ export interface Probe {
   readonly successThreshold: number;
   /** Consecutive failures after which the probe has failed. */
   readonly failureThreshold: number;
+  /** Replaces the replica's stop timeout when this probe's failure stops the container. */
+  readonly stopTimeoutMs?: number;
 }
 
 /** The other probes start once `startup` has succeeded, or immediately if there is no startup probe. */
@@ -51,5 +55,7 @@ export function startupAllowanceMs({ startup, readiness }: Probes): number {
   return startupMs + (readiness?.initialDelayMs ?? 0);
 }
 
-/** A hook that runs before the stop signal. Its duration counts towards the stop timeout. */
-export type StopHook = Extract<ProbeAction, { readonly kind: "exec" | "http" }>;
+export type Hook =
+  | Extract<ProbeAction, { readonly kind: "exec" | "http" }>
+  /** The agent waits, so the image needs no `sleep`. */
+  | { readonly kind: "sleep"; readonly durationMs: number };

@@ -7,7 +7,7 @@ import type { JobSpec } from "../jobs/job.ts";
 import type { Device } from "../container/device.ts";
 import type { DeploymentName } from "../ids.ts";
 import type { Dependencies } from "./start-order.ts";
-import type { Probes, StopHook } from "../container/probe.ts";
+import type { Probes, Hook } from "../container/probe.ts";
 import type { Reach } from "../network/reach.ts";
 import type { UpdatePolicy } from "./update-policy.ts";
 import type { SleepPolicy } from "./sleep.ts";
@@ -228,6 +228,10 @@ export interface RuntimeSettings {
   readonly allSystemCalls?: true;
   /** Sorted supplementary groups, as names from the image or as numbers. Defaults to the image's groups. */
   readonly groups?: readonly string[];
+  /** The primary group. Unlike with `user:group`, the user keeps its other groups from the image. */
+  readonly group?: string;
+  /** The container is not created if its user is root. */
+  readonly nonRoot?: true;
   /** Host devices, in addition to the standard devices of every container. */
   readonly devices?: readonly Device[];
   readonly files: readonly FileSpec[];
@@ -254,12 +258,17 @@ export interface ContainerTemplate extends RuntimeSettings {
   readonly resources: ContainerResources;
   readonly ports: readonly PortSpec[];
   readonly probes: Probes;
-  readonly preStop?: StopHook;
+  /** Runs after each start. Probes and later containers wait for the hook, and its failure stops the container. */
+  readonly postStart?: Hook;
+  /** Runs before the stop signal, and counts towards the stop timeout. */
+  readonly preStop?: Hook;
   /**
    * The container runs for as long as the replica's other containers do, and does not affect the replica's
    * result.
    */
   readonly sidecar?: true;
+  /** The init container, or the first container, that waits for this sidecar's hook and startup probe. */
+  readonly startsBefore?: string;
   /** A name such as SIGTERM. Defaults to the image's stop signal. */
   readonly stopSignal?: string;
   readonly mounts: readonly Mount[];
@@ -352,6 +361,8 @@ export interface ReplicaTemplate extends SharedSettings {
   readonly restartLimit?: number;
   /** Milliseconds between the stop signal and SIGKILL. */
   readonly stopTimeoutMs: number;
+  /** All containers begin to stop at once, with one stop timeout. Only the sidecars' stop signals wait. */
+  readonly stopTogether?: true;
   /** The name of a runtime on the node, such as `runc`. Defaults to the node's default runtime. */
   readonly runtime?: string;
   readonly vm?: Unikernel;
@@ -372,6 +383,8 @@ export interface ReplicaTemplate extends SharedSettings {
   readonly floatingIp?: FloatingIp;
   /** Shares the host's PID namespace. By default, each container has its own. */
   readonly pid?: typeof ofMachine;
+  /** The replica's containers share one PID namespace. */
+  readonly shareProcesses?: true;
   /** Shares the host's IPC namespace and /dev/shm. By default, the replica has its own. */
   readonly ipc?: typeof ofMachine;
   /**
@@ -503,6 +516,10 @@ export const containerSince: Since<ContainerTemplate> = {
   user: 2,
   preStop: 2,
   sidecar: 4,
+  startsBefore: 5,
+  postStart: 5,
+  group: 5,
+  nonRoot: 5,
   expand: 4,
   stopSignal: 2,
   stdin: 2,
@@ -532,6 +549,8 @@ export const replicaSince: Since<ReplicaTemplate> = {
   floatingIp: 4,
   resolvers: 2,
   pid: 2,
+  shareProcesses: 5,
+  stopTogether: 5,
   ipc: 2,
   oneOff: 3,
   document: 4,

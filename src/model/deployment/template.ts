@@ -98,7 +98,7 @@ export function reservationOf({
 
 /**
  * Returns a replica's reservation: the sum over its containers, or the largest init container if that is
- * greater. A VM's overhead comes on top.
+ * greater, with the sidecars that run beside it. A VM's overhead comes on top.
  */
 export function requestOf(template: ReplicaTemplate): Resources {
   let cpuMillis = 0;
@@ -110,10 +110,13 @@ export function requestOf(template: ReplicaTemplate): Resources {
     memoryBytes += reserved.memoryBytes;
     diskBytes += container.resources.reservedDiskBytes ?? 0;
   }
+  const sidecars: ContainerTemplate[] = [];
   for (const container of template.initContainers) {
-    const reserved = reservationOf(effectiveResources(template, container));
-    cpuMillis = Math.max(cpuMillis, reserved.cpuMillis);
-    memoryBytes = Math.max(memoryBytes, reserved.memoryBytes);
+    sidecars.push(...template.containers.filter(({ startsBefore }) => startsBefore === container.name));
+    const reserved = [container, ...sidecars].map((one) => reservationOf(effectiveResources(template, one)));
+    const sum = (key: "cpuMillis" | "memoryBytes") => reserved.reduce((total, one) => total + one[key], 0);
+    cpuMillis = Math.max(cpuMillis, sum("cpuMillis"));
+    memoryBytes = Math.max(memoryBytes, sum("memoryBytes"));
     diskBytes = Math.max(diskBytes, container.resources.reservedDiskBytes ?? 0);
   }
   return {
@@ -164,6 +167,8 @@ export function sharedOf({
   networkMode: _networkMode,
   floatingIp: _floatingIp,
   pid: _pid,
+  shareProcesses: _shareProcesses,
+  stopTogether: _stopTogether,
   ipc: _ipc,
   oneOff: _oneOff,
   ownConfigs: _ownConfigs,

@@ -109,12 +109,21 @@ export function protocolOfReplica({ template, guarantee, job, sleep }: Deploymen
   return Math.max(protocolOfTemplate(template), newestIn({ guarantee, job, sleep }, deploymentSince));
 }
 
+function hasNewAction({ preStop, probes: { startup, readiness, liveness } }: ContainerTemplate): boolean {
+  const actions = [preStop, startup?.action, readiness?.action, liveness?.action];
+  return (
+    (startup?.stopTimeoutMs ?? liveness?.stopTimeoutMs) !== undefined ||
+    actions.some((one) => one?.kind === "sleep" || (one?.kind === "http" && one.followRedirects === true))
+  );
+}
+
 function protocolOfContainer(container: ContainerTemplate): number {
   const { ports, files, mounts, resources, probes } = container;
   return Math.max(
     newestIn(container, containerSince),
     newestIn(resources, resourcesSince),
     newestIn(probes, probesSince),
+    hasNewAction(container) ? podLifecycleSince : oldestProtocol,
     ...ports.map((port) => newestIn(port, portSince)),
     ...files.map((file) => newestIn(file, fileSince)),
     ...mounts.map((mount) => newestIn(mount, mountSince[mount.kind])),

@@ -1,5 +1,5 @@
 /** Redaction for viewers: hides the parts of a spec that may contain passwords. */
-import type { Probe, ProbeAction, Probes, StopHook } from "../container/probe.ts";
+import type { Probe, ProbeAction, Probes, Hook } from "../container/probe.ts";
 import { withoutHashes } from "./password-hash.ts";
 import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
 import { withRemoteOptions } from "../storage/remote-volume.ts";
@@ -58,7 +58,7 @@ function withPrivateTexts(original: ReplicaTemplate, change: Change): ReplicaTem
 }
 
 function mapContainerTexts(container: ContainerTemplate, change: Change): ContainerTemplate {
-  const { entrypoint, command, env, files, probes, preStop } = container;
+  const { entrypoint, command, env, files, probes, postStart, preStop } = container;
   return {
     ...container,
     ...(entrypoint === undefined ? {} : { entrypoint: mapArguments(entrypoint, change) }),
@@ -70,15 +70,14 @@ function mapContainerTexts(container: ContainerTemplate, change: Change): Contai
       file.content === undefined ? file : { ...file, content: change(file.content) },
     ),
     probes: mapProbeTexts(probes, change),
+    ...(postStart === undefined ? {} : { postStart: mapHookTexts(postStart, change) }),
     ...(preStop === undefined ? {} : { preStop: mapHookTexts(preStop, change) }),
   };
 }
 
 function mapProbeTexts(probes: Probes, change: Change): Probes {
   const { startup, readiness, liveness } = probes;
-  const ofAction = (action: ProbeAction): ProbeAction =>
-    action.kind === "exec" || action.kind === "http" ? mapHookTexts(action, change) : action;
-  const ofProbe = (probe: Probe): Probe => ({ ...probe, action: ofAction(probe.action) });
+  const ofProbe = (probe: Probe): Probe => ({ ...probe, action: mapHookTexts(probe.action, change) });
   return {
     ...probes,
     ...(startup === undefined ? {} : { startup: ofProbe(startup) }),
@@ -87,8 +86,9 @@ function mapProbeTexts(probes: Probes, change: Change): Probes {
   };
 }
 
-function mapHookTexts(hook: StopHook, change: Change): StopHook {
+function mapHookTexts<Action extends Hook | ProbeAction>(hook: Action, change: Change): Action {
   if (hook.kind === "exec") return { ...hook, command: mapArguments(hook.command, change) };
+  if (hook.kind !== "http") return hook;
   return { ...hook, path: `/${change(hook.path.slice(1))}`, headers: mapValues(hook.headers, change) };
 }
 

@@ -12,6 +12,8 @@ type Universal =
       | "ports"
       | "probes"
       | "preStop"
+      | "postStart"
+      | "startsBefore"
       | "sidecar"
       | "expand"
       | "stdinOnce"
@@ -25,6 +27,7 @@ type Universal =
       | "restart"
       | "restartLimit"
       | "stopTimeoutMs"
+      | "stopTogether"
       | "networkMode"
       | "floatingIp"
       | "document"
@@ -65,6 +68,8 @@ export const fieldFeatures: Readonly<Record<Field, string>> = {
   env: "environment variables",
   workingDirectory: "a working directory",
   user: "a user",
+  group: "a primary group",
+  nonRoot: "nonRoot",
   stopSignal: "a stop signal",
   sharedMemoryBytes: "a /dev/shm size",
   extraHosts: "extra /etc/hosts entries",
@@ -74,6 +79,7 @@ export const fieldFeatures: Readonly<Record<Field, string>> = {
   hostname: "a host name",
   subdomain: "a subdomain",
   pid: "pid: host",
+  shareProcesses: "a shared PID namespace",
   ipc: "ipc: host",
   api: "an API socket",
   copies: "replicated volumes",
@@ -89,6 +95,7 @@ export const valueFeatures = {
   execProbe: "exec probes",
   imageProbe: "the image's health check",
   execHook: "a preStop command",
+  execStartHook: "a postStart command",
   exclusive: "guarantee: exclusive",
 } as const;
 

@@ -52,6 +52,8 @@ const ownVm: Limitation = {
   reason: "a VM runs one container; give the others their own deployments",
 };
 
+const ownPids: Limitation = { features: ["shareProcesses"], reason: "use the runtime runc or crun" };
+
 const noSocket: Limitation = {
   features: ["api"],
   reason: "a Unix socket cannot cross into a VM; call the API over HTTPS with a token",
@@ -65,7 +67,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
     since: 2,
     isConfining: true,
     lacks: [],
-    unsupported: [{ ...ownKernel, features: [...ownKernel.features, "sysctls"] }],
+    unsupported: [{ ...ownKernel, features: [...ownKernel.features, "sysctls"] }, ownPids],
   },
   /** Any other executable that implements the OCI runtime command line. */
   executable: {
@@ -104,6 +106,8 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
         ],
         reason: "it runs programs in the host's file system",
       },
+      ownPids,
+      { features: ["group", "nonRoot"], reason: "set user to USER:GROUP" },
       { features: ["imageProbe"], reason: "it uses no image" },
       { features: ["noNetwork"], reason: "use network: internal" },
     ],
@@ -113,7 +117,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
     since: 4,
     isConfining: true,
     lacks: [],
-    unsupported: [ownKernel, ownVm, noSocket],
+    unsupported: [ownKernel, ownVm, ownPids, noSocket],
   },
   /** `runtime: vm` with `vm.boot`. */
   unikernel: {
@@ -123,6 +127,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
     lacks: ["exec", "copy", "rewrite"],
     unsupported: [
       ownVm,
+      ownPids,
       noSocket,
       {
         features: [
@@ -140,6 +145,8 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
           "ephemeralBytes",
           "sharedMemoryBytes",
           "user",
+          "group",
+          "nonRoot",
           "groups",
           "workingDirectory",
           "capabilities",
@@ -161,7 +168,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
         reason: "pass its settings in command",
       },
       {
-        features: ["execProbe", "imageProbe", "execHook"],
+        features: ["execProbe", "imageProbe", "execHook", "execStartHook"],
         reason: "it cannot run commands; use an HTTP request",
       },
     ],
@@ -171,7 +178,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
     since: 4,
     isConfining: true,
     lacks: [],
-    unsupported: [],
+    unsupported: [ownPids],
   },
   /** A containerd shim, named as `io.containerd.NAME.vN`. */
   shim: {
@@ -184,6 +191,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
         features: [...ownKernel.features, "sysctls"],
         reason: "a shim may have its own kernel; remove the field, or use the runtime containerd",
       },
+      ownPids,
       {
         features: ["exclusive", "copies"],
         reason: "a shim may run the program outside the cgroup that the lease guard kills",
@@ -197,6 +205,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
     isConfining: true,
     lacks: [],
     unsupported: [
+      ownPids,
       {
         features: ["userNamespace"],
         reason: "Docker maps users only for the whole daemon; use the runtime crun",
@@ -209,6 +218,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
     isConfining: true,
     lacks: [],
     unsupported: [
+      ownPids,
       { features: ["api"], reason: "WASI has no Unix sockets; call the API over HTTPS with a token" },
     ],
   },

@@ -33,6 +33,7 @@ const valueUses: Readonly<Record<keyof typeof valueFeatures, (fields: Fields) =>
       .map((name) => ["probes", name]),
   imageProbe: ({ probes }) => (probes?.asksImage === true ? [["probes"]] : []),
   execHook: ({ preStop }) => (preStop?.kind === "exec" ? [["preStop"]] : []),
+  execStartHook: ({ postStart }) => (postStart?.kind === "exec" ? [["postStart"]] : []),
   exclusive: ({ guarantee }) => (guarantee === "exclusive" ? [["guarantee"]] : []),
 };
 

@@ -7,6 +7,7 @@ const stepFailures: Readonly<Record<StepName, string>> = {
   attach: "failed to set up a replica's network",
   create: "failed to create a container",
   start: "failed to start a container",
+  "post-start": "postStart hook failed",
   "pre-stop": "preStop hook failed",
   stop: "failed to stop a container",
   kill: "failed to kill a container",
@@ -15,7 +16,7 @@ const stepFailures: Readonly<Record<StepName, string>> = {
 };
 
 /** The errors of these steps may quote a hook's output, or a command with expanded variables. */
-const mayQuoteSecrets: ReadonlySet<StepName> = new Set(["pre-stop", "create", "start"]);
+const mayQuoteSecrets: ReadonlySet<StepName> = new Set(["post-start", "pre-stop", "create", "start"]);
 
 const lifecycleMessages = {
   admitted: "replica admitted",

@@ -24,6 +24,7 @@ const containerEntrySchema = v.object({
   retries: v.exactOptional(countSchema),
   isDone: v.boolean(),
   hasStartedUp: v.boolean(),
+  awaitsHook: v.exactOptional(v.boolean()),
   isPortSilent: v.exactOptional(v.boolean()),
   awaitsWake: v.exactOptional(v.boolean()),
   phase: containerPhaseSchema,

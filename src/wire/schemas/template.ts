@@ -175,6 +175,7 @@ function actionsOf(is: TemplateRules) {
       path: is.httpPath,
       scheme: is.choice(["http", "https"]),
       headers: is.headers,
+      followRedirects: optional(is.mark),
     }),
     tcp: is.object({ kind: v.literal("tcp"), port: is.port }),
     grpc: is.object({ kind: v.literal("grpc"), port: is.port, service: is.text }),
@@ -190,6 +191,7 @@ function probeOf(is: TemplateRules): Checked<Probe> {
     timeoutMs: is.duration,
     successThreshold: is.threshold,
     failureThreshold: is.threshold,
+    stopTimeoutMs: optional(is.stopTimeout),
   } satisfies FieldsOf<Probe>);
 }
 
@@ -259,6 +261,8 @@ function mountOf(is: TemplateRules): Checked<ContainerTemplate["mounts"][number]
 
 function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
   const { exec, http } = actionsOf(is);
+  const sleep = is.object({ kind: v.literal("sleep"), durationMs: is.delay });
+  const hook = is.kinds("an action of kind exec, http or sleep", [exec, http, sleep]);
   const probe = probeOf(is);
   const capabilities = is.list("capabilities", is.capability);
   return is.object({
@@ -271,6 +275,8 @@ function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
     expand: optional(is.mark),
     workingDirectory: optional(is.path),
     user: optional(is.user),
+    group: optional(is.group),
+    nonRoot: optional(is.mark),
     resources: is.object({
       cpuMillis: is.cpu,
       memoryBytes: is.memory,
@@ -287,7 +293,9 @@ function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
       liveness: optional(probe),
       asksImage: optional(is.mark),
     } satisfies FieldsOf<Probes>),
-    preStop: optional(is.kinds("an action of kind exec or http", [exec, http])),
+    postStart: optional(hook),
+    preStop: optional(hook),
+    startsBefore: optional(is.name),
     sidecar: optional(is.mark),
     stopSignal: optional(is.signal),
     capabilities: is.object({ add: capabilities, drop: capabilities }),
@@ -360,6 +368,8 @@ export function templateOf(is: TemplateRules): Checked<ReplicaTemplate> {
       } satisfies FieldsOf<Resolvers>),
     ),
     pid: optional(is.choice([ofMachine])),
+    shareProcesses: optional(is.mark),
+    stopTogether: optional(is.mark),
     ipc: optional(is.choice([ofMachine])),
     oneOff: optional(
       is.object({ from: optional(is.name), replica: optional(countSchema) } satisfies FieldsOf<OneOff>),

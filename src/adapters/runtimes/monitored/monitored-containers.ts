@@ -35,6 +35,7 @@ import {
 } from "./bundle/layout.ts";
 import { readCpuMicros, readUsage } from "./cgroups/cgroup-usage.ts";
 import {
+  killCgroup,
   oomKills,
   readCgroupTree,
   refusedForks,
@@ -325,6 +326,10 @@ export class MonitoredContainers implements ContainerRuntime {
   protected inspect(id: string): MonitoredContainer & { readonly status: ContainerStatus | undefined } {
     this.#open();
     return { ...this.#container(id), status: this.#status(id) };
+  }
+
+  protected killProcesses(id: string): void {
+    killCgroup(this.#open().tree, this.#container(id).cgroup);
   }
 
   /** Prepares the directories and inspects the host, on first use. */

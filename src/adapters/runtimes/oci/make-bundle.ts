@@ -179,8 +179,10 @@ export async function assembleBundle(assembly: BundleAssembly, kernel: KernelMou
     range === undefined ? plainTree(spec, paths, kernel) : await idMappedTree(spec, paths, kernel, range);
   if (range !== undefined && spec.networkNamespace !== undefined)
     await applyNetworkSettings(spec, spec.networkNamespace);
-  const user = withGroups(paths.merged, resolveImageUser(paths.merged, spec.user), spec.groups);
+  const user = withGroups(paths.merged, resolveImageUser(paths.merged, spec.user), spec.groups, spec.group);
   if (!user.ok) throw badCommand(spec.id, user.detail);
+  if (spec.nonRoot === true && user.user.uid === 0)
+    throw badCommand(spec.id, "the container must not run as root, but its user is root: set another user");
   const owner = range?.base ?? 0;
   chmodTmpfsTargets(spec, paths.merged);
   const { mounts, files } = nestMounts(

@@ -12,13 +12,14 @@ import type {
   HostState,
   NewContainer,
 } from "../monitored/container-kind.ts";
-import { MonitoredContainers } from "../monitored/monitored-containers.ts";
+import type { MonitoredContainers } from "../monitored/monitored-containers.ts";
 import { monitoredContainersDefaults, type MonitoredContainersOptions } from "../monitored/options.ts";
 import { isProcessOf, sendSignal, SIGKILL } from "../../../linux/processes.ts";
 import { describeFailure } from "../monitored/runtime-failure.ts";
 import { Bundles } from "./bundles.ts";
 import { execInContainer } from "./exec.ts";
 import { fillBundle, openBundle } from "./make-bundle.ts";
+import { SharedPidContainers } from "./shared-pids.ts";
 import { RuntimeCommands } from "./runtime-commands.ts";
 
 export interface OciRuntimePorts {
@@ -46,7 +47,7 @@ export const ociRuntimeDefaults = {
 
 export function ociRuntime(ports: OciRuntimePorts, options: OciRuntimeOptions): MonitoredContainers {
   const openKind = (place: HostState) => new OciContainers(place, ports, options);
-  return new MonitoredContainers({ ...ports, openKind }, options);
+  return new SharedPidContainers({ ...ports, openKind }, options);
 }
 
 export class OciContainers implements ContainerKind {

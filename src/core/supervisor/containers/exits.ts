@@ -157,9 +157,9 @@ export function restartRun(part: Part, cause: Cause, now: Instant): void {
 }
 
 /**
- * Starts to stop a container whose promise is still active. After the exit, the restart policy decides
+ * Starts to stop a container. If the promise is still active after the exit, the restart policy decides
  * whether the container runs again.
  */
-export function beginStop(part: Part, cause: Cause, now: Instant): void {
-  part.ending ??= { sent: "nothing", until: now, killAt: undefined, cause };
+export function beginStop(part: Part, cause: Cause | undefined, now: Instant, timeoutMs?: number): void {
+  part.ending ??= { sent: "nothing", until: now, killAt: undefined, cause, timeoutMs };
 }

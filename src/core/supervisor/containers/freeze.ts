@@ -22,7 +22,8 @@ export interface VolumeUser {
 /** Returns whether a move must wait for the thaw. `create` may populate a volume from the image, also for a reader. */
 export function awaitsThaw(role: VolumeRole | undefined, move: Move): boolean {
   if (role === undefined || move.kind !== "step") return false;
-  return move.step === "create" || (role === "writer" && ["start", "pre-stop", "stop"].includes(move.step));
+  const needsProcess = ["start", "post-start", "pre-stop", "stop"].includes(move.step);
+  return move.step === "create" || (role === "writer" && needsProcess);
 }
 
 /** Keeps a freeze from counting as a failed probe, or as idle time. Called when the freeze begins and ends. */

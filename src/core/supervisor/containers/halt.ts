@@ -10,14 +10,13 @@ import type { Cause } from "../../../model/causes/cause.ts";
 import type { Instant } from "../../machine.ts";
 import { beginStop } from "./exits.ts";
 import { type Instance, isUnmounted } from "../promises/instance.ts";
-import { mayRun } from "../reconcile/next-step.ts";
-import { startsBefore } from "./part.ts";
+import { mayBeginStop, mayRun } from "../reconcile/next-step.ts";
 
-/** Stops the next container. Containers stop one at a time, in reverse start order. */
-export function haltNext({ entry, parts }: Instance, cause: Cause, now: Instant): void {
-  const running = parts.filter(mayRun);
-  const last = running.find((part) => !running.some((other) => startsBefore(part, other)));
-  if (entry.desired === "running" && last?.state.kind === "running") beginStop(last, cause, now);
+/** Stops the next container in reverse start order, or all containers with `stopTogether`. */
+export function haltNext(instance: Instance, cause: Cause, now: Instant): void {
+  if (instance.entry.desired === "released") return;
+  for (const part of instance.parts)
+    if (part.state.kind === "running" && mayBeginStop(instance, part)) beginStop(part, cause, now);
 }
 
 /** Returns true if nothing is running or mounted, and the promise table has the cause of each exit. */

@@ -62,11 +62,13 @@ export interface StopProgress {
    * because its promise was released.
    */
   readonly cause: Cause | undefined;
+  /** Replaces the template's stop timeout. */
+  readonly timeoutMs?: number | undefined;
 }
 
 /**
  * A class of steps with its own concurrency limit. With separate limits, slow pulls do not delay starts,
- * starts do not delay stops, and hooks delay no other class. Each runtime adapter has its own limits for starts
+ * starts do not delay stops, and hooks have no limit. Each runtime adapter has its own limits for starts
  * and stops, so that a hung daemon or a slow boot does not delay the replicas of other runtimes. So has
  * each deployment with mounted volumes, whose steps may wait for a dead server.
  */
@@ -94,6 +96,8 @@ export interface Part {
   readonly name: string;
   /** The position in the template, counting init containers first. */
   readonly index: number;
+  /** Containers start in the order of their stages, and then of their positions. */
+  readonly stage: number;
   readonly isInit: boolean;
   readonly template: ContainerTemplate;
   state: RunState;
@@ -133,13 +137,15 @@ export function isSidecar({ isInit, template }: Part): boolean {
   return !isInit && template.sidecar === true;
 }
 
-/**
- * Returns whether `part` starts before `other`, and so stops after `other`. Init containers start first, then
- * sidecars, then the remaining containers.
- */
+/** Returns whether `part` starts before `other`, and so stops after `other`. */
 export function startsBefore(part: Part, other: Part): boolean {
-  const stageOf = (one: Part): number => (one.isInit ? 0 : isSidecar(one) ? 1 : 2);
-  return (stageOf(part) - stageOf(other) || part.index - other.index) < 0;
+  return (part.stage - other.stage || part.index - other.index) < 0;
+}
+
+/** Each init container has a stage, and the main containers share the last. Sidecars lie between these. */
+function stageOf(container: ContainerTemplate, initContainers: readonly ContainerTemplate[]): number {
+  const at = initContainers.findIndex(({ name }) => name === (container.startsBefore ?? container.name));
+  return 2 * (at < 0 ? initContainers.length : at) + (container.sidecar === true ? 0 : 1);
 }
 
 export const noRun: RunState = { kind: "none" };
@@ -153,6 +159,7 @@ export function partsOf({ initContainers, containers }: ReplicaTemplate): Part[]
   return [...initContainers, ...containers].map((template, index) => ({
     name: template.name,
     index,
+    stage: stageOf(template, initContainers),
     isInit: index < initContainers.length,
     template,
     state: noRun,

@@ -19,8 +19,21 @@ type Probed = Extract<SupervisorInput, { readonly kind: "probed" }>;
 
 const purposes = ["startup", "readiness", "liveness"] as const;
 
-/** Sets up the probes of a new run. */
+/** Sets up the probes of a new run, unless they must wait for the `postStart` hook. */
 export function beginProbing(instance: Instance, part: Part, now: Instant): void {
+  if (part.template.postStart === undefined) return startProbes(instance, part, now);
+  updateContainerEntry(instance, part, { awaitsHook: true, hasStartedUp: false, ready: false });
+  setPartMessage(instance, part, causeText("awaiting-hook"));
+}
+
+export function hookSucceeded(instance: Instance, part: Part, now: Instant): void {
+  updateContainerEntry(instance, part, { awaitsHook: false });
+  setPartMessage(instance, part, undefined);
+  instance.isDirty = true;
+  startProbes(instance, part, now);
+}
+
+function startProbes(instance: Instance, part: Part, now: Instant): void {
   const { startup, readiness } = probesFor(instance, part);
   updateContainerEntry(instance, part, {
     hasStartedUp: startup === undefined,
@@ -35,6 +48,7 @@ export function beginProbing(instance: Instance, part: Part, now: Instant): void
  * results.
  */
 export function resumeProbing(instance: Instance, part: Part, now: Instant): void {
+  if (entryOf(instance, part).awaitsHook === true) return;
   part.probes = probeRuns(instance, part, now);
   const { startup, readiness } = probesFor(instance, part);
   const hasStartedUp = entryOf(instance, part).hasStartedUp || startup === undefined;
@@ -166,7 +180,8 @@ function succeeded(instance: Instance, part: Part, purpose: ProbePurpose): void 
 function failed(instance: Instance, part: Part, { purpose, detail }: Probed, now: Instant): void {
   const cause = causeText("probe-failed", { purpose, result: detail });
   const { ready, message } = entryOf(instance, part);
-  if (purpose !== "readiness") beginStop(part, cause, now);
+  const timeoutMs = part.probes.find((run) => run.purpose === purpose)?.probe.stopTimeoutMs;
+  if (purpose !== "readiness") beginStop(part, cause, now, timeoutMs);
   // Keep the first message while the readiness probe keeps failing. Otherwise, details that change with each
   // probe would cause a new status report each time.
   else if (!ready && message !== undefined) return;

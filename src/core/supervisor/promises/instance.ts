@@ -193,6 +193,10 @@ function replacePart(instance: Instance, part: Part, entry: ContainerEntry): voi
   updateEntry(instance, { containers: instance.entry.containers.with(part.index, entry) });
 }
 
+export function stopTimeoutOf({ entry }: Instance, { ending }: Part): number {
+  return ending?.timeoutMs ?? entry.terms.template.stopTimeoutMs;
+}
+
 export function pinOf(instance: Instance, part: Part): Pin | undefined {
   return entryOf(instance, part).pin ?? pinFor(instance.entry.terms.pins, part.template.image);
 }
@@ -312,7 +316,7 @@ function isGone(instance: Instance): boolean {
  * Returns true if an init container has failed and will not be retried. The other containers then never
  * start.
  */
-function hasFailedInit(instance: Instance): boolean {
+export function hasFailedInit(instance: Instance): boolean {
   return instance.parts.some((part) => {
     if (!part.isInit) return false;
     const { isDone, exitCode } = entryOf(instance, part);
@@ -330,7 +334,9 @@ export function isCompleted(instance: Instance): boolean {
 export function phaseOf(instance: Instance): InstancePhase {
   const { entry, parts } = instance;
   if (entry.desired === "released") return isGone(instance) ? "stopped" : "stopping";
-  if (isCompleted(instance)) return "completed";
+  // Sidecars may still be stopping after an init container has failed.
+  const isActive = ({ state, inFlight }: Part) => state.kind === "running" || inFlight?.step === "start";
+  if (isCompleted(instance) && !parts.filter(isSidecar).some(isActive)) return "completed";
   if (isAsleepOrWaking(entry)) return "running";
   const isWaiting = ({ retryAt, state }: Part): boolean => retryAt !== undefined && state.kind !== "running";
   if (instance.retryAt !== undefined || parts.some(isWaiting)) return "backoff";

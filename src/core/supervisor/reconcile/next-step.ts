@@ -4,9 +4,16 @@
  */
 import { runtimeOf } from "../../../model/runtimes/runtime-table.ts";
 import type { Instant } from "../../machine.ts";
-import { entryOf, isCompleted, type Instance, areVolumesReady, isUnmounted } from "../promises/instance.ts";
+import {
+  entryOf,
+  isCompleted,
+  type Instance,
+  areVolumesReady,
+  isUnmounted,
+  stopTimeoutOf,
+} from "../promises/instance.ts";
 import type { StepName } from "../protocol.ts";
-import { startsBefore, type Lane, type Part } from "../containers/part.ts";
+import { isSidecar, startsBefore, type Lane, type Part } from "../containers/part.ts";
 import { awaitsClient } from "../containers/attach-wait.ts";
 import { blocksContainers, isStoppingForSleep } from "../sleep/state.ts";
 
@@ -39,14 +46,16 @@ export interface StartConditions {
 export function partMove(instance: Instance, part: Part, now: Instant, conditions: StartConditions): Move {
   const isReleased = instance.entry.desired === "released";
   if (part.inFlight !== undefined)
-    return isObsolete(instance, part.inFlight.step) && !part.isAborting ? { kind: "abort" } : idle;
+    return isObsolete(instance, part, part.inFlight.step) && !part.isAborting ? { kind: "abort" } : idle;
   if (blocksContainers(instance)) return idle;
   if (part.retryAt !== undefined && now < part.retryAt) return { kind: "wait", until: part.retryAt };
   const closing = closingMove(instance, part);
   if (closing !== undefined) return closing;
   if (isReleased) return releaseMove(instance, part, now);
-  if (part.state.kind === "running")
-    return part.ending === undefined ? idle : endingMove(instance, part, now);
+  if (part.state.kind === "running") {
+    if (part.ending !== undefined) return endingMove(instance, part, now);
+    return entryOf(instance, part).awaitsHook === true ? step("post-start") : idle;
+  }
   // The container may still be running, so it must be removed even if it will not restart.
   if (part.state.kind === "ended" && part.state.remains === "doubtful") return step("remove");
   return isCompleted(instance) || entryOf(instance, part).isDone
@@ -54,8 +63,15 @@ export function partMove(instance: Instance, part: Part, now: Instant, condition
     : startMove(instance, part, conditions);
 }
 
+/** Returns true if the container runs, and nothing is about to stop it. */
+export function staysRunning({ entry }: Instance, { state, ending }: Part): boolean {
+  return entry.desired === "running" && state.kind === "running" && ending === undefined;
+}
+
 /** Returns true for a step that may take long, and whose result is no longer needed. */
-function isObsolete(instance: Instance, name: StepName): boolean {
+function isObsolete(instance: Instance, part: Part, name: StepName): boolean {
+  if (name === "post-start") return !staysRunning(instance, part);
+  if (name === "pre-stop") return part.template.preStop?.kind === "sleep" && part.state.kind !== "running";
   if (name === "create" && instance.mounts?.isClosing === true) return true;
   const isSlow = name === "ensure-image" || (name === "create" && (isVm(instance) || !isUnmounted(instance)));
   return isSlow && instance.entry.desired === "released";
@@ -99,23 +115,31 @@ function isVm({ entry }: Instance): boolean {
 /**
  * Returns true if `part` may start according to the start order. Each init container must finish before the
  * next container starts. Every other container waits until all earlier containers have started.
+ * A container that restarts alone does not wait for hooks and startup probes again.
  */
 function isTurnOf(instance: Instance, part: Part): boolean {
   return instance.parts.every((earlier) => {
     if (!startsBefore(earlier, part)) return true;
     if (earlier.isInit) return entryOf(instance, earlier).isDone;
-    const { isDone, awaitsWake } = entryOf(instance, earlier);
-    return (earlier.hasStarted && awaitsWake !== true) || isDone;
+    const { isDone, awaitsWake, awaitsHook, hasStartedUp } = entryOf(instance, earlier);
+    if (isDone || !earlier.hasStarted || awaitsWake === true) return isDone;
+    if (part.hasStarted && entryOf(instance, part).awaitsWake !== true) return true;
+    if (earlier.template.startsBefore !== undefined) return hasStartedUp && staysRunning(instance, earlier);
+    return awaitsHook !== true || earlier.retryAt !== undefined;
   });
 }
 
-/** Returns the next move of a released container. Containers stop one at a time, in reverse start order. */
+/** Without `stopTogether`, containers stop one at a time, in reverse start order. */
+export function mayBeginStop({ entry, parts }: Instance, part: Part): boolean {
+  return entry.terms.template.stopTogether ?? !parts.some((one) => startsBefore(part, one) && mayRun(one));
+}
+
+/** Returns the next move of a released container. */
 function releaseMove(instance: Instance, part: Part, now: Instant): Move {
   const { kind } = part.state;
   if (kind === "none") return idle;
   if (kind === "ended" || kind === "created") return step("remove");
-  const isLast = instance.parts.every((later) => !startsBefore(part, later) || !mayRun(later));
-  if (!isLast) return idle;
+  if (!mayBeginStop(instance, part)) return idle;
   return kind === "unsure" ? step("remove") : endingMove(instance, part, now);
 }
 
@@ -124,13 +148,24 @@ export function mayRun({ inFlight, state }: Part): boolean {
   return state.kind === "running" || state.kind === "unsure" || inFlight?.step === "start";
 }
 
-function endingMove(instance: Instance, { ending, template, isInit }: Part, now: Instant): Move {
-  const hasStopTimeout = instance.entry.terms.template.stopTimeoutMs > 0;
+/** With `stopTogether`, a sidecar's stop signal waits for the later containers, until its time is up. */
+function signalMove(instance: Instance, part: Part, now: Instant): Move {
+  const { entry, lease, parts } = instance;
+  if (entry.terms.template.stopTogether !== true || !isSidecar(part)) return step("stop");
+  const until = Math.min(part.ending?.killAt ?? now, lease?.endsAt ?? Infinity);
+  const isNeeded = parts.some(
+    (one) => startsBefore(part, one) && mayRun(one) && !staysRunning(instance, one),
+  );
+  return isNeeded && now < until ? { kind: "wait", until } : step("stop");
+}
+
+function endingMove(instance: Instance, part: Part, now: Instant): Move {
+  const { ending, template, isInit } = part;
   if (ending === undefined || ending.sent === "nothing") {
-    if (!hasStopTimeout) return step("kill");
-    return step(template.preStop !== undefined && !isInit ? "pre-stop" : "stop");
+    if (stopTimeoutOf(instance, part) === 0) return step("kill");
+    return template.preStop !== undefined && !isInit ? step("pre-stop") : signalMove(instance, part, now);
   }
-  if (ending.sent === "hook") return step("stop");
+  if (ending.sent === "hook") return signalMove(instance, part, now);
   if (now < ending.until) return { kind: "wait", until: ending.until };
   return ending.sent === "stop" ? step("kill") : idle;
 }
@@ -185,6 +220,7 @@ export function laneOf(instance: Instance, name: StepName): Lane {
   switch (name) {
     case "ensure-image":
       return "image";
+    case "post-start":
     case "pre-stop":
       return "hook";
     case "stop":

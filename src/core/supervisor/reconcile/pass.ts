@@ -21,7 +21,7 @@ import type { Lane, Part, StepInFlight } from "../containers/part.ts";
 import { activeProbes, probeBegun } from "../health/probes.ts";
 import { networkStepBegun, partStepBegun } from "./step-transitions.ts";
 import { updateReport, takeDueReport } from "../promises/report.ts";
-import { stopSidecars } from "../containers/sidecars.ts";
+import { beginJointStop, stopSidecars } from "../containers/sidecars.ts";
 import { enforceTimeLimit } from "../containers/time-limit.ts";
 import { precedesSnapshot, snapshotWaitEnd } from "../containers/warm-start.ts";
 import { advanceStage } from "../sleep/stages.ts";
@@ -139,6 +139,7 @@ export class ReconcilePass {
     const role = this.#roleInFreeze(instance.entry.terms);
     wakeAt(instance, advanceStage(instance, pass.isHalted || isRestoring, this.#now));
     if (role !== "writer") this.#sleep(instance, effects);
+    beginJointStop(instance, this.#now);
     for (const part of instance.parts) {
       const move = partMove(instance, part, this.#now, pass);
       if (!awaitsThaw(role, move)) this.#executeMove(instance, part, move, effects);
@@ -233,7 +234,8 @@ export class ReconcilePass {
       case "step": {
         if (move.step === "create" && part !== undefined && this.#awaitsSnapshot(instance, part)) return;
         const lane = laneOf(instance, move.step);
-        if (this.#stepsIn(lane) >= this.#options.stepsMax && !isUrgent(instance)) {
+        // A hook may wait for another hook, so a limit could block both.
+        if (lane !== "hook" && this.#stepsIn(lane) >= this.#options.stepsMax && !isUrgent(instance)) {
           enqueue(instance, lane);
           return;
         }
@@ -333,7 +335,7 @@ function runOf(instance: Instance, part: Part): ContainerRun {
     id: runIdOf(instance, part),
     attempt,
     template,
-    ...omitUndefined({ pin, imageDigest, replaces }),
+    ...omitUndefined({ pin, imageDigest, replaces, stopTimeoutMs: part.ending?.timeoutMs }),
   };
 }
 

@@ -5,7 +5,8 @@
 import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { defined } from "../../../model/assert.ts";
 import type { Instant } from "../../machine.ts";
-import { containerEnded } from "../containers/exits.ts";
+import { staysRunning } from "./next-step.ts";
+import { beginStop, containerEnded } from "../containers/exits.ts";
 import {
   updateContainerEntry,
   entryOf,
@@ -14,12 +15,13 @@ import {
   setMessage,
   setPartMessage,
   setPin,
+  stopTimeoutOf,
   type Instance,
 } from "../promises/instance.ts";
 import type { SupervisorInput, StepFailure, StepName } from "../protocol.ts";
 import type { SupervisorOptions } from "../options.ts";
 import { endedRun, noRun, type Part, type StepInFlight } from "../containers/part.ts";
-import { beginProbing } from "../health/probes.ts";
+import { beginProbing, hookSucceeded } from "../health/probes.ts";
 import { failureDelayMs } from "../containers/restart-policy.ts";
 
 type StepDone = Extract<SupervisorInput, { readonly kind: "step-done" }>;
@@ -74,9 +76,10 @@ function recordStopAction(
 ): void {
   const { ending } = part;
   part.ending = {
+    ...ending,
     sent: step === "pre-stop" ? "hook" : step,
     until: now,
-    killAt: ending?.killAt ?? now + instance.entry.terms.template.stopTimeoutMs,
+    killAt: ending?.killAt ?? now + stopTimeoutOf(instance, part),
     cause: ending?.cause,
   };
 }
@@ -117,10 +120,12 @@ export function partStepDone(
     case "start":
       started(instance, part, now);
       return;
+    case "post-start":
+      if (staysRunning(instance, part)) hookSucceeded(instance, part, now);
+      return;
     case "stop": {
       // The stop signal gets a minimum grace period, however long the hook took.
-      const { stopTimeoutMs } = instance.entry.terms.template;
-      const earliestKillAt = now + Math.min(stopTimeoutMs, options.stopGraceMs);
+      const earliestKillAt = now + Math.min(stopTimeoutOf(instance, part), options.stopGraceMs);
       waitForExit(part, Math.max(earliestKillAt, part.ending?.killAt ?? now));
       return;
     }
@@ -215,6 +220,10 @@ export function partStepFailed(
         part.state = { kind: "unsure", attempt: state.attempt, replaces: undefined };
       if (isMissing) part.state = noRun;
       break;
+    case "post-start":
+      if (!staysRunning(instance, part)) return;
+      beginStop(part, failureCause(step, error), now);
+      return setPartMessage(instance, part, part.ending?.cause);
     case "pre-stop":
     case "stop":
     case "kill":

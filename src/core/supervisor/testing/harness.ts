@@ -32,6 +32,8 @@ export class Harness {
   commits = 0;
   /** The health check that every image reports, for templates that ask for it. */
   imageProbe: Probe | undefined;
+  /** `settle` leaves steps of this name in flight. */
+  slowStep: StepName | undefined;
   #open: { step: StepName; container: string | undefined }[] = [];
   #effects: SupervisorEffect[] = [];
 
@@ -57,6 +59,7 @@ export class Harness {
   settle(): this {
     for (let next = this.#open.shift(); next !== undefined; next = this.#open.shift()) {
       const { step, container } = next;
+      if (step === this.slowStep) continue;
       const probe = step === "ensure-image" ? this.imageProbe : undefined;
       const of = omitUndefined({ container, imageProbe: probe });
       this.feed({ kind: "step-done", promise: "g/1", step, networkNamespace: "/netns/1", ...of });
@@ -121,6 +124,7 @@ export class Harness {
   get requested(): string[] {
     const lines = this.#effects.flatMap((effect) => {
       if (effect.kind === "step") return [`${effect.step} ${effect.container?.template.name ?? ""}`.trim()];
+      if (effect.kind === "abort" && this.slowStep !== undefined) return [`abort ${effect.container}`];
       if (effect.kind === "mounts") return [effect.action];
       if (effect.kind !== "probe") return [];
       return [

@@ -227,6 +227,7 @@ export class SimulatedMachine {
         if (container.phase === "created") this.#start(container, step);
         if (this.#chance(this.faults.lies)) this.containers.delete(id);
         return done;
+      case "post-start":
       case "pre-stop":
         return done;
       case "stop":

@@ -11,6 +11,22 @@ const sidecar = "{name: proxy, image: proxy, restartPolicy: Always}";
 test.each<[Parts, object]>([
   [{ container: "stdin: true, stdinOnce: true" }, { stdin: true, stdinOnce: true }],
   [
+    { container: "lifecycle: {preStop: {sleep: {seconds: 5}}, postStart: {httpGet: {port: 80}}}" },
+    { preStop: { kind: "sleep", durationMs: 5_000 }, postStart: { kind: "http" } },
+  ],
+  [{ pod: "securityContext: {runAsNonRoot: true, runAsGroup: 2}" }, { nonRoot: true, group: "2" }],
+  [
+    { pod: "securityContext: {runAsUser: 1, runAsGroup: 2, supplementalGroupsPolicy: Strict}" },
+    { user: "1:2" },
+  ],
+  [
+    {
+      container:
+        "startupProbe: {httpGet: {port: 80}, failureThreshold: 3000, terminationGracePeriodSeconds: 1}",
+    },
+    { probes: { startup: { action: { followRedirects: true }, periodMs: 30_000, stopTimeoutMs: 1_000 } } },
+  ],
+  [
     { container: "image: app, command: [a], args: [b, '']" },
     { pull: "always", entrypoint: ["a"], command: ["b", ""], allowNewPrivileges: true },
   ],
@@ -23,7 +39,7 @@ test.each<[Parts, object]>([
       pod: "securityContext: {runAsUser: 1, runAsGroup: 2, fsGroup: 3}",
       container: "securityContext: {runAsUser: 0}",
     },
-    { user: "0:2", groups: ["3"] },
+    { user: "0", group: "2", groups: ["3"] },
   ],
   [
     { container: "securityContext: {privileged: true, capabilities: {drop: [ALL]}}" },
@@ -58,6 +74,10 @@ test.each<[Parts, object]>([
     { networkMode: "host", pid: "host", ipc: "host", stopTimeoutMs: 30_000 },
   ],
   [{ pod: "terminationGracePeriodSeconds: 4800" }, { stopTimeoutMs: 3_600_000 }],
+  [
+    { pod: `initContainers: [${sidecar}, {name: setup, image: setup}, ${sidecar.replace("proxy", "logs")}]` },
+    { stopTogether: true, containers: [{}, { startsBefore: "setup" }, { startsBefore: "main" }] },
+  ],
   [{ pod: "runtimeClassName: gvisor" }, { runtime: "runsc" }],
   [{ pod: "runtimeClassName: vm" }, { runtime: "vm" }],
   [
@@ -119,7 +139,13 @@ test.each<[Parts, string]>([
   [{ pod: "runtimeClassName: vm, hostNetwork: true" }, "hostNetwork"],
   [{ pod: 'securityContext: {sysctls: [{name: vm.swappiness, value: "1"}]}' }, "securityContext.sysctls[0]"],
   [{ pod: "initContainers: [{name: proxy, image: NO, restartPolicy: Always}]" }, "initContainers[0].image"],
-  [{ pod: `initContainers: [${sidecar}, {name: setup, image: setup}]` }, "initContainers[0].restartPolicy"],
+  [{ pod: "shareProcessNamespace: true, hostPID: true" }, "shareProcessNamespace"],
+  [{ pod: "shareProcessNamespace: true, runtimeClassName: gvisor" }, "shareProcessNamespace"],
+  [{ pod: "shareProcessNamespace: true, hostUsers: false" }, "hostUsers"],
+  [
+    { container: "readinessProbe: {tcpSocket: {port: 1}, terminationGracePeriodSeconds: 1}" },
+    "containers[0].readinessProbe",
+  ],
   [
     { pod: nodes("key: a, operator: Exists", "key: b, operator: Exists") },
     `affinity.nodeAffinity.${required}.nodeSelectorTerms`,
@@ -131,12 +157,6 @@ test.each<[Parts, string]>([
   ],
 ])("the pod %j is refused at %s", (parts, path) => {
   expect(placesOf("error", workload(parts))).toEqual([`deployment/web spec.template.spec.${path}`]);
-});
-
-test("preStop.sleep delays the stop signal", () => {
-  expect(containerOf({ container: "lifecycle: {preStop: {sleep: {seconds: 5}}}" }).preStop).toEqual(
-    containerOf({ container: 'lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}' }).preStop,
-  );
 });
 
 test("alternative terms for both architectures admit every node", () => {

@@ -51,7 +51,7 @@ export function podFields(
       }),
       workingDir: container.get("workingDir"),
       resources: resourcesOf(container.get("resources")),
-      ...securityOf(container, pod),
+      ...securityOf(container, workload),
       ...lifecycleOf(container, workload, environment),
       ...volumes.fieldsOf(container, environment),
       ...environment.fields(),
@@ -67,6 +67,7 @@ export function podFields(
       stdinOnce: container.get("stdinOnce"),
       tty: container.get("tty"),
       sidecar: container.get("restartPolicy").with(at >= main.items().length),
+      startsBefore: at < main.items().length ? undefined : successorOf(container, workload),
     }),
   );
   const initContainers = initContainersOf(pod).map((container) => container.with(containerFields(container)));
@@ -81,6 +82,8 @@ export function podFields(
     sharedMemory: volumes.sharedMemory,
     network: host(pod.get("hostNetwork")),
     pid: host(pod.get("hostPID")),
+    shareProcesses: pod.get("shareProcessNamespace"),
+    stopTogether: containers.length > 1 && !workload.hasLegacyPods,
     ipc: host(pod.get("hostIPC")),
     sysctls: sysctls.with(
       Object.fromEntries(
@@ -96,16 +99,18 @@ export function podFields(
   };
 }
 
+/** Returns the name of the init container or main container that follows a sidecar. */
+function successorOf(sidecar: Field<Container>, { pod, hasLegacyPods }: Workload): string | undefined {
+  const all = pod.get("initContainers").items();
+  const next = all.slice(Number(sidecar.path.at(-1))).find((container) => !isSidecar(container));
+  return next?.value?.name ?? (hasLegacyPods ? undefined : pod.value?.containers[0]?.name);
+}
+
 /** Returns the init containers that are not sidecars. */
 function initContainersOf(pod: Field<PodSpec>): readonly Field<Container>[] {
   const all = pod.get("initContainers").items();
-  const last = all.findLastIndex((container) => !isSidecar(container));
-  return all.slice(0, last + 1).filter((container) => {
-    const policy = choose(container.get("restartPolicy"), { Always: true });
-    if (policy.isSet)
-      return policy.error(
-        "sidecars start after all init containers: move this one to the end of initContainers",
-      );
+  return all.filter((container) => {
+    if (choose(container.get("restartPolicy"), { Always: true }).isSet) return false;
     const hostPorts = container
       .get("ports")
       .items()

@@ -1,11 +1,13 @@
 /** Translates a container's probes and lifecycle hooks. */
-import type { Container, HTTPGetAction, Probe, SleepAction } from "kubernetes-types/core/v1";
+import type { Container, HTTPGetAction, LifecycleHandler, Probe } from "kubernetes-types/core/v1";
 import type { Draft, DraftMap } from "../draft.ts";
 import { atMost, choose, isEmpty, type Field } from "../field.ts";
 import { declaredPort, runningContainers, type Workload } from "../workload.ts";
 import type { Environment } from "./environment.ts";
 
 const thresholdMax = 1_000;
+/** In seconds. A longer period would delay the first success too much. */
+const stretchedPeriodMax = 60;
 
 type PortResolver = (port: Field<string | number>) => Draft;
 
@@ -14,6 +16,7 @@ export function lifecycleOf(
   workload: Workload,
   environment: Environment,
 ): DraftMap {
+  const { hasLegacyPods } = workload;
   const portOf: PortResolver = (port) =>
     port.map((value) => {
       if (/^\d+$/.test(String(value))) return value;
@@ -33,17 +36,34 @@ export function lifecycleOf(
     const exec = environment.arguments(probe.get("exec").get("command"));
     const overlaps = (timeout.value ?? 0) > (period.value ?? 0) && !(isReadiness && exec !== undefined);
     if (overlaps) period.note("is raised to timeoutSeconds, so that checks do not overlap");
+    const failures = probe.get("failureThreshold");
+    // Longer intervals make up for the checks above the limit.
+    const stretch = hasLegacyPods ? 1 : Math.ceil((failures.value || 1) / thresholdMax);
     return probe.with({
       exec,
-      http: requestOf(probe.get("httpGet"), portOf),
+      http: requestOf(probe.get("httpGet"), portOf, !hasLegacyPods),
       tcp: portOf(probe.get("tcpSocket").get("port")),
       grpc: grpc.map(() => ({ port: grpc.get("port"), service: grpc.get("service") })),
       initialDelay: probe.get("initialDelaySeconds"),
-      period: overlaps ? timeout : period,
+      period: (overlaps ? timeout : period).map((seconds) =>
+        Math.min(seconds * stretch, Math.max(seconds, stretchedPeriodMax)),
+      ),
       timeout,
       successThreshold: probe.get("successThreshold"),
-      failureThreshold: atMost(probe.get("failureThreshold"), thresholdMax),
+      failureThreshold: atMost(failures, thresholdMax),
+      stopTimeout: hasLegacyPods ? undefined : probe.get("terminationGracePeriodSeconds"),
     });
+  }
+
+  function hookOf(hook: Field<LifecycleHandler>): Draft {
+    const [exec, http] = [hook.get("exec").get("command"), hook.get("httpGet")];
+    const sleep = hook
+      .get("sleep")
+      .get("seconds")
+      .map((seconds) => seconds || undefined);
+    if (!exec.or(http).or(sleep).isSet) return undefined;
+    const action = hasLegacyPods ? { exec: exec.or(sleep.map((time) => ["sleep", time])) } : { exec, sleep };
+    return hook.with({ ...action, http: requestOf(http, portOf, !hasLegacyPods) });
   }
 
   const probes = {
@@ -55,35 +75,24 @@ export function lifecycleOf(
     .get("startupProbe")
     .or(container.get("readinessProbe"))
     .or(container.get("livenessProbe"));
-  const hook = container.get("lifecycle").get("preStop");
-  const [exec, http] = [
-    hook
-      .get("exec")
-      .get("command")
-      .or(sleepCommandOf(hook.get("sleep"))),
-    hook.get("httpGet"),
-  ];
   // Kubernetes also skips the hook if there is no grace period.
-  const hasHook = (exec.isSet || http.isSet) && workload.pod.get("terminationGracePeriodSeconds").value !== 0;
+  const hasHook = workload.pod.get("terminationGracePeriodSeconds").value !== 0;
   return {
     probes: Object.values(probes).some(Boolean) ? firstProbe.with(probes) : undefined,
-    preStop: hasHook ? hook.with({ exec, http: requestOf(http, portOf) }) : undefined,
+    postStart: hookOf(container.get("lifecycle").get("postStart")),
+    preStop: hasHook ? hookOf(container.get("lifecycle").get("preStop")) : undefined,
     stopSignal: container.get("lifecycle").as<{ stopSignal?: string }>().get("stopSignal"),
   };
 }
 
-function sleepCommandOf(sleep: Field<SleepAction>): Field<string[]> {
-  return sleep.get("seconds").map((seconds) => {
-    if (seconds === 0) return undefined;
-    sleep.note("runs the image's sleep command; an image without one gets the stop signal at once");
-    return ["sleep", String(seconds)];
-  });
-}
-
-function requestOf(request: Field<HTTPGetAction>, portOf: PortResolver): Draft {
+function requestOf(request: Field<HTTPGetAction>, portOf: PortResolver, isLikeKubelet: boolean): Draft {
   if (!request.isSet) return undefined;
   const headers = Map.groupBy(request.get("httpHeaders").items(), (header) => header.get("name").value ?? "");
+  // Applications recognise probes by this prefix, for example to skip authentication.
+  if (isLikeKubelet && !headers.keys().some((name) => name.toLowerCase() === "user-agent"))
+    headers.set("User-Agent", [request.with({ name: "User-Agent", value: "kube-probe/1.30" })]);
   return request.with({
+    followRedirects: isLikeKubelet,
     port: portOf(request.get("port")),
     path: request.get("path").map((path) =>
       path

@@ -1,27 +1,33 @@
 /** Translates the security contexts of a pod and its container. The container's fields take precedence. */
-import type { Capabilities, Container, PodSpec } from "kubernetes-types/core/v1";
+import type { Capabilities, Container } from "kubernetes-types/core/v1";
 import { capabilityNames, parseCapability } from "../../../model/container/capability.ts";
 import type { Draft, DraftMap } from "../draft.ts";
 import { choose, type Field } from "../field.ts";
+import type { Workload } from "../workload.ts";
 
-export function securityOf(container: Field<Container>, pod: Field<PodSpec>): DraftMap {
+export function securityOf(container: Field<Container>, { pod, hasLegacyPods }: Workload): DraftMap {
   const [own, shared] = [container.get("securityContext"), pod.get("securityContext")];
   const user = own.get("runAsUser").or(shared.get("runAsUser"));
   const group = own.get("runAsGroup").or(shared.get("runAsGroup"));
   const nonRoot = own.get("runAsNonRoot").or(shared.get("runAsNonRoot"));
   if (nonRoot.value === true && user.value === 0)
     user.error("is root, which runAsNonRoot forbids: change one of the two");
-  if (nonRoot.value === true && !user.isSet)
-    nonRoot.note("is not checked against the image's user: set runAsUser");
-  if (group.isSet && !user.isSet) group.note("is only a supplementary group unless you set runAsUser");
+  const policy = shared.as<{ supplementalGroupsPolicy?: string }>().get("supplementalGroupsPolicy");
+  if (policy.value === "Strict" && !(user.isSet && group.isSet))
+    policy.harmful("needs runAsUser and runAsGroup: set both, or use Merge");
+  // `USER:GROUP` drops the user's groups from the image.
+  const hasNoImageGroups = policy.value === "Strict" || pod.get("runtimeClassName").value === "process";
+  const primary = hasLegacyPods || (hasNoImageGroups && user.isSet) ? undefined : group;
   const seccomp = own.get("seccompProfile").get("type").or(shared.get("seccompProfile").get("type"));
   const privileged = own.get("privileged");
   return {
-    user: user.map((id) => (group.isSet ? `${id}:${group.value}` : id)),
+    user: user.map((id) => (group.isSet && !primary ? `${id}:${group.value}` : id)),
+    group: primary,
+    nonRoot: hasLegacyPods || user.isSet ? undefined : nonRoot,
     groups: [
       shared.get("fsGroup"),
       ...shared.get("supplementalGroups").items(),
-      user.isSet ? undefined : group,
+      user.isSet || primary ? undefined : group,
     ],
     privileged,
     // A privileged container has all capabilities in Kubernetes too, whatever it drops.

@@ -20,7 +20,7 @@ const probe: Rules = {
   ...supported("initialDelaySeconds periodSeconds timeoutSeconds successThreshold failureThreshold"),
   tcpSocket: { port: "supported", host },
   grpc: supported("port service"),
-  terminationGracePeriodSeconds: ignored("a probe has no grace period of its own"),
+  terminationGracePeriodSeconds: "supported",
 };
 
 const security: Rules = {
@@ -49,12 +49,11 @@ const container: Rules = {
   resources: { ...supported("limits requests"), claims: deviceClaims },
   lifecycle: {
     stopSignal: "supported",
-    postStart: refused("run the command in an init container, or in the container's own command"),
-    preStop: {
+    ...each("postStart preStop", {
       ...actions,
       sleep: supported("seconds"),
       tcpSocket: ignored("Kubernetes does not run such a hook either"),
-    },
+    }),
   },
   securityContext: {
     ...security,
@@ -161,7 +160,7 @@ export const podSpec: Rules = {
     sysctls: supported("name value"),
     fsGroupChangePolicy: "supported",
     seLinuxChangePolicy: "informational",
-    supplementalGroupsPolicy: unenforced("the user keeps its groups from the image", "Merge"),
+    supplementalGroupsPolicy: "supported",
   },
   affinity: {
     nodeAffinity: {
@@ -194,10 +193,7 @@ export const podSpec: Rules = {
   overhead: ignored("Muster accounts for the overhead of its runtimes itself"),
   resources: unenforced("set resources on each container"),
   os: { name: refused("all nodes run Linux", "linux") },
-  shareProcessNamespace: refused(
-    "each container has its own PID namespace; remove the field and any container that signals another",
-    false,
-  ),
+  shareProcessNamespace: "supported",
   resourceClaims: deviceClaims,
   schedulingGates: refused("remove the gates, and scale the workload to 0 until it may run"),
   ephemeralContainers: refused("use kubectl exec"),

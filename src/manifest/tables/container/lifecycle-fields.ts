@@ -2,8 +2,8 @@
 import * as v from "valibot";
 import type { ContainerTemplate } from "../../../model/deployment/spec.ts";
 import { parseStopSignal } from "../../values/container.ts";
-import { probesSchema, stopHookSchema, writtenAction, writtenProbes } from "../../schemas/probe-schema.ts";
-import { parsedText } from "../../schemas/text-schemas.ts";
+import { probesSchema, hookSchema, writtenAction, writtenProbes } from "../../schemas/probe-schema.ts";
+import { parsedText, textOf } from "../../schemas/text-schemas.ts";
 import type { Table } from "../field.ts";
 import { optionalTrueForm, optional } from "../forms.ts";
 
@@ -18,8 +18,19 @@ export const lifecycleFields = {
     compose: undefined,
     otherNames: ["healthcheck"],
   },
+  postStart: {
+    form: { schema: v.optional(hookSchema), write: writtenAction },
+    type: "map",
+    meaning:
+      "Hook that runs after each start. The probes and the later containers wait for it. If it fails, the container is stopped and `restart` applies. Any HTTP response counts as success.",
+    example: "{exec: [create-users]}",
+    absent: "nothing",
+    notOfInit: true,
+    flags: [],
+    compose: undefined,
+  },
   preStop: {
-    form: { schema: v.optional(stopHookSchema), write: writtenAction },
+    form: { schema: v.optional(hookSchema), write: writtenAction },
     notOfInit: true,
     type: "map",
     meaning: "Hook that runs before the stop signal is sent. Its duration counts towards `stopTimeout`.",
@@ -36,6 +47,17 @@ export const lifecycleFields = {
     meaning:
       "Marks the container as a sidecar, such as a proxy. A sidecar starts before the other containers, is restarted while they run, and stops after they exit. Its exit code is ignored. The first container cannot be a sidecar.",
     example: "true",
+    flags: [],
+    compose: undefined,
+  },
+  startsBefore: {
+    form: optional(textOf("a container's name")),
+    type: "name",
+    meaning:
+      "For a sidecar: an init container, or the first container. The sidecar starts before that container, and all later containers wait for the sidecar's startup probe.",
+    example: "main",
+    absent: "after the init containers, and nothing waits for the probe",
+    notOfInit: true,
     flags: [],
     compose: undefined,
   },

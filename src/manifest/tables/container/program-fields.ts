@@ -106,6 +106,24 @@ export const programFields = {
     compose: { key: "user", as: "text" },
     otherNames: ["runAsUser"],
   },
+  group: {
+    form: optional(parsedText("a group", parseGroup)),
+    type: "group",
+    meaning:
+      "Primary group, as a name from the image or a numeric ID. Unlike with `user: USER:GROUP`, the user keeps its other groups from the image.",
+    example: "1000",
+    absent: "the user's",
+    flags: [],
+    compose: undefined,
+  },
+  nonRoot: {
+    form: optionalTrueForm,
+    type: "true or false",
+    meaning: "Refuses to create the container if its user, which may come from the image, is root.",
+    example: "true",
+    flags: [],
+    compose: undefined,
+  },
   groups: {
     form: textSet(listOf("a list such as [video]", parsedText("a group", parseGroup))),
     type: "list of groups",

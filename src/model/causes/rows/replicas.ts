@@ -82,6 +82,7 @@ export const replicaRows = {
   // Waits.
   "awaiting-previous": "waiting for the previous replica ({promise}) to stop on this node",
   "awaiting-snapshot": "waiting for another replica's snapshot",
+  "awaiting-hook": "waiting for the postStart hook to finish",
   "awaiting-mount": "waiting for its volumes to be mounted",
   "awaiting-port": "waiting up to {seconds:number} s for {ports:text} to open",
   "ready-without-port": "nothing is listening on {ports:text}; treated as ready anyway",
@@ -99,6 +100,7 @@ export const replicaRows = {
   },
   "create-failed": "cannot create the container: {error:privateError}",
   "start-failed": "cannot start the container: {error:privateError}",
+  "post-start-failed": "the postStart hook failed: {error:privateError}",
   "pre-stop-failed": {
     stored: "cannot run the hook before the stop: {error:privateError}",
     shown: "cannot run the preStop hook: {error}",

@@ -1,8 +1,8 @@
-/** Runs the probes and pre-stop hooks that the supervisor requests for running containers. */
+/** Runs the probes and hooks that the supervisor requests for running containers. */
 import { asCause, causeText } from "../../../model/causes/cause.ts";
-import type { ProbeAction } from "../../../model/container/probe.ts";
+import type { Hook, ProbeAction } from "../../../model/container/probe.ts";
 import { errorMessage } from "../../../model/error-message.ts";
-import type { Clock } from "../../../ports/clock.ts";
+import { pause, type Clock } from "../../../ports/clock.ts";
 import { reasonOf, type ContainerRuntime } from "../../../ports/container-runtime.ts";
 import type { Fabric } from "../../../ports/fabric.ts";
 import type { ProbeResult, Prober } from "../../../ports/prober.ts";
@@ -19,6 +19,8 @@ export interface ProbeTarget {
   readonly containerId: string;
   readonly endpointId: string;
   readonly timeoutMs: number;
+  /** Ends the action as its timeout would. */
+  readonly signal?: AbortSignal;
   /** The command contains a secret, which the command's output or a runtime error could quote. */
   readonly hidesOutput?: boolean;
 }
@@ -40,10 +42,11 @@ export class InstanceProbes {
   }
 
   /** Runs a probe. Never rejects, and resolves no later than the timeout. */
-  async probe(action: ProbeAction, target: ProbeTarget): Promise<ProbeResult> {
+  async probe(action: ProbeAction | Hook, target: ProbeTarget): Promise<ProbeResult> {
     const { clock } = this.#ports;
     const abort = new AbortController();
     const cancel = clock.at(clock.now() + target.timeoutMs, () => abort.abort());
+    target.signal?.addEventListener("abort", () => abort.abort(), { signal: abort.signal });
     const timedOut = new Promise<ProbeResult>((resolve) => {
       const onTimeout = (): void =>
         resolve({ isHealthy: false, detail: causeText("probe-timeout", { ms: target.timeoutMs }) });
@@ -73,7 +76,11 @@ export class InstanceProbes {
     }
   }
 
-  async #run(action: ProbeAction, target: ProbeTarget, signal: AbortSignal): Promise<ProbeResult> {
+  async #run(action: ProbeAction | Hook, target: ProbeTarget, signal: AbortSignal): Promise<ProbeResult> {
+    if (action.kind === "sleep") {
+      await pause(this.#ports.clock, action.durationMs, signal);
+      return { isHealthy: !signal.aborted, detail: causeText("ended") };
+    }
     if (action.kind === "exec") return this.#exec(action.command, target, signal);
     return this.#ports.prober.probe(action, await this.addressesOf(target.endpointId), signal);
   }

@@ -3,6 +3,7 @@
  * tears them down again.
  */
 import { causeText, asCause } from "../../../model/causes/cause.ts";
+import { isCause } from "../../../model/causes/parse.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import type { Image } from "../../../model/images/image.ts";
 import { withMachineFiles } from "../spec/own-image.ts";
@@ -23,7 +24,7 @@ import { signalNumberOf } from "../../../model/container/signal.ts";
 import type { PortSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { isLocalVolume, needsImages, portsOf, volumeMountsOf } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
-import type { Clock } from "../../../ports/clock.ts";
+import { pause, type Clock } from "../../../ports/clock.ts";
 import { reasonOf, RuntimeError, type ContainerRuntime } from "../../../ports/container-runtime.ts";
 import { FabricError, type Fabric } from "../../../ports/fabric.ts";
 import { ImageError, type ImageStore } from "../../../ports/image-store.ts";
@@ -91,6 +92,11 @@ const noImage: Image = {
   sizeBytes: 0,
 };
 
+const startHookMsMax = 7 * 24 * 3_600_000;
+/** How long a `postStart` request waits for the new process to listen. */
+const listenWaitMs = 10_000;
+const listenPollMs = 200;
+
 const signalKill = 9;
 const signalTerm = 15;
 
@@ -98,7 +104,7 @@ export class InstanceSteps {
   readonly #ports: InstanceStepsPorts;
   readonly #fleetPrefix: string;
   readonly #machineName: string;
-  /** Running pulls and creates, by promise and container. */
+  /** Running pulls, creates and hooks, by promise and container. */
   readonly #aborts = new Map<string, AbortController>();
 
   constructor(ports: InstanceStepsPorts, options: { readonly fleetPrefix: string; readonly name: string }) {
@@ -107,7 +113,7 @@ export class InstanceSteps {
     this.#machineName = options.name;
   }
 
-  /** Cancels a container's running image pull or create. */
+  /** Cancels a container's running image pull, create or hook. */
   abort(promise: string, container: string): void {
     this.#aborts.get(`${promise} ${container}`)?.abort();
   }
@@ -156,8 +162,10 @@ export class InstanceSteps {
         // yet.
         if (terms.template.api !== undefined) await this.#ports.sockets.open(terms);
         return runtime.start(id);
+      case "post-start":
+        return this.#abortable(effect, (signal) => this.#runStartHook(run, effect, signal));
       case "pre-stop":
-        return this.#runHook(effect);
+        return this.#abortable(effect, (signal) => this.#runStopHook(effect, signal));
       case "stop":
         return runtime.signal(id, await this.stopSignal(terms.template, run));
       case "kill":
@@ -287,12 +295,25 @@ export class InstanceSteps {
     }
   }
 
+  async #runStartHook(run: ContainerRun, { endpointId }: StepEffect, signal: AbortSignal): Promise<void> {
+    const { clock, probes } = this.#ports;
+    const target = { containerId: run.id, endpointId, timeoutMs: startHookMsMax, signal };
+    for (const endsAt = clock.now() + listenWaitMs; ; await pause(clock, listenPollMs, signal)) {
+      const { isHealthy, detail } = await probes.probe(defined(run.template.postStart, "a hook"), target);
+      if (isHealthy || isCause(detail, "http-status")) return;
+      if (!isCause(detail, "connection-refused") || signal.aborted || clock.now() > endsAt)
+        throw new Error(detail);
+    }
+  }
+
   /** Runs the pre-stop hook. A failure is reported, but does not prevent the stop. */
-  async #runHook({ terms, endpointId, container }: StepEffect): Promise<void> {
+  async #runStopHook({ terms, endpointId, container }: StepEffect, signal: AbortSignal): Promise<void> {
     const { id, template } = defined(container, "the container of a step");
     const action = defined(template.preStop, "a hook");
-    const timeoutMs = terms.template.stopTimeoutMs;
-    const result = await this.#ports.probes.probe(action, { containerId: id, endpointId, timeoutMs });
+    const timeoutMs = container?.stopTimeoutMs ?? terms.template.stopTimeoutMs;
+    // A command or request continues when the agent exits.
+    const target = { containerId: id, endpointId, timeoutMs, ...(action.kind === "sleep" && { signal }) };
+    const result = await this.#ports.probes.probe(action, target);
     if (!result.isHealthy) throw new Error(causeText("hook-failed", { result: result.detail }));
   }
 

@@ -153,22 +153,16 @@ async function attempt(
   if (error !== undefined) logger.warn("a step did not finish; continuing the shutdown", { step, error });
 }
 
-/**
- * Returns an upper bound for the time to stop all replicas. A replica's containers stop sequentially, and the
- * number of concurrent `preStop` hooks is limited.
- */
+/** Returns an upper bound for the time to stop all replicas. A replica's containers may stop sequentially. */
 function longestMs(entries: readonly PromiseEntryView[]): number {
-  const { stopGraceMs, killGraceMs, stepsMax, abortIoAfterMs } = supervisorDefaults;
+  const { stopGraceMs, killGraceMs, abortIoAfterMs } = supervisorDefaults;
   const templates = entries.map(({ terms }) => terms.template);
   const durations = templates.map(
     ({ containers, stopTimeoutMs }) => containers.length * (stopTimeoutMs + stopGraceMs + killGraceMs),
-  );
-  const hooked = templates.filter(({ containers }) =>
-    containers.some(({ preStop }) => preStop !== undefined),
   );
   const hasMounts = templates.some((one) => allVolumeMountsOf(one).some((mount) => needsMounter(one, mount)));
   const extraMs = marginMs + (hasMounts ? abortIoAfterMs : 0);
   // A CSI driver stops after the replicas that use it.
   const phases = templates.some(({ csi }) => csi !== undefined) ? 2 : 1;
-  return phases * Math.max(0, ...durations) * Math.max(1, Math.ceil(hooked.length / stepsMax)) + extraMs;
+  return phases * Math.max(0, ...durations) + extraMs;
 }

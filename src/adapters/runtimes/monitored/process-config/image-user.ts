@@ -60,21 +60,25 @@ export function resolveImageUser(root: string, user: string, where = "in the ima
   return { ok: true, user: { uid, gid, additionalGids: [gid, ...others] }, home };
 }
 
-/** Adds supplementary groups, given as numbers or as names from the image. */
+/** Adds supplementary groups, and replaces the primary group. Groups are given as numbers or as names from the image. */
 export function withGroups(
   root: string,
   result: ImageUserResult,
   groups: readonly string[] = [],
+  primary?: string,
 ): ImageUserResult {
   if (!result.ok) return result;
-  const more: number[] = [];
+  const own = primary === undefined ? result : resolveImageUser(root, `0:${primary}`);
+  if (!own.ok) return own;
+  const { gid } = own.user;
+  const more = result.user.additionalGids.filter((one) => one !== result.user.gid);
   for (const group of groups) {
     const found = resolveImageUser(root, `0:${group}`);
     if (!found.ok) return found;
     more.push(found.user.gid);
   }
-  const additionalGids = [...new Set([...result.user.additionalGids, ...more])];
-  return { ...result, user: { ...result.user, additionalGids } };
+  const additionalGids = [...new Set([gid, ...more])];
+  return { ...result, user: { ...result.user, gid, additionalGids } };
 }
 
 function isListed(names: string | undefined, name: string | undefined) {

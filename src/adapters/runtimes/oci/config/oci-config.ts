@@ -203,7 +203,8 @@ function ociProcess(input: ConfigInput): OciProcess {
 function namespaces({ spec, sandbox, idRange }: ConfigInput): object[] {
   const joined = (type: string, path: string | undefined) => (path === undefined ? { type } : { type, path });
   const all = [
-    ...["pid", "uts", "mount", "cgroup"].map((type) => ({ type })),
+    joined("pid", spec.pidNamespace),
+    ...["uts", "mount", "cgroup"].map((type) => ({ type })),
     ...(idRange === undefined ? [] : [{ type: "user" }]),
     joined("ipc", sandbox?.ipcNamespace),
     joined("network", spec.networkNamespace),
