@@ -36,7 +36,7 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: web}
-spec: {podSelector: {matchLabels: {app: web}}, policyTypes: [Egress]}
+spec: {podSelector: {matchLabels: {app: web}}, ingress: [{from: [{ipBlock: {cidr: 10.0.0.0/8}}]}]}
 `;
 
 describe.skipIf(missing.length > 0)("kubectl", () => {
@@ -44,7 +44,7 @@ describe.skipIf(missing.length > 0)("kubectl", () => {
     for (const result of ["created", "unchanged"]) {
       const { out, errors } = await api.run("kubectl apply -f -", manifest("one"));
       expect(out, errors).toContain(`deployment.apps/web ${result}`);
-      expect(errors).toMatch(/Warning: networkpolicy\/web: .*egress/i);
+      expect(errors).toMatch(/Warning: networkpolicy\/web: .*ipBlock/i);
     }
     await api.kubectl(`rollout status deployment/web ${timeout}`);
   });

@@ -6,7 +6,7 @@ import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts"
 import { notYet, waitFor } from "../../../test/wait-for.ts";
 import {
   deployment,
-  egressPolicy,
+  addressPolicy,
   fileOf,
   object,
   secret,
@@ -46,7 +46,7 @@ async function sync(...documents: readonly string[]): Promise<Status> {
 test("synced objects are no drift, and changed objects are reverted", async () => {
   const agent = deployment("agent").replace("Deployment", "DaemonSet").replace("replicas: 1", "");
   const files = [
-    egressPolicy,
+    addressPolicy,
     object("Namespace", "shop"),
     deployment("web", usesSecret),
     agent,

@@ -37,9 +37,9 @@ export const secret = (password: string): string =>
 
 export const usesSecret = "envFrom: [{secretRef: {name: db}}]";
 
-export const egressPolicy = object(
+export const addressPolicy = object(
   "NetworkPolicy",
   "closed",
-  "spec: {podSelector: {}, policyTypes: [Egress]}",
+  "spec: {podSelector: {}, ingress: [{from: [{ipBlock: {cidr: 0.0.0.0/0}}]}]}",
   "networking.k8s.io/v1",
 );

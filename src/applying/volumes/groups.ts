@@ -6,7 +6,7 @@ import { canonicalPlace } from "../../manifest/schemas/place-schema.ts";
 import { deploymentName, type DeploymentSpec, type HolderSettings } from "../../model/deployment/spec.ts";
 import { requestOf, boundPathsOf } from "../../model/deployment/template.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import { constraintParts } from "../../model/scheduling/constraints.ts";
+import { constraintParts, tolerates } from "../../model/scheduling/constraints.ts";
 import type { Place } from "../../model/scheduling/place.ts";
 import { heldVolumesOf } from "../../model/storage/guest.ts";
 import { sharedVolumeNamesOf } from "../../model/storage/held-mounts.ts";
@@ -77,8 +77,8 @@ function placeOfGroup(declared: readonly Place[], users: readonly DeploymentSpec
   const places = [...declared, ...users.flatMap(({ place }) => place ?? [])];
   // Users start only where the volume is, so the volume cannot depend on where they run.
   const aboutUsers = new Set(users.map(deploymentName).flatMap((name) => [`runs=${name}`, `runs!=${name}`]));
-  const common = (users[0]?.place?.tolerate ?? []).filter((taint) =>
-    users.every(({ place }) => place?.tolerate?.includes(taint) === true),
+  const common = [...new Set(users.flatMap(({ place }) => place?.tolerate ?? []))].filter((taint) =>
+    users.every(({ place }) => tolerates(place, taint)),
   );
   return {
     on: places.flatMap(({ on = [] }) => on).filter((one) => !aboutUsers.has(one)),

@@ -38,11 +38,12 @@ export function translateAutoscalers(index: ObjectIndex): MultiMap<Workload, Aut
       ({ value }) =>
         value?.resource?.name === "cpu" && value.resource.target?.averageUtilization !== undefined,
     );
-    for (const metric of metrics)
-      if (metric !== cpu)
-        metric.note(
-          `is ignored: Muster scales only by CPU utilization${cpu === undefined ? ", so minReplicas replicas run" : ""}`,
+    for (const metric of metrics.filter((one) => one !== cpu && min.value !== max.value))
+      if (cpu === undefined)
+        metric.harmful(
+          "is not supported, so the workload would never scale: add a target for CPU utilization, or remove the autoscaler",
         );
+      else metric.warning("is ignored: the workload scales only by CPU utilization");
     const cpuPercent =
       cpu && atMost(cpu.get("resource").get("target").get("averageUtilization"), cpuPercentMax);
     const [workload] = selectedByAutoscaler(autoscaler, index);

@@ -142,7 +142,7 @@ test("a workload's name must be a unique DNS label", () => {
   ]);
 });
 
-test("an autoscaler scales by CPU, and otherwise runs minReplicas", () => {
+test("an autoscaler scales by CPU, and is refused without a CPU target", () => {
   const autoscaler = (name: string): KubernetesObject =>
     object(
       "HorizontalPodAutoscaler",
@@ -153,7 +153,7 @@ test("an autoscaler scales by CPU, and otherwise runs minReplicas", () => {
   const web = workload({ spec: "replicas: 3", container: "resources: {requests: {cpu: 100m}}" });
   expect(specOf(web, autoscaler("cpu")).scale).toEqual({ min: 2, max: 5, cpuPercent: 60 });
   expect(specOf(web, autoscaler("memory")).replicas).toBe(2);
-  expect(placesOf("note", web, autoscaler("memory"))).toEqual([
+  expect(placesOf("error", web, autoscaler("memory"))).toEqual([
     "horizontalpodautoscaler/web spec.metrics[0]",
   ]);
   expect(specOf(workload(), autoscaler("cpu")).replicas).toBe(2);

@@ -24,6 +24,7 @@ import { rolloutOf, type Rollout } from "./rollouts.ts";
 import { checkObject } from "./rules/check-object.ts";
 import type { TranslatedWorkload, Translation, TranslationInput } from "./translation.ts";
 import { serviceAccountOf, type Workload } from "./workload.ts";
+import { checkDefaultResources, checkEgress } from "./unenforced.ts";
 
 interface Context extends Services {
   readonly index: ObjectIndex;
@@ -48,6 +49,8 @@ export function translate({ objects, changed, compatibility }: TranslationInput)
     autoscalers: translateAutoscalers(index),
     boundAccounts: boundAccountsOf(index),
   };
+  checkEgress(index);
+  checkDefaultResources(index);
   const written = new Set((changed ?? objects).map((object) => idOf(keyOf(object))));
   const affected = changed === undefined ? new Set(index.workloads) : affectedBy(changed, index);
   const covered = index.roots.filter(
@@ -112,6 +115,14 @@ function translateWorkload(workload: Workload, context: Context): TranslatedWork
   const start = diagnostics.length;
   const hasFailed = (): boolean => diagnostics.slice(start).some(isError);
   const name = root.as<KubernetesObject>().get("metadata").get("name");
+  if (workload.isFleetBehind)
+    name.warning(
+      "a machine still runs 0.3.0, so this workload behaves as in that release: upgrade all machines, and apply again",
+    );
+  else if (workload.hasLegacyPods && workload.kind !== "Job")
+    name.note(
+      "the pods behave as in Muster 0.3.0 until their template changes, as with kubectl rollout restart",
+    );
   const other = index.workloadsNamed(workload.name).find((one) => one !== workload);
   if (other !== undefined)
     name.error(
@@ -143,7 +154,7 @@ function translateWorkload(workload: Workload, context: Context): TranslatedWork
     ...scaling.fields,
     ...rollout.fields,
     ...replicationOf(claims, workload, scaling.replicasMax),
-    ...accessOf(workload, context.policies.get(workload), [...published, ...hostPorts, ...hosts]),
+    ...accessOf(workload, context.policies.get(workload), [...published, ...hostPorts], hosts),
     place: placeOf(workload, index),
     aliases: context.aliases.get(workload),
     hosts: hosts.at(-1)?.item.with(hosts.map(({ item }) => item)),

@@ -130,3 +130,8 @@ export function serviceAccountOf({ pod }: Workload): Field<string> {
   const account = pod.get("serviceAccountName").or(pod.get("serviceAccount"));
   return account.or(pod.with("default"));
 }
+
+/** Refuses the combination of a workload and another object's field, whichever of them is new. */
+export function refuseWith({ root }: Workload, other: Field, message: string): void {
+  for (const field of [other, root.as<PodTemplateSpec>().get("metadata").get("name")]) field.harmful(message);
+}

@@ -21,6 +21,7 @@ import {
 } from "../deployment/spec.ts";
 import { runtimeOf } from "../runtimes/runtime-table.ts";
 import { heldVolumesOf } from "../storage/guest.ts";
+import { anyTaint } from "../scheduling/place.ts";
 
 /**
  * The oldest protocol version that can share a fleet with this release. Every node in the fleet supports this
@@ -132,8 +133,9 @@ function protocolOfContainer(container: ContainerTemplate): number {
 
 /** Returns the protocol version that a node must support to lead a deployment with this spec. */
 export function protocolOfSpec(spec: DeploymentSpec): number {
+  const place = spec.place?.tolerate?.includes(anyTaint) === true ? podLifecycleSince : oldestProtocol;
   const held = heldVolumesOf(spec.template).length > 0 ? deploymentSince.holder : oldestProtocol;
-  return Math.max(protocolOfTemplate(spec.template), newestIn(spec, deploymentSince), held);
+  return Math.max(protocolOfTemplate(spec.template), newestIn(spec, deploymentSince), place, held);
 }
 
 /** Returns the problem that names the machines whose older release blocks a feature. */

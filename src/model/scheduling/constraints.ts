@@ -8,7 +8,7 @@ import { isSameName } from "../fleet/member.ts";
 import { noOverlayTaint, type LabelsAndTaints } from "../fleet/labels-and-taints.ts";
 import { isVm, neededRuntime, type RuntimeLabel } from "../runtimes/advertised.ts";
 import type { RuntimeChoice, RuntimeKind } from "../runtimes/runtime-table.ts";
-import { type Constraint, priorities, type Priority, type Place } from "./place.ts";
+import { type Constraint, priorities, type Priority, type Place, anyTaint } from "./place.ts";
 
 export const strategies = ["spread", "pack"] as const;
 
@@ -94,10 +94,16 @@ export function misfit(
   attributes: NodeAttributes,
   runtime?: RuntimeKind,
 ): Cause | undefined {
-  const taint = attributes.labelsAndTaints?.taints.find((word) => place?.tolerate?.includes(word) !== true);
+  const taint = attributes.labelsAndTaints?.taints.find((word) => !tolerates(place, word));
   if (taint !== undefined) return causeText("tainted", { taint });
   const broken = place?.on?.find((constraint) => holds(constraint, attributes, runtime) === false);
   return broken === undefined ? undefined : formatUnmetConstraint(broken);
+}
+
+export function tolerates(place: Place | undefined, taint: string): boolean {
+  return (
+    place?.tolerate?.some((one) => one === taint || (one === anyTaint && taint !== noOverlayTaint)) === true
+  );
 }
 
 function formatUnmetConstraint(constraint: Constraint): Cause {

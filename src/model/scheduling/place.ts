@@ -12,6 +12,9 @@ export const priorities = ["low", "normal", "high", "critical"] as const;
 
 export type Priority = (typeof priorities)[number];
 
+/** In `tolerate`, stands for every taint but `no-overlay`. */
+export const anyTaint = "*";
+
 export interface Place {
   /** Sorted constraints that must all hold. If undefined, any node qualifies. */
   readonly on?: readonly Constraint[];

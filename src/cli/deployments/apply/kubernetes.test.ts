@@ -7,7 +7,7 @@ import { apply } from "../../../applying/apply.ts";
 import { readDeclarations } from "../../../applying/files.ts";
 import {
   deployment,
-  egressPolicy,
+  addressPolicy,
   fileOf,
   object,
   secret,
@@ -139,7 +139,7 @@ test("a hook Job gets a new version when its pod changes", async () => {
 });
 
 test("a warning has its line at every apply, also in JSON", async () => {
-  const files = [egressPolicy, deployment("web")];
+  const files = [addressPolicy, deployment("web")];
   await run("apply", ...files);
   expect((await run("apply", ...files)).errors).toMatch(/^warning: -:4:/m);
   expect((await run("apply --json", ...files)).out).toContain("warning: -:4:");

@@ -179,24 +179,22 @@ describe("a NetworkPolicy", () => {
   });
 
   test.each([
-    ["policyTypes: [Egress]", "policyTypes[0]"],
-    ["egress: [{to: [{podSelector: {}}]}]", "egress"],
     ["ingress: [{from: [{ipBlock: {cidr: 10.0.0.0/8}}]}]", "ingress[0].from[0].ipBlock"],
     [`ingress: [{from: [{${api}, ${blog}}]}]`, "ingress[0].from[0].podSelector"],
   ])("with %s gets a warning at %s", (spec, path) => {
     expect(placesOf("warning", web, policy(spec))).toEqual([`networkpolicy/web spec.${path}`]);
   });
 
-  test("gets a warning only if it would close a published port", () => {
-    const warnings = (port: number): string[] =>
+  test("is refused only if it would close a published port", () => {
+    const errors = (port: number): string[] =>
       placesOf(
-        "warning",
+        "error",
         web,
         service("type: NodePort"),
         policy(`egress: [{}], ingress: [{ports: [{port: ${port}}]}]`),
       );
-    expect(warnings(8080)).toEqual([]);
-    expect(warnings(1)).toEqual(["networkpolicy/web spec.podSelector"]);
+    expect(errors(8080)).toEqual([]);
+    expect(errors(1)).toEqual(["networkpolicy/web spec.podSelector", "deployment/web metadata.name"]);
   });
 
   test("with more callers than allow holds is refused", () => {

@@ -7,13 +7,13 @@ import type { DraftMap } from "../draft.ts";
 import { choose, isEmpty, type Field } from "../field.ts";
 import { MultiMap, type ObjectIndex } from "../object-index.ts";
 import { matches, selectorOf, type Selector } from "../selectors.ts";
-import { declaredPort, perPodLabels, runningContainers, type Workload } from "../workload.ts";
+import { declaredPort, perPodLabels, runningContainers, type Workload, refuseWith } from "../workload.ts";
 import { protocolOf } from "./services.ts";
 
 const namespaceLabel = "kubernetes.io/metadata.name";
 
 interface Rule {
-  readonly from: Field;
+  readonly from: Field<NetworkPolicyPeer[]>;
   readonly callers: readonly string[];
   /** An empty list means all ports. */
   readonly ports: readonly Field<NetworkPolicyPort>[];
@@ -61,9 +61,16 @@ function namespacesOf(peer: Field<NetworkPolicyPeer>, own: string, index: Object
   return matches(selector, new Map(Object.entries(labels))) ? [own] : [];
 }
 
+export function isAnyAddress(peers: readonly NetworkPolicyPeer[] = []): boolean {
+  return (
+    peers.length === 0 ||
+    peers.some(({ ipBlock }) => ipBlock?.cidr === "0.0.0.0/0" && isEmpty(ipBlock.except))
+  );
+}
+
 function callersOf(peer: Field<NetworkPolicyPeer>, own: string, index: ObjectIndex): readonly string[] {
   const block = peer.value?.ipBlock;
-  if (block !== undefined) return block.cidr === "0.0.0.0/0" && isEmpty(block.except) ? [`${own}/*`] : [];
+  if (block !== undefined) return isAnyAddress([{ ipBlock: block }]) ? [`${own}/*`] : [];
   const selector = podSelectorOf(peer);
   return namespacesOf(peer, own, index).flatMap((namespace) => {
     if (selector.length === 0) return `${namespace}/*`;
@@ -89,12 +96,6 @@ export function translatePolicies(index: ObjectIndex): MultiMap<Workload, Policy
       .get("policyTypes")
       .items()
       .map((type) => choose(type, { Ingress: "in", Egress: "out" }));
-    const outgoing = types.find(({ value }) => value === "out");
-    if (outgoing !== undefined && !spec.get("egress").value?.some(isEmpty))
-      spec
-        .get("egress")
-        .or(outgoing)
-        .warning("egress rules are not enforced: the pods can still open any outgoing connection");
     if (types.length > 0 && !types.some(({ value }) => value === "in")) continue;
     const rules = spec
       .get("ingress")
@@ -142,7 +143,8 @@ export interface ExposedPort {
 export function accessOf(
   workload: Workload,
   policies: readonly Policy[],
-  exposed: readonly ExposedPort[],
+  published: readonly ExposedPort[],
+  routed: readonly ExposedPort[],
 ): DraftMap {
   const [policy] = policies;
   if (policy === undefined) return {};
@@ -150,7 +152,7 @@ export function accessOf(
   const isPublic = ({ container, protocol }: ExposedPort): boolean =>
     rules.some(
       (rule) =>
-        isEmpty(rule.from.value) &&
+        isAnyAddress(rule.from.value) &&
         (rule.ports.length === 0 ||
           rangesOf(rule, workload).some(
             (range) => range.protocol === protocol && range.first <= container && container <= range.last,
@@ -158,10 +160,14 @@ export function accessOf(
     );
   if (workload.pod.get("hostNetwork").value === true)
     policy.origin.warning(`is not enforced for ${formatKey(workload)}, which uses the host's network`);
-  else if (!exposed.every(isPublic))
-    policy.origin.warning(
-      `is not enforced for the published ports and Ingress paths of ${formatKey(workload)}, which stay open`,
+  else if (!published.every(isPublic))
+    refuseWith(
+      workload,
+      policy.origin,
+      `${formatKey(policy.origin.object)} would not limit who connects to the published ports of ${formatKey(workload)}: allow these ports in a rule without from, or use a ClusterIP Service`,
     );
+  else if (!routed.every(isPublic))
+    policy.origin.warning(`is not enforced for the Ingress paths of ${formatKey(workload)}, which stay open`);
 
   const neighbors = `${workload.namespace}/*`;
   const isOpen = rules.some(({ callers, ports }) => ports.length === 0 && callers.includes(neighbors));

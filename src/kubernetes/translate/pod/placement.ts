@@ -7,6 +7,7 @@ import { isEmpty, type Field } from "../field.ts";
 import type { ObjectIndex } from "../object-index.ts";
 import { matches, selectorOf, type Selector } from "../selectors.ts";
 import type { Workload } from "../workload.ts";
+import { anyTaint } from "../../../model/scheduling/place.ts";
 
 const required = "requiredDuringSchedulingIgnoredDuringExecution";
 const preferred = "preferredDuringSchedulingIgnoredDuringExecution";
@@ -20,6 +21,8 @@ const builtInLabels: ReadonlyMap<string | undefined, string> = new Map([
   ["beta.kubernetes.io/arch", "arch"],
 ]);
 const architectures = ["amd64", "arm64"];
+const softSpread =
+  "is not a requirement: Muster spreads replicas over zones and nodes, but rather runs them unevenly than not at all";
 
 type Constraint = Field<string>;
 
@@ -150,18 +153,22 @@ function addPodTerm(
 ): void {
   const namespaces = term.get("namespaces");
   if (namespaces.value?.some((name) => name !== workload.namespace)) {
-    namespaces.note("pods of other namespaces are not considered");
+    namespaces[weight === undefined ? "harmful" : "note"](
+      "pods of other namespaces are not considered: use a nodeSelector",
+    );
     if (!namespaces.value.includes(workload.namespace)) return;
   }
   const selectsItself = matches(selector, workload.labels);
   const topology = builtInLabels.get(term.get("topologyKey").value);
   if (topology !== "node") {
-    if (topology === "zone" && isAnti && selectsItself && weight !== undefined) return;
-    return term
-      .get("topologyKey")
-      .note(
-        "the term is ignored, because only kubernetes.io/hostname is supported; Muster spreads replicas over zones by itself",
-      );
+    const key = term.get("topologyKey");
+    if (topology === "zone" && isAnti && selectsItself)
+      return weight === undefined ? key.warning(softSpread) : undefined;
+    return weight === undefined
+      ? key.harmful(
+          "a required term supports only kubernetes.io/hostname: use a nodeSelector, or a preferred term",
+        )
+      : key.note("the preference is ignored, because only kubernetes.io/hostname is supported");
   }
   // The list may stop once it is too long for `place`, even without the workload itself.
   const others = index
@@ -177,7 +184,7 @@ function addPodTerm(
     rules.on.push(...constraints);
     if (selectsItself) rules.perNode = term.with(1);
   } else if (selectsItself && !workload.isJob) {
-    term.note("is only a preference, because the term selects the workload's own pods");
+    term.warning("is only a preference, because the term selects the workload's own pods");
     rules.prefer.push({ weight: 100, constraints: [...constraints, term.with(`runs=${workload.name}`)] });
   } else if (constraints.length === 0) term.note("matches no workload yet, so the pods may run on any node");
   else if (constraints.length > 1)
@@ -185,8 +192,21 @@ function addPodTerm(
   else rules.on.push(...constraints);
 }
 
+function checkSpread({ pod }: Workload): void {
+  for (const spread of pod.get("topologySpreadConstraints").items()) {
+    const [key, mode] = [spread.get("topologyKey"), spread.get("whenUnsatisfiable")];
+    const isRequired = mode.value === "DoNotSchedule";
+    if (!["node", "zone"].includes(builtInLabels.get(key.value) ?? ""))
+      key[isRequired ? "harmful" : "note"](
+        "Muster spreads replicas only over zones and nodes: give the machines zones, and use topology.kubernetes.io/zone",
+      );
+    else if (isRequired) mode.warning(softSpread);
+  }
+}
+
 export function placeOf(workload: Workload, index: ObjectIndex): Draft {
   const { pod } = workload;
+  checkSpread(workload);
   const rules = nodeRulesOf(workload);
   for (const term of podTermsOf(workload)) addPodTerm(rules, term, workload, index);
   const prefer = rules.prefer
@@ -198,7 +218,13 @@ export function placeOf(workload: Workload, index: ObjectIndex): Draft {
     .items()
     .map((toleration) => {
       const key = toleration.get("key");
-      if (!key.isSet) toleration.note("a toleration without a key is ignored: name each taint");
+      // Muster's taints act like NoSchedule.
+      if (
+        !key.value &&
+        !workload.isFleetBehind &&
+        (toleration.value?.effect || "NoSchedule") === "NoSchedule"
+      )
+        return toleration.with(anyTaint);
       // No node can have a taint with an invalid name.
       return key.map((name) => (taintPattern.test(name) ? name : undefined));
     });

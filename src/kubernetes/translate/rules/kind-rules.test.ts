@@ -77,10 +77,11 @@ test("the translator reads every supported field", () => {
   expect(idsOf(({ rule, id }) => rule === "supported" && !read.has(id))).toEqual([]);
 });
 
-test("only three supported fields have members without rules of their own", () => {
+test("only these supported fields have members without rules of their own", () => {
   expect(idsOf(({ rule, type }) => rule === "supported" && fieldsOf(type) !== undefined)).toEqual([
     "HorizontalPodAutoscalerSpec.metrics",
     "NetworkPolicySpec.egress",
+    "PodSpec.topologySpreadConstraints",
     "PodTemplateSpec.metadata",
   ]);
 });

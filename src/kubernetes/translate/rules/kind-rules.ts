@@ -1,6 +1,6 @@
 /** The rules for the fields of each kind. */
 import { claimSpec, labelSelector, podSpec, pullSecrets } from "./pod-rules.ts";
-import { each, ignored, refused, supported, unenforced, type Rule, type Rules } from "./rule.ts";
+import { each, ignored, refused, supported, unenforced, type Rule, type Rules, harmful } from "./rule.ts";
 
 /** The object store handles an object's metadata. */
 const header = each("apiVersion kind metadata status", "informational");
@@ -125,14 +125,24 @@ export const kindRules: Rules = {
       ports: supported("port endPort protocol"),
       from: {
         ...each("podSelector namespaceSelector", labelSelector),
-        ipBlock: unenforced("Muster admits pods by workload, not by address, and published ports stay open"),
+        ipBlock: unenforced("Muster admits pods by workload, not by address"),
       },
     },
   }),
   HorizontalPodAutoscaler: withSpec({
     ...supported("minReplicas maxReplicas metrics"),
     scaleTargetRef: { ...supported("kind name"), apiVersion: "informational" },
-    behavior: ignored("Muster scales up at once, and down after five minutes"),
+    behavior: each("scaleUp scaleDown", {
+      ...each(
+        "policies stabilizationWindowSeconds tolerance",
+        ignored("Muster scales up at once, and down after five minutes"),
+      ),
+      selectPolicy: harmful(
+        "Muster scales in both directions; limit it with minReplicas and maxReplicas",
+        "Max",
+        "Min",
+      ),
+    }),
   }),
   PersistentVolumeClaim: withSpec(claimSpec),
   // Validation enforces `immutable`, and moves `stringData` into `data`.
@@ -156,5 +166,7 @@ export const kindRules: Rules = {
   StorageClass: withoutEffect("only the built-in class replicated changes how a claim is stored"),
   PersistentVolume: withoutEffect("each claim gets a new, empty volume"),
   IngressClass: withoutEffect("Muster's ingress serves every Ingress"),
-  ...each("LimitRange ResourceQuota", withoutEffect("limit a namespace with muster namespace quota")),
+  ...each("LimitRange ResourceQuota", (root) =>
+    root.warning("is stored, but not enforced: limit a namespace with muster namespace quota"),
+  ),
 };

@@ -178,7 +178,7 @@ export const podSpec: Rules = {
     ...each("operator value effect", "informational"),
     tolerationSeconds: ignored("a toleration does not expire", 300),
   },
-  topologySpreadConstraints: ignored("Muster spreads replicas over zones and nodes by itself"),
+  topologySpreadConstraints: "supported",
   hostAliases: supported("ip hostnames"),
   dnsConfig: { ...supported("nameservers searches"), options: supported("name value") },
   // A reference to one of these variables gets its own note.
