@@ -77,7 +77,10 @@ export interface DeploymentsApi {
    * Resolves image tags to digests at their registries, within two seconds. A tag that cannot be resolved
    * gets a `message` instead of a digest.
    */
-  tags(references: readonly string[]): Promise<Outcome<readonly ResolvedTag[], Problem>>;
+  tags(
+    references: readonly string[],
+    loginsOf?: DeploymentKey,
+  ): Promise<Outcome<readonly ResolvedTag[], Problem>>;
   /** Pauses, resumes or rolls back an update. */
   steer(
     key: DeploymentKey,

@@ -174,7 +174,10 @@ interface ImageRoutes {
   "GET /v1/images/ports": WithQuery<Reference, Pick<ImageDetails, "exposedPorts">>;
   "GET /v1/images/details": WithQuery<Reference, ImageDetails>;
   "POST /v1/images/pull": WithBody<Reference & { pull: PullPolicy }, ImageEvents>;
-  "POST /v1/images/tags": WithBody<{ references: readonly string[] }, readonly ResolvedTag[]>;
+  "POST /v1/images/tags": WithBody<
+    { references: readonly string[]; loginsOf?: { namespace: string; name: string } },
+    readonly ResolvedTag[]
+  >;
   "POST /v1/images/blobs": WithBody<
     { blobs: readonly BlobId[]; image?: string },
     { missing: readonly string[] }

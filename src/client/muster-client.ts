@@ -541,8 +541,10 @@ export class MusterClient {
   }
 
   /** Resolves image tags to digests at their registries. */
-  tags(references: readonly string[]) {
-    return this.#json("POST /v1/images/tags", { body: { references: [...references] } });
+  tags(references: readonly string[], loginsOf?: DeploymentKey) {
+    return this.#json("POST /v1/images/tags", {
+      body: { references: [...references], ...(loginsOf && { loginsOf }) },
+    });
   }
 
   pruneImages(options: PruneOptions) {

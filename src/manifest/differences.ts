@@ -13,6 +13,7 @@ import { heldVolumeOf } from "../model/storage/volume-holder.ts";
 import { isHeld } from "../model/storage/guest-volume.ts";
 import { writtenVolume } from "./volume-document.ts";
 import { formatPlace } from "../model/scheduling/constraints.ts";
+import { writtenEntry } from "./schemas/config-set-schema.ts";
 
 export interface Difference {
   readonly path: string;
@@ -73,6 +74,7 @@ function fieldsOf(spec: DeploymentSpec, isShort: boolean): ReadonlyMap<string, F
     initContainers: _inits,
     containers: _containers,
     configs: _configs,
+    configSets: _configSets,
     hosts,
     ...replica
   } = writtenSpec(spec);
@@ -89,13 +91,23 @@ function fieldsOf(spec: DeploymentSpec, isShort: boolean): ReadonlyMap<string, F
   const digest = documentDigestOf(spec.template);
   add(fields, ["document"], digest && `(checksum ${digest})`);
   add(fields, ["missing"], spec.template.missing);
-  for (const { name, content, binary, secret } of spec.template.ownConfigs ?? []) {
+  for (const set of spec.template.configSets ?? [])
+    for (const { name, text, ...rest } of set.entries.map(writtenEntry)) {
+      const path = ["configSets", set.name, name];
+      add(fields, path, rest);
+      if (text !== undefined) fields.set(formatPath(path), { text, isPrivate: true });
+    }
+  for (const { name, content, binary, secret, registry } of spec.template.ownConfigs ?? []) {
     fields.set(formatPath(["configs", name, "content"]), {
       text: content,
       isPrivate: true,
       ...(secret === true ? { isSecret: secret } : {}),
     });
-    add(fields, ["configs", name], secret === true ? { secret: "true" } : { binary: binary && "true" });
+    add(
+      fields,
+      ["configs", name],
+      secret === true ? { secret: "true", registry } : { binary: binary && "true" },
+    );
   }
   for (const list of ["initContainers", "containers"] as const) {
     const containers = spec.template[list];
@@ -189,7 +201,7 @@ function addContainer(
 function formatMount(mount: Mount): string {
   if (mount.kind === "tmpfs")
     return mount.sizeBytes === 0 ? "tmpfs" : `tmpfs of ${exactBytes(mount.sizeBytes)}`;
-  const access = mount.readOnly ? ", read-only" : "";
+  const access = mount.kind === "configSet" || mount.readOnly ? ", read-only" : "";
   if (mount.kind === "volume" && mount.snapshot !== undefined) return `snapshot ${mount.snapshot}${access}`;
   const source =
     mount.kind === "bind"

@@ -170,7 +170,7 @@ function withShortMounts(fields: Fields, { template }: DeploymentSpec): Fields {
 
 /** Returns the short form of the mount if possible, otherwise the long form. */
 function shortMount(mount: Mount): Written {
-  if (mount.kind === "scratch") return writtenMount(mount);
+  if (mount.kind === "scratch" || mount.kind === "configSet") return writtenMount(mount);
   const { target } = mount;
   const isLong =
     mount.kind === "volume"

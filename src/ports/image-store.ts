@@ -15,6 +15,7 @@ import type { NodeId } from "../model/ids.ts";
 import type { BlobId } from "../model/images/partial-archive.ts";
 import type { Pin } from "../model/images/pin.ts";
 import type { PullPolicy } from "../model/deployment/spec.ts";
+import type { PullAccess } from "../model/images/pull-access.ts";
 
 /** The images that must not be removed, by user-written reference or by digest. */
 export interface ImageUse {
@@ -41,6 +42,9 @@ export interface ImageStore {
    *
    * With `digest` and `from`, copies the image from other nodes, and contacts no registry. The copy has the
    * origin `node`, and gets the reference's tag if `from.isTagged` is set.
+   *
+   * With `access`, tries its matching logins before the node's own. An image that one of them pulled counts as
+   * missing for other namespaces, until the registry has granted it to them too.
    */
   ensure(
     reference: string,
@@ -48,6 +52,7 @@ export interface ImageStore {
       readonly signal: AbortSignal;
       readonly pull?: PullPolicy;
       readonly digest?: string;
+      readonly access?: PullAccess | undefined;
       readonly from?: { readonly nodes: readonly NodeId[]; readonly isTagged: boolean };
       readonly onProgress?: (progress: PullProgress) => void;
     },
@@ -58,7 +63,7 @@ export interface ImageStore {
    */
   pinOf(tag: string, digest: string): Promise<Pin | undefined>;
   /** Resolves a tag to its current digest at the registry, without pulling. Rejects with ImageError. */
-  digestOf(tag: string, signal: AbortSignal): Promise<string>;
+  digestOf(tag: string, signal: AbortSignal, access?: PullAccess): Promise<string>;
   /**
    * Returns the image's `EXPOSE` ports, such as `80/tcp`, from the local image or else from the registry.
    * Downloads no layers. Rejects with ImageError.

@@ -26,6 +26,7 @@ import type { LoadedImage } from "../../model/images/loaded-image.ts";
 import { loadedImagesOf, loadsOfTag } from "../../client/queries/loaded-images.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import type { Key } from "../declared.ts";
+import { loginsOf } from "../../model/storage/config-set.ts";
 
 type PullOptions = Pick<ApplyOptions, "pull" | "built">;
 type ChosenImage = ResolvedTag & Pick<Pin, "origin">;
@@ -56,13 +57,17 @@ export async function tagsOfSpecs(
   const builtDigest = (image: string): string | undefined => options.built?.get(canonicalReference(image));
   const imagesOf = (spec: DeploymentSpec): readonly string[] =>
     [...tagsToPull(spec, options), ...running(spec)].filter((image) => builtDigest(image) === undefined);
-  const responses = await resolveTags(client, tagged.flatMap(imagesOf), options);
+  const responses = await resolveTags(client, tagged, imagesOf, options);
   const loaded = await loadedImagesFor(client, responses, specs.flatMap(currentPinsOf));
   const results = new Map<string, MovedTags>();
   for (const spec of specs) {
     const view = views.get(deploymentName(spec));
     const pulled = tagsToPull(spec, options);
-    const resolved = responses.filter(({ image }) => imagesOf(spec).includes(image));
+    // The agent has no logins of a new deployment yet, so its first replica resolves a private tag.
+    const isFirstLogin = view === undefined && loginsOf(spec.template).length > 0;
+    const resolved = responses.filter(
+      ({ image, digest }) => imagesOf(spec).includes(image) && !(isFirstLogin && digest === undefined),
+    );
     const own = chooseImages(
       spec,
       resolved,
@@ -151,7 +156,8 @@ export async function tagsOfRestarts(
 ): Promise<(view: DeploymentView) => MovedTags> {
   const responses = await resolveTags(
     client,
-    views.flatMap(({ spec }) => tagsToPull(spec, options)),
+    views.map(({ spec }) => spec),
+    (spec) => tagsToPull(spec, options),
     options,
   );
   const loaded =
@@ -214,11 +220,18 @@ function tagsToPull({ template }: DeploymentSpec, { pull }: PullOptions): readon
  */
 async function resolveTags(
   client: MusterClient,
-  tags: readonly string[],
+  specs: readonly DeploymentSpec[],
+  tagsOf: (spec: DeploymentSpec) => readonly string[],
   { pull }: PullOptions,
 ): Promise<readonly ResolvedTag[]> {
-  const distinct = [...new Set(tags)];
   const responses: ResolvedTag[] = [];
+  for (const spec of specs.filter((one) => loginsOf(one.template).length > 0 && tagsOf(one).length > 0)) {
+    const pending = client.tags(tagsOf(spec), { namespace: spec.namespace, name: spec.name });
+    responses.push(...((await pending.catch(ignoreRefusal)) ?? []));
+  }
+  const distinct = [...new Set(specs.flatMap(tagsOf))].filter((tag) =>
+    responses.every(({ image }) => image !== tag),
+  );
   // Send one batch at a time to limit concurrent registry requests: the node resolves all tags of a batch at
   // once.
   for (let from = 0; from < distinct.length; from += tagsPerRequestMax) {

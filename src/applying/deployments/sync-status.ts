@@ -13,7 +13,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { asDeclared, changeOf, existing, isOtherVersion, isReverted } from "./plan.ts";
 import { hasFailed } from "./sequence.ts";
 import { formatReason } from "../../format/event-cause.ts";
-import { changedOwnConfigs } from "../../model/storage/own-config.ts";
+import { changesOwnConfigs } from "../../model/storage/own-config.ts";
 
 export interface SyncStatus {
   /** The hash of the declared template. */
@@ -78,7 +78,7 @@ export async function syncStatusOf(
   const { action, fields } = changeOf(spec, view, noTags);
   const isOther = isOtherVersion(spec, view, noTags);
   // New content for a reloaded file may repair the current version, so its failure must not block the change.
-  const isReload = !isOther && changedOwnConfigs(view.spec.template, spec.template.ownConfigs).length > 0;
+  const isReload = !isOther && changesOwnConfigs(view.spec.template, spec.template);
   const failure = isReload ? undefined : failureOf(view, version, isOther);
   return {
     version,

@@ -37,6 +37,8 @@ import { messagesOf, storageKeyOf } from "./messages.ts";
 import { objectDifferences } from "./object-differences.ts";
 import { refusalDiagnostics, editorRefusals } from "./refusals.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
+import { oldValueWarnings } from "./old-values.ts";
+import { hasFailed } from "../deployments/sequence.ts";
 
 type Report = (severity: Diagnostic["severity"], object: ObjectKey, message: string) => void;
 
@@ -115,12 +117,15 @@ export async function withObjects(
         ? []
         : await dryRunChanges(client, planned.deployments, { snapshot, context, leaving: released });
     for (const change of checked) {
-      diagnostics.push(...refusalDiagnostics(change, objects, isPlan));
+      diagnostics.push(...refusalDiagnostics(change, objects, isPlan), ...oldValueWarnings(change));
       refusal ??= change.refusal?.problem;
     }
     const differing = new Set(checked.map(({ key }) => key.name));
     for (const change of planned.deployments) {
       if (!change.isWritten && !differing.has(change.key.name)) continue;
+      // Declaring a failed Job would run it again. The reconciliation after the apply updates it.
+      if (!change.isWritten && change.key.kind === "Job" && change.before && hasFailed(change.before))
+        continue;
       declarations.push({ kind: "deployment", spec: change.spec });
       workloads.set(deploymentName(change.spec), {
         ...change,

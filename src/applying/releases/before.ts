@@ -19,7 +19,7 @@ type Settings = Before["settings"];
 /** `spec` is about to replace the view's spec, or is undefined if the deployment is about to be pruned. */
 export function deploymentBefore(view: DeploymentView, spec: DeploymentSpec | undefined): Before {
   const { configs: _configs, ...template } = view.spec.template;
-  const { document, ownConfigs } = template;
+  const { document, ownConfigs, configSets } = template;
   const isReloaded =
     spec !== undefined &&
     unhashedDigestOf(spec.template) !== unhashedDigestOf(template) &&
@@ -30,7 +30,7 @@ export function deploymentBefore(view: DeploymentView, spec: DeploymentSpec | un
     runsOnce: runsOnce(view),
     volumes: volumeStorageOf(view.spec),
     settings: changedSettings(view.spec, spec),
-    ...(isReloaded && { unhashed: omitUndefined({ document, ownConfigs }) }),
+    ...(isReloaded && { unhashed: omitUndefined({ document, ownConfigs, configSets }) }),
     ...(spec === undefined && { pruned: template }),
   };
 }

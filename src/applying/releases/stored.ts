@@ -28,7 +28,7 @@ const beforeSchema = v.object({
   /** The changed fields outside the template. Null stands for an absent field. */
   settings: v.record(v.string(), v.unknown()),
   /** The parts of the template that changed without a new version. */
-  unhashed: v.optional(v.custom<Pick<ReplicaTemplate, "document" | "ownConfigs">>(isMap)),
+  unhashed: v.optional(v.custom<Pick<ReplicaTemplate, "document" | "ownConfigs" | "configSets">>(isMap)),
   /** The template of a pruned deployment, whose versions are deleted with it. */
   pruned: v.optional(v.custom<ReplicaTemplate>(isMap)),
 });

@@ -30,11 +30,12 @@ export interface Decision {
 const lastingSettings = ["storageBytes", "guarantee"];
 
 export function restoredSpec(spec: DeploymentSpec, { restored, isStop }: Decision): DeploymentSpec {
-  const { document, ownConfigs } = restored?.unhashed ?? {};
+  const { document, ownConfigs, configSets } = restored?.unhashed ?? spec.template;
+  const { ownConfigs: _ownConfigs, configSets: _configSets, ...rest } = spec.template;
   const containers = spec.template.containers.map((one) =>
     isStop === true ? { ...one, ports: one.ports.filter(({ published }) => published === undefined) } : one,
   );
-  const template = { ...spec.template, containers, ...omitUndefined({ document, ownConfigs }) };
+  const template = { ...rest, containers, ...omitUndefined({ document, ownConfigs, configSets }) };
   return withSettings({ ...spec, template }, restored?.settings ?? {});
 }
 

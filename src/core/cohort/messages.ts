@@ -350,6 +350,7 @@ export type CohortEffect =
       /** The contents of the configs that are reloaded without a restart, if any. */
       readonly copies?: readonly EmbeddedConfig[];
       readonly ownConfigs?: readonly OwnConfig[];
+      readonly configSets?: readonly ConfigSet[];
       readonly cohort: CohortRef;
     }
   /**
@@ -388,6 +389,6 @@ export type CohortEffect =
 
 export type { WriteReceipt } from "./state.ts";
 import type { Place } from "../../model/scheduling/place.ts";
-import type { EmbeddedConfig, OwnConfig } from "../../model/storage/sources.ts";
+import type { EmbeddedConfig, OwnConfig, ConfigSet } from "../../model/storage/sources.ts";
 import type { Maintenance } from "../../model/fleet/maintenance.ts";
 import type { VolumeNodes } from "../../model/network/endpoints.ts";

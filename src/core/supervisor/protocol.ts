@@ -28,6 +28,7 @@ import type { Place } from "../../model/scheduling/place.ts";
 import type { EmbeddedConfig, OwnConfig } from "../../model/storage/sources.ts";
 import type { PortNeeds } from "../../model/scheduling/offers.ts";
 import type { ResourceWarning } from "../../model/usage/warnings.ts";
+import type { SetValues } from "../../model/storage/config-set.ts";
 
 /** The stored state of one container of a promise. */
 export interface ContainerEntry extends VmStart {
@@ -211,6 +212,7 @@ export type SupervisorInput =
       readonly promise: PromiseId;
       readonly copies: readonly EmbeddedConfig[];
       readonly ownConfigs: readonly OwnConfig[];
+      readonly sets?: SetValues;
       /** Replaces the field of the same name in `PromiseEntry`. */
       readonly reloading?: readonly string[];
     }

@@ -13,6 +13,8 @@ import type { ObjectRecord, StoredObject } from "./stored-object.ts";
 import { hookAnnotation } from "../files/skipped.ts";
 import { withDefaults } from "../schema/defaults.ts";
 import { translationVersion } from "./compatibility.ts";
+import { withCurrentSets } from "../../model/storage/config-set.ts";
+import { withOwnConfigs } from "../../model/storage/own-config.ts";
 
 export interface DeploymentChange {
   readonly key: ObjectKey;
@@ -40,7 +42,9 @@ export function deploymentChangeOf(
   const missing = isFinal ? [] : workload.missing;
   const isHeld = started === undefined && missing.length > 0;
   const keepsTemplate = started !== undefined && (isFinal || missing.length > 0);
-  const spec = keepsTemplate ? withTemplateOf(started, workload.spec) : workload.spec;
+  const spec = keepsTemplate
+    ? withTemplateOf(withCurrentValues(started, workload), workload.spec)
+    : workload.spec;
   const latest = workload.hasLegacyPods ? undefined : translationVersion;
   const text = formatRecord({
     object,
@@ -99,6 +103,14 @@ function isSameRun({ object: before }: ObjectRecord, { object: after }: ObjectRe
   const { restartPolicy = "Always" } = specOf(after);
   const runsOnce = after.kind === "Pod" && restartPolicy !== "Always";
   return runsOnce && canonicalJson(before["spec"]) === canonicalJson(after["spec"]);
+}
+
+/** Returns `running` with the current files, variables and logins, which are outside its template hash. */
+function withCurrentValues(running: DeploymentSpec, { spec, missing }: TranslatedWorkload): DeploymentSpec {
+  const { ownConfigs, configSets } = spec.template;
+  // A set would lose the entries of a missing object.
+  const current = missing.length > 0 ? { ownConfigs } : { ownConfigs, configSets };
+  return { ...running, template: withCurrentSets(withOwnConfigs(running.template, ownConfigs), current) };
 }
 
 /** Returns `running` with those fields of `wanted` that do not depend on the template. */

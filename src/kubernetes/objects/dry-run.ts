@@ -14,6 +14,8 @@ import type { ObjectKey } from "../object.ts";
 
 export interface CheckedChange extends DeploymentChange {
   readonly refusal?: ProblemError;
+  /** The new spec of an existing deployment, in its stored form. */
+  readonly sealed?: DeploymentSpec | undefined;
 }
 
 interface Surroundings {
@@ -39,9 +41,10 @@ export async function dryRunChanges(
   const checked: CheckedChange[] = [];
   for (const change of changes) {
     try {
-      if (change.before !== undefined && (await checkDeployment(client, change)) === undefined) continue;
+      const sealed = change.before && (await checkDeployment(client, change));
+      if (change.before !== undefined && sealed === undefined) continue;
       await client.dryRun(withoutPorts(change.spec, released));
-      checked.push(change);
+      checked.push({ ...change, sealed });
     } catch (error) {
       if (!(error instanceof ProblemError)) throw error;
       // The write itself waits for a failover, and reports these errors if they last.

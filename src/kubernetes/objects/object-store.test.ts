@@ -119,7 +119,7 @@ test("the count of muster scale appears in the object, and survives a reconcilia
   expect(stored?.object["spec"]).toMatchObject({ replicas: 3 });
 });
 
-test("a changed Secret updates a Deployment, and does not run a Job again", async () => {
+test("a changed Secret reaches a Deployment and a Job without a new version", async () => {
   const template = pod({ image: "job", ...usesSecret }, { restartPolicy: "Never" });
   const job = { apiVersion: "batch/v1", kind: "Job", metadata: { name: "once" }, spec: { template } };
   const once = () => client.inspect({ namespace: "jobs", name: "once" });
@@ -128,8 +128,14 @@ test("a changed Secret updates a Deployment, and does not run a Job again", asyn
   expect((await once()).job?.last?.reason).toBeUndefined();
   const [jobBefore, webBefore] = [await once(), await web("jobs")];
   await put("jobs", secret("two"), job);
-  expect((await once()).spec).toEqual(jobBefore.spec);
-  expect((await web("jobs")).templateHash).not.toBe(webBefore.templateHash);
+  for (const [before, after] of [
+    [jobBefore, await once()],
+    [webBefore, await web("jobs")],
+  ] as const) {
+    expect(after.spec.template.ownConfigs).not.toEqual(before.spec.template.ownConfigs);
+    expect(after.templateHash).toBe(before.templateHash);
+    expect(after.job?.last?.number).toBe(before.job?.last?.number);
+  }
 });
 
 test("concurrent writers leave a spec that reflects all their objects", async () => {

@@ -6,8 +6,9 @@ import { isWorkload } from "../resources.ts";
 import { withDefaults } from "../schema/defaults.ts";
 import { Field } from "./field.ts";
 import { matches, type Selector } from "./selectors.ts";
-import { referencesOf, workloadOf, type Workload } from "./workload.ts";
+import { referencesOf, workloadOf, type Workload, serviceAccountOf } from "./workload.ts";
 import type { Compatibility } from "./translation.ts";
+import type { ServiceAccount } from "kubernetes-types/core/v1";
 
 export class MultiMap<Key, Value> {
   private readonly lists = new Map<Key, Value[]>();
@@ -61,6 +62,8 @@ export class ObjectIndex {
     for (const workload of this.workloads) {
       this.workloadsByName.add(workload.name, workload);
       for (const [kind, name] of referencesOf(workload)) this.byReference.add(`${kind}/${name}`, workload);
+      this.byReference.add(`ServiceAccount/${serviceAccountOf(workload).value}`, workload);
+      for (const { value } of this.pullSecretsOf(workload)) this.byReference.add(`Secret/${value}`, workload);
       for (const [key, value] of workload.labels) {
         this.byLabel.add(key, workload);
         this.byLabel.add(`${key}=${value}`, workload);
@@ -78,6 +81,14 @@ export class ObjectIndex {
 
   workloadsNamed(name = ""): readonly Workload[] {
     return this.workloadsByName.get(name);
+  }
+
+  /** Returns the names of a pod's pull secrets. Only a pod without any gets those of its ServiceAccount. */
+  pullSecretsOf(workload: Workload): readonly Field<string>[] {
+    const own = workload.pod.get("imagePullSecrets").items();
+    const account = this.get<ServiceAccount>("ServiceAccount", serviceAccountOf(workload).value);
+    const items = own.length > 0 ? own : (account?.get("imagePullSecrets").items() ?? []);
+    return items.map((item) => item.get("name")).filter(({ isSet }) => isSet);
   }
 
   /** Returns the workloads that refer to a ConfigMap, Secret or claim. */

@@ -25,6 +25,7 @@ import { checkObject } from "./rules/check-object.ts";
 import type { TranslatedWorkload, Translation, TranslationInput } from "./translation.ts";
 import { serviceAccountOf, type Workload } from "./workload.ts";
 import { checkDefaultResources, checkEgress } from "./unenforced.ts";
+import { addPullLogins } from "./pod/pull-secrets.ts";
 
 interface Context extends Services {
   readonly index: ObjectIndex;
@@ -141,6 +142,7 @@ function translateWorkload(workload: Workload, context: Context): TranslatedWork
     checkClaimName(volume.get("persistentVolumeClaim").get("claimName"), index);
 
   const references = new References(index);
+  addPullLogins(workload, index, references);
   const volumes = new Volumes(workload, references);
   const [published, hosts] = [context.published.get(workload), context.hosts.get(workload)];
   const hostPorts = declaredPortsOf(workload).filter((port) => port.published !== undefined);
@@ -158,6 +160,7 @@ function translateWorkload(workload: Workload, context: Context): TranslatedWork
     place: placeOf(workload, index),
     aliases: context.aliases.get(workload),
     hosts: hosts.at(-1)?.item.with(hosts.map(({ item }) => item)),
+    configSets: references.sets.size === 0 ? undefined : pod.with(Object.fromEntries(references.sets)),
     configs: references.configs.size === 0 ? undefined : pod.with(Object.fromEntries(references.configs)),
   });
   const spec = hasFailed() ? undefined : parseDraft(draft, namespace);

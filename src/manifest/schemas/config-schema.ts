@@ -7,18 +7,20 @@ import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { configNamePattern, configNameRule, namesIn } from "../../model/storage/config.ts";
 import { csiSecretsOf } from "../../model/storage/csi.ts";
-import { byName, ownConfigsBytesMax, ownConfigsMax } from "../../model/storage/own-config.ts";
+import { byName, ownConfigsBytesMax } from "../../model/storage/own-config.ts";
 import { order } from "../canonical.ts";
 import type { Form } from "../tables/field.ts";
 import { closedObject } from "../validation/check.ts";
 import { parseFlag } from "../values/container.ts";
-import { parsedText, plainText } from "./text-schemas.ts";
-import type { OwnConfig } from "../../model/storage/sources.ts";
+import { parsedText, plainText, textOf } from "./text-schemas.ts";
+import { type OwnConfig, ownConfigsMax } from "../../model/storage/sources.ts";
 import type { Conflict } from "../validation/conflict.ts";
+import { entriesOf } from "../../model/storage/config-set.ts";
+import { registryPattern } from "../../model/images/pull-access.ts";
 
 export const configContent = v.pipe(v.string("expected text"), plainText());
 
-function mapSchema(example: string) {
+export function mapSchema(example: string) {
   return v.custom<Record<string, unknown>>(
     (input) => typeof input === "object" && input !== null && !Array.isArray(input),
     `expected a map such as ${example}`,
@@ -37,15 +39,21 @@ const configsSchema = v.pipe(
     v.pipe(
       mapSchema("{content: TEXT}"),
       v.transform((fields): unknown => fields),
-      closedObject({ content: configContent, binary: flag, secret: flag }),
+      closedObject({
+        content: configContent,
+        binary: flag,
+        secret: flag,
+        registry: v.optional(textOf("a registry")),
+      }),
     ),
   ),
   v.transform((configs) =>
-    [...configs].map(([name, { content, binary, secret }]): OwnConfig => ({
+    [...configs].map(([name, { content, binary, secret, registry }]): OwnConfig => ({
       name,
       content,
       ...(binary ? { binary } : {}),
       ...(secret ? { secret } : {}),
+      ...omitUndefined({ registry }),
     })),
   ),
 );
@@ -56,7 +64,12 @@ export const ownConfigsForm: Form<readonly OwnConfig[] | undefined> = {
     Object.fromEntries(
       configs.map((one) => [
         one.name,
-        { content: visibleContent(one), binary: one.binary && "true", secret: one.secret && "true" },
+        {
+          content: visibleContent(one),
+          binary: one.binary && "true",
+          secret: one.secret && "true",
+          registry: one.registry,
+        },
       ]),
     ),
   canonical: (configs) =>
@@ -70,11 +83,11 @@ function needsBase64ForMark(config: OwnConfig): boolean {
 
 /** Gives equal bytes one notation: text if possible, and otherwise base64 without whitespace. */
 function canonicalConfig(config: OwnConfig): OwnConfig {
-  const { name, secret } = config;
+  const { name, secret, registry } = config;
   if (needsBase64ForMark(config))
     return { name, content: Buffer.from(bytesOfContent(config)).toString("base64"), binary: true };
   if (config.binary !== true || isSealed(config.content)) return config;
-  return { name, ...contentOfBytes(bytesOfContent(config)), ...omitUndefined({ secret }) };
+  return { name, ...contentOfBytes(bytesOfContent(config)), ...omitUndefined({ secret, registry }) };
 }
 
 /** Returns the size of a content in the stored spec. The result is the same before and after sealing. */
@@ -97,7 +110,10 @@ export function ownConfigConflicts(template: ReplicaTemplate): readonly Conflict
       },
     ];
   const inVariables = new Set(
-    [...initContainers, ...containers].flatMap(({ env }) => namesIn({ env, files: [] })),
+    [...initContainers, ...containers].flatMap(({ env, envFrom }) => [
+      ...namesIn({ env, files: [] }),
+      ...entriesOf(template, envFrom).map(({ from }) => from),
+    ]),
   );
   const csiSecrets = csiSecretsOf(template);
   const distinct = byName(ownConfigs);
@@ -107,6 +123,7 @@ export function ownConfigConflicts(template: ReplicaTemplate): readonly Conflict
       return "has the name of a CSI secret, which always comes from the namespace: choose another name";
     return (
       contentError(config) ??
+      loginError(config) ??
       (inVariables.has(config.name) ? variableError(canonicalConfig(config)) : undefined)
     );
   };
@@ -124,6 +141,15 @@ function contentError({ content, binary, secret }: OwnConfig): string | undefine
   return binary === true && !isBase64(content)
     ? "is not valid base64, which binary: true requires"
     : undefined;
+}
+
+function loginError({ registry, secret, content }: OwnConfig): string | undefined {
+  if (registry === undefined) return undefined;
+  if (!registryPattern.test(registry))
+    return "has an invalid registry: use HOST[:PORT][/PATH], such as ghcr.io/shop";
+  return secret === true && content.includes(":")
+    ? undefined
+    : "is a registry login: set secret: true, and the content USER:PASSWORD";
 }
 
 function variableError(config: OwnConfig): string | undefined {

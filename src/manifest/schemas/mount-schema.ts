@@ -86,7 +86,7 @@ const longMount = v.pipe(
       field(parsedText("a path inside the volume", parseSubpath), {
         type: "relative path",
         meaning:
-          "Directory or file within `volume`, `scratch` or `bind` to mount. If it does not exist, it is created as a directory with the owner and mode of its parent. The path must not contain symbolic links.",
+          "Directory or file within `volume`, `scratch`, `configSet` or `bind` to mount. If it does not exist, it is created as a directory with the owner and mode of its parent. The path must not contain symbolic links.",
         example: "media/clips",
         absent: "the whole volume",
       }),
@@ -154,6 +154,14 @@ const longMount = v.pipe(
         meaning:
           "Name of a scratch directory, which starts empty with mode 0777. A replica's containers and init containers share it. It survives container restarts, and is removed when the replica is stopped, replaced or moved.",
         example: "work",
+      }),
+    ),
+    configSet: v.optional(
+      field(configName, {
+        type: "name",
+        meaning:
+          "The entry of `configSets` to mount as a read-only directory, whose files change together while the container runs. With `subpath`, the content changes only when the container starts. The files belong to root and `group`.",
+        example: "settings",
       }),
     ),
     memory: v.optional(
@@ -231,11 +239,12 @@ const longMount = v.pipe(
     const { target, volume, subpath, bind, tmpfs, readOnly, propagation, cache, perReplica, shared } =
       dataset.value;
     const { remote, from, bare, scratch, memory, size, snapshot } = dataset.value;
+    const { configSet } = dataset.value;
     if (remote !== undefined && volume === undefined) {
       addIssue({ message: "has remote, which applies only to volumes: set volume to a name" });
       return NEVER;
     }
-    const given = Object.entries({ volume, scratch, bind, tmpfs, snapshot }).filter(
+    const given = Object.entries({ volume, scratch, bind, tmpfs, snapshot, configSet }).filter(
       ([, value]) => value !== undefined,
     );
     if (given.length !== 1) {
@@ -279,7 +288,7 @@ const longMount = v.pipe(
     }
     for (const name of Object.keys(
       omitUndefined({
-        subpath: (scratch ?? bind) === undefined ? subpath : undefined,
+        subpath: (scratch ?? bind ?? configSet) === undefined ? subpath : undefined,
         from,
         csi,
         bare: bare || undefined,
@@ -288,6 +297,8 @@ const longMount = v.pipe(
       addIssue({ message: `has ${name}, which applies only to volumes` });
     if (kinds.length > 0) addIssue({ message: `has ${kinds[0]}, which applies only to volumes` });
     if (snapshot !== undefined) return snapshotMount(snapshot, target, readOnly);
+    if (configSet !== undefined)
+      return { kind: "configSet", name: configSet, target, ...omitUndefined({ subpath, group }) };
     if (scratch !== undefined)
       return {
         kind: "scratch",
@@ -451,6 +462,12 @@ export function writtenMode(mode: number): string {
 export function writtenMount(mount: Mount): { readonly [key: string]: Written } {
   const { target } = mount;
   if (mount.kind === "tmpfs") return { target, tmpfs: exactBytes(mount.sizeBytes) };
+  if (mount.kind === "configSet")
+    return {
+      target,
+      configSet: mount.name,
+      ...omitUndefined({ subpath: mount.subpath, group: mount.group?.toString() }),
+    };
   const readOnly = `${mount.readOnly}`;
   const ownership = omitUndefined({ group: mount.group?.toString(), groupChange: mount.groupChange });
   if (mount.kind === "scratch") {

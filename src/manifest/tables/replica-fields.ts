@@ -33,6 +33,7 @@ import { documentSchema, missingSchema } from "../schemas/document-schema.ts";
 import { ownConfigsForm } from "../schemas/config-schema.ts";
 import { floatingIpForm } from "../schemas/floating-ip-schema.ts";
 import { apiScopes } from "../../model/permissions/caller.ts";
+import { configSetsForm } from "../schemas/config-set-schema.ts";
 
 const stopTimeoutSchema = v.pipe(
   parsedText("a duration such as 10s", parseDuration),
@@ -62,8 +63,17 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: ownConfigsForm,
     type: "map",
     meaning:
-      "The deployment's own configs, by name, for use in `from`. Each has `content`, and optionally `secret: true` (stored sealed) and `binary: true` (the content is base64). An own config hides the namespace's config or secret of the same name.",
+      "The deployment's own configs, by name, for use in `from`. Each has `content`, and optionally `secret: true` (stored sealed) and `binary: true` (the content is base64). An own config hides the namespace's config or secret of the same name. With `registry: HOST[:PORT][/PATH]`, a secret `USER:PASSWORD` is a login for the deployment's image pulls.",
     example: "{greeting: {content: hello}}",
+    flags: [],
+    compose: undefined,
+  },
+  configSets: {
+    form: configSetsForm,
+    type: "map",
+    meaning:
+      "Lists of files or variables, by name, for a `configSet` mount or `envFrom`. An entry has a `name`, an optional `mode`, and either `from` (one of `configs`) or `text` (expanded as with `expand`). No change of a set replaces a replica.",
+    example: "{settings: [{name: level, text: debug}]}",
     flags: [],
     compose: undefined,
   },

@@ -46,6 +46,7 @@ function choicesOf(randomBoolean: () => boolean) {
       return writtenMount(what);
     if (
       what.kind === "scratch" ||
+      what.kind === "configSet" ||
       target.includes(":") ||
       (what.kind === "bind" && what.source.includes(":")) ||
       randomBoolean()

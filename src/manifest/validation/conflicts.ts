@@ -36,6 +36,7 @@ import { remoteConflicts } from "../schemas/remote-schema.ts";
 import { ownConfigConflicts } from "../schemas/config-schema.ts";
 import { floatingIpConflicts } from "../schemas/floating-ip-schema.ts";
 import type { Conflict } from "./conflict.ts";
+import { configSetConflicts } from "../schemas/config-set-schema.ts";
 
 type Path = Conflict["path"];
 
@@ -84,6 +85,7 @@ export function conflictsOf(
     ...vmConflicts(template),
     ...floatingIpConflicts(template),
     ...ownConfigConflicts(template),
+    ...configSetConflicts(template),
     ...scratchConflicts(template, at),
     ...portConflicts(ports),
   ];

@@ -10,7 +10,6 @@ export const notSupported: ReadonlyMap<string, string> = new Map([
   ["build", "build the image separately, and set image"],
   ["deploy", "set replicas and resources at the top level"],
   ["env_file", "use env; muster run --env-file FILE --manifest converts a file"],
-  ["envFrom", "use env"],
   ["expose", "deployments in a namespace reach each other on every port; use ports to publish one"],
   ["limits", "set cpu and memory directly; they are the limits"],
   ["links", "a deployment is reachable by its name and its aliases"],

@@ -14,6 +14,7 @@ export function warmConflict({ job, guarantee, template }: WarmFields): string |
     return conflict("a job or a one-off run", "a clone would resume in the middle of another run's work");
   if (guarantee === "exclusive")
     return conflict("guarantee: exclusive", "a clone would keep an old fencing token");
+  if (template.configSets !== undefined) return conflict("configSets", "a clone would keep old values");
   if (containers.some(({ expand }) => expand === true))
     return conflict("expand", "a clone would keep the values of another replica");
   if (containers.some(({ mounts }) => mounts.some(({ kind }) => kind === "scratch")))

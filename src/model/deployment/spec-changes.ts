@@ -8,7 +8,7 @@ import type { DeploymentSpec } from "./spec.ts";
 import { areSameUpdates, formatUpdatePolicy } from "./update-policy.ts";
 import { formatScale } from "./autoscaling.ts";
 import { formatSleep } from "./sleep.ts";
-import { changedOwnConfigs } from "../storage/own-config.ts";
+import { changesOwnConfigs } from "../storage/own-config.ts";
 import { formatSyncEvery } from "../storage/sync-interval.ts";
 import { formatVerifyEvery } from "../storage/verification.ts";
 
@@ -42,7 +42,7 @@ export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec):
     failover: spec.failover !== before.failover && `failover ${spec.failover ?? "lease"}`,
     job: formatJob(spec.job) !== formatJob(before.job) && formatJob(spec.job),
     holder: holderKey(spec) !== holderKey(before) && "users changed",
-    configs: changedOwnConfigs(before.template, spec.template.ownConfigs).length > 0 && "configs changed",
+    configs: changesOwnConfigs(before.template, spec.template) && "configs changed",
     document: spec.template.document !== before.template.document && "document changed",
     missing:
       spec.template.missing !== before.template.missing && `missing ${spec.template.missing ?? "nothing"}`,

@@ -22,6 +22,7 @@ import type {
   RemoteSource,
   CsiDriverSpec,
   CsiSource,
+  ConfigSet,
 } from "../storage/sources.ts";
 
 /** A port on which the container listens, and how it is published. */
@@ -138,6 +139,16 @@ export type Mount =
       readonly memory?: true;
       readonly sizeBytes?: number;
     })
+  /** The files of a config set, in a read-only directory in memory that changes atomically. */
+  | {
+      readonly kind: "configSet";
+      readonly name: string;
+      readonly target: string;
+      /** Mounts one file or directory of the set, with the content that it has when the container is created. */
+      readonly subpath?: string;
+      /** The numeric group of the files, whose user is root. Defaults to 0. */
+      readonly group?: number;
+    }
   /** A bind mount of a host path. */
   | (MountOwnership & {
       readonly kind: "bind";
@@ -249,6 +260,8 @@ export interface ContainerTemplate extends RuntimeSettings {
   readonly command?: readonly string[];
   /** Added to the image's environment, overriding variables with the same name. */
   readonly env: Readonly<Record<string, string | FromConfig>>;
+  /** The config set whose entries become variables when the container is created. `env` overrides them. */
+  readonly envFrom?: string;
   /** Replaces `$(NAME)` in variables, arguments and exec probes when the container is created. */
   readonly expand?: true;
   /** Defaults to the image's working directory. */
@@ -405,6 +418,8 @@ export interface ReplicaTemplate extends SharedSettings {
   readonly configs?: readonly EmbeddedConfig[];
   /** The manifest's `configs`, sorted by name. Contents that are reloaded are not in the template hash. */
   readonly ownConfigs?: readonly OwnConfig[];
+  /** Sorted by name, and not in the template hash (storage/config-set.ts). */
+  readonly configSets?: readonly ConfigSet[];
 }
 
 export interface Scale {
@@ -489,6 +504,7 @@ export const resourcesSince: Since<ContainerResources> = {
 };
 export const probesSince: Since<Probes> = { startup: 2, readiness: 2, liveness: 2, asksImage: 2 };
 export const fileSince: Since<FileSpec> = { content: 2, owner: 2, secret: 2, from: 3, reload: 3, binary: 4 };
+export const ownConfigSince: Since<OwnConfig> = { binary: 4, secret: 4, registry: 5 };
 export const mountSince: {
   readonly [Kind in Mount["kind"]]: Since<Extract<Mount, { readonly kind: Kind }>>;
 } = {
@@ -506,6 +522,7 @@ export const mountSince: {
     groupChange: 5,
   },
   scratch: { subpath: 4, memory: 4, sizeBytes: 4, group: 5, groupChange: 5 },
+  configSet: { subpath: 5, group: 5 },
   bind: { propagation: 2, subpath: 5, create: 5, group: 5, groupChange: 5 },
   tmpfs: {},
 };
@@ -521,6 +538,7 @@ export const containerSince: Since<ContainerTemplate> = {
   group: 5,
   nonRoot: 5,
   expand: 4,
+  envFrom: 5,
   stopSignal: 2,
   stdin: 2,
   stdinOnce: 4,
@@ -558,6 +576,7 @@ export const replicaSince: Since<ReplicaTemplate> = {
   api: 3,
   configs: 3,
   ownConfigs: 4,
+  configSets: 5,
 };
 export const deploymentSince: Since<DeploymentSpec> = {
   scale: 3,

@@ -1,6 +1,7 @@
 /** `template.document`: an opaque text that a client stores with each version of a deployment. */
 import type { ReplicaTemplate } from "./spec.ts";
 import { reloadedOwnConfigs } from "../storage/own-config.ts";
+import { setLayoutOf } from "../storage/config-set.ts";
 
 export const templateDocumentBytesMax = 512 * 1024;
 export const missingLengthMax = 1024;
@@ -29,11 +30,13 @@ export function documentDigestOf(template: ReplicaTemplate): string | undefined 
 
 const unhashedDigests = new WeakMap<ReplicaTemplate, string>();
 
-/** Returns a digest of the declared parts that the template hash omits: `document`, `missing` and reloaded own configs. */
+/** Returns a digest of the declared parts that the template hash omits: `document`, `missing`, sets and reloaded own configs. */
 export function unhashedDigestOf(template: ReplicaTemplate): string | undefined {
   const known = unhashedDigests.get(template);
   if (known !== undefined) return known;
   const contents = reloadedOwnConfigs(template).map(({ content, binary }) => [checksum(content), binary]);
+  const layout = setLayoutOf(template);
+  if (layout !== "") contents.push([layout]);
   if (contents.length === 0 && template.missing === undefined) return documentDigestOf(template);
   const digest = checksum(JSON.stringify([documentDigestOf(template), contents, template.missing]));
   unhashedDigests.set(template, digest);

@@ -172,6 +172,7 @@ export function sharedOf({
   ipc: _ipc,
   oneOff: _oneOff,
   ownConfigs: _ownConfigs,
+  configSets: _configSets,
   document: _document,
   missing: _missing,
   ...shared
@@ -206,6 +207,7 @@ export function needsImages({ runtime }: ReplicaTemplate): boolean {
 }
 
 export type ScratchMount = Extract<Mount, { kind: "scratch" }>;
+export type ConfigSetMount = Extract<Mount, { kind: "configSet" }>;
 export type VolumeMount = Extract<Mount, { kind: "volume" }>;
 
 export function volumeMountsOf({ mounts }: ContainerTemplate): readonly VolumeMount[] {

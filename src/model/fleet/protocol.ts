@@ -18,6 +18,7 @@ import {
   type ContainerTemplate,
   type DeploymentSpec,
   type ReplicaTemplate,
+  ownConfigSince,
 } from "../deployment/spec.ts";
 import { runtimeOf } from "../runtimes/runtime-table.ts";
 import { heldVolumesOf } from "../storage/guest.ts";
@@ -98,6 +99,7 @@ export function protocolOfTemplate(template: ReplicaTemplate): number {
   return Math.max(
     newestIn(template, replicaSince),
     runtimeOf(template).since,
+    ...(template.ownConfigs ?? []).map((config) => newestIn(config, ownConfigSince)),
     ...all.map(protocolOfContainer),
   );
 }

@@ -19,6 +19,8 @@ export interface ImageConfig {
 }
 
 export interface Image {
+  /** The namespaces that pulled the image with their own logins. If undefined, every namespace may run it. */
+  readonly namespaces?: readonly string[];
   /** The reference as the user wrote it. */
   readonly reference: string;
   /** `sha256:...` of the platform's manifest. */

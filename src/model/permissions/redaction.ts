@@ -51,6 +51,12 @@ function withPrivateTexts(original: ReplicaTemplate, change: Change): ReplicaTem
     ...(template.ownConfigs === undefined
       ? {}
       : { ownConfigs: template.ownConfigs.map((one) => ({ ...one, content: change(one.content) })) }),
+    ...(template.configSets && {
+      configSets: template.configSets.map(({ name, entries }) => ({
+        name,
+        entries: entries.map((one) => (one.text === undefined ? one : { ...one, text: change(one.text) })),
+      })),
+    }),
     ...(template.configs === undefined
       ? {}
       : { configs: template.configs.map((copy) => ({ ...copy, content: change(copy.content) })) }),

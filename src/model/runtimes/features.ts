@@ -35,6 +35,7 @@ type Universal =
       | "oneOff"
       | "configs"
       | "ownConfigs"
+      | "configSets"
     )
   // This field requires `copies`, which a runtime may lack.
   | "writeThrough"
@@ -66,6 +67,7 @@ export const fieldFeatures: Readonly<Record<Field, string>> = {
   ulimits: "ulimits",
   allSystemCalls: "allSystemCalls",
   env: "environment variables",
+  envFrom: "environment variables",
   workingDirectory: "a working directory",
   user: "a user",
   group: "a primary group",

@@ -164,7 +164,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
         reason: "it does not run on Linux; remove the field",
       },
       {
-        features: ["env", "hostname", "subdomain", "extraHosts", "resolvers"],
+        features: ["env", "envFrom", "hostname", "subdomain", "extraHosts", "resolvers"],
         reason: "pass its settings in command",
       },
       {

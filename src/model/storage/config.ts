@@ -34,7 +34,7 @@ export function kindOf({ secret }: Pick<EmbeddedConfig, "secret">): ConfigKind {
   return secret === true ? "secret" : "config";
 }
 
-function containersOf({ initContainers, containers }: ReplicaTemplate): readonly ContainerTemplate[] {
+export function containersOf({ initContainers, containers }: ReplicaTemplate): readonly ContainerTemplate[] {
   return [...initContainers, ...containers];
 }
 

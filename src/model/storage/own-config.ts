@@ -5,8 +5,8 @@
 import type { ReplicaTemplate } from "../deployment/spec.ts";
 import { fixedConfigNames, isSameContent } from "./config.ts";
 import type { OwnConfig } from "./sources.ts";
+import { setLayoutOf, versionedOwnConfigs } from "./config-set.ts";
 
-export const ownConfigsMax = 1_024;
 /**
  * Limit on the stored size of a template's own configs, with room for 1 MiB in base64. A cohort's snapshot
  * holds several templates, and must fit into one message.
@@ -23,9 +23,9 @@ export function reloadedOwnConfigs(template: ReplicaTemplate): readonly OwnConfi
 /** Returns the own configs as the template hash covers them: without the contents that are reloaded. */
 export function hashedOwnConfigs(template: ReplicaTemplate): readonly object[] | undefined {
   const reloaded = new Set(reloadedOwnConfigs(template));
-  return template.ownConfigs?.map((one) =>
-    reloaded.has(one) ? { name: one.name, secret: one.secret } : one,
-  );
+  const versioned = versionedOwnConfigs(template);
+  if (versioned.length === 0 && template.ownConfigs?.length !== 0) return undefined;
+  return versioned.map((one) => (reloaded.has(one) ? { name: one.name, secret: one.secret } : one));
 }
 
 /**
@@ -41,6 +41,11 @@ export function changedOwnConfigs(
     const before = current.get(config.name);
     return before !== undefined && before.secret === config.secret && !isSameContent(before, config);
   });
+}
+
+/** Returns whether replicas of `before` would get new files, variables or logins from `after`. */
+export function changesOwnConfigs(before: ReplicaTemplate, after: ReplicaTemplate): boolean {
+  return changedOwnConfigs(before, after.ownConfigs).length > 0 || setLayoutOf(before) !== setLayoutOf(after);
 }
 
 /** Returns the template with the contents in `offered` for its reloaded files. */

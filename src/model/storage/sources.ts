@@ -28,6 +28,8 @@ export interface DeclinedVersion {
   readonly cause: string;
 }
 
+export const ownConfigsMax = 1_024;
+
 export interface OwnConfig {
   readonly name: string;
   readonly content: string;
@@ -35,6 +37,25 @@ export interface OwnConfig {
   readonly binary?: true;
   /** The node seals the content before it stores the spec. */
   readonly secret?: true;
+  /** Makes the content a login, `USER:PASSWORD`, for pulls from `HOST[:PORT][/PATH]` (images/pull-access.ts). */
+  readonly registry?: string;
+}
+
+/** A file or variable of a config set. Exactly one of `from` and `text` is set. */
+export interface SetEntry {
+  /** A relative path, or the name of a variable. */
+  readonly name: string;
+  /** The name of an own config. */
+  readonly from?: string;
+  /** A text whose `$(NAME)` references are replaced on the node. */
+  readonly text?: string;
+  /** A file's permission bits. Defaults to 0o644. */
+  readonly mode?: number;
+}
+
+export interface ConfigSet {
+  readonly name: string;
+  readonly entries: readonly SetEntry[];
 }
 
 export const remoteTypes = ["nfs", "nfs4", "cifs"] as const;

@@ -110,6 +110,7 @@ export class PromiseTableDriver {
       entries,
       processed: () => this.#lane.processed(),
       keepAwake: (promise) => this.keepAwake(promise),
+      refreshSets: (terms) => this.#steps.refreshSets(terms),
       keep: (promise, contents) => {
         feed({ kind: "reloaded", promise, ...contents });
         return this.#lane.readDurable(() => undefined);
@@ -125,7 +126,16 @@ export class PromiseTableDriver {
     this.#scratch = new ScratchDirectories(ports);
     const namesAt = async (): Promise<string | undefined> => this.#network?.dnsServerAddress();
     this.#steps = new InstanceSteps(
-      { ...ports, probes: this.#probes, scratchDirectories: this.#scratch, sockets, mounts, namesAt },
+      {
+        ...ports,
+        probes: this.#probes,
+        scratchDirectories: this.#scratch,
+        sockets,
+        mounts,
+        namesAt,
+        capacity: options.capacity,
+        currentTerms: (terms) => this.get(terms.id)?.terms ?? terms,
+      },
       options,
     );
     this.#sleepSteps = new SleepSteps({ ...ports, probes: this.#probes, feed });

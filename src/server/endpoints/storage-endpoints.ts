@@ -84,7 +84,7 @@ export const storageEndpoints = [
     summary: "Resolve tags to digests at their registries, within two seconds. Pulls nothing",
     takes: body(tagsSchema),
     response: json("tags"),
-    handle: async ({ api, given }) => valueOf(await api.deployments.tags(given.references)),
+    handle: async ({ api, given }) => valueOf(await api.deployments.tags(given.references, given.loginsOf)),
   }),
   endpoint({
     method: "POST",

@@ -43,6 +43,7 @@ import { isBounding } from "../../model/quota/quota.ts";
 import { withoutEarlierStates } from "../../model/deployment/release.ts";
 import { sourceProblem } from "../../model/permissions/source-documents.ts";
 import type { DocumentKey } from "../../model/storage/document.ts";
+import type { Image } from "../../model/images/image.ts";
 
 const confined: Confinement = { isConfined: true };
 
@@ -197,7 +198,10 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
       withCallerErrors(caller, api.verifyCopies(key, replica, { ...options, ...confined })),
     keepCopy: (key, request, options) =>
       withCallerErrors(caller, api.keepCopy(key, request, { ...options, ...confined })),
-    tags: (references) => api.tags(references),
+    async tags(references, loginsOf) {
+      if (loginsOf !== undefined) requirePermission(caller, "change", loginsOf.namespace);
+      return api.tags(references, loginsOf);
+    },
     async list(namespace, options) {
       requirePermission(caller, "look", namespace);
       const pending = namespace === undefined ? (caller.namespaces?.toSorted() ?? [undefined]) : [namespace];
@@ -376,10 +380,15 @@ function imagesFor(api: NodeApi["images"], deployments: DeploymentsApi, caller: 
     const own = (await deployments.list(undefined)).filter(isKnown);
     return (reference) => isImageOf(own, reference);
   };
+  /** Hides an image that only other namespaces could pull, and the names of those namespaces. */
+  const visible = <One extends Image>(image: One): readonly One[] => {
+    const namespaces = image.namespaces?.filter((one) => caller.namespaces?.includes(one) ?? true);
+    return namespaces?.length === 0 ? [] : [{ ...image, ...(namespaces && { namespaces }) }];
+  };
   return {
     async list() {
       const [images, isNamed] = await Promise.all([api.list(), ownImages()]);
-      return images.filter(({ reference }) => isNamed(reference));
+      return images.filter(({ reference }) => isNamed(reference)).flatMap(visible);
     },
     async loaded() {
       const images = await api.loaded();
@@ -388,14 +397,15 @@ function imagesFor(api: NodeApi["images"], deployments: DeploymentsApi, caller: 
       return images.filter(({ reference }) => isNamed(reference));
     },
     async inspect(reference) {
-      if ((await ownImages())(reference)) return api.inspect(reference);
+      const [image] = (await ownImages())(reference) ? visible(await api.inspect(reference)) : [];
+      if (image !== undefined) return image;
       throw new ProblemError({
         code: "not-found",
         message: `no deployment in your namespaces (${caller.namespaces?.join(", ")}) uses the image ${reference}`,
         ...advise`${{ kind: "list-images" }} lists the images that you may see`,
       });
     },
-    // No filter is needed, because an editor may run any image.
+    // No filter is needed, because a registry login of a deployment is never used, and ports are no secret.
     exposedPorts: (reference) => api.exposedPorts(reference),
     pull: refuse,
     remove: refuse,

@@ -434,6 +434,7 @@ export const saveSchema = closedObject({
   references: v.pipe(texts, v.minLength(1, "expected an image")),
 });
 export const tagsSchema = closedObject({
+  loginsOf: v.exactOptional(closedObject({ namespace: nameSchema, name: nameSchema })),
   references: v.pipe(
     v.array(text, expected("a list of strings")),
     v.maxLength(tagsPerRequestMax, `expected ${tagsPerRequestMax} images at most`),

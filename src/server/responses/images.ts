@@ -23,6 +23,7 @@ const image = {
   reference: string(),
   digest: string(),
   layers: texts,
+  namespaces: exactOptional(texts),
   config: strictObject({
     entrypoint: texts,
     command: texts,

@@ -44,6 +44,7 @@ export function templateHashOf(template: ReplicaTemplate): string {
       ...template,
       configs: undefined,
       ownConfigs: hashedOwnConfigs(template),
+      configSets: undefined,
       document: undefined,
       missing: undefined,
     }),

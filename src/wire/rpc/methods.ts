@@ -54,7 +54,13 @@ import {
   textSchema,
   causeSchema,
 } from "../schemas/scalars.ts";
-import { embeddedConfigsSchema, portsSchema, templateSchema, ownConfigsSchema } from "../schemas/template.ts";
+import {
+  embeddedConfigsSchema,
+  portsSchema,
+  templateSchema,
+  ownConfigsSchema,
+  configSetsSchema,
+} from "../schemas/template.ts";
 import { excerptRequestSchema, excerptResponseSchema } from "../views/watch.ts";
 import { replicationMethods } from "./replication.ts";
 import { movingMethods } from "./volume-moves.ts";
@@ -125,6 +131,7 @@ const inquireRequestSchema = v.object({
   /** The current contents of the configs that running containers reload without a restart. */
   copies: v.exactOptional(embeddedConfigsSchema),
   ownConfigs: v.exactOptional(ownConfigsSchema),
+  configSets: v.exactOptional(configSetsSchema),
 });
 const inquireResponseSchema = v.object({
   reports: v.array(reportSchema),

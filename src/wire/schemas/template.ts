@@ -24,7 +24,6 @@ import {
 import { countSchema, millisSchema, textSchema } from "./scalars.ts";
 import { configNamePattern, configNameRule, embeddedConfigsMax } from "../../model/storage/config.ts";
 import { volumeOwnerPattern, volumeOwnerRule } from "../../model/storage/guest-volume.ts";
-import { ownConfigsMax } from "../../model/storage/own-config.ts";
 import { apiScopes } from "../../model/permissions/caller.ts";
 import { protocols } from "../../model/network/protocol.ts";
 import {
@@ -33,8 +32,12 @@ import {
   remoteTypes,
   type CsiDriverSpec,
   type CsiSource,
+  ownConfigsMax,
+  type ConfigSet,
+  type SetEntry,
 } from "../../model/storage/sources.ts";
 import { snapshotIdPattern } from "../../model/storage/snapshot.ts";
+import { setEntriesMax } from "../../model/storage/config-set.ts";
 
 /** A schema that accepts unknown input and produces a `T`. */
 export type Checked<T> = v.GenericSchema<unknown, T>;
@@ -148,11 +151,23 @@ function ownConfigsOf(is: TemplateRules): Checked<readonly OwnConfig[]> {
     content: is.configContent,
     binary: optional(is.mark),
     secret: optional(is.mark),
+    registry: optional(is.text),
   } satisfies FieldsOf<OwnConfig>);
   return v.pipe(
     v.array(config, "expected a list of configs"),
     v.maxLength(ownConfigsMax, `more than ${ownConfigsMax} configs`),
   );
+}
+
+function configSetsOf(is: TemplateRules): Checked<readonly ConfigSet[]> {
+  const entry = is.object({
+    name: is.subpath,
+    from: optional(configNameSchema),
+    text: optional(is.configContent),
+    mode: optional(is.mode),
+  } satisfies FieldsOf<SetEntry>);
+  const entries = v.pipe(v.array(entry), v.maxLength(setEntriesMax));
+  return is.list("config sets", is.object({ name: configNameSchema, entries }));
 }
 
 export function portOf(is: TemplateRules): Checked<PortSpec> {
@@ -245,6 +260,13 @@ function mountOf(is: TemplateRules): Checked<ContainerTemplate["mounts"][number]
       create: optional(is.choice(["directory", "file"])),
       ...ownership,
     }),
+    is.object({
+      kind: v.literal("configSet"),
+      name: configNameSchema,
+      target,
+      subpath: optional(is.subpath),
+      group: optional(is.groupId),
+    }),
     is.object({ kind: v.literal("tmpfs"), target, sizeBytes: is.size }),
     is.object({
       kind: v.literal("scratch"),
@@ -272,6 +294,7 @@ function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
     entrypoint: optional(is.args),
     command: optional(is.args),
     env: is.variables,
+    envFrom: optional(configNameSchema),
     expand: optional(is.mark),
     workingDirectory: optional(is.path),
     user: optional(is.user),
@@ -379,6 +402,7 @@ export function templateOf(is: TemplateRules): Checked<ReplicaTemplate> {
     api: optional(is.choice(apiScopes)),
     configs: optional(embeddedConfigsSchema),
     ownConfigs: optional(ownConfigsOf(is)),
+    configSets: optional(configSetsOf(is)),
   } satisfies FieldsOf<ReplicaTemplate>);
 }
 
@@ -454,6 +478,7 @@ export const peerRules: TemplateRules = {
 
 export const templateSchema = templateOf(peerRules);
 export const ownConfigsSchema = ownConfigsOf(peerRules);
+export const configSetsSchema = configSetsOf(peerRules);
 export const probeSchema = probeOf(peerRules);
 export const portsSchema = peerRules.list("ports", portOf(peerRules));
 export const resourcesSchema = v.object({

@@ -32,6 +32,8 @@ const recordSchema = v.object({
   /** The names of the image's layers in the layer store, lowest first. */
   layers: v.array(v.string()),
   sizeBytes: v.number(),
+  /** See `Image.namespaces`. */
+  namespaces: v.optional(v.array(v.string())),
   pulledAtMs: v.optional(v.number(), 0),
   /** True if the tag has moved to another image. */
   isReplaced: v.optional(v.boolean(), false),
@@ -106,7 +108,7 @@ export class ImageIndex {
    * available by digest.
    */
   put(record: ImageRecord): Promise<void> {
-    return this.exclusively((write) => write(withRecord(this.all(), record)));
+    return this.exclusively((write) => write(withSharedAccess(this.all(), record)));
   }
 
   /** Moves `tag` to a local image, with the origin `node`. Returns false if the image is missing. */
@@ -159,6 +161,14 @@ export class ImageIndex {
       return [];
     }
   }
+}
+
+/** Adds a record. All names of one image in a repository have the same `namespaces`, which a pull only widens. */
+function withSharedAccess(all: readonly ImageRecord[], record: ImageRecord): readonly ImageRecord[] {
+  const isSame = (one: ImageRecord): boolean => byDigest(one) === byDigest(record);
+  const lists = [...all.filter(isSame), record].map(({ namespaces }) => namespaces);
+  const namespaces = lists.every((list) => list !== undefined) ? [...new Set(lists.flat())] : undefined;
+  return withRecord(all, record).map((one) => (isSame(one) ? { ...one, namespaces } : one));
 }
 
 function withRecord(all: readonly ImageRecord[], record: ImageRecord): readonly ImageRecord[] {

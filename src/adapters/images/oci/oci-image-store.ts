@@ -50,6 +50,12 @@ import { OwnImage } from "./own/own-image.ts";
 import { fromHolders, withPeers } from "./peer-source.ts";
 import { ServedBlobs } from "./served-blobs.ts";
 import { SharedTask } from "./shared-task.ts";
+import {
+  loginsFor,
+  mayUseImage,
+  type PullAccess,
+  type RegistryLogin,
+} from "../../../model/images/pull-access.ts";
 
 export interface OciImageStorePorts {
   readonly clock: Clock;
@@ -195,25 +201,30 @@ export class OciImageStore implements ImageStore, ImageExchange {
 
   async ensure(reference: string, options: EnsureOptions): Promise<Image> {
     if (reference === ownImage) return this.#own.get();
-    const { pull: policy = "missing", digest } = options;
+    const { pull: policy = "missing", digest, access } = options;
     const from = digest === undefined ? undefined : options.from;
     const named = parseReference(reference);
     const parsed =
       digest === undefined || named.version === digest ? named : parseReference(`${reference}@${digest}`);
     await this.#open();
-    const [known] = this.#index.lookUp(parsed);
+    const known = this.#index.lookUp(parsed).find((one) => mayUseImage(one, access?.namespace));
     const tag = from?.isTagged === true && !named.isDigest ? named : undefined;
     // A digest reference is immutable, so it never needs another pull.
     if (known !== undefined && (policy !== "always" || parsed.isDigest)) {
       if (tag === undefined || (await this.#index.tag(parsed, tag))) return this.#image(known, reference);
     }
     if (policy === "never" && from === undefined) throw notHere(reference);
-    const key = formatReference(parsed) + (from === undefined ? "" : ` from peers as ${tag?.version ?? ""}`);
+    const logins = loginsFor(access, named);
+    const own = access !== undefined && logins.length > 0 ? { ...access, logins } : undefined;
+    const key = JSON.stringify([formatReference(parsed), from && (tag?.version ?? ""), own]);
     let pull = this.#pulls.get(key);
     if (pull === undefined || pull.isAbandoned) {
       const started: Pull = new SharedTask(async (signal, report) => {
         try {
-          if (from === undefined) return await this.#pull(named, digest, signal, report);
+          if (from === undefined)
+            return await tryLogins(logins, (login) =>
+              this.#pull({ ...named, login }, { digest, namespace: login && own?.namespace }, signal, report),
+            );
           return await this.#copy(
             tag ?? { ...parsed, written: named.written },
             parsed.version,
@@ -250,9 +261,11 @@ export class OciImageStore implements ImageStore, ImageExchange {
     };
   }
 
-  async digestOf(tag: string, signal: AbortSignal): Promise<string> {
+  async digestOf(tag: string, signal: AbortSignal, access?: PullAccess): Promise<string> {
     const reference = parseReference(tag);
-    return this.#registries.during((source) => source.digestOf(reference, signal));
+    return this.#registries.during((source) =>
+      tryLogins(loginsFor(access, reference), (login) => source.digestOf({ ...reference, login }, signal)),
+    );
   }
 
   async exposedPortsOf(reference: string, signal: AbortSignal): Promise<readonly string[]> {
@@ -318,11 +331,12 @@ export class OciImageStore implements ImageStore, ImageExchange {
 
   async #pull(
     reference: ImageReference,
-    digest: string | undefined,
+    { digest, namespace }: Readonly<Record<"digest" | "namespace", string | undefined>>,
     signal: AbortSignal,
     report: (progress: PullProgress) => void,
   ): Promise<ImageRecord> {
-    const commit = (record: ImageRecord) => this.#index.put(record);
+    const commit = (record: ImageRecord) =>
+      this.#index.put(namespace === undefined ? record : { ...record, namespaces: [namespace] });
     return this.#registries.during(async (source) => {
       const files = withPeers(source, this.#peers);
       const request = { reference, source: files, origin: "registry", report, commit } as const;
@@ -334,7 +348,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
         return this.#puller.pull({ ...request, reference: nameless, commit: replaced }, signal);
       }
       const known = this.#index.get(formatReference(reference));
-      if (known?.origin === "registry") {
+      if (known?.origin === "registry" && mayUseImage(known, namespace)) {
         const currentDigest = await source.digestOf(reference, signal);
         if (currentDigest === known.sourceDigest && (await isComplete(this.#blobs, known))) return known;
       }
@@ -414,6 +428,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
       layers: distinctLayers(record.layers).map((name) => this.#layers.path(name)),
       config: record.config,
       sizeBytes: record.sizeBytes,
+      ...(record.namespaces && { namespaces: record.namespaces }),
     };
   }
 
@@ -457,6 +472,25 @@ function parsedOf(reference: string): readonly ImageReference[] {
   } catch {
     return [];
   }
+}
+
+/** Pulls with each of a deployment's logins, and then with the node's own. Reports the first refusal. */
+async function tryLogins<T>(
+  logins: readonly RegistryLogin[],
+  pull: (login?: RegistryLogin) => Promise<T>,
+): Promise<T> {
+  let refusal: ImageError | undefined;
+  for (const login of [...logins, undefined]) {
+    try {
+      return await pull(login);
+    } catch (error) {
+      // Some registries report a private repository as missing.
+      if (!(error instanceof ImageError && ["unauthorized", "not-found"].includes(error.info.code)))
+        throw error;
+      refusal ??= error;
+    }
+  }
+  throw refusal;
 }
 
 function negated(is: (record: ImageRecord) => boolean): (record: ImageRecord) => boolean {

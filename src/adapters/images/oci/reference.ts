@@ -12,6 +12,8 @@ export interface ImageReference {
   /** The digest if there is one, otherwise the tag. A tag next to a digest is ignored. */
   readonly version: string;
   readonly isDigest: boolean;
+  /** Replaces the node's own login for the registry. */
+  readonly login?: { readonly user: string; readonly password: string } | undefined;
 }
 
 const repositoryBytesMax = 255;

@@ -61,7 +61,7 @@ export class MirroredSource implements ImageSource {
     const failures: string[] = [];
     for (const mirror of this.#mirrors.get(reference.registry) ?? []) {
       try {
-        return await request({ ...reference, registry: mirror });
+        return await request({ ...reference, registry: mirror, login: undefined });
       } catch (error) {
         signal.throwIfAborted();
         if (!(error instanceof ImageError)) throw error;

@@ -29,6 +29,7 @@ const referenceSchema = v.object({
   repository: v.string(),
   version: v.string(),
   isDigest: v.boolean(),
+  login: v.optional(v.object({ user: v.string(), password: v.string() })),
 });
 
 const bytesSchema = v.custom<Uint8Array>((value) => value instanceof Uint8Array, "bytes");

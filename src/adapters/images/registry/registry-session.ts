@@ -45,7 +45,7 @@ const tokenBytesMax = 1024 * 1024;
 export class RegistrySession {
   readonly #http: RegistryHttp;
   readonly #credentials: DockerCredentials;
-  /** Cached Authorization headers by registry, repository and actions. An entry is replaced after a 401. */
+  /** Cached Authorization headers by registry, repository, actions and login. An entry is replaced after a 401. */
   readonly #authorizations = new Map<string, string>();
 
   constructor(ports: RegistrySessionPorts) {
@@ -74,7 +74,8 @@ export class RegistrySession {
     use: (exchange: Exchange) => Promise<T>,
   ): Promise<T> {
     const { actions = "pull", alsoFrom = "" } = request;
-    const scope = `${reference.registry}/${reference.repository} ${actions} ${alsoFrom}`;
+    const { login } = reference;
+    const scope = `${reference.registry}/${reference.repository} ${actions} ${alsoFrom} ${login && basicOf(login)}`;
     const url = this.#urlOf(reference, request.path);
     const { method = "GET", headers = {}, signal } = request;
     const body = request.body === undefined ? {} : { body: request.body };
@@ -95,7 +96,9 @@ export class RegistrySession {
         : use(exchange);
     const first = await send(this.#authorizations.get(scope), orChallenge);
     if (!(first instanceof UnauthorizedResponse)) return first;
-    const found = await this.#credentials.loginFor(reference.registry, signal);
+    const found: FoundLogin = login
+      ? { login: { kind: "password", ...login } }
+      : await this.#credentials.loginFor(reference.registry, signal);
     const authorization = await this.#authorize(reference, first, { request, found });
     this.#authorizations.set(scope, authorization);
     const second = await send(authorization, orChallenge);
@@ -212,7 +215,7 @@ function refreshRequest(token: string, service: string, scopes: readonly string[
  * its token server.
  */
 function unauthorized(
-  { registry, written }: ImageReference,
+  { registry, written, login: own }: ImageReference,
   { login, problem }: FoundLogin,
   text: string,
 ): ImageError {
@@ -220,7 +223,7 @@ function unauthorized(
     problem ??
     (login === undefined
       ? `log in with "docker login ${registry}"`
-      : "the stored login was refused, or lacks access to the repository");
+      : `the ${own === undefined ? "stored" : "deployment's"} login was refused, or lacks access to the repository`);
   return new ImageError(
     `the registry ${registry} ${formatDeniedImage(written)}${quotedSuffix(text)}; the image may be private or not exist (${hint})`,
     { code: "unauthorized", reference: written },

@@ -34,6 +34,9 @@ import {
   withRevision,
   type WriteRequest,
 } from "./write-request.ts";
+import { isMap } from "../../../model/is-map.ts";
+import { mapValues } from "../../../kubernetes/schema/json.ts";
+import { isDataField } from "../../../kubernetes/patch/last-applied.ts";
 
 interface Validated extends ObjectRecord {
   readonly diagnostics: readonly Diagnostic[];
@@ -44,7 +47,7 @@ const namedSchema = v.looseObject({
 });
 
 export async function create(collection: WriteRequest): Promise<Response> {
-  const body = parseAs(namedSchema, await readBody(collection.request));
+  const body = parseAs(namedSchema, withEmptyValues(await readBody(collection.request)));
   const { metadata } = body;
   const name =
     metadata.name || (metadata.generateName && metadata.generateName.slice(0, 58) + randomSuffix());
@@ -66,6 +69,14 @@ export async function create(collection: WriteRequest): Promise<Response> {
   });
 }
 
+/** Gives `KEY:` in a ConfigMap or Secret the value "", as kube-apiserver does. Only a patch deletes with null. */
+function withEmptyValues(body: unknown): unknown {
+  if (!isMap(body)) return body;
+  return mapValues(body, (map, name) =>
+    isDataField(name) && isMap(map) ? mapValues(map, (value) => value ?? "") : map,
+  );
+}
+
 /** Returns five characters without vowels, so that they spell no word. */
 function randomSuffix(): string {
   const alphabet = "bcdfghjklmnpqrstvwxz2456789";
@@ -76,7 +87,7 @@ export async function update(write: WriteRequest, edit: Edit): Promise<Response>
   const { session, target } = write;
   const key = keyIn(target);
   const isComputed = target.resource.storage === "computed";
-  if (edit.type === "apply" && !isComputed) return apply(write, edit.body);
+  if (edit.type === "apply" && !isComputed) return apply(write, withEmptyValues(edit.body));
   const [live, stored] = await Promise.all([
     session.reader.refresh(key),
     isComputed ? undefined : session.store.get(key),
@@ -87,7 +98,11 @@ export async function update(write: WriteRequest, edit: Edit): Promise<Response>
   if ((stored ?? implicit) === undefined) return editComputed(write, live, edit);
   return save(write, (current = implicit) => {
     if (current === undefined) throw notFound(target.resource, key.name);
-    const edited = editStored(current, live, edit);
+    const edited = editStored(
+      current,
+      live,
+      edit.type === "replace" ? { ...edit, body: withEmptyValues(edit.body) } : edit,
+    );
     checkPreconditions(target, preconditionsIn(edited), current);
     return {
       ...validate(write, edited),

@@ -19,6 +19,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { CohortCommand } from "../log/commands.ts";
 import { ownConfigsBytesMax, reloadedOwnConfigs } from "../../../model/storage/own-config.ts";
 import { deathField } from "./returning-nodes.ts";
+import { withCurrentSets } from "../../../model/storage/config-set.ts";
 
 interface Sent {
   readonly firstAt: Instant;
@@ -192,6 +193,7 @@ export class PendingCalls {
         const reloads = {
           ...(copies.length === 0 ? {} : { copies }),
           ...(ownConfigs.length === 0 ? {} : { ownConfigs }),
+          ...omitUndefined({ configSets: state.spec.template.configSets }),
         };
         const death = deathField(state, step.fleet, to);
         step.emit({ kind: "inquire", to, inquiry: inquiry.id, cohort, ...isAnew, ...reloads, ...death });
@@ -253,7 +255,8 @@ export function nodesToReload({ spec, promises }: CohortState, command: CohortCo
   const mayChangeOwn = mayChange || command.kind === "undo" || command.kind === "failed";
   const isNeeded =
     (mayChange && reloadedConfigs(spec.template).length > 0) ||
-    (mayChangeOwn && reloadedOwnConfigs(spec.template).length > 0);
+    (mayChangeOwn &&
+      (spec.template.configSets !== undefined || reloadedOwnConfigs(spec.template).length > 0));
   if (!isNeeded) return [];
   return [...promises.values()]
     .filter(({ id }) => command.kind !== "answer" || command.promised.includes(id))
@@ -275,7 +278,10 @@ function lacksNetworks({ state }: LeaderStep, node: NodeId): boolean {
  * record.
  */
 export function termsOf(state: CohortState, promise: PromiseRecord): PromiseTerms {
-  const template = state.templates.get(promise.templateHash) ?? state.spec.template;
+  const template = withCurrentSets(
+    state.templates.get(promise.templateHash) ?? state.spec.template,
+    state.spec.template,
+  );
   const kept = keptImages(state, promise.templateHash);
   return {
     id: promise.id,

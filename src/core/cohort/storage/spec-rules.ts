@@ -12,6 +12,7 @@ import { failoverConflict } from "../../../model/storage/fast-failover.ts";
 import { csiConflict } from "../../../model/storage/csi-conflicts.ts";
 import { heldVolumesOf, guestConflict } from "../../../model/storage/guest.ts";
 import { keepsData, keepsOwnData } from "../../../model/deployment/template.ts";
+import { withCurrentSets } from "../../../model/storage/config-set.ts";
 
 /** A rollback would otherwise give a holder a user's template, which listings and quotas leave out. */
 export function holderChangeProblem({ spec }: Draft, declared: DeploymentSpec): Problem | undefined {
@@ -67,7 +68,7 @@ type Versions = Pick<Draft, "spec"> & { readonly rollout?: Rollout | undefined }
 
 /** Returns the spec after a rollback to `template`, with the settings that go with its `copies`. */
 export function rolledBack(draft: Versions, template: ReplicaTemplate): DeploymentSpec {
-  const spec = withSettingsOf(draft, template);
+  const spec = withSettingsOf(draft, withCurrentSets(template, draft.spec.template));
   const { failover: _failover, ...withLease } = spec;
   return failoverConflict(spec) === undefined ? spec : withLease;
 }

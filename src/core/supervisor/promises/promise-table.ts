@@ -36,6 +36,7 @@ import { canOverlap, portNeedsOf, requestOf } from "../../../model/deployment/te
 import { newerConfigsFor, withEmbeddedConfigs } from "../../../model/storage/config.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { withOwnConfigs } from "../../../model/storage/own-config.ts";
+import { withCurrentSets } from "../../../model/storage/config-set.ts";
 
 export class PromiseTable {
   readonly #options: SupervisorOptions;
@@ -273,6 +274,7 @@ export class PromiseTable {
   reloaded({
     promise,
     copies,
+    sets = {},
     ownConfigs,
     reloading,
   }: Extract<SupervisorInput, { readonly kind: "reloaded" }>): void {
@@ -282,7 +284,7 @@ export class PromiseTable {
     const template = withEmbeddedConfigs(terms.template, newerConfigsFor(terms.template, copies));
     instance.entry = {
       ...entry,
-      terms: { ...terms, template: withOwnConfigs(template, ownConfigs) },
+      terms: { ...terms, template: withCurrentSets(withOwnConfigs(template, ownConfigs), sets) },
       ...(reloading && { reloading }),
     };
     instance.isDirty = true;

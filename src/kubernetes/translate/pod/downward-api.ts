@@ -25,6 +25,15 @@ export function literalOf(text: Text): string | undefined {
   return text.every((part) => typeof part === "string") ? text.join("") : undefined;
 }
 
+/** Returns the text in the syntax of `expand`. */
+export function expandableOf(text: Text, nameOf = ({ variable }: Placeholder) => variable): string {
+  return text
+    .map((part) =>
+      typeof part === "string" ? part.replaceAll(/\$(?=[$(]|$)/g, "$$$$") : `$(${nameOf(part)})`,
+    )
+    .join("");
+}
+
 export function completionIndexOf({ spec }: Workload): Text | undefined {
   return choose(spec.as<JobSpec>().get("completionMode"), {
     // In a job, `expand` gives this variable the completion index.
@@ -90,9 +99,8 @@ export function resourceValue(
   const limit = container.get("resources").get("limits").get(resource);
   const request = container.get("resources").get("requests").get(resource).or(limit);
   const amount = quantityOf(section === "limits" ? limit : request, scale).value ?? 0;
-  if (section === "limits" && amount === 0)
-    return reference.note(
-      `is left unset, because the container has no ${resource} limit; Kubernetes would use the node's capacity`,
-    );
-  return [String(Math.ceil(amount / (quantityOf(reference.get("divisor"), scale).value || Number(scale))))];
+  const divisor = quantityOf(reference.get("divisor"), scale).value || Number(scale);
+  if (section === "requests" || amount > 0) return [String(Math.ceil(amount / divisor))];
+  const capacity = { cpu: "MILLICPUS", memory: "MEMORY" }[resource] ?? "DISK";
+  return workload.hasLegacyPods ? undefined : [{ variable: `MUSTER_NODE_${capacity}/${divisor}` }];
 }

@@ -4,6 +4,9 @@ import { expander } from "../../../model/container/expansion.ts";
 import { containerOf, object, placesOf, specOf, workload } from "../testing/objects.ts";
 import { translate } from "../translate.ts";
 import { rounds } from "../../../../test/rounds.ts";
+import { entriesOf } from "../../../model/storage/config-set.ts";
+import { mainContainer } from "../../../model/deployment/template.ts";
+import { templateHashOf } from "../../../wire/encoding/digest.ts";
 
 const password = "hunter$$2$(A)";
 const secret = object("Secret", "login", { stringData: { S: password } });
@@ -26,15 +29,23 @@ test("translation and expansion on the node equal an expansion in the order of e
     const expected = new Map([["S", password]]);
     for (const { name, value } of env) expected.set(name, expand(value, expected));
     const fields = `envFrom: [{secretRef: {name: login}}], env: ${JSON.stringify(env)}, args: ["${argument}"]`;
-    const container = containerOf({ container: fields }, secret);
+    const { template } = specOf(workload({ container: fields }), secret);
+    const container = mainContainer(template);
+    const entries = entriesOf(template, container.envFrom);
     const known = new Map([["MUSTER_NODE", "n1"]]);
-    for (const [name, value] of Object.entries(container.env))
-      if (typeof value === "object") known.set(name, password);
-    const onNode = (value: string | object = ""): string =>
-      typeof value === "object" ? password : container.expand ? expand(value, known) : value;
-    for (const [name, value] of expected) expect(onNode(container.env[name])).toBe(value);
+    for (const { name, from } of entries) if (from !== undefined) known.set(name, password);
+    const ofSet = new Map(
+      entries.map(({ name, text }) => [name, text === undefined ? password : expand(text, known)]),
+    );
+    const onNode = (value: unknown): unknown =>
+      typeof value === "string" && container.expand ? expand(value, new Map([...known, ...ofSet])) : value;
+    for (const [name, value] of expected) expect(onNode(container.env[name]) ?? ofSet.get(name)).toBe(value);
     expect(onNode(container.command?.[0])).toBe(expand(argument, expected));
-    expect(JSON.stringify(container)).not.toContain("hunter");
+    expect(JSON.stringify([container, entries])).not.toContain("hunter");
+    const other = object("Secret", "login", "stringData: {A: a, B: b}");
+    expect(templateHashOf(specOf(workload({ container: fields }), other).template)).toBe(
+      templateHashOf(template),
+    );
   });
   fc.assert(property, { seed: 1, numRuns: rounds(60, 300) });
 });
@@ -47,10 +58,10 @@ test("a Secret's value is a secret config, and a ConfigMap's value is literal", 
     object("ConfigMap", "conf", 'data: {A: "$(S)\\n"}'),
   );
   expect(template.ownConfigs).toMatchObject([{ content: password, secret: true }]);
-  expect(template.containers[0]?.env).toEqual({
-    S: { from: template.ownConfigs?.[0]?.name ?? "" },
-    X_A: "$(S)\n",
-  });
+  expect(template.configSets?.[0]?.entries).toEqual([
+    { name: "S", from: template.ownConfigs?.[0]?.name ?? "" },
+    { name: "X_A", text: "$$(S)\n" },
+  ]);
 });
 
 test.each([
@@ -60,7 +71,6 @@ test.each([
   ["fieldRef: {fieldPath: status.podIP}", "$(MUSTER_ADDRESS)"],
   ["resourceFieldRef: {resource: limits.cpu}", "2"],
   ["resourceFieldRef: {resource: requests.cpu, divisor: 1m}", "1500"],
-  ["resourceFieldRef: {resource: limits.memory}", undefined],
 ])("%s gives %s", (source, expected) => {
   const container = `resources: {limits: {cpu: 1.5}}, env: [{name: A, valueFrom: {${source}}}]`;
   expect(containerOf({ container }).env["A"]).toBe(expected);

@@ -1,6 +1,7 @@
 /**
  * A container's variables, and the `$(NAME)` references to them. References are resolved here in the order of
- * `env`. Only secrets and the values of a single replica are left to `expand`.
+ * `env`. Only secrets and the values of a single replica are left to `expand`. Variables that depend on other
+ * objects go into a config set, so that a new value replaces no pod.
  */
 import type { Container, EnvFromSource, EnvVar } from "kubernetes-types/core/v1";
 import { reservedKeys } from "../../../manifest/field-path.ts";
@@ -17,8 +18,9 @@ import {
   resourceValue,
   type Placeholder,
   type Text,
+  expandableOf,
 } from "./downward-api.ts";
-import { dataReference, type DataEntry, type References } from "./references.ts";
+import { dataReference, type DataEntry, type References, type SetEntryDraft } from "./references.ts";
 
 const referencePattern = /(\$\$|\$\([^)]*\))/;
 const serviceLinkPattern = /^\w+_(SERVICE_(HOST|PORT)|PORT_\d+_(TCP|UDP))/;
@@ -39,7 +41,14 @@ function tokensOf(text: string): readonly string[] {
 export class Environment {
   private readonly variables = new Map<string, Field<Text>>();
   /** Secrets that a variable refers to, and whose own variable is redefined later. */
-  private readonly shadowed = new Map<string, Draft>();
+  private readonly shadowed = new Map<string, { readonly from: string }>();
+  private readonly setVariables = new Map<string, Field<Text>>();
+  /** For each name in `env`: whether its value can change without a change of the pod template. */
+  private readonly changeable = new Map<string, boolean>();
+  /** The parts of the container that define its set. Empty if the container needs no set. */
+  private readonly identity: unknown[] = [];
+  /** Whether other objects can define any name that `env` lacks. */
+  private readonly hasImports: boolean;
   private readonly container: Field<Container>;
   private readonly workload: Workload;
   private readonly references: References;
@@ -49,15 +58,26 @@ export class Environment {
     this.container = container;
     this.workload = workload;
     this.references = references;
+    this.hasImports = !workload.hasLegacyPods && container.get("envFrom").items().length > 0;
+    if (this.hasImports) this.identity.push(container.get("envFrom").value ?? []);
     for (const source of container.get("envFrom").items()) this.importAll(source);
     for (const variable of container.get("env").items()) {
       const name = variable.get("name").value ?? "";
       const text = this.valueOf(name, variable);
-      if (text !== undefined) this.variables.set(name, variable.with(text));
+      const isChangeable = !workload.hasLegacyPods && this.dependsOnOthers(variable, text);
+      if (isChangeable) this.identity.push(variable.value, this.resolve(variable.get("value"), true));
+      this.changeable.set(name, isChangeable);
+      const field = text === undefined ? this.variables.get(name) : variable.with(text);
+      if (field !== undefined) this.define(name, field, isChangeable);
     }
     const index = completionIndexOf(workload);
-    if (index !== undefined && !this.variables.has("JOB_COMPLETION_INDEX"))
+    if (
+      index !== undefined &&
+      !(workload.hasLegacyPods ? this.variables : this.changeable).has("JOB_COMPLETION_INDEX")
+    ) {
       this.variables.set("JOB_COMPLETION_INDEX", container.with(index));
+      this.changeable.set("JOB_COMPLETION_INDEX", false);
+    }
 
     const probes = (["startupProbe", "readinessProbe", "livenessProbe"] as const).map((key) =>
       container.get(key).get("exec").get("command"),
@@ -66,24 +86,25 @@ export class Environment {
       list.items(),
     );
     this.needsExpand =
-      this.variables
-        .values()
-        .some(({ value = [] }) => literalOf(value) === undefined && configOf(value) === undefined) ||
-      commands.some((argument) => literalOf(this.resolve(argument)) === undefined);
+      this.fixedVariables().some(
+        ([, { value = [] }]) => literalOf(value) === undefined && configOf(value) === undefined,
+      ) || commands.some((argument) => literalOf(this.resolve(argument, true)) === undefined);
   }
 
   /** Returns the manifest fields for the variables and the command line. */
   fields(): DraftMap {
     const entrypoint = this.arguments(this.container.get("command"));
     const command = this.arguments(this.container.get("args"));
-    const env = [...this.variables].map(([name, field]): [string, Draft] => {
+    const env = this.fixedVariables().map(([name, field]): [string, Draft] => {
       const from = configOf(field.value);
       return [name, field.map((text) => (from === undefined ? this.write(text) : { from }))];
     });
+    const envFrom = this.identity.length === 0 ? undefined : this.addSet();
     return {
       entrypoint,
+      envFrom,
       command,
-      env: Object.fromEntries([...env, ...this.shadowed]),
+      env: Object.fromEntries([...env, ...(envFrom === undefined ? this.shadowed : [])]),
       expand: this.needsExpand || undefined,
     };
   }
@@ -91,15 +112,15 @@ export class Environment {
   arguments(list: Field<string[]>): Draft {
     return isEmpty(list.value)
       ? undefined
-      : list.with(list.items().map((item) => item.with(this.write(this.resolve(item)))));
+      : list.with(list.items().map((item) => item.with(this.write(this.resolve(item, true)))));
   }
 
-  /** Replaces the references to the variables that are defined so far. */
-  resolve(field: Field<string>): Text {
+  /** Replaces the references to the variables that are defined so far. `defers` leaves changeable ones to the node. */
+  resolve(field: Field<string>, defers = false): Text {
     const parts: (string | Placeholder)[] = [];
     let length = 0;
     for (const [at, token] of tokensOf(field.value ?? "").entries()) {
-      for (const part of at % 2 === 0 ? [token] : this.lookUp(token, field)) {
+      for (const part of at % 2 === 0 ? [token] : this.lookUp(token, field, defers)) {
         length += typeof part === "string" ? part.length : part.variable.length + "$()".length;
         if (part !== "") parts.push(part);
       }
@@ -112,7 +133,7 @@ export class Environment {
     return parts;
   }
 
-  private lookUp(token: string, origin: Field): Text {
+  private lookUp(token: string, origin: Field, defers: boolean): Text {
     if (token === "$$") return ["$"];
     const name = token.slice(2, -1);
     const text = this.variables.get(name)?.value;
@@ -120,16 +141,51 @@ export class Environment {
       origin.note(
         "refers to a Service variable such as NAME_SERVICE_HOST, which Muster does not set: use the Service's name and port",
       );
+    // The node would replace one of Muster's own names even if the container has no such variable.
+    if (defers && this.isChangeable(name) && !name.startsWith("MUSTER_")) return [{ variable: name }];
     return text ?? [token];
   }
 
   private write(text: Text): string {
-    if (!this.needsExpand) return text.join("");
-    return text
-      .map((part) =>
-        typeof part === "string" ? part.replaceAll(/\$(?=[$(]|$)/g, "$$$$") : `$(${this.variableOf(part)})`,
-      )
-      .join("");
+    return this.needsExpand ? expandableOf(text, (part) => this.variableOf(part)) : text.join("");
+  }
+
+  private define(name: string, field: Field<Text>, isChangeable: boolean): void {
+    this.variables.set(name, field);
+    if (isChangeable) this.setVariables.set(name, field);
+  }
+
+  private isChangeable(name: string): boolean {
+    return this.changeable.get(name) ?? (this.hasImports && envNamePattern.test(name));
+  }
+
+  private fixedVariables(): readonly (readonly [string, Field<Text>])[] {
+    return [...this.variables].filter(([name]) => !this.isChangeable(name));
+  }
+
+  private dependsOnOthers(variable: Field<EnvVar>, text: Text = []): boolean {
+    const { secretKeyRef, configMapKeyRef, fieldRef, resourceFieldRef } = variable.value?.valueFrom ?? {};
+    if (secretKeyRef ?? configMapKeyRef) return true;
+    // A Pod's labels and annotations change in place.
+    if (fieldRef)
+      return this.workload.kind === "Pod" && /^metadata\.(labels|annotations)/.test(fieldRef.fieldPath);
+    if (resourceFieldRef) return literalOf(text) === undefined;
+    return tokensOf(variable.value?.value ?? "").some(
+      (token, at) => at % 2 === 1 && this.isChangeable(token.slice(2, -1)),
+    );
+  }
+
+  private addSet(): string {
+    const entries = [...this.setVariables].map(([name, field]) =>
+      field.map((text): SetEntryDraft => {
+        const from = configOf(text);
+        return from === undefined
+          ? { name, text: expandableOf(text, (part) => this.variableOf(part)) }
+          : { name, from };
+      }),
+    );
+    for (const [name, { from }] of this.shadowed) entries.push(this.container.with({ name, from }));
+    return this.references.addSet("env", [this.container.value?.name ?? "", this.identity], entries);
   }
 
   private variableOf({ variable, from }: Placeholder): string {
@@ -150,7 +206,7 @@ export class Environment {
       if (!envNamePattern.test(name) || reservedKeys.has(name))
         source.note(`skips ${name}, which is not a valid variable name`);
       else if (entry.binary === true) source.note(`skips ${name}, whose value is not text`);
-      else this.variables.set(name, entry.origin.with(this.textOf(name, entry)));
+      else this.define(name, entry.origin.with(this.textOf(name, entry)), this.hasImports);
     }
   }
 
@@ -175,7 +231,7 @@ export class Environment {
   private textOf(variable: string, entry: DataEntry): Text {
     return [
       entry.origin.object.kind === "Secret"
-        ? { variable, from: this.references.addConfig(entry) }
+        ? { variable, from: this.references.addConfig(entry, !this.workload.hasLegacyPods) }
         : entry.content,
     ];
   }

@@ -4,7 +4,7 @@ import type { Container, DownwardAPIVolumeFile, KeyToPath, Volume } from "kubern
 import { fileModeDefault } from "../../../manifest/values/container.ts";
 import type { Field } from "../field.ts";
 import type { Workload } from "../workload.ts";
-import { fieldValue, literalOf, resourceValue } from "./downward-api.ts";
+import { fieldValue, literalOf, resourceValue, type Text } from "./downward-api.ts";
 import { dataReference, type DataEntry, type DataReference, type References } from "./references.ts";
 
 export interface ProjectedFile {
@@ -12,6 +12,8 @@ export interface ProjectedFile {
   readonly path: string;
   readonly mode: number;
   readonly entry: DataEntry;
+  /** The content of a file of the downward API. */
+  readonly text?: Text;
 }
 
 /** Normalizes a path inside a volume. Returns undefined for the volume's root. */
@@ -21,6 +23,11 @@ export function relativePathOf(field: Field<string>): Field<string> {
       ? field.error("must be a relative path without ..")
       : posix.resolve("/", path).slice(1) || undefined,
   );
+}
+
+/** A container with a user namespace can mount a config set only since Linux 6.3, so it gets single files. */
+export function mountsSets({ hasLegacyPods, pod }: Workload): boolean {
+  return !hasLegacyPods && pod.get("hostUsers").value !== false;
 }
 
 function modeOf(field: Field<number>): number {
@@ -68,6 +75,9 @@ export function projectedFilesOf(
       ? fieldValue(field, workload)
       : resourceValue(item.get("resourceFieldRef"), container, workload);
     if (text === undefined) return [];
+    if (mountsSets(workload))
+      return fileOf(item, { key: "", origin: item, content: "" }).map((file) => ({ ...file, text }));
+    if (!field.isSet && literalOf(text) === undefined) return [];
     const content =
       literalOf(text) ??
       field.get("fieldPath").error("differs between replicas, so it cannot be a file: pass it in a variable");

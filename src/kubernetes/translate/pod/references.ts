@@ -4,8 +4,11 @@ import { contentOfBytes, type FileContent } from "../../../model/container/file-
 import { formatKey } from "../../object.ts";
 import type { Draft } from "../draft.ts";
 import type { Field } from "../field.ts";
-import { configNameOf } from "../names.ts";
+import { configNameOf, digestOf } from "../names.ts";
 import type { ObjectIndex } from "../object-index.ts";
+import { canonicalJson } from "../../../wire/encoding/digest.ts";
+import { labelOf } from "../../../model/deployment/dns-label.ts";
+import type { SetEntry } from "../../../model/storage/sources.ts";
 
 export type DataKind = "ConfigMap" | "Secret";
 
@@ -14,6 +17,8 @@ export interface DataEntry extends FileContent {
   readonly key: string;
   readonly origin: Field;
 }
+
+export type SetEntryDraft = Readonly<Partial<Record<keyof SetEntry, string | undefined>>>;
 
 export interface DataReference {
   readonly kind: DataKind;
@@ -40,6 +45,9 @@ function entryOf(key: string, origin: Field<string>): DataEntry {
 export class References {
   readonly missing = new Set<string>();
   readonly configs = new Map<string, Draft>();
+  readonly sets = new Map<string, Draft>();
+  /** A config that no set uses would be in the template hash, so it is added only with its set. */
+  private readonly offered = new Map<string, Draft>();
   private readonly index: ObjectIndex;
 
   constructor(index: ObjectIndex) {
@@ -79,10 +87,25 @@ export class References {
   }
 
   /** Adds the entry to the workload's configs, and returns a name that does not depend on the content. */
-  addConfig({ key, origin, content, binary }: DataEntry): string {
+  addConfig({ key, origin, content, binary }: DataEntry, isForSet = false): string {
     const { kind, name } = origin.object;
     const config = configNameOf(kind, name, key);
-    this.configs.set(config, origin.with({ content, binary, secret: kind === "Secret" }));
+    (isForSet ? this.offered : this.configs).set(
+      config,
+      origin.with({ content, binary, secret: kind === "Secret" }),
+    );
     return config;
+  }
+
+  /**
+   * Adds a config set, and returns its name. `identity` is the part of the pod that defines the set, so the pods
+   * of an older version get new values only from the same definition.
+   */
+  addSet(label: string, identity: unknown, entries: readonly Field<SetEntryDraft>[]): string {
+    for (const from of entries.flatMap(({ value }) => value?.from ?? []))
+      this.configs.set(from, this.offered.get(from));
+    const name = `${labelOf(label).slice(0, 50)}-${digestOf(canonicalJson(identity))}`;
+    this.sets.set(name, entries);
+    return name;
   }
 }

@@ -29,7 +29,7 @@ test.each<[Parts, object]>([
     mounting("persistentVolumeClaim: {claimName: data, readOnly: true}"),
     { volume: "data", shared: true, bare: true, readOnly: true },
   ],
-  [mounting("secret: {secretName: absent, optional: true}"), { kind: "tmpfs" }],
+  [mounting("secret: {secretName: absent, optional: true}"), { kind: "configSet" }],
 ])("%j gives the mount %j", (parts, expected) => {
   expect(containerOf(parts, claim()).mounts).toMatchObject([expected]);
 });
@@ -41,27 +41,15 @@ test("an emptyDir at /dev/shm sets the size of the shared memory", () => {
   expect(template).toMatchObject({ sharedMemoryBytes: 2 ** 30, containers: [{ mounts: [] }] });
 });
 
-test("a mounted ConfigMap changes the template hash only with subPath", () => {
-  const hashes = (mount: string): Set<string> =>
-    new Set(
-      ["one", "two"].map((a) =>
-        templateHashOf(
-          specOf(
-            workload(mounting("configMap: {name: conf}", mount)),
-            object("ConfigMap", "conf", { data: { a } }),
-          ).template,
-        ),
-      ),
-    );
-  expect(hashes("mountPath: /v").size).toBe(1);
-  expect(hashes("mountPath: /v, subPath: a").size).toBe(2);
+test.each(["", ", subPath: a"])("no change of a mounted ConfigMap changes the template hash%s", (more) => {
+  const web = workload(mounting("configMap: {name: conf, optional: true}", `mountPath: /v${more}`));
+  const versions = [[], [conf], [object("ConfigMap", "conf", "data: {a: two, z: new}")]];
+  expect(new Set(versions.map((others) => templateHashOf(specOf(web, ...others).template))).size).toBe(1);
 });
 
-test("a nested mount hides the file of the outer volume", () => {
-  const { mounts, files } = containerOf(
-    mounting("configMap: {name: conf}", "mountPath: /v/b, subPath: a", "mountPath: /v"),
-    conf,
-  );
+test("a pod with a user namespace gets single files, which a nested mount hides", () => {
+  const parts = mounting("configMap: {name: conf}", "mountPath: /v/b, subPath: a", "mountPath: /v");
+  const { mounts, files } = containerOf({ ...parts, pod: `${parts.pod}, hostUsers: false` }, conf);
   expect(mounts).toMatchObject([{ kind: "tmpfs", target: "/v" }]);
   expect(files.map(({ path, from }) => `${path} ${from?.split("-")[0]}`)).toEqual([
     "/v/a conf.a",
@@ -75,10 +63,15 @@ test("a subPath may name a directory of items, and fsGroup may read the files", 
     "configMap: {name: conf, defaultMode: 256, items: [{key: a, path: d/x}, {key: b, path: dd}]}",
     "mountPath: /v, subPath: d",
   );
-  expect(containerOf(parts, conf).files).toMatchObject([{ path: "/v/x", mode: 0o400 }]);
+  expect(specOf(workload(parts), conf).template.configSets).toMatchObject([
+    { entries: [{ name: "d/x", mode: 0o400 }] },
+  ]);
   expect(
-    containerOf({ ...parts, pod: `${parts.pod}, securityContext: {fsGroup: 7}` }, conf).files,
-  ).toMatchObject([{ mode: 0o440, owner: "0:7" }]);
+    specOf(workload({ ...parts, pod: `${parts.pod}, securityContext: {fsGroup: 7}` }), conf).template,
+  ).toMatchObject({
+    configSets: [{ entries: [{ mode: 0o440 }] }],
+    containers: [{ mounts: [{ subpath: "d", group: 7 }] }],
+  });
 });
 
 test("long names and unusual keys give distinct configs and valid volumes", () => {
@@ -93,7 +86,7 @@ test("long names and unusual keys give distinct configs and valid volumes", () =
   ).toHaveLength(1);
 });
 
-test("a value that differs between replicas is refused in a file and in a subpath", () => {
+test("a value that differs between replicas is refused in a subpath", () => {
   const name = "fieldRef: {fieldPath: metadata.name}";
   const parts = mounting(`downwardAPI: {items: [{path: a, ${name}}]}`, 'mountPath: /v, subPathExpr: "$(A)"');
   expect(
@@ -101,10 +94,7 @@ test("a value that differs between replicas is refused in a file and in a subpat
       "error",
       workload({ ...parts, container: `${parts.container}, env: [{name: A, valueFrom: {${name}}}]` }),
     ),
-  ).toEqual([
-    "deployment/web spec.template.spec.containers[0].volumeMounts[0].subPathExpr",
-    "deployment/web spec.template.spec.volumes[0].downwardAPI.items[0].fieldRef.fieldPath",
-  ]);
+  ).toEqual(["deployment/web spec.template.spec.containers[0].volumeMounts[0].subPathExpr"]);
 });
 
 test("a claim that does not exist is missing", () => {

@@ -9,9 +9,9 @@ import { choose, type Field } from "../field.ts";
 import { volumeNameOf } from "../names.ts";
 import { allContainers, type Workload } from "../workload.ts";
 import { claimSource, claimTemplatesOf, ownershipOf, type Claim } from "./claims.ts";
-import { literalOf, quantityOf } from "./downward-api.ts";
+import { literalOf, quantityOf, expandableOf } from "./downward-api.ts";
 import type { Environment } from "./environment.ts";
-import { projectedFilesOf, relativePathOf, type ProjectedFile } from "./projected-files.ts";
+import { projectedFilesOf, relativePathOf, type ProjectedFile, mountsSets } from "./projected-files.ts";
 import type { References } from "./references.ts";
 
 /** The size of an `emptyDir` at /dev/shm without `sizeLimit`. A tmpfs uses memory only for its contents. */
@@ -78,6 +78,10 @@ export class Volumes {
       const selected = projected.filter(({ path }) => !subpath.isSet || isWithin(`/${path}`, root));
       if (selected.length === 0 && projected.length > 0)
         subpath.note("the volume has no such file, so an empty directory is mounted");
+      if (mountsSets(this.workload)) {
+        mounts.push(mount.with({ target, subpath, ...this.setOf(volume?.value, subpath.value, selected) }));
+        continue;
+      }
       // The tmpfs hides the image's own files in the directory.
       if (!selected.some(({ path }) => path === subpath.value)) mounts.push(mount.with({ target, tmpfs: 0 }));
       const nested = targets.filter((other) => other !== target && isWithin(other, target));
@@ -93,11 +97,37 @@ export class Volumes {
     return { mounts: list.with(mounts), files: list.with([...files.values()]) };
   }
 
+  private setOf(
+    volume: Volume | undefined,
+    subpath: string | undefined,
+    files: readonly ProjectedFile[],
+  ): DraftMap {
+    const group = this.workload.pod.get("securityContext").get("fsGroup");
+    // A later source replaces an earlier file of the same path.
+    const entries = [...new Map(files.map((file) => [file.path, file])).values()].map(
+      ({ path, mode, entry, text }) =>
+        entry.origin.with({
+          name: path,
+          mode: writtenMode(group.isSet ? mode | 0o440 : mode),
+          ...(text === undefined
+            ? { from: this.references.addConfig(entry, true) }
+            : { text: expandableOf(text) }),
+        }),
+    );
+    // An older pod keeps its own labels and limits, but a Pod's labels change in place.
+    const texts = this.workload.kind === "Pod" ? [] : files.flatMap(({ text = [] }) => text);
+    const identity = { volume, subpath, texts, hasGroup: group.isSet };
+    return { configSet: this.references.addSet(volume?.name ?? "", identity, entries), group };
+  }
+
   private fileOf({ entry, mode }: ProjectedFile): DraftMap {
     const group = this.workload.pod.get("securityContext").get("fsGroup");
     // With fsGroup, owner and mode are the kubelet's. PostgreSQL accepts a group-readable key only from root.
     return {
-      from: this.references.addConfig(entry),
+      // A variable in a config set cannot share its config with a file that is part of the version.
+      from: this.references.addConfig(
+        this.workload.hasLegacyPods ? entry : { ...entry, key: `${entry.key}/` },
+      ),
       mode: writtenMode(group.isSet ? mode | 0o440 : mode),
       owner: group.map((id) => `0:${id}`),
     };

@@ -1,5 +1,5 @@
 /** The rules for the fields of each kind. */
-import { claimSpec, labelSelector, podSpec, pullSecrets } from "./pod-rules.ts";
+import { claimSpec, labelSelector, podSpec } from "./pod-rules.ts";
 import { each, ignored, refused, supported, unenforced, type Rule, type Rules, harmful } from "./rule.ts";
 
 /** The object store handles an object's metadata. */
@@ -155,7 +155,7 @@ export const kindRules: Rules = {
       "secrets automountServiceAccountToken",
       ignored("pods get no token for the Kubernetes API", false),
     ),
-    imagePullSecrets: pullSecrets,
+    imagePullSecrets: supported("name"),
   },
   ...each(
     "Role ClusterRole RoleBinding ClusterRoleBinding",

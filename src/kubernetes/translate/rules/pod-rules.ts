@@ -145,8 +145,6 @@ const podTerm: Rules = {
   ...each("matchLabelKeys mismatchLabelKeys", ignored("only labelSelector selects the pods")),
 };
 
-export const pullSecrets = ignored("each node pulls images with its own registry logins");
-
 export const podSpec: Rules = {
   ...supported(`restartPolicy terminationGracePeriodSeconds activeDeadlineSeconds runtimeClassName nodeName
     nodeSelector hostNetwork hostPID hostIPC hostUsers hostname subdomain dnsPolicy serviceAccount
@@ -183,7 +181,7 @@ export const podSpec: Rules = {
   dnsConfig: { ...supported("nameservers searches"), options: supported("name value") },
   // A reference to one of these variables gets its own note.
   enableServiceLinks: "informational",
-  imagePullSecrets: pullSecrets,
+  imagePullSecrets: supported("name"),
   ...each(
     "priorityClassName priority preemptionPolicy",
     ignored("the pods have Muster's normal priority", 0, "PreemptLowerPriority"),

@@ -27,7 +27,7 @@ export const shop: readonly KubernetesObject[] = [
         {name: C, valueFrom: {configMapKeyRef: {name: conf, key: color}}}],
       readinessProbe: {${http}}, livenessProbe: {grpc: {port: 9000}}, lifecycle: {preStop: {${http}}},
       volumeMounts: [${Object.keys(volumes).map((name) => `{name: ${name}, mountPath: /${name}}`)}]`,
-    pod: `volumes: [${Object.entries(volumes).map(([name, source]) => `{name: ${name}, ${source}}`)}],
+    pod: `imagePullSecrets: [{name: registry}], volumes: [${Object.entries(volumes).map(([name, source]) => `{name: ${name}, ${source}}`)}],
       nodeSelector: {disk: ssd, rack: a}, tolerations: [{key: gpu}], dnsConfig: {options: [{name: edns0}]},
       hostAliases: [{ip: 192.0.2.1, hostnames: [old]}],
       securityContext: {sysctls: [{name: net.core.somaxconn, value: "99"}]},

@@ -7,7 +7,7 @@ import { parseImage } from "../../values/fields.ts";
 import { choice, listOf, parsedText } from "../../schemas/text-schemas.ts";
 import type { Table } from "../field.ts";
 import { defaulted, optional, required, textSet, argumentsForm, optionalTrueForm } from "../forms.ts";
-import { variablesForm } from "../../schemas/variable-schema.ts";
+import { variablesForm, configName } from "../../schemas/variable-schema.ts";
 
 export const programFields = {
   image: {
@@ -74,11 +74,20 @@ export const programFields = {
     compose: undefined,
     otherNames: ["environment"],
   },
+  envFrom: {
+    form: optional(configName),
+    type: "name",
+    meaning:
+      "The entry of `configSets` that provides further variables. Each start of the container reads the current values. `env` overrides them.",
+    example: "settings",
+    flags: [],
+    compose: undefined,
+  },
   expand: {
     form: optionalTrueForm,
     type: "true or false",
     meaning:
-      "Replaces `$(NAME)` in literal variables, `entrypoint`, `command` and exec probes. NAME is one of the container's `from` variables, or MUSTER_REPLICA, MUSTER_HOSTNAME, MUSTER_ADDRESS, MUSTER_INSTANCE, MUSTER_NODE or MUSTER_NODE_ADDRESS. `$$` gives `$`, and an unknown reference is left unchanged.",
+      "Replaces `$(NAME)` in literal variables, `entrypoint`, `command` and exec probes. NAME is one of the container's `from` or `envFrom` variables, or MUSTER_REPLICA, MUSTER_HOSTNAME, MUSTER_ADDRESS, MUSTER_INSTANCE, MUSTER_NODE or MUSTER_NODE_ADDRESS. `$$` gives `$`, and an unknown reference is left unchanged.",
     example: "true",
     flags: [],
     compose: undefined,

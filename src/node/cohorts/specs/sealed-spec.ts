@@ -112,7 +112,7 @@ function withSealedConfigs(
   const next = "provide the config's content in plain text";
   const ownConfigs: OwnConfig[] = [];
   for (const config of spec.template.ownConfigs) {
-    const { name, content, secret } = config;
+    const { name, content, secret, registry } = config;
     if (secret !== true) {
       ownConfigs.push(config);
       continue;
@@ -133,7 +133,13 @@ function withSealedConfigs(
         message: `the config ${name} of ${deployment} was sealed for another deployment or name, and only an operator may move a sealed config`,
         next,
       });
-    ownConfigs.push({ name, ...contentOfBytes(plain), content: sealed, secret });
+    ownConfigs.push({
+      name,
+      ...contentOfBytes(plain),
+      content: sealed,
+      secret,
+      ...omitUndefined({ registry }),
+    });
   }
   return ok({ ...spec, template: { ...spec.template, ownConfigs } });
 }

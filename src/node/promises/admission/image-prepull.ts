@@ -8,12 +8,15 @@ import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { needsImages } from "../../../model/deployment/template.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";
 import { ImageError, type ImageErrorInfo, type ImageStore } from "../../../ports/image-store.ts";
-import { ensurePinned, hasPinned } from "../spec/pinned-images.ts";
+import { ensurePinned, hasPinned, sourcesFor } from "../spec/pinned-images.ts";
 import type { LoadResolver } from "../../images/loaded/load-resolver.ts";
+import { loginsOf } from "../../../model/storage/config-set.ts";
+import type { FileSeal } from "../../identity/file-seal.ts";
 
 export interface PreparationsPorts {
   readonly images: ImageStore;
   readonly loads: LoadResolver;
+  readonly seal: FileSeal;
   readonly clock: Clock;
 }
 
@@ -39,19 +42,25 @@ export class Preparations {
     this.#self = self;
   }
 
-  async images(template: ReplicaTemplate, pins: readonly Pin[] = []): Promise<PreparationResponse> {
+  async images(
+    namespace: string,
+    template: ReplicaTemplate,
+    pins: readonly Pin[] = [],
+  ): Promise<PreparationResponse> {
     if (!needsImages(template)) return { kind: "ready" };
     const { clock } = this.#ports;
+    const sources = sourcesFor(this.#ports, { namespace, template });
+    const access = JSON.stringify([namespace, loginsOf(template)]);
     const needed = new Map<string, Promise<unknown>>();
     const keys = new Set<string>();
     for (const container of [...template.initContainers, ...template.containers]) {
       const pin = pinFor(pins, container.image);
-      const key = `${container.pull} ${container.image} ${pin?.digest ?? ""}`;
+      const key = `${container.pull} ${container.image} ${pin?.digest ?? ""} ${access}`;
       keys.add(key);
-      if (this.#pulls.has(key) || (await hasPinned(this.#ports, container, pin))) continue;
+      if (this.#pulls.has(key) || (await hasPinned(sources, container, pin))) continue;
       const state: { error?: unknown; isOver: boolean } = { isOver: false };
       this.#pulls.set(key, state);
-      const pulling = ensurePinned(this.#ports, container, pin, new AbortController().signal).then(
+      const pulling = ensurePinned(sources, container, pin, new AbortController().signal).then(
         () => void (state.isOver = true),
         (error: unknown) => void Object.assign(state, { isOver: true, error }),
       );

@@ -167,7 +167,10 @@ export class Offers {
       { ...request, csi, ...(old && { replicas: [old.replica] }) },
       result,
     );
-    const response = checked.kind === "refusal" ? checked : await this.#preparations.images(template, pins);
+    const response =
+      checked.kind === "refusal"
+        ? checked
+        : await this.#preparations.images(name?.split("/")[0] ?? "", template, pins);
     if (response.kind !== "ready") return response;
     // The volumes come last, because a conversion starts once the new version lacks nothing else.
     if (awaitsExport(unfit)) this.#exports.prepared(deployment);

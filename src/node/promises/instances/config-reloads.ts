@@ -26,16 +26,23 @@ import type { ContainerRuntime } from "../../../ports/container-runtime.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import { resolveFile } from "../spec/config-files.ts";
-import { changedOwnConfigs, reloadedOwnConfigs, withOwnConfigs } from "../../../model/storage/own-config.ts";
+import {
+  changedOwnConfigs,
+  reloadedOwnConfigs,
+  withOwnConfigs,
+  changesOwnConfigs,
+} from "../../../model/storage/own-config.ts";
 import { isOutdated } from "../../../core/supervisor/promises/promise-table.ts";
 import type { EmbeddedConfig, OwnConfig } from "../../../model/storage/sources.ts";
+import { withCurrentSets, type SetValues } from "../../../model/storage/config-set.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 
 /** A container without probes is assumed to have installed its signal handlers after this time. */
 const unprobedStartMs = 10_000;
 /** A container that was signalled while not ready is signalled again once it is ready, or after this time. */
 const unreadyMsMax = 5 * 60_000;
 
-interface Contents {
+interface Contents extends SetValues {
   readonly copies: readonly EmbeddedConfig[];
   readonly ownConfigs: readonly OwnConfig[];
 }
@@ -76,10 +83,11 @@ export interface ReloadsPorts {
   /** Resolves when the promise table has processed all earlier inputs. */
   readonly processed: () => Promise<void>;
   readonly keepAwake: (promise: PromiseId) => Promise<() => void>;
+  readonly refreshSets: (terms: PromiseTerms) => Promise<void>;
   /** Stores the config versions in the promise table, and resolves once they are durable. */
   readonly keep: (
     promise: PromiseId,
-    contents: Contents & Pick<PromiseEntryView, "reloading">,
+    contents: Contents & Pick<PromiseEntryView, "reloading"> & { readonly sets?: SetValues },
   ) => Promise<void>;
 }
 
@@ -106,7 +114,7 @@ export class Reloads {
       if (cohort.groupsBefore !== undefined) await this.#ports.processed();
       let isDone = true;
       for (const view of this.#ports.entries().filter((one) => one.terms.group === cohort.group)) {
-        const isReloaded = await this.#reload(view, cohort, offered).catch((error: unknown) => {
+        const isReloaded = await this.#update(view, cohort, offered).catch((error: unknown) => {
           this.#ports.logger.warn("failed to reload a config file", {
             promise: view.terms.id,
             error: String(error),
@@ -128,8 +136,7 @@ export class Reloads {
     run: { id: string; template: ContainerTemplate },
     start: () => Promise<T>,
   ): Promise<T> {
-    if (reloadedConfigs(terms.template).length + reloadedOwnConfigs(terms.template).length === 0)
-      return start();
+    if (run.template.files.every(({ reload }) => reload === undefined)) return start();
     return this.#serialized(async () => {
       const { template } = this.#ports.entries().find((one) => one.terms.id === terms.id)?.terms ?? terms;
       const { copies: configs, ownConfigs, runs } = this.#replicaOf(terms.id);
@@ -153,6 +160,24 @@ export class Reloads {
     const result = this.#last.then(work);
     this.#last = result.catch(() => undefined);
     return result;
+  }
+
+  /**
+   * Stores a replica's config sets and logins, and then updates its files. The directories are checked each time,
+   * because the previous agent may have died between the two steps.
+   */
+  async #update(view: PromiseEntryView, cohort: CohortRef, sets: Contents): Promise<boolean> {
+    const { keep, refreshSets } = this.#ports;
+    const { id, template: held } = view.terms;
+    const template = withCurrentSets(held, sets);
+    if (changesOwnConfigs(held, template)) {
+      if (isBefore(cohort, this.#replicaOf(id).sentAt ?? view.cohort)) return false;
+      await keep(id, { copies: [], ownConfigs: [], sets, ...omitUndefined({ reloading: view.reloading }) });
+    }
+    const isDone = await this.#reload({ ...view, terms: { ...view.terms, template } }, cohort, sets);
+    const terms = template.configSets && this.#ports.entries().find((one) => one.terms.id === id)?.terms;
+    if (terms !== undefined) await refreshSets(terms);
+    return isDone;
   }
 
   /**

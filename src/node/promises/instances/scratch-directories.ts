@@ -8,9 +8,10 @@ import type { Logger } from "../../../ports/logger.ts";
 import type { ScratchStore } from "../../../ports/scratch-store.ts";
 import type { ContainerStatus } from "../../../ports/container-runtime.ts";
 import type { PromiseId } from "../../../model/ids.ts";
-
-/** The directory that records which mounts have got their `group`. No mount can have a name with a dot. */
-export const groupMarkers = "group.markers";
+import { containersOf } from "../../../model/storage/config.ts";
+import { setDirectoryOf, setMountsOf } from "../spec/set-directories.ts";
+import type { ExpansionContext } from "../spec/expanded-container.ts";
+import { groupMarkers } from "../spec/container-spec.ts";
 
 export interface ScratchPorts {
   readonly scratch: ScratchStore;
@@ -39,6 +40,31 @@ export class ScratchDirectories {
         await this.#ports.scratch.directory(endpointIdOf(terms), { name: groupMarkers }),
       );
     return paths;
+  }
+
+  /** Writes the directories of the container's config sets, and returns their host paths by target. */
+  async openSets(
+    container: ContainerTemplate,
+    context: ExpansionContext,
+  ): Promise<ReadonlyMap<string, string>> {
+    // All writes are queued at once, so that none can follow a refresh with newer values.
+    const paths = setMountsOf(container).map(async (mount) => {
+      const directory = setDirectoryOf(container, mount, context);
+      const { path, current } = await this.#ports.scratch.publish(endpointIdOf(context.terms), directory);
+      return [mount.target, mount.subpath === undefined ? path : current] as const;
+    });
+    return new Map(await Promise.all(paths));
+  }
+
+  refreshSets(context: ExpansionContext): Promise<void> {
+    const directories = containersOf(context.terms.template).flatMap((container) =>
+      setMountsOf(container)
+        .filter(({ subpath }) => subpath === undefined)
+        .map((mount) => setDirectoryOf(container, mount, context)),
+    );
+    // A reloader's directory changes last, because usually only its program has nested mounts.
+    directories.sort((a, b) => b.mountPoints.length - a.mountPoints.length);
+    return this.#ports.scratch.refresh(endpointIdOf(context.terms), directories);
   }
 
   /** Never rejects. After a failure, the next agent's `sweep` tries again. */

@@ -21,7 +21,7 @@ import { pinnedReference, type Pin } from "../../../model/images/pin.ts";
 import type { Probe } from "../../../model/container/probe.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import { signalNumberOf } from "../../../model/container/signal.ts";
-import type { PortSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import type { PortSpec, ReplicaTemplate, Resources } from "../../../model/deployment/spec.ts";
 import { isLocalVolume, needsImages, portsOf, volumeMountsOf } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { pause, type Clock } from "../../../ports/clock.ts";
@@ -35,7 +35,7 @@ import { withoutDeviceFiles } from "../spec/device-files.ts";
 import { withWasmSettings } from "../spec/wasm.ts";
 import { withFencingToken } from "../spec/fencing.ts";
 import { resolveContainer } from "../spec/config-files.ts";
-import { ensurePinned, type PinnedImage } from "../spec/pinned-images.ts";
+import { ensurePinned, type PinnedImage, sourcesFor } from "../spec/pinned-images.ts";
 import { dataHolderOf, placeOfVolume } from "../spec/volume-locations.ts";
 import type { InstanceProbes } from "./probes.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
@@ -43,11 +43,17 @@ import type { VmStart } from "../../../model/runtimes/vm.ts";
 import type { MountSteps } from "../mounts/mount-steps.ts";
 import { asCsiDriver } from "../spec/csi-driver.ts";
 import type { CsiHost } from "../../../ports/csi.ts";
-import { expandedContainer, expanderOf, type ExpansionContext } from "../spec/expanded-container.ts";
+import {
+  expandedContainer,
+  expanderOf,
+  type ExpansionContext,
+  withSetVariables,
+} from "../spec/expanded-container.ts";
 import { ExpansionError } from "../../../model/container/expansion.ts";
 import type { ProbeResult } from "../../../ports/prober.ts";
 import type { ScratchDirectories } from "./scratch-directories.ts";
 import type { LoadResolver } from "../../images/loaded/load-resolver.ts";
+import { endpointIdOf } from "../../../core/supervisor/containers/container-ids.ts";
 
 export interface InstanceStepsPorts {
   readonly runtime: ContainerRuntime;
@@ -61,6 +67,9 @@ export interface InstanceStepsPorts {
   readonly probes: InstanceProbes;
   readonly scratchDirectories: ScratchDirectories;
   readonly nodeAddress: () => string;
+  readonly capacity: Resources;
+  /** Returns a promise's current terms, whose config sets may be newer than those of a running step. */
+  readonly currentTerms: (terms: PromiseTerms) => PromiseTerms;
   readonly sockets: Pick<ApiSockets, "open">;
   readonly mounts: Pick<MountSteps, "directory">;
   /**
@@ -218,7 +227,15 @@ export class InstanceSteps {
       unresolved.template.expand === true
         ? expandedContainer(unresolved.template, image, await this.#expansionContext(terms, endpointId))
         : unresolved.template;
-    const run = { ...unresolved, template: resolveContainer(expanded, terms.template, seal) };
+    const context = terms.template.configSets && (await this.#expansionContext(terms, endpointId));
+    const sets =
+      context &&
+      (await this.#ports.scratchDirectories.openSets(expanded, {
+        ...context,
+        terms: this.#ports.currentTerms(terms),
+      }));
+    const complete = context === undefined ? expanded : withSetVariables(expanded, context);
+    const run = { ...unresolved, template: resolveContainer(complete, terms.template, seal) };
     const endpoint = (await fabric.list()).find(({ id }) => id === endpointId);
     const nameServer = await this.#ports.namesAt();
     const directories = new Map<string, string>();
@@ -242,7 +259,7 @@ export class InstanceSteps {
       mounted,
       scratch: await this.#ports.scratchDirectories.open(terms, run.template),
       machineName: this.#machineName,
-      ...omitUndefined({ nameServer, networkNamespace }),
+      ...omitUndefined({ nameServer, networkNamespace, sets }),
     });
     const driver = terms.template.csi;
     const plain =
@@ -271,7 +288,20 @@ export class InstanceSteps {
   async #expansionContext(terms: PromiseTerms, endpointId: string): Promise<ExpansionContext> {
     const { seal, probes, nodeAddress } = this.#ports;
     const [address] = await probes.addressesOf(endpointId);
-    return { terms, seal, address, nodeName: this.#machineName, nodeAddress: nodeAddress() };
+    return {
+      terms,
+      seal,
+      address,
+      nodeName: this.#machineName,
+      nodeAddress: nodeAddress(),
+      capacity: this.#ports.capacity,
+    };
+  }
+
+  /** Writes the current config sets into the directories that the instance's containers mount. */
+  async refreshSets(terms: PromiseTerms): Promise<void> {
+    const context = await this.#expansionContext(terms, endpointIdOf(terms));
+    await this.#ports.scratchDirectories.refreshSets(context);
   }
 
   /** Runs a probe, and first expands its command if the container asks for that. Never rejects. */
@@ -319,7 +349,9 @@ export class InstanceSteps {
 
   async #pull(effect: StepEffect, { template, pin }: ContainerRun): Promise<PinnedImage> {
     if (!needsImages(effect.terms.template)) return { image: noImage };
-    return this.#abortable(effect, (signal) => ensurePinned(this.#ports, template, pin, signal));
+    return this.#abortable(effect, (signal) =>
+      ensurePinned(sourcesFor(this.#ports, effect.terms), template, pin, signal),
+    );
   }
 
   async #abortable<T>(

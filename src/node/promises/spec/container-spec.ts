@@ -16,7 +16,9 @@ import { placeOfVolume } from "./volume-locations.ts";
 import { assert, defined } from "../../../model/assert.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { defaultHostname } from "../../../model/deployment/dns-label.ts";
-import { groupMarkers } from "../instances/scratch-directories.ts";
+
+/** The directory that records which mounts have got their `group`. No mount can have a name with a dot. */
+export const groupMarkers = "group.markers";
 
 /** The inputs for a container's run, in addition to the terms of its promise. */
 export interface ContainerStart {
@@ -32,6 +34,8 @@ export interface ContainerStart {
   readonly mounted?: ReadonlyMap<string, string>;
   /** The host path of each scratch directory, by name. */
   readonly scratch?: ReadonlyMap<string, string>;
+  /** The host path of each `configSet` mount, by target. */
+  readonly sets?: ReadonlyMap<string, string>;
   /** The node's name. */
   readonly machineName: string;
 }
@@ -64,6 +68,16 @@ export function containerSpecOf(terms: PromiseTerms, image: Image, start: Contai
     ...settingsOf(template),
     mounts: template.mounts.map((mount): ContainerMount => {
       if (mount.kind === "tmpfs") return mount;
+      if (mount.kind === "configSet") {
+        const source = defined(start.sets?.get(mount.target), "the directory of a config set");
+        return {
+          kind: "bind",
+          source,
+          target: mount.target,
+          readOnly: true,
+          ...omitUndefined({ subpath: mount.subpath }),
+        };
+      }
       const ownership = ownershipOf(mount, start);
       if (mount.kind === "scratch") return { ...scratchMountOf(mount, start), ...ownership };
       if (mount.kind !== "volume") return { ...mount, ...ownership };
@@ -141,6 +155,7 @@ function settingsOf({
   entrypoint: _entrypoint,
   command: _command,
   env: _env,
+  envFrom: _envFrom,
   expand: _expand,
   workingDirectory: _workingDirectory,
   user: _user,

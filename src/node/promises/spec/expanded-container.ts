@@ -1,18 +1,20 @@
-/** Applies `expand: true` to a container's variables, arguments and exec probes. */
+/** Applies `envFrom` and `expand: true` to a container's variables, arguments and exec probes. */
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import { expander, ExpansionError, type ExpansionValue } from "../../../model/container/expansion.ts";
-import type { ContainerTemplate } from "../../../model/deployment/spec.ts";
+import type { ContainerTemplate, Resources } from "../../../model/deployment/spec.ts";
 import type { Image } from "../../../model/images/image.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import { resolveVariable } from "./config-files.ts";
 import { argumentsOf, hostnameOf } from "./container-spec.ts";
+import { entriesOf } from "../../../model/storage/config-set.ts";
 
 export interface ExpansionContext {
   readonly terms: PromiseTerms;
   readonly seal: FileSeal;
   readonly nodeName: string;
   readonly nodeAddress: string;
+  readonly capacity: Resources;
   /** The IPv4 address of the replica's network endpoint. */
   readonly address: string | undefined;
 }
@@ -35,15 +37,60 @@ function builtInValues({
   ]);
 }
 
+/** Returns the value of a name such as `MUSTER_NODE_MEMORY/1024`, rounded up. */
+function capacityValue(name: string, { cpuMillis, memoryBytes, diskBytes }: Resources): string | undefined {
+  const [, resource = "", divisor = 1] = /^MUSTER_NODE_([A-Z]+)(?:\/([1-9]\d*))?$/.exec(name) ?? [];
+  const amount = { MILLICPUS: cpuMillis, MEMORY: memoryBytes, DISK: diskBytes ?? 0 }[resource];
+  return amount === undefined ? undefined : String(Math.ceil(amount / Number(divisor)));
+}
+
+/** Returns the expander for the texts of a config set, which may refer to the set's entries with `from`. */
+export function setExpanderOf(
+  set: string | undefined,
+  context: ExpansionContext,
+): ReturnType<typeof expander> {
+  const { terms, seal, capacity } = context;
+  const builtIn = builtInValues(context);
+  const sources = new Map(entriesOf(terms.template, set).map(({ name, from }) => [name, from]));
+  return expander((name) => {
+    const [text, from] = [builtIn.get(name) ?? capacityValue(name, capacity), sources.get(name)];
+    if (text !== undefined) return { text, isSecret: false };
+    return from === undefined ? undefined : resolveVariable({ from }, terms.template, seal);
+  });
+}
+
+function setVariablesOf(
+  set: string | undefined,
+  context: ExpansionContext,
+): ReadonlyMap<string, ExpansionValue> {
+  const expand = setExpanderOf(set, context);
+  return new Map(
+    entriesOf(context.terms.template, set).map(({ name, from, text = "" }) => [
+      name,
+      from !== undefined
+        ? resolveVariable({ from }, context.terms.template, context.seal)
+        : expand(text, `the variable ${name}`),
+    ]),
+  );
+}
+
+/** Returns the container with the current variables of `envFrom` in `env`. Throws ExpansionError. */
+export function withSetVariables(container: ContainerTemplate, context: ExpansionContext): ContainerTemplate {
+  const variables = [...setVariablesOf(container.envFrom, context)].map(([name, { text }]) => [name, text]);
+  return { ...container, env: { ...Object.fromEntries(variables), ...container.env } };
+}
+
 export function expanderOf(
-  { env }: ContainerTemplate,
+  { env, envFrom }: ContainerTemplate,
   context: ExpansionContext,
 ): ReturnType<typeof expander> {
   const builtIn = builtInValues(context);
+  let ofSet: ReadonlyMap<string, ExpansionValue> | undefined;
   return expander((name): ExpansionValue | undefined => {
     const text = builtIn.get(name);
     if (text !== undefined) return { text, isSecret: false };
     const value = Object.hasOwn(env, name) ? env[name] : undefined;
+    if (value === undefined) return (ofSet ??= setVariablesOf(envFrom, context)).get(name);
     return typeof value === "object"
       ? resolveVariable(value, context.terms.template, context.seal)
       : undefined;

@@ -8,13 +8,17 @@ import type { PromiseTableRecord } from "../../../core/supervisor/protocol.ts";
 import { commandName } from "../../../model/problems/advice-text.ts";
 import type { Image } from "../../../model/images/image.ts";
 import { isTag, pinnedReference, shortDigest, type Pin } from "../../../model/images/pin.ts";
-import type { ContainerTemplate } from "../../../model/deployment/spec.ts";
+import type { ContainerTemplate, DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { needsImages } from "../../../model/deployment/template.ts";
 import { ImageError, type ImageErrorInfo, type ImageStore } from "../../../ports/image-store.ts";
 import { digestReference } from "../../images/loaded/load-index.ts";
 import type { LoadResolver } from "../../images/loaded/load-resolver.ts";
 import { throwWithPruneHint } from "../../images/loaded/load-use.ts";
+import { mayUseImage, type PullAccess } from "../../../model/images/pull-access.ts";
+import { loginsOf } from "../../../model/storage/config-set.ts";
+import type { FileSeal } from "../../identity/file-seal.ts";
 
+type Images = Pick<ImageStore, "find" | "ensure" | "pinOf">;
 type Wanted = Pick<ContainerTemplate, "image" | "pull">;
 
 export interface PinnedImage {
@@ -24,8 +28,35 @@ export interface PinnedImage {
 }
 
 export interface ImageSources {
-  readonly images: ImageStore;
+  readonly images: Images;
   readonly loads: LoadResolver;
+}
+
+type Puller = Pick<DeploymentSpec, "namespace" | "template">;
+
+export function pullAccessOf({ namespace, template }: Puller, seal: FileSeal): PullAccess {
+  const logins = loginsOf(template).map(({ registry = "", content }) => {
+    const [user = "", ...rest] = (seal.open(content) ?? "").split(":");
+    return { registry, user, password: rest.join(":") };
+  });
+  return { namespace, logins };
+}
+
+/** Returns the sources as one deployment sees them: with its logins, and without other namespaces' private images. */
+export function sourcesFor(
+  { images, loads, seal }: ImageSources & { readonly seal: FileSeal },
+  puller: Puller,
+): ImageSources {
+  const access = pullAccessOf(puller, seal);
+  return {
+    loads,
+    images: {
+      find: (reference) =>
+        images.find(reference).then((one) => (one && mayUseImage(one, access.namespace) ? one : undefined)),
+      ensure: (reference, options) => images.ensure(reference, { ...options, access }),
+      pinOf: (tag, digest) => images.pinOf(tag, digest),
+    },
+  };
 }
 
 /** The errors of a registry that lacks a tag or cannot be used. */
@@ -154,7 +185,7 @@ async function pullPinned(
  * Adds pins to a promise table record that was written by a Muster release without pins. The record has the
  * image digests, and the image store knows where each image came from.
  */
-export async function withPins(images: ImageStore, record: PromiseTableRecord): Promise<PromiseTableRecord> {
+export async function withPins(images: Images, record: PromiseTableRecord): Promise<PromiseTableRecord> {
   if (record.kind !== "promise" || !needsImages(record.terms.template)) return record;
   const { initContainers, containers } = record.terms.template;
   const all = [...initContainers, ...containers];
@@ -185,17 +216,17 @@ export async function findNamed(
  * Returns the image with its pin. If the pin's origin is `unknown` and this node pulled the image from a
  * registry, the origin becomes `registry`.
  */
-async function withOrigin(images: ImageStore, image: Image, pin: Pin): Promise<PinnedImage> {
+async function withOrigin(images: Images, image: Image, pin: Pin): Promise<PinnedImage> {
   const own = pin.origin === "unknown" ? await images.pinOf(pin.image, image.digest) : undefined;
   return { image, pin: own?.origin === "registry" ? { ...pin, origin: "registry" } : pin };
 }
 
-async function withPin(images: ImageStore, wanted: Wanted, image: Image): Promise<PinnedImage> {
+async function withPin(images: Images, wanted: Wanted, image: Image): Promise<PinnedImage> {
   const pin = await pinOf(images, wanted, image.digest);
   return pin === undefined ? { image } : { image, pin };
 }
 
-async function pinOf(images: ImageStore, { image, pull }: Wanted, digest: string): Promise<Pin | undefined> {
+async function pinOf(images: Images, { image, pull }: Wanted, digest: string): Promise<Pin | undefined> {
   const pin = isTag(image) ? await images.pinOf(image, digest) : undefined;
   return pin !== undefined && pull === "never" ? { ...pin, origin: "node" } : pin;
 }

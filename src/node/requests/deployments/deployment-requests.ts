@@ -78,6 +78,7 @@ import { holderProblem } from "../volumes/holder-guard.ts";
 import type { StorageSurveyPorts } from "../quotas/storage-survey.ts";
 import type { VolumeLocations } from "../../fleet/directory/volume-locations.ts";
 import type { VolumeStore } from "../../../ports/volume-store.ts";
+import { pullAccessOf } from "../../promises/spec/pinned-images.ts";
 
 interface OwnPorts
   extends
@@ -293,8 +294,16 @@ export class DeploymentRequests implements DeploymentsApi {
     );
   }
 
-  tags(references: readonly string[]): Promise<Outcome<readonly ResolvedTag[], Problem>> {
-    return resolveTags(this.#ports, references);
+  async tags(
+    references: readonly string[],
+    owner?: DeploymentKey,
+  ): Promise<Outcome<readonly ResolvedTag[], Problem>> {
+    const view = owner && (await this.inspect(owner));
+    return resolveTags(
+      this.#ports,
+      references,
+      view?.ok === true ? pullAccessOf(view.value.spec, this.#ports.seal) : undefined,
+    );
   }
 
   restart(key: DeploymentKey, options: VersionOptions): Promise<Written> {

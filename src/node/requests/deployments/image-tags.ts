@@ -29,6 +29,7 @@ import { templateHashOf } from "../../../wire/encoding/digest.ts";
 import type { NodeImages } from "../../containers/node-images.ts";
 import { findNamed } from "../../promises/spec/pinned-images.ts";
 import type { LoadResolver } from "../../images/loaded/load-resolver.ts";
+import type { PullAccess } from "../../../model/images/pull-access.ts";
 
 export interface TagsPorts {
   readonly clock: Clock;
@@ -54,6 +55,7 @@ const registryTimeoutMs = 2_000;
 export async function resolveTags(
   ports: TagsPorts,
   tags: readonly string[],
+  access?: PullAccess,
 ): Promise<Outcome<readonly ResolvedTag[], Problem>> {
   const { clock, images } = ports;
   const abort = new AbortController();
@@ -62,7 +64,7 @@ export async function resolveTags(
     late.resolve({ message: `its registry did not respond within ${registryTimeoutMs / 1_000} s` }),
   );
   const resolveTag = async (image: string): Promise<ResolvedTag> => {
-    const pending = images.digestOf(image, abort.signal).then(
+    const pending = images.digestOf(image, abort.signal, access).then(
       (digest) => ({ digest }),
       (error: unknown) => ({ message: errorMessage(error) }),
     );

@@ -78,7 +78,7 @@ function installTableHandlers(ports: HandlerPorts): void {
   });
   peers.handle(
     methods.inquire,
-    async (from, { cohort: sent, isAnew = false, copies, ownConfigs, declaredDeadMs }) => {
+    async (from, { cohort: sent, isAnew = false, copies, ownConfigs, configSets, declaredDeadMs }) => {
       if (declaredDeadMs !== undefined)
         promiseTable.outages.declaredDead(sent.group, declaredDeadMs, promiseTable.entries());
       const cohort = await withInheritablePredecessors(ports, sent);
@@ -87,8 +87,12 @@ function installTableHandlers(ports: HandlerPorts): void {
       // If the config contents in the request could not be applied, mark the response as partial. A partial
       // response makes the leader repeat the request, with the config contents.
       const isBehind =
-        (copies ?? ownConfigs) !== undefined &&
-        !(await promiseTable.reloads.take(cohort, { copies: copies ?? [], ownConfigs: ownConfigs ?? [] }));
+        (copies ?? ownConfigs ?? configSets) !== undefined &&
+        !(await promiseTable.reloads.take(cohort, {
+          copies: copies ?? [],
+          ownConfigs: ownConfigs ?? [],
+          configSets,
+        }));
       const reports = await Promise.all(
         (await promiseTable.reportsOf(cohort.group, isAnew)).map(promiseTable.withOutput),
       );

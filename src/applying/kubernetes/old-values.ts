@@ -1,0 +1,39 @@
+/** Warns that running pods keep the old value of a variable or a `subPath` mount. */
+import type { Diagnostic } from "../../kubernetes/object.ts";
+import type { CheckedChange } from "../../kubernetes/objects/dry-run.ts";
+import { deploymentName, type ReplicaTemplate } from "../../model/deployment/spec.ts";
+import { entriesOf } from "../../model/storage/config-set.ts";
+import { containersOf } from "../../model/storage/config.ts";
+import { byName } from "../../model/storage/own-config.ts";
+import type { SetEntry } from "../../model/storage/sources.ts";
+import { templateHashOf } from "../../wire/encoding/digest.ts";
+
+const namesMax = 5;
+
+export function oldValueWarnings({ key, before, sealed }: CheckedChange): readonly Diagnostic[] {
+  if (sealed === undefined || before === undefined || before.running === 0 || sealed.job !== undefined)
+    return [];
+  if (templateHashOf(sealed.template) !== templateHashOf(before.spec.template)) return [];
+  const [old, next] = [startValuesOf(before.spec.template), startValuesOf(sealed.template)];
+  const changed = [...new Set([...old.symmetricDifference(next)].map((line) => line.split("\0")[0]))];
+  if (changed.length === 0) return [];
+  const more = changed.length > namesMax ? ` and ${changed.length - namesMax} more` : "";
+  const message = `the running pods get the change of ${changed.slice(0, namesMax).join(", ")}${more} only when they restart: run muster restart ${deploymentName(sealed)}`;
+  return [{ severity: "warning", object: key, path: ["spec"], message }];
+}
+
+/** Returns `NAME\0VALUE` for each value that a container reads only when it starts. */
+function startValuesOf(template: ReplicaTemplate): ReadonlySet<string> {
+  const configs = byName(template.ownConfigs);
+  const valueOf = ({ text, from = "" }: SetEntry) => text ?? configs.get(from)?.content;
+  return new Set(
+    containersOf(template).flatMap(({ envFrom, mounts }) => [
+      ...entriesOf(template, envFrom).map((entry) => `${entry.name}\0${valueOf(entry)}`),
+      ...mounts.flatMap((mount) =>
+        mount.kind === "configSet" && mount.subpath !== undefined
+          ? entriesOf(template, mount.name).map((entry) => `${mount.target}\0${entry.name} ${valueOf(entry)}`)
+          : [],
+      ),
+    ]),
+  );
+}
