@@ -1,6 +1,7 @@
 /** The API for watch streams. */
 import type { Outcome } from "../model/outcome.ts";
 import type { Problem } from "../model/problems/problem.ts";
+import type { DocumentKey } from "../model/storage/document.ts";
 import type { Versions, WatchKind, WatchLine, WatchRequest } from "../model/watch/stream.ts";
 
 export interface RoutesQuery {
@@ -34,4 +35,6 @@ export interface WatchApi {
    * programs are checked.
    */
   ack(n: number, program: string | undefined): boolean;
+  /** Returns whether a route in the document's namespace takes a certificate from that document. */
+  isCertificate(document: DocumentKey): boolean;
 }

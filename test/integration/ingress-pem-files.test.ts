@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../memory-node.ts";
 import { ingressKey } from "../../src/model/ingress/status.ts";
-import { readPair } from "../../src/addons/ingress/certificates/pem.ts";
+import { readPair } from "../../src/client/ingress/pem.ts";
 import { keyOf } from "../../src/addons/ingress/certificates/stored.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";
 

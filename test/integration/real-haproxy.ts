@@ -76,6 +76,7 @@ export function startReplica(n: number, port: number, pem?: string) {
 
 export interface Visit {
   readonly isPlain?: boolean;
+  readonly method?: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string;
   readonly agent?: Agent;
@@ -101,7 +102,7 @@ export interface Answer {
 export function visitAt(
   port: number,
   address: string,
-  { isPlain, headers, body, agent, from = "127.0.0.1" }: Visit = {},
+  { isPlain, method, headers, body, agent, from = "127.0.0.1" }: Visit = {},
 ): Promise<Answer> {
   const [, host = "", path = "/"] = /^([^/]*)(\/.*)?$/.exec(address) ?? [];
   const options = {
@@ -109,7 +110,7 @@ export function visitAt(
     port,
     localAddress: from,
     path,
-    method: body === undefined ? "GET" : "POST",
+    method: method ?? (body === undefined ? "GET" : "POST"),
     headers: { host, ...headers },
     agent: agent ?? false,
     servername: host,

@@ -129,7 +129,7 @@ export class ControllerState {
    * Returns the desired proxy state, and saves the routes and host owners so that they survive a controller
    * restart.
    */
-  wanted(): DesiredState {
+  wanted(declaredPems: ReadonlyMap<string, string>): DesiredState {
     writeAtomically(this.#directory, "owners.json", ownersText(this.owners));
     writeAtomically(this.#directory, "routes.json", JSON.stringify([...this.#routes]));
     const { fallbackPem, thumbprint, certified, pems } = this.#keys;
@@ -141,8 +141,12 @@ export class ControllerState {
       claims: this.claims,
       owners: this.owners,
       thumbprint,
-      certified,
+      certified: certified && {
+        ...certified,
+        current: certified.current.filter((host) => !declaredPems.has(host)),
+      },
       pems: new Map(pems),
+      declaredPems,
       fallbackPem,
     });
   }

@@ -4,13 +4,14 @@
  */
 import { sleep } from "../../client/sleep.ts";
 import { watchFleet } from "../../client/streams/watch-fleet.ts";
-import type { Site } from "../../model/ingress/site.ts";
-import type { IngressControllerStatus, NameStatus } from "../../model/ingress/status.ts";
+import { formatSitePath, type Site } from "../../model/ingress/site.ts";
+import type { CertificateStatus, IngressControllerStatus, NameStatus } from "../../model/ingress/status.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { RunContext } from "../addon.ts";
 import { backendFields, healthOf, type SiteHealth } from "./backend-health.ts";
 import { hostsNeedingCertificates } from "./certificates/challenges.ts";
+import { DeclaredCertificates } from "./certificates/declared.ts";
 import { followCertificates } from "./certificates/follow.ts";
 import { CertificateHealth, certificateGauges } from "./certificates/health.ts";
 import { manageCertificates } from "./certificates/reconciler.ts";
@@ -22,7 +23,7 @@ import { proxySettingsOf } from "./haproxy/settings.ts";
 import { ControllerState } from "./controller-state.ts";
 import { listeningOf } from "./listening.ts";
 import { OwnersStore, ownersText } from "../../client/ingress/owners-store.ts";
-import { blockOf, has } from "../../model/ingress/owners.ts";
+import { blockOf, has, type Claim } from "../../model/ingress/owners.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { ProxyProblems } from "./proxy-problems.ts";
 import { keepReporting, type Report } from "../../client/keep-reporting.ts";
@@ -67,6 +68,7 @@ class IngressController {
   readonly #driver: Driver;
   readonly #store: OwnersStore;
   readonly #certificateHealth: CertificateHealth;
+  readonly #declared: DeclaredCertificates;
   readonly #proxyProblems = new ProxyProblems();
   #served: Served = nothingServed;
   #hasCertificates = false;
@@ -90,6 +92,9 @@ class IngressController {
     );
     this.#driver = new Driver(options.directory);
     this.#store = new OwnersStore(running.client.stores, running.self);
+    this.#declared = new DeclaredCertificates(options.directory, running.client.documents, () =>
+      this.#changed(),
+    );
     this.#certificateHealth = new CertificateHealth(settingsOf(running.values));
   }
 
@@ -110,7 +115,7 @@ class IngressController {
       manageCertificates(this.#running, {
         wanted: () =>
           this.#state.isSynced && this.#store.owners !== undefined
-            ? hostsNeedingCertificates(this.#sites())
+            ? hostsNeedingCertificates(this.#declared.uncovered(this.#sites()))
             : undefined,
         onOrdering: (isOrdering) => void (this.#isOrdering = isOrdering),
       }),
@@ -146,12 +151,18 @@ class IngressController {
   async #reconcileLoop(): Promise<void> {
     const { signal } = this.#running;
     const storeDeadlineMs = performance.now() + storeTimeoutMs;
+    let isServing = this.#state.isInherited;
     while (!signal.aborted) {
       this.#wake = new AbortController();
       const hasStore = this.#hasCertificates && this.#store.owners !== undefined;
-      const hasState = this.#state.isSynced && (hasStore || performance.now() > storeDeadlineMs);
+      const isLate = performance.now() > storeDeadlineMs;
+      if (!isServing && this.#state.isSynced && (hasStore || isLate)) {
+        // Computing the desired state starts the reads of the declared certificates.
+        this.#wantedNow();
+        isServing = !this.#declared.isLoading || isLate;
+      }
       let isApplied = false;
-      if (hasState || this.#state.isInherited) {
+      if (isServing) {
         const [unacked, breaks] = [this.#unacked, this.#breaks];
         isApplied = await this.#driver.reconcile(this.#wantedNow());
         this.#logOnce("proxy", this.#driver.fault?.message, "HAProxy accepts changes again");
@@ -177,10 +188,10 @@ class IngressController {
   }
 
   #wantedNow(): DesiredState {
-    if (this.#isStale || this.#wanted === undefined) {
+    if (this.#isStale || this.#wanted === undefined || Date.now() >= this.#declared.dueMs) {
       this.#isStale = false;
       this.#state.settle(this.#store.owners, Date.now());
-      this.#wanted = this.#state.wanted();
+      this.#wanted = this.#state.wanted(this.#declared.update(this.#ownedClaims(), Date.now()));
     }
     return this.#wanted;
   }
@@ -228,8 +239,12 @@ class IngressController {
 
   /** Returns the sites to serve. A site is omitted if another deployment owns its host. */
   #sites(): readonly Site[] {
+    return this.#ownedClaims().map(({ site }) => site);
+  }
+
+  #ownedClaims(): readonly Claim[] {
     const { claims, owners } = this.#state;
-    return claims.filter((claim) => has(owners, claim)).map(({ site }) => site);
+    return [...servingClaims(owners, claims).values()].flat();
   }
 
   /**
@@ -238,7 +253,12 @@ class IngressController {
    */
   #report(): Report | undefined {
     if (!this.#state.isSynced || this.#served === nothingServed) return undefined;
-    const sites = this.#sites();
+    const all = this.#sites();
+    const sites = this.#declared.uncovered(all);
+    const declared = [...hostsNeedingCertificates(all)].flatMap((host) => {
+      const obstacle = this.#declared.obstacleOf(host, Date.now());
+      return obstacle === undefined ? [] : { id: `declared:${host}`, ...obstacle };
+    });
     const refused = this.#refusedHosts().map((host) => ({
       id: `certificate:${host}`,
       message: `HAProxy rejected the newest certificate of ${host}`,
@@ -246,10 +266,14 @@ class IngressController {
     return {
       problems: [
         ...this.#certificateHealth.problems(this.#served, sites, Date.now()),
+        ...declared,
         ...refused,
         ...this.#proxyProblems.update(this.#health(), this.#driver, performance.now()),
       ],
-      gauges: certificateGauges(this.#served, sites),
+      gauges: [
+        ...certificateGauges(this.#served, sites),
+        ...certificateGauges({ ...nothingServed, pairs: this.#declared.pairs }, all),
+      ],
     };
   }
 
@@ -261,6 +285,16 @@ class IngressController {
 
   #health(): readonly SiteHealth[] {
     return healthOf(this.#wanted?.backends ?? [], this.#driver.homes, this.#driver.servers);
+  }
+
+  #certificateStatus(host: string): CertificateStatus {
+    const { pairs } = this.#declared;
+    const obstacle = this.#declared.obstacleOf(host, Date.now());
+    return {
+      ...certificateStatus(pairs.has(host) ? { ...nothingServed, pairs } : this.#served, host, Date.now()),
+      ...(obstacle && { obstacle }),
+      ...((obstacle ?? pairs.get(host)) && { isDeclared: true }),
+    };
   }
 
   async #status(): Promise<IngressControllerStatus> {
@@ -276,7 +310,7 @@ class IngressController {
       const workerBackend = backend && this.#driver.homes.get(backend.name);
       // The counters of a shared site appear once, with its owner.
       const counters = has(owners, claim) ? counted?.byBackend.get(workerBackend ?? "") : undefined;
-      const path = site.kind === "tls" ? "/" : site.prefix.endsWith("/") ? site.path : `${site.path}*`;
+      const path = site.kind === "tls" ? "/" : formatSitePath(site);
       return [
         {
           host: site.host,
@@ -302,7 +336,7 @@ class IngressController {
       certificates: [...hostsNeedingCertificates(this.#sites())].map((host) =>
         refusedHosts.has(host)
           ? { host, obstacle: { message: `the newest certificate is not served: ${refusal}` } }
-          : certificateStatus(this.#served, host, Date.now()),
+          : this.#certificateStatus(host),
       ),
       isOrdering: this.#isOrdering,
       ...omitUndefined({ storeFault: this.#served.fault, proxyFault: this.#driver.fault }),

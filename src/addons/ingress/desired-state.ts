@@ -58,7 +58,12 @@ export interface Entry {
 export interface Certificate {
   /** The host, or undefined for the fallback certificate. */
   readonly host: string | undefined;
-  /** The file name, `HOST-CONTENT.pem`, where HOST is a hash of `host` and CONTENT is a hash of `pem`. */
+  /**
+   * The names below a wildcard that have their own certificate. HAProxy would otherwise prefer a wildcard's EC
+   * certificate to a name's RSA certificate.
+   */
+  readonly excluded?: readonly string[];
+  /** The file name, `HOST-CONTENT.pem`, where HOST is a hash of `host` and CONTENT is a hash of the rest. */
   readonly file: string;
   readonly pem: string;
 }
@@ -85,6 +90,8 @@ export interface DesiredStateInputs {
   readonly thumbprint: string | undefined;
   /** The key and chain of each host. */
   readonly pems: ReadonlyMap<string, string>;
+  /** The keys and chains from the hosts' `certificate` fields, which take precedence. */
+  readonly declaredPems?: ReadonlyMap<string, string>;
   readonly fallbackPem: string;
   readonly certified?: Certified | undefined;
 }
@@ -140,11 +147,7 @@ export function desiredStateOf(facts: DesiredStateInputs): DesiredState {
         ...portEntries(host, owners, byKey),
       ]),
     ]),
-    certificates: [[undefined, facts.fallbackPem] as const, ...facts.pems].map(([host, pem]) => ({
-      host,
-      file: `${digest(host)}-${digest(pem)}.pem`,
-      pem,
-    })),
+    certificates: certificatesOf(facts),
     running: new Map(
       [...routes].map(([deployment, { replicas, draining }]) => [
         digest(deployment),
@@ -152,6 +155,20 @@ export function desiredStateOf(facts: DesiredStateInputs): DesiredState {
       ]),
     ),
   };
+}
+
+function certificatesOf(facts: DesiredStateInputs): readonly Certificate[] {
+  const { pems, declaredPems = new Map<string, string>(), owners, fallbackPem } = facts;
+  const all = new Map([...pems, ...declaredPems]);
+  // A name below a declared wildcard may belong to another namespace, and so keeps the certificate that it had.
+  for (const host of owners.keys())
+    if (!all.has(host) && declaredPems.has(wildcardOver(host)))
+      all.set(host, pems.get(wildcardOver(host)) ?? fallbackPem);
+  const below = Map.groupBy([...all.keys()].toSorted(), wildcardOver);
+  return [[undefined, fallbackPem] as const, ...all].map(([host, pem]) => {
+    const excluded = below.get(host ?? "")?.filter((name) => name !== host) ?? [];
+    return { host, excluded, file: `${digest(host)}-${digest(pem, ...excluded)}.pem`, pem };
+  });
 }
 
 function flagEntries({

@@ -1,6 +1,7 @@
 /** The responses that are the same for every caller: version, health, discovery and OpenAPI. */
 import type { APIGroup, APIResource } from "kubernetes-types/meta/v1";
 import { isWorkload, resources, type Resource } from "../../kubernetes/resources.ts";
+import { gatewayBetaVersion, gatewayVersion } from "../../kubernetes/schema/gateway-types.ts";
 import { extraResources } from "./reading/extra-resources.ts";
 
 const computed = { storage: "computed", namespaced: false, shortNames: [] } as const;
@@ -21,7 +22,16 @@ export const reviews: readonly Resource[] = [
   },
 ];
 
-export const servedResources: readonly Resource[] = [...resources, ...extraResources, ...reviews];
+const betaResources = resources
+  .filter(({ apiVersion }) => apiVersion === gatewayVersion)
+  .map((resource) => ({ ...resource, apiVersion: gatewayBetaVersion }));
+
+export const servedResources: readonly Resource[] = [
+  ...resources,
+  ...betaResources,
+  ...extraResources,
+  ...reviews,
+];
 
 export function groupOf(apiVersion: string): string {
   return apiVersion.slice(0, Math.max(0, apiVersion.indexOf("/")));
@@ -137,8 +147,13 @@ function buildDocuments(): ReadonlyMap<string, object> {
     paths[prefix] = { serverRelativeURL: `/openapi/v3/${prefix}` };
     if (name === "") continue;
     const preferredVersion = { groupVersion, version: versionOf(groupVersion) };
-    const group = { name, versions: [preferredVersion], preferredVersion };
-    groups.push(group);
+    const group: APIGroup = groups.find((one) => one.name === name) ?? {
+      name,
+      versions: [],
+      preferredVersion,
+    };
+    if (group.versions.length === 0) groups.push(group);
+    group.versions.push(preferredVersion);
     documents.set(`/apis/${name}`, { kind: "APIGroup", apiVersion: "v1", ...group });
   }
   return documents;

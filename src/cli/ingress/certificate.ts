@@ -7,12 +7,8 @@ import { ingressKey } from "../../model/ingress/status.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { sanitize } from "../../model/sanitize.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import { lacksIssuer, readPair, type ReadPair } from "../../addons/ingress/certificates/pem.ts";
-import {
-  namesCovering,
-  certificateCommand,
-  formatUtcTime,
-} from "../../addons/ingress/certificates/served.ts";
+import { formatUtcTime, lacksIssuer, readPair, type ReadPair } from "../../client/ingress/pem.ts";
+import { namesCovering, certificateCommand } from "../../addons/ingress/certificates/served.ts";
 import { keyOf, type Stored } from "../../addons/ingress/certificates/stored.ts";
 import { readAtMost } from "../../client/bounded-input.ts";
 import type { MusterClient } from "../../client/muster-client.ts";

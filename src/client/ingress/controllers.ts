@@ -53,6 +53,7 @@ const statusSchema: v.GenericSchema<unknown, IngressControllerStatus> = v.object
     v.object({
       host: v.string(),
       served: v.exactOptional(v.object({ notBeforeMs: time, notAfterMs: time, isOwn: v.boolean() })),
+      isDeclared: v.exactOptional(v.boolean()),
       obstacle: v.exactOptional(v.object({ ...messageFields, retryAtMs: v.exactOptional(time) })),
     }),
   ),

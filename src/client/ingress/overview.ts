@@ -6,7 +6,7 @@
 import { anyHost } from "../../model/ingress/site-values.ts";
 import { joined } from "../../format/counting.ts";
 import type { Blocked } from "../../model/ingress/owners.ts";
-import { readSites, type Site, type Sites } from "../../model/ingress/site.ts";
+import { formatSitePath, readSites, type Site, type Sites } from "../../model/ingress/site.ts";
 import {
   ingressName,
   type BackendStatus,
@@ -158,14 +158,16 @@ export function nameRows(
       return one === undefined ? [] : [{ node, one }];
     });
     const name =
-      kind === "tls" ? `${host}:${site.listen}` : `${host}${pathOf(site) === "/" ? "" : pathOf(site)}`;
+      kind === "tls"
+        ? `${host}:${site.listen}`
+        : `${host}${formatSitePath(site) === "/" ? "" : formatSitePath(site)}`;
     const routesToReplicas = kind === "web" || kind === "tls";
     return present({
       name: sanitize(name),
       host,
       kind,
       url:
-        kind === "tls" || host.startsWith("*") ? undefined : sanitize(`https://${name.replace(/\*$/, "")}`),
+        kind === "tls" || host.startsWith("*") ? undefined : sanitize(`https://${name.replace(/[*$]$/, "")}`),
       deployment: sanitize(deployment),
       port: routesToReplicas ? site.port : undefined,
       redirectTo: kind === "redirect" ? sanitize(site.to) : undefined,
@@ -199,13 +201,8 @@ function sanitizeBackend({ node, address, reason, ...rest }: BackendStatus): Bac
   });
 }
 
-/** Returns the path in manifest notation, where `/api*` also matches `/apiary`. */
-function pathOf({ path, prefix }: Exclude<Site, { readonly kind: "tls" }>): string {
-  return prefix.endsWith("/") ? path : `${path}*`;
-}
-
 function statusOfSite(site: Site, names: readonly NameStatus[]): NameStatus | undefined {
-  const [path, listen] = site.kind === "tls" ? ["/", site.listen] : [pathOf(site), undefined];
+  const [path, listen] = site.kind === "tls" ? ["/", site.listen] : [formatSitePath(site), undefined];
   const alike = names.filter(
     (one) => one.path === path && one.port === ("port" in site ? site.port : undefined),
   );
@@ -231,6 +228,7 @@ function certificateOf(
   const obstacle = reported.find(({ one }) => one.obstacle !== undefined)?.one.obstacle;
   return present({
     served,
+    isDeclared: reported.some(({ one }) => one.isDeclared) || undefined,
     obstacle:
       obstacle &&
       present({

@@ -188,6 +188,10 @@ function certificateProblems(
     obstacle?.next === undefined
       ? hint(uploadCommand, "fix that, or upload your own certificate: %")
       : { next: obstacle.next };
+  if (certificate.isDeclared === true)
+    return obstacle
+      ? [{ kind: served ? "not-renewed" : "no-certificate", ...about, what: obstacle.message, ...help }]
+      : [];
   if (served === undefined)
     return obstacle === undefined
       ? []

@@ -50,6 +50,7 @@ const scalars: Readonly<Record<string, Scalar>> = {
     parse: parseBase64,
   },
   Quantity: { expected: "a quantity such as 2, 500m or 128Mi", parse: parseQuantity },
+  object: scalar("a map", isMap),
   Time: time,
   MicroTime: time,
 };

@@ -1,6 +1,7 @@
 /** The defaults that kube-apiserver adds. Allocated values, such as a cluster IP, are not defaults. */
 import type { KubernetesObject } from "../object.ts";
 import { isMap } from "../../model/is-map.ts";
+import { gatewayGroup } from "./gateway-types.ts";
 import { type JsonMap, listAt, mapAt, mapValues, valueAt } from "./json.ts";
 import { canonicalQuantity } from "./quantity.ts";
 import { type Field, fieldsOf, isZero, rootField } from "./type-table.ts";
@@ -46,6 +47,8 @@ function fill(target: JsonMap, defaults: JsonMap): void {
 }
 
 const rbacGroup = "rbac.authorization.k8s.io";
+const rootPrefix = { type: "PathPrefix", value: "/" };
+const everyPath = { matches: [{ path: rootPrefix }] };
 const fileMode = { defaultMode: 0o644 };
 
 /** Defaults by type, in addition to those in the type table. */
@@ -98,6 +101,11 @@ const constants: Readonly<Record<string, JsonMap>> = {
   StorageClass: { reclaimPolicy: "Delete", volumeBindingMode: "Immediate" },
   PriorityClass: { preemptionPolicy: "PreemptLowerPriority", value: 0 },
   NetworkPolicyPort: { protocol: "TCP" },
+  ParentReference: { group: gatewayGroup, kind: "Gateway" },
+  HTTPRouteSpec: { rules: [everyPath] },
+  HTTPRouteRule: everyPath,
+  HTTPPathMatch: rootPrefix,
+  HTTPBackendRef: { group: "", kind: "Service", weight: 1 },
   IngressClassParametersReference: { scope: "Cluster" },
   NamespaceSpec: { finalizers: ["kubernetes"] },
   RoleRef: { apiGroup: rbacGroup },

@@ -1,6 +1,7 @@
 /** Conversion from old API versions. The input is unchecked, and malformed parts are left for validation. */
 import type { FieldMessage } from "../object.ts";
 import { isMap } from "../../model/is-map.ts";
+import { gatewayBetaVersion, gatewayVersion } from "./gateway-types.ts";
 import { type JsonMap, listAt, mapAt, valueAt } from "./json.ts";
 
 const workloadVersions = ["extensions/v1beta1", "apps/v1beta1", "apps/v1beta2"];
@@ -11,6 +12,7 @@ const predecessors: Readonly<Record<string, readonly string[]>> = {
   "batch/v1": ["batch/v1beta1", "batch/v2alpha1"],
   "autoscaling/v2": ["autoscaling/v1", "autoscaling/v2beta1", "autoscaling/v2beta2"],
   "networking.k8s.io/v1": ["extensions/v1beta1", "networking.k8s.io/v1beta1"],
+  [gatewayVersion]: [gatewayBetaVersion],
   "policy/v1": ["policy/v1beta1"],
   "rbac.authorization.k8s.io/v1": ["rbac.authorization.k8s.io/v1beta1", "rbac.authorization.k8s.io/v1alpha1"],
   "scheduling.k8s.io/v1": ["scheduling.k8s.io/v1beta1", "scheduling.k8s.io/v1alpha1"],
@@ -31,7 +33,8 @@ export function convertVersion(object: JsonMap, current: string, notes: FieldMes
   if (apiVersion === "autoscaling/v2beta1")
     for (const metric of listAt(spec, "metrics")) convertMetric(metric);
   if (apiVersion === "autoscaling/v1") convertCpuTarget(spec);
-  else notes.push({ path: ["apiVersion"], message: `${apiVersion} is obsolete, and is read as ${current}` });
+  else if (current !== gatewayVersion)
+    notes.push({ path: ["apiVersion"], message: `${apiVersion} is obsolete, and is read as ${current}` });
   return converted;
 }
 

@@ -28,10 +28,8 @@ const advice: readonly (readonly [kinds: RegExp, text: string])[] = [
     /^(Validating|Mutating)(Webhook|Admission)/,
     "Muster has no admission control, so remove it, and check or change the manifests before you apply them",
   ],
-  [
-    /^(HTTPRoute|GRPCRoute|Gateway|GatewayClass|IngressRoute|Route|VirtualService)$/,
-    "use an Ingress instead",
-  ],
+  [/^(GRPCRoute|IngressRoute|Route|VirtualService)$/, "use an Ingress or HTTPRoute instead"],
+  [/^ReferenceGrant$/, "a route can use only the Services and Secrets of its own namespace, so remove it"],
   [/^(TCP|UDP|TLS)Route$/, "use a Service of type LoadBalancer instead"],
   [
     /^(Endpoints|EndpointSlice)$/,

@@ -1,4 +1,5 @@
 /** The types of the Kubernetes API. scripts/generate-kubernetes-types.ts generates their table. */
+import { gatewayKinds, gatewayTypes, gatewayVersion } from "./gateway-types.ts";
 import table from "./types.json" with { type: "json" };
 
 export interface FieldOptions {
@@ -25,7 +26,7 @@ export type FieldRow = readonly [type: string, numbers: readonly number[], optio
 export interface Field extends FieldOptions {
   /**
    * The type of the value, or of a collection's items: a name for `fieldsOf`, or one of string, boolean, int32,
-   * int64, byte, Quantity, IntOrString, Time, MicroTime and ignored (a `status`, or `managedFields`).
+   * int64, byte, Quantity, IntOrString, Time, MicroTime, object and ignored (a `status`, or `managedFields`).
    */
   readonly type: string;
   /** Only a `pointer` distinguishes an absent field from a zero value, such as 0, "" or an empty list. */
@@ -42,13 +43,21 @@ function parseRow([type, numbers, options]: FieldRow): Field {
   return { ...options, type: type.replace(/^\W+/, ""), shape: shapes[type.charAt(0)] ?? "value", numbers };
 }
 
-const kinds: ReadonlyMap<string, string> = new Map(Object.entries(table.kinds));
-const types: ReadonlyMap<string, Fields> = new Map(
+const kinds = new Map(Object.entries(table.kinds));
+const types = new Map<string, Fields>(
   Object.entries(table.types as unknown as Record<string, Record<string, FieldRow>>).map(([type, rows]) => [
     type,
     new Map(Object.entries(rows).map(([name, row]) => [name, parseRow(row)])),
   ]),
 );
+for (const kind of gatewayKinds) kinds.set(`${gatewayVersion} ${kind}`, kind);
+for (const [name, text] of Object.entries(gatewayTypes)) {
+  const fields = text.split(" ").map((field) => {
+    const [key = "", type = "string"] = field.replace("!", "").split(":");
+    return [key, parseRow([type, [], { required: field.endsWith("!") }])] as const;
+  });
+  types.set(name, new Map(fields));
+}
 
 /** Returns the name of a kind's type, such as `Deployment`. */
 export function typeOfKind(apiVersion: string, kind: string): string | undefined {

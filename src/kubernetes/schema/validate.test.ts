@@ -127,7 +127,7 @@ test("a monitoring kind is kept with any spec", () => {
 
 test.each([
   ["Kustomization", "kustomize build"],
-  ["HTTPRoute", "use an Ingress"],
+  ["GRPCRoute", "use an Ingress"],
   ["CustomResourceDefinition", "cannot be extended"],
   ["MutatingWebhookConfiguration", "no admission control"],
   ["Deploymnt", "did you mean Deployment?"],

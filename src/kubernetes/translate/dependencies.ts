@@ -2,9 +2,12 @@
 import type { NetworkPolicy } from "kubernetes-types/networking/v1";
 import type { KubernetesObject, ObjectKey } from "../object.ts";
 import { isWorkload } from "../resources.ts";
+import type { HttpRoute } from "../schema/gateway-types.ts";
 import { selectedByAutoscaler } from "./autoscalers.ts";
 import type { Field } from "./field.ts";
-import { selectedByIngress } from "./network/ingresses.ts";
+import { allRoutesOf, selectedByRoutes } from "./network/hosts.ts";
+import { targetsOf } from "./network/http-routes.ts";
+import { routesOfIngress } from "./network/ingresses.ts";
 import { peerSelectorsOf, selectedByPolicy } from "./network/policies.ts";
 import { selectedByService } from "./network/services.ts";
 import { ObjectIndex } from "./object-index.ts";
@@ -19,7 +22,23 @@ export function dependentsOf(root: Field, index: ObjectIndex): readonly Workload
     case "Service":
       return selectedByService(root.as(), index);
     case "Ingress":
-      return selectedByIngress(root.as(), index);
+      return selectedByRoutes(routesOfIngress(root.as(), index), index);
+    case "HTTPRoute": {
+      // A route that has just lost its Gateway has no hosts, but still affects its workloads.
+      const targets = root.as<HttpRoute>().get("spec").get("rules").items().flatMap(targetsOf);
+      return selectedByRoutes([{ targets }], index);
+    }
+    case "Gateway":
+      return index
+        .ofKind<HttpRoute>("HTTPRoute")
+        .filter(({ value }) => value?.spec.parentRefs?.some((parent) => parent.name === name))
+        .flatMap((route) => dependentsOf(route, index));
+    case "Secret": {
+      const routes = allRoutesOf(index).filter(({ secrets }) =>
+        secrets.some((one) => one.name.value === name),
+      );
+      return [...index.usersOf(kind, name), ...selectedByRoutes(routes, index)];
+    }
     case "NetworkPolicy":
       return selectedByPolicy(root.as(), index);
     case "HorizontalPodAutoscaler":
@@ -41,10 +60,10 @@ export function affectedBy(objects: readonly KubernetesObject[], index: ObjectIn
       .filter((policy) => changesNamespace || peerSelectorsOf(policy).some(selectsChanged)),
     // A published port or a route can pass from one workload to another.
     ...index.ofKind("Service").filter((service) => dependentsOf(service, changed).length > 0),
-    ...(changed.ofKind("Ingress").length > 0 ? index.ofKind("Ingress") : []),
   ];
   return new Set([
     ...causes.flatMap((root) => dependentsOf(root, index)),
+    ...affectedThroughRoutes(causes, index),
     ...index.workloads.filter((workload) =>
       podTermsOf(workload).some(({ selector }) => selectsChanged(selector)),
     ),
@@ -63,4 +82,17 @@ export function sourcesOf({ name }: ObjectKey, objects: readonly KubernetesObjec
   // A policy may select its own namespace by a label.
   const hasPolicy = sources.some(({ object }) => object.kind === "NetworkPolicy");
   return [...sources, ...(hasPolicy ? index.ofKind("Namespace") : [])].map(({ object }) => object);
+}
+
+/** The routes of a host share its paths, weights and certificate, so a change of one affects them all. */
+function affectedThroughRoutes(causes: readonly Field[], index: ObjectIndex): readonly Workload[] {
+  const routes = allRoutesOf(index);
+  if (causes.some(({ object }) => ["Ingress", "HTTPRoute", "Gateway"].includes(object.kind)))
+    return selectedByRoutes(routes, index);
+  const changed = new Set(causes.map(({ object }) => `${object.kind}/${object.name}`));
+  const isChanged = ({ targets, secrets }: (typeof routes)[number]): boolean =>
+    targets.some(({ name }) => changed.has(`Service/${name.value}`)) ||
+    secrets.some(({ name }) => changed.has(`Secret/${name.value}`));
+  const byHost = [...Map.groupBy(routes, ({ host }) => host.value).values()];
+  return selectedByRoutes(byHost.filter((all) => all.some(isChanged)).flat(), index);
 }

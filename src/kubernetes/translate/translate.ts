@@ -10,7 +10,7 @@ import { affectedBy, dependentsOf } from "./dependencies.ts";
 import { parseDraft } from "./draft.ts";
 import { jobFields } from "./jobs.ts";
 import { Budget, selectsTooMany } from "./limits.ts";
-import { translateIngresses, type Host } from "./network/ingresses.ts";
+import { translateHosts, type Host } from "./network/hosts.ts";
 import { accessOf, translatePolicies, type Policy } from "./network/policies.ts";
 import { translateServices, type Services } from "./network/services.ts";
 import { ObjectIndex, type MultiMap } from "./object-index.ts";
@@ -45,7 +45,7 @@ export function translate({ objects, changed, compatibility }: TranslationInput)
     index,
     diagnostics,
     ...translateServices(index),
-    hosts: translateIngresses(index),
+    hosts: translateHosts(index),
     policies: translatePolicies(index),
     autoscalers: translateAutoscalers(index),
     boundAccounts: boundAccountsOf(index),

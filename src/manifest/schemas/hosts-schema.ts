@@ -30,6 +30,13 @@ const siteDocs: Readonly<Record<SiteField, FieldDocs>> = {
     example: "/api",
     absent: "all paths",
   },
+  exact: {
+    type: "true or false",
+    meaning:
+      "Matches only `path` itself, where a trailing slash counts. An exact path wins over every prefix.",
+    example: "true",
+    absent: "false",
+  },
   port: {
     type: "port number",
     meaning: "Container port to forward requests to. It does not have to be listed in `ports`.",
@@ -114,6 +121,27 @@ const siteDocs: Readonly<Record<SiteField, FieldDocs>> = {
     meaning: "Maximum request rate per client address on each node. Requests above it are rejected.",
     example: "100/s",
     absent: "no limit",
+  },
+  errorPercent: {
+    type: "number",
+    meaning:
+      "Percentage of requests that get the status 500 and reach no replica. An HTTPRoute sets this field for the share of a missing Service.",
+    example: "10",
+    absent: "0",
+  },
+  cors: {
+    type: "map",
+    meaning:
+      "Responds to preflight requests and adds CORS headers. The fields are `origins`, `methods`, `headers`, `expose`, `credentials` and `maxAge`.",
+    example: '{origins: ["https://example.org"], credentials: true}',
+    absent: "the replica handles CORS",
+  },
+  certificate: {
+    type: "DOCUMENT@DIGEST",
+    meaning:
+      "Document in the deployment's namespace that holds the host's private key and certificate chain. A Kubernetes TLS Secret sets this field.",
+    example: "Secret.shop-tls@5f1d3c0e9a7b48d2b6c4e8f0a1d27395",
+    absent: "an uploaded certificate, or else one from ACME",
   },
   listen: {
     type: "port number",

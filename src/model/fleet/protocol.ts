@@ -20,6 +20,7 @@ import {
   type ReplicaTemplate,
   ownConfigSince,
 } from "../deployment/spec.ts";
+import { isMap } from "../is-map.ts";
 import { runtimeOf } from "../runtimes/runtime-table.ts";
 import { heldVolumesOf } from "../storage/guest.ts";
 import { anyTaint } from "../scheduling/place.ts";
@@ -133,11 +134,26 @@ function protocolOfContainer(container: ContainerTemplate): number {
   );
 }
 
+/** The newer fields of `hosts`. An older ingress responds with 503 for an item that has one. */
+const newerHostFields = ["exact", "cors", "certificate", "backends", "errorPercent"];
+
+function protocolOfHosts({ programs }: DeploymentSpec): number {
+  const items: unknown = programs?.["muster/entrance"];
+  const isNewer = (item: unknown) => isMap(item) && newerHostFields.some((field) => field in item);
+  return Array.isArray(items) && items.some(isNewer) ? 5 : oldestProtocol;
+}
+
 /** Returns the protocol version that a node must support to lead a deployment with this spec. */
 export function protocolOfSpec(spec: DeploymentSpec): number {
   const place = spec.place?.tolerate?.includes(anyTaint) === true ? podLifecycleSince : oldestProtocol;
   const held = heldVolumesOf(spec.template).length > 0 ? deploymentSince.holder : oldestProtocol;
-  return Math.max(protocolOfTemplate(spec.template), newestIn(spec, deploymentSince), place, held);
+  return Math.max(
+    protocolOfTemplate(spec.template),
+    newestIn(spec, deploymentSince),
+    protocolOfHosts(spec),
+    place,
+    held,
+  );
 }
 
 /** Returns the problem that names the machines whose older release blocks a feature. */

@@ -10,11 +10,19 @@ import { machineAccessOf } from "../permissions/machine-access.ts";
 type Item = { readonly [field: string]: Json };
 
 /** Returns the items of `hosts`, with the short form expanded. */
-export function hostItemsOf({ programs }: DeploymentSpec): readonly Item[] {
+export function hostItemsOf({ programs }: Pick<DeploymentSpec, "programs">): readonly Item[] {
   const items = programs?.[ingressProgram] ?? [];
   return isList(items)
     ? items.map((one) => (typeof one === "string" ? itemOfText(one) : one)).filter(isMap)
     : [];
+}
+
+/** Returns whether one of the hosts takes its certificate from the document. */
+export function usesCertificate(source: Pick<DeploymentSpec, "programs">, document: string): boolean {
+  return hostItemsOf(source).some(({ certificate = null }) => {
+    const reference = siteValues.certificate(certificate);
+    return reference.ok && reference.value.document === document;
+  });
 }
 
 export function withHosts(spec: DeploymentSpec, items: readonly Json[]): DeploymentSpec {

@@ -11,11 +11,28 @@ export interface SitePath {
   /** `/`, or `/api`: letters, digits and `-._~@` between slashes. */
   readonly path: string;
   /**
-   * A request matches if its path, with a slash appended, starts with this prefix. The longest prefix wins.
+   * A request matches if its path, with `pathEnd` appended, starts with this prefix. The longest prefix wins.
    * `/api` has the prefix `/api/` and matches whole segments. `/api*` has the prefix `/api` and also matches
-   * `/api.php`.
+   * `/api.php`. The prefix of an exact path ends in `pathEnd`.
    */
   readonly prefix: string;
+}
+
+/** No request's path contains a question mark. */
+export const pathEnd = "/?";
+
+export interface CertificateReference {
+  /** A document in the deployment's namespace. */
+  readonly document: string;
+  /** Identifies the content, so that only a change of the deployment changes its certificate. */
+  readonly digest: string;
+}
+
+export interface Cors {
+  /** `*`, `null`, or lower-case origins whose host may begin with `*.`. */
+  readonly origins: readonly string[];
+  /** The response headers other than Access-Control-Allow-Origin. */
+  readonly headers: readonly Header[];
 }
 
 export interface Header {
@@ -254,6 +271,54 @@ function users(given: Json): Read<readonly User[]> {
   return guards(read);
 }
 
+const originPattern = /^(?:\*|null|[a-z][a-z\d-]{0,31}:\/\/(?:\*\.)?[\w.-]{1,253}(?::\d{1,5})?)$/i;
+
+const matching = (what: string, pattern: RegExp) =>
+  scalar(what, (text) => (pattern.test(text) ? ok(text) : undefined));
+
+function joined(parse: (given: Json) => Read<string>, separator: string) {
+  return (given: Json): Read<string> => {
+    const items = all((isList(given) ? given : [given]).map(parse), 128);
+    return items.ok ? ok(items.value.join(separator)) : items;
+  };
+}
+
+const token = matching("a name such as PUT or Content-Type", /^(?:\*|[\w.-]{1,64})$/);
+
+/** Each field of `cors`, with its header, parser and default. */
+const corsFields = {
+  origins: [
+    "Allow-Origin",
+    joined(matching("* or an origin such as https://example.org", originPattern), ","),
+    "*",
+  ],
+  methods: ["Allow-Methods", joined(token, ", "), "GET, PUT, POST, DELETE, PATCH, OPTIONS"],
+  headers: [
+    "Allow-Headers",
+    joined(token, ","),
+    "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization",
+  ],
+  expose: ["Expose-Headers", joined(token, ","), undefined],
+  credentials: ["Allow-Credentials", flag, false],
+  maxAge: ["Max-Age", matching("a number of seconds", /^(?:-1|\d{1,10})$/), "1728000"],
+} as const;
+
+function cors(given: Json): Read<Cors> {
+  if (!isMap(given) || Object.keys(given).some((key) => !Object.hasOwn(corsFields, key)))
+    return refused(`expected a map with the fields ${Object.keys(corsFields).join(", ")}`);
+  const read: Header[] = [];
+  for (const [key, [name, parse, absent]] of Object.entries(corsFields)) {
+    const value = given[key] === undefined ? ok(absent) : parse(given[key]);
+    if (!value.ok) return refused(`${key}: ${value.error}`);
+    if (value.value !== undefined)
+      read.push({ name: `Access-Control-${name}`, value: `${value.value || ""}` });
+  }
+  const [origins, ...others] = read;
+  return origins?.value
+    ? ok({ origins: origins.value.toLowerCase().split(","), headers: others })
+    : refused("origins is empty: omit cors to allow no other origin");
+}
+
 const protocols = ["http", "h2c", "https", "tls"] as const;
 const proxyVersions = new Map<string, "v1" | "v2" | undefined>([
   ["v1", "v1"],
@@ -276,6 +341,15 @@ export const siteValues = {
   path: scalar("a path such as /api", parsePath),
   port: scalar("a port, 1 to 65535", parsePort),
   backends,
+  exact: flag,
+  errorPercent: scalar("a number from 0 to 100", (text) =>
+    /^(\d\d?|100)$/.test(text) ? ok(Number(text)) : undefined,
+  ),
+  cors,
+  certificate: scalar("DOCUMENT@DIGEST, with 32 hexadecimal digits", (text) => {
+    const [, document, digest] = /^([A-Za-z\d][\w.-]{0,319})@([\da-f]{32})$/.exec(text) ?? [];
+    return document && digest ? ok<CertificateReference>({ document, digest }) : undefined;
+  }),
   stripPath: flag,
   protocol: scalar("http, h2c (for gRPC), https or tls", (text) => {
     const known = protocols.find((one) => one === text);

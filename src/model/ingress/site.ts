@@ -4,10 +4,11 @@
  * can contain spaces, quotes, `#`, `$` or `%`, so only they need quoting in the proxy's configuration.
  */
 import { ok, refused, type Outcome } from "../outcome.ts";
+import { omitUndefined } from "../omit-undefined.ts";
 import type { Json } from "../deployment/programs.ts";
 import type { PortSpec } from "../deployment/spec.ts";
-import { anyHost, isList, isMap, itemOfText, shown, siteValues } from "./site-values.ts";
-import type { Header, RateLimit, SitePath, User } from "./site-values.ts";
+import { anyHost, isList, isMap, itemOfText, pathEnd, shown, siteValues } from "./site-values.ts";
+import type { CertificateReference, Cors, Header, RateLimit, SitePath, User } from "./site-values.ts";
 
 export type { Header, RateLimit, User } from "./site-values.ts";
 
@@ -38,6 +39,9 @@ interface HttpSettings extends Named, SitePath, AddressFilter {
   readonly users: readonly User[];
   /** Applies per client address and per node. */
   readonly rateLimit?: RateLimit;
+  readonly cors?: Cors;
+  /** Applies to all paths of the host. */
+  readonly certificate?: CertificateReference;
 }
 
 interface BackendSettings {
@@ -59,6 +63,7 @@ export interface WebSite extends HttpSettings, BackendSettings {
   readonly stripPath: boolean;
   readonly sticky: boolean;
   readonly maxBodyBytes?: number;
+  readonly errorPercent?: number;
   /** Headers to set in each request. An empty value removes the header. */
   readonly requestHeaders: readonly Header[];
 }
@@ -108,10 +113,21 @@ export interface Sites {
 
 export type SiteField = keyof typeof siteValues;
 
-const httpFields = ["host", "path", "addresses", "redirect", "headers", "users", "rateLimit"] as const;
+const httpFields = [
+  "host",
+  "path",
+  "addresses",
+  "redirect",
+  "headers",
+  "users",
+  "rateLimit",
+  "exact",
+  "cors",
+  "certificate",
+] as const;
 const backendFields = ["port", "backends", "protocol", "timeout", "proxyProtocol"] as const;
 const fieldsOf: Readonly<Record<Exclude<Site["kind"], "closed">, readonly SiteField[]>> = {
-  web: [...httpFields, ...backendFields, "stripPath", "sticky", "maxBody", "requestHeaders"],
+  web: [...httpFields, ...backendFields, "stripPath", "sticky", "maxBody", "requestHeaders", "errorPercent"],
   redirect: [...httpFields, "redirectTo"],
   tls: ["host", "addresses", "listen", ...backendFields],
 };
@@ -149,7 +165,7 @@ export function readSites(settings: Json, ports: readonly PortSpec[]): Sites {
       continue;
     }
     if (!isMap(item) || item["protocol"] === "tls") continue;
-    const [host, path] = [siteValues.host(item["host"] ?? null), siteValues.path(item["path"] ?? "/")];
+    const [host, path] = [siteValues.host(item["host"] ?? null), pathOf(item)];
     if (!host.ok) continue;
     const closed = { kind: "closed", host: host.value, why: formatSiteError(fault) } as const;
     // With an invalid path, there is no way to tell which requests the item should protect, so block the
@@ -174,7 +190,7 @@ export function placeOfSite(site: Site): string {
 
 function clashesOf(site: Site, earlier: ReadonlyMap<string, Site>): readonly SiteError[] {
   if (earlier.has(placeOfSite(site)))
-    return [{ at: [], message: `${placeOfSite(site)} is listed more than once` }];
+    return [{ at: [], message: `${placeOfSite(site).replace(pathEnd, "")} is listed more than once` }];
   const isPassed = (one: Site): boolean => one.kind === "tls" && one.listen === httpsPort;
   // An item with `redirect: false` does not conflict with TLS passthrough for the same host. Such an item can
   // serve only plain HTTP, for example the replica's own ACME challenges.
@@ -191,6 +207,20 @@ type Values = {
 
 function isField(key: string): key is SiteField {
   return Object.hasOwn(siteValues, key);
+}
+
+function pathOf({ path = "/", exact = false }: Readonly<Record<string, Json>>): Outcome<SitePath, string> {
+  const [read, isExact] = [siteValues.path(path), siteValues.exact(exact)];
+  if (!read.ok || !isExact.ok || !isExact.value || typeof path !== "string") return read;
+  return path.includes("*")
+    ? refused("an exact path cannot end in *")
+    : ok({ ...read.value, prefix: path.trim() + pathEnd });
+}
+
+/** Returns `/api` for whole segments, `/api*` for any continuation, and `/api$` for an exact path. */
+export function formatSitePath({ path, prefix }: SitePath): string {
+  if (prefix.endsWith(pathEnd)) return `${prefix.slice(0, -pathEnd.length)}$`;
+  return prefix.endsWith("/") ? path : `${path}*`;
 }
 
 function readSite(item: Json, ports: readonly PortSpec[]): Outcome<Site, readonly SiteError[]> {
@@ -211,6 +241,9 @@ function readSite(item: Json, ports: readonly PortSpec[]): Outcome<Site, readonl
     if (value.ok) Object.assign(values, { [key]: value.value });
     else faults.push({ at: [key], message: value.error });
   }
+  const path = pathOf(item);
+  if (path.ok) values.path = path.value;
+  else if (values.path !== undefined) faults.push({ at: ["path"], message: path.error });
   if (item["host"] === undefined) faults.push({ at: [], message: "the field host is missing" });
   if (values.host === undefined || faults.length > 0) return refused(faults);
   const site = siteOf(values.host, values, ports);
@@ -225,13 +258,23 @@ function siteOf(host: string, values: Values, ports: readonly PortSpec[]): Outco
     headers = [],
     users = [],
     rateLimit,
+    cors,
+    certificate,
   } = values;
-  if (host === anyHost && (redirect || values.protocol === "tls"))
+  if (host === anyHost && (redirect || certificate || values.protocol === "tls"))
     return refused({
-      at: [redirect ? "redirect" : "protocol"],
+      at: [redirect ? "redirect" : certificate ? "certificate" : "protocol"],
       message: "the host * serves only plain HTTP, because no certificate covers it; name a host",
     });
-  const answers = { host, ...path, addresses, redirect, headers, users, ...(rateLimit && { rateLimit }) };
+  const answers = {
+    host,
+    ...path,
+    addresses,
+    redirect,
+    headers,
+    users,
+    ...omitUndefined({ rateLimit, cors, certificate }),
+  };
   if (values.redirectTo !== undefined) {
     const isCircle = `${values.redirectTo}/`.startsWith(`https://${host}${path.prefix}`);
     return isCircle || values.redirectTo === `https://${host}`
@@ -251,8 +294,8 @@ function siteOf(host: string, values: Values, ports: readonly PortSpec[]): Outco
   if (protocol === "tls")
     return ok({ kind: "tls", host, addresses, listen: values.listen ?? httpsPort, ...leads });
   const stripPath = values.stripPath === true && path.path !== "/";
-  const body = maxBody === undefined ? {} : { maxBodyBytes: maxBody };
-  return ok({ kind: "web", ...answers, ...leads, protocol, stripPath, sticky, requestHeaders, ...body });
+  const optional = omitUndefined({ maxBodyBytes: maxBody, errorPercent: values.errorPercent });
+  return ok({ kind: "web", ...answers, ...leads, protocol, stripPath, sticky, requestHeaders, ...optional });
 }
 
 function onlyPort(ports: readonly PortSpec[]): Outcome<number, string> {

@@ -118,6 +118,8 @@ export interface CertificateStatus {
    * progress or queued.
    */
   readonly obstacle?: CertificateObstacle;
+  /** Set if the host has the field `certificate`. The message of `obstacle` is then a whole sentence. */
+  readonly isDeclared?: boolean;
 }
 
 export interface CertificateObstacle {

@@ -7,6 +7,8 @@
 import type { RoutesQuery } from "../../api/watch.ts";
 import { RouteFeed, type VersionedRoute } from "../../core/watch/route-feed.ts";
 import type { DeploymentId, DeploymentName } from "../../model/ids.ts";
+import { usesCertificate } from "../../model/ingress/claims.ts";
+import type { DocumentKey } from "../../model/storage/document.ts";
 import { replicaAddress } from "../../model/network/address.ts";
 import type { DeploymentEndpoints, ReplicaEndpoint } from "../../model/network/endpoints.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -140,6 +142,12 @@ export class Routes {
     if (!reader.feed.ack(n)) return false;
     for (const wait of reader.waits) if (wait.n <= n) wait.end();
     return true;
+  }
+
+  isCertificate({ namespace, name }: DocumentKey): boolean {
+    return [...this.#ports.endpointsDriver.all()].some(
+      ({ endpoints }) => endpoints?.namespace === namespace && usesCertificate(endpoints, name),
+    );
   }
 
   /** Recomputes the routes, so that replicas of a dead node are removed before their cohorts report it. */

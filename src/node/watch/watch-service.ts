@@ -2,6 +2,7 @@
  * The watch module: serves this node's watch clients, and publishes status updates to other nodes that have
  * such clients.
  */
+import type { DocumentKey } from "../../model/storage/document.ts";
 import type { RoutesQuery, WatchApi, WatchQuery } from "../../api/watch.ts";
 import { Routes, type RoutesPorts } from "./routes.ts";
 import type { ReaderId } from "../../core/watch/protocol.ts";
@@ -93,6 +94,10 @@ export class WatchService implements WatchApi {
       message: `this node already serves ${readersMax} route streams, which is the limit`,
       next: "close a route stream on this node, then retry",
     });
+  }
+
+  isCertificate(document: DocumentKey): boolean {
+    return this.#routes.isCertificate(document);
   }
 
   ack(n: number, program: string | undefined): boolean {

@@ -277,7 +277,7 @@ export function endpoint<
   return {
     ...description,
     async serve(parts, request, server) {
-      const caller = authorize(parts.caller, description, request.params);
+      const caller = authorize(parts.caller, description, request.params, parts.api);
       const { withdrawn } = parts.witness;
       const given = await takes.read(request, withdrawn);
       // Check again, because access may have been revoked while the body was arriving.

@@ -2,6 +2,8 @@
  * Authorization rules for programs, in addition to the rules of their role. Every program has extra
  * permissions for its own deployment and store. A program with `api: self` has only these permissions.
  */
+import type { WatchApi } from "../../api/watch.ts";
+import { ingressProgram } from "../../model/ingress/site.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { formatCaller } from "../../model/permissions/access.ts";
 import { hasRole, type Caller } from "../../model/permissions/caller.ts";
@@ -38,7 +40,13 @@ export function authorize(
   caller: Caller,
   route: ObservedRoute,
   { namespace, name, key }: Readonly<Record<string, string | undefined>>,
+  api: { readonly watch: WatchApi },
 ): Caller {
+  // A deployment that names a document as its certificate shares that document with the ingress.
+  const isIngressRead =
+    caller.program?.deployment === ingressProgram && `${route.method} ${route.path}` === readDocument;
+  if (isIngressRead && namespace && name && api.watch.isCertificate({ namespace, name }))
+    return { ...caller, role: "editor", namespaces: [namespace] };
   if (isOwn(caller, { namespace, name }) && isForOwner(route))
     return hasRole(caller, "editor") ? caller : { ...caller, role: "editor" };
   if (isSelfOnly(caller) && !openToSelf.includes(route.path))

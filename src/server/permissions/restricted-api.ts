@@ -115,6 +115,7 @@ function watchFor(api: WatchApi, caller: Caller): WatchApi {
     // namespaces.
     routes: (query) => api.routes(query),
     ack: (n, program) => api.ack(n, program),
+    isCertificate: operatorsOnly(caller),
   };
 }
 

@@ -12,10 +12,10 @@ import {
   namesCovering,
   certificateCommand,
   expiryWarningMs,
-  formatUtcTime,
   type Pair,
   type Served,
 } from "./served.ts";
+import { formatUtcTime } from "../../../client/ingress/pem.ts";
 
 export class CertificateHealth {
   readonly #settings: Settings;
@@ -112,7 +112,7 @@ function problemOf(served: Served, host: string, nowMs: number): ProgramProblem 
 export function certificateGauges(served: Served, sites: readonly Site[]): readonly Gauge[] {
   const used = [...hostsNeedingCertificates(sites)].flatMap((host) => servedFor(served, host) ?? []);
   return [...new Map(used.map((pair) => [pair.name, pair])).values()].flatMap((pair) => {
-    const labels = { host: pair.name, source: pair.source === "own" ? "uploaded" : "ordered" };
+    const labels = { host: pair.name, source: pair.source === "own" ? "uploaded" : pair.source };
     return [
       { name: "certificate_expiry_timestamp_seconds", labels, value: pair.notAfterMs / 1_000 },
       { name: "certificate_start_timestamp_seconds", labels, value: pair.notBeforeMs / 1_000 },

@@ -10,7 +10,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { Client, Order } from "acme-client";
 import { AuthorityError, loadAcme } from "./acme-client.ts";
 import { renewalMs, type Method } from "./decide.ts";
-import { readPair } from "./pem.ts";
+import { readPair } from "../../../client/ingress/pem.ts";
 import { certificateId, earliestRenewalMs } from "./renewal-info.ts";
 import type { Stored } from "./stored.ts";
 import {

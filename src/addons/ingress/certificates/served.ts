@@ -1,12 +1,13 @@
 /** Selects the certificate to serve for each host, and describes its status. */
 import type { CertificateObstacle, CertificateStatus, StoreFault } from "../../../model/ingress/status.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { formatUtcTime } from "../../../client/ingress/pem.ts";
 import type { Stored } from "./stored.ts";
 
 export interface Pair {
   /** The key followed by the chain, without empty lines. */
   readonly pem: string;
-  readonly source: "own" | "ordered";
+  readonly source: "own" | "ordered" | "declared";
   readonly notBeforeMs: number;
   readonly notAfterMs: number;
 }
@@ -101,7 +102,7 @@ export function certificateStatus(served: Served, host: string, nowMs: number): 
   const status = { host, ...omitUndefined({ obstacle }) };
   if (pair === undefined) return status;
   const { source, notBeforeMs, notAfterMs } = pair;
-  return { ...status, served: { notBeforeMs, notAfterMs, isOwn: source === "own" } };
+  return { ...status, served: { notBeforeMs, notAfterMs, isOwn: source !== "ordered" } };
 }
 
 function expiryWarning({ pairs }: Served, host: string, { notAfterMs }: Pair, nowMs: number) {
@@ -115,9 +116,4 @@ function expiryWarning({ pairs }: Served, host: string, { notAfterMs }: Pair, no
 
 export function certificateCommand(host: string): string {
   return `muster ingress certificate ${host.startsWith("*") ? `'${host}'` : host}`;
-}
-
-/** Formats a time as `2027-01-31 14:05 UTC`. */
-export function formatUtcTime(ms: number): string {
-  return `${new Date(ms).toISOString().slice(0, 16).replace("T", " ")} UTC`;
 }

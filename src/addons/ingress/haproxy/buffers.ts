@@ -32,7 +32,10 @@ const bytesOf = (headers: readonly Header[]): number =>
  */
 export function addedBytesOf(site: Site): number {
   if (site.kind === "closed" || site.kind === "tls") return 0;
-  return Math.max(bytesOf(site.headers), site.kind === "web" ? bytesOf(site.requestHeaders) : 0);
+  return Math.max(
+    bytesOf([...site.headers, ...(site.cors?.headers ?? [])]),
+    site.kind === "web" ? bytesOf(site.requestHeaders) : 0,
+  );
 }
 
 const since34 = (...lines: readonly string[]): readonly string[] => [

@@ -6,6 +6,7 @@
  */
 import { httpsPort } from "../../../model/ingress/site.ts";
 import type { Header, RedirectSite, Site, WebSite } from "../../../model/ingress/site.ts";
+import { pathEnd, type Cors } from "../../../model/ingress/site-values.ts";
 import type { Listening } from "../listening.ts";
 import { connectionLogRules, requestLogRules } from "./access-log.ts";
 import { bufferOptions, bufferSettings } from "./buffers.ts";
@@ -229,7 +230,7 @@ function challengeRules(lookUp: string): readonly string[] {
  * the path has dot segments.
  */
 function routingRules(lookUp: string): readonly string[] {
-  const find = `http-request set-var(txn.to) var(txn.host),concat(,txn.path,/),${lookUp}`;
+  const find = `http-request set-var(txn.to) var(txn.host),concat(,txn.path,${pathEnd}),${lookUp}`;
   const lenient = [
     'regsub("%(25)+([0-9a-f]{2})","%\\2",gi)',
     "url_dec",
@@ -252,7 +253,7 @@ function routingRules(lookUp: string): readonly string[] {
     `${find} unless routed`,
     "acl marked var(txn.to) -m sub +",
     `http-request set-var(txn.lenient) 'path,${lenient.join(",")}' if marked`,
-    `http-request set-var(txn.mark) 'str(~),concat(,txn.host,),concat(,txn.lenient,),regsub("[?#].*",""),concat(/,,),${lookUp}' if marked`,
+    `http-request set-var(txn.mark) 'str(~),concat(,txn.host,),concat(,txn.lenient,),regsub("[?#].*",""),concat(${pathEnd},,),${lookUp}' if marked`,
     "acl clear var(txn.to),field(2,+),strcmp(txn.mark) -m int eq 0",
     "acl decoded var(txn.lenient) -m beg /",
     "acl tricky var(txn.lenient) -m reg '/[.][.]?([/?#]|$)'",
@@ -295,9 +296,11 @@ function accessRules({
   rateLimit,
   users,
   headers,
+  cors,
   host,
 }: WebSite | RedirectSite): readonly string[] {
   return [
+    ...(cors === undefined ? [] : corsRules(cors)),
     ...aclOf("allowed", addresses),
     ...when(addresses.length > 0, `${respondWith(403, "your address is not allowed")} unless allowed`),
     ...when(redirect, toHttps),
@@ -309,8 +312,33 @@ function accessRules({
           "http-request track-sc0 src,ipmask(32,64)",
           `${respondWith(429, "too many requests")} hdr Retry-After ${rateLimit.periodMs / 1000} if { sc_http_req_rate(0) gt ${rateLimit.requests} }`,
         ]),
+    // A browser sends no password with a preflight request.
+    ...when(cors !== undefined, `http-request return status 204 if METH_OPTIONS ${hasAllowedOrigin}`),
     ...when(users.length > 0, ...passwordRules(host)),
     ...headers.map((header) => headerRule("http-after-response", header)),
+  ];
+}
+
+const hasAllowedOrigin = "{ var(txn.origin) -m found }";
+
+/**
+ * Returns the rules that add CORS headers, also to the proxy's own errors. `*` is never replaced with the
+ * request's origin, because every web page could then read responses with its visitor's cookies.
+ */
+function corsRules({ origins, headers }: Cors): readonly string[] {
+  const patterns = origins.map((origin) => origin.replaceAll(".", "[.]").replace("*", "[a-z0-9-]{1,63}"));
+  return [
+    ...(origins.includes("*")
+      ? ["http-request set-var(txn.origin) str(*)"]
+      : [
+          ...patterns.map((pattern) => `acl origin req.fhdr(origin,1) -i -m reg '^${pattern}$'`),
+          "http-request set-var(txn.origin) req.fhdr(origin,1) if origin",
+          "http-after-response add-header Vary Origin",
+        ]),
+    ...[
+      "http-after-response set-header Access-Control-Allow-Origin %[var(txn.origin)]",
+      ...headers.map((header) => headerRule("http-after-response", header)),
+    ].map((rule) => `${rule} if ${hasAllowedOrigin}`),
   ];
 }
 
@@ -321,10 +349,14 @@ function accessRules({
 const bufferedBodyBytes = 8192;
 
 function proxyingRules(site: WebSite, id: string): readonly string[] {
-  const { path, maxBodyBytes = 0, timeoutMs } = site;
+  const { path, maxBodyBytes = 0, errorPercent = 0, timeoutMs } = site;
   const tooLarge = respondWith(413, `the request body exceeds the limit of ${maxBodyBytes} bytes`);
   const isUnsized = "!{ req.hdr(content-length) -m found } !{ req.hdr(upgrade) -m found }";
   return [
+    ...when(
+      errorPercent > 0,
+      `${respondWith(500, "this route has no backend")} if { rand(100) lt ${errorPercent} }`,
+    ),
     ...when(timeoutMs !== 60_000, `timeout server ${timeoutMs}`),
     ...when(timeoutMs > 3_600_000, `timeout tunnel ${timeoutMs}`),
     ...when(

@@ -17,8 +17,8 @@ export const closedFor = ({ site }: Backend): string =>
  * Returns a crt-list line. A certificate is served only for its host, even if the certificate lists other
  * names. The first certificate in the list is the default for hosts that have none.
  */
-export function listLine(directory: string, { file, host }: Certificate): string {
-  return `${directory}/${file} ${host ?? "!*"}`;
+export function listLine(directory: string, { file, host, excluded = [] }: Certificate): string {
+  return [`${directory}/${file}`, host ?? "!*", ...excluded.map((name) => `!${name}`)].join(" ");
 }
 
 export const hostOfFile = (file: string): string => file.split("-")[0] ?? "";

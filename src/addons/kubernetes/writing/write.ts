@@ -201,8 +201,6 @@ async function save(
   // `kubectl diff` compares a dry run with the live object, so the computed fields must be in both.
   const shown =
     live && write.dryRun ? mergePatch(live, difference(before && withDefaults(before.object), after)) : live;
-  return withWarnings(Response.json(shown ?? after, { status: isCreated ? 201 : 200 }), [
-    ...notes,
-    ...diagnostics,
-  ]);
+  const body = { ...(shown ?? after), apiVersion: write.target.resource.apiVersion };
+  return withWarnings(Response.json(body, { status: isCreated ? 201 : 200 }), [...notes, ...diagnostics]);
 }

@@ -2,6 +2,7 @@
 import type { HorizontalPodAutoscalerSpec, MetricSpec } from "kubernetes-types/autoscaling/v2";
 import type { ConfigMap, PersistentVolumeClaimSpec, Secret, ServiceSpec } from "kubernetes-types/core/v1";
 import type { IngressSpec, NetworkPolicyPeer, NetworkPolicyPort } from "kubernetes-types/networking/v1";
+import type { Gateway, HttpRoute } from "../gateway-types.ts";
 import type { PodDisruptionBudgetSpec } from "kubernetes-types/policy/v1";
 import type { PolicyRule } from "kubernetes-types/rbac/v1";
 import type { Refuse } from "../findings.ts";
@@ -75,6 +76,15 @@ export const documentRules: Rules = {
   },
   IngressSpec({ rules, defaultBackend }: IngressSpec, refuse) {
     if (!rules && !defaultBackend) refuse([], "needs rules or defaultBackend");
+  },
+  HTTPRouteSpec({ hostnames = [], parentRefs = [], rules }: HttpRoute["spec"], refuse) {
+    if (hostnames.length > 16) refuse(["hostnames"], "may have at most 16 items");
+    if (parentRefs.length > 32) refuse(["parentRefs"], "may have at most 32 items");
+    if (rules.flatMap(({ matches }) => matches).length > 128 || rules.some((one) => one.backendRefs?.[16]))
+      refuse(["rules"], "may have at most 128 matches in total, and 16 backendRefs each");
+  },
+  GatewaySpec({ listeners }: Gateway["spec"], refuse) {
+    if (listeners.length > 64) refuse(["listeners"], "may have at most 64 items");
   },
   IngressBackend: exactlyOne("service", "resource"),
   ServiceBackendPort: exactlyOne("number", "name"),

@@ -91,6 +91,7 @@ const host: Format = (value) =>
   /^\d+(\.\d+){3}$/.test(String(value))
     ? "must be a DNS name, not an IP address"
     : dnsName(String(value).replace(/^\*\./, ""));
+const duration = text(28, /^(\d{1,5}(h|ms|m|s)){1,4}$/, "be a duration such as 30s");
 const amount: Format = (value) => (String(value).startsWith("-") ? "must not be negative" : undefined);
 const address: Format = (value) => (isIP(String(value)) === 0 ? "must be an IP address" : undefined);
 const workload = { replicas: count, minReadySeconds: count };
@@ -171,6 +172,11 @@ export const formats: Readonly<Record<string, Readonly<Record<string, Format>>>>
   IngressServiceBackend: { name: serviceName },
   ServiceBackendPort: { name: portName, number: portNumber },
   HTTPIngressPath: { path: text(Infinity, /^\//, 'begin with "/"') },
+  HTTPRouteSpec: { hostnames: host },
+  HTTPPathMatch: { value: text(1024, /^\//, 'begin with "/"') },
+  HTTPBackendRef: { name: serviceName, port, weight: range(0, 1_000_000) },
+  HTTPRouteTimeouts: { request: duration, backendRequest: duration },
+  Listener: { name: dnsName, hostname: host, port },
   NetworkPolicyPort: { port, endPort: port },
   HorizontalPodAutoscalerSpec: { minReplicas: range(1), maxReplicas: range(1) },
   MetricSpec: { type: oneOf(["Resource", "ContainerResource", "Pods", "Object", "External"]) },

@@ -115,7 +115,7 @@ describe("an Ingress", () => {
   });
 
   test.each([
-    ["path: /a, pathType: Exact", "pathType"],
+    ["path: /a*, pathType: Exact", "path"],
     ["path: /a.*, pathType: ImplementationSpecific", "path"],
     ["path: /a%20b, pathType: Prefix", "path"],
   ])("with %s is refused at %s", (path, field) => {

@@ -1,6 +1,7 @@
 /** The rules for the fields of each kind. */
+import { gatewaySpec, httpRouteSpec } from "./gateway-rules.ts";
 import { claimSpec, labelSelector, podSpec } from "./pod-rules.ts";
-import { each, ignored, refused, supported, unenforced, type Rule, type Rules, harmful } from "./rule.ts";
+import { each, harmful, ignored, refused, supported, unenforced, type Rule, type Rules } from "./rule.ts";
 
 /** The object store handles an object's metadata. */
 const header = each("apiVersion kind metadata status", "informational");
@@ -40,6 +41,11 @@ const backend: Rules = {
   service: { name: "supported", port: supported("name number") },
   resource: refused("use a Service as the backend"),
 };
+
+const classController = ignored("Muster's ingress serves every class");
+const classParameters = harmful(
+  "the parameters may restrict clients, and Muster cannot read them; remove the field",
+);
 
 function withoutEffect(reason: string): Rule {
   return (root) => root.note(`is stored, but has no effect: ${reason}`);
@@ -111,13 +117,10 @@ export const kindRules: Rules = {
     ingressClassName: ignored("Muster's ingress serves every Ingress", "muster"),
     defaultBackend: backend,
     rules: { host: "supported", http: { paths: { ...supported("path pathType"), backend } } },
-    tls: {
-      hosts: "supported",
-      secretName: ignored(
-        "the ingress obtains its own certificate; upload yours with muster ingress certificate",
-      ),
-    },
+    tls: supported("hosts secretName"),
   }),
+  HTTPRoute: withSpec(httpRouteSpec),
+  Gateway: withSpec(gatewaySpec),
   NetworkPolicy: withSpec({
     ...supported("policyTypes egress"),
     podSelector: labelSelector,
@@ -165,7 +168,12 @@ export const kindRules: Rules = {
   PriorityClass: withoutEffect("pods have Muster's normal priority"),
   StorageClass: withoutEffect("only the built-in class replicated changes how a claim is stored"),
   PersistentVolume: withoutEffect("each claim gets a new, empty volume"),
-  IngressClass: withoutEffect("Muster's ingress serves every Ingress"),
+  IngressClass: withSpec({ controller: classController, parameters: classParameters }),
+  GatewayClass: withSpec({
+    controllerName: classController,
+    description: "informational",
+    parametersRef: classParameters,
+  }),
   ...each("LimitRange ResourceQuota", (root) =>
     root.warning("is stored, but not enforced: limit a namespace with muster namespace quota"),
   ),

@@ -56,6 +56,18 @@ export const shop: readonly KubernetesObject[] = [
     {path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]}`,
   ),
   object(
+    "Gateway",
+    "web",
+    `spec: {gatewayClassName: muster, listeners: [
+    {name: https, port: 443, protocol: HTTPS, tls: {certificateRefs: [{name: tls}]}}]}`,
+  ),
+  object(
+    "HTTPRoute",
+    "web",
+    `spec: {parentRefs: [{name: web}], hostnames: [www.example], rules: [{backendRefs: [{name: web, port: 80}]},
+    {filters: [{type: RequestRedirect, requestRedirect: {scheme: https}}]}]}`,
+  ),
+  object(
     "NetworkPolicy",
     "db",
     `spec: {podSelector: {matchLabels: {app: db}}, egress: [{}],

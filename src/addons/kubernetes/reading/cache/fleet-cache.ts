@@ -9,6 +9,9 @@ import { possibleOwners } from "../objects/deployment-objects.ts";
 import type { Inputs, Needs } from "../objects/kinds.ts";
 import { DeploymentCache } from "./deployment-cache.ts";
 import { DocumentCache } from "./document-cache.ts";
+import { isKnown } from "../../../../model/deployment/listed-deployment.ts";
+import { ingressProgram } from "../../../../model/ingress/site.ts";
+import { ingressKey } from "../../../../model/ingress/status.ts";
 import { isReleaseHistory } from "../../../../model/deployment/release.ts";
 
 export class FleetCache {
@@ -20,6 +23,7 @@ export class FleetCache {
   #nodes = new Map<string, NodeView>();
   /** Undefined until the first read of a Service. */
   #hasPartialViews: boolean | undefined;
+  #isIngressReady: boolean | undefined;
   #namespaces: readonly string[] = [];
   /** The namespaces that had contents at the last read. The read is repeated until the watch agrees. */
   #occupied = new Set<string>();
@@ -48,9 +52,11 @@ export class FleetCache {
     );
   }
 
-  inputs({ documents = "" }: Needs, namespace: string | undefined): Inputs {
+  inputs({ documents = "", related = [] }: Needs, namespace: string | undefined): Inputs {
     return {
       stored: this.readsDocuments(namespace) ? this.documents.objects(documents, namespace) : undefined,
+      related: related.flatMap((kind) => this.documents.objects(kind, namespace)),
+      isIngressReady: this.#isIngressReady,
       deployments: this.deployments.states(namespace),
       nodes: [...this.#nodes.values()].filter(({ status }) => status !== "left"),
       namespaces: this.#namespaces,
@@ -59,6 +65,10 @@ export class FleetCache {
   }
 
   receive(line: WatchLine): void {
+    if ("deployment" in line && line.deployment === ingressProgram) {
+      this.#isIngressReady = "is" in line && line.is.running > 0;
+      this.#onChange("");
+    }
     if ("deployment" in line) this.deployments.receive(line);
     else if ("document" in line) this.documents.receive(line);
     else if ("node" in line) {
@@ -74,6 +84,10 @@ export class FleetCache {
     const [unavailable] = await Promise.all([
       this.#needsDeployments(needs, namespace) ? this.deployments.readAll(needs, namespace) : [],
       needs.documents && this.readsDocuments(namespace) && this.documents.readAll(needs.documents, namespace),
+      ...(needs.related ?? []).map(
+        (kind) => this.readsDocuments(namespace) && this.documents.readAll(kind, namespace),
+      ),
+      needs.ingress && this.#readIngress(),
       needs.nodes && this.#readNodes(),
       needs.namespaces && this.#readNamespaces(),
     ]);
@@ -103,8 +117,8 @@ export class FleetCache {
     if (this.#needsDeployments(needs, namespace))
       for (const key of this.deployments.outdated(needs, namespace))
         reads.set(`${key.namespace}/${key.name}`, () => this.deployments.read(key, needs));
-    if (needs.documents !== undefined)
-      for (const key of this.documents.outdated(needs.documents, namespace))
+    for (const kind of [needs.documents ?? [], needs.related ?? []].flat())
+      for (const key of this.documents.outdated(kind, namespace))
         reads.set(`${key.namespace}/${key.name}`, () => this.documents.read(key));
     if (needs.namespaces && !Bun.deepEquals(this.#occupied, this.#namespacesInWatch()))
       reads.set("", () => this.#readNamespaces());
@@ -115,6 +129,14 @@ export class FleetCache {
     const slots = [...this.deployments.slots.in(undefined), ...this.documents.slots.in(undefined)];
     return new Set(
       slots.filter(({ key, watched }) => watched && !isReleaseHistory(key)).map(({ key }) => key.namespace),
+    );
+  }
+
+  async #readIngress(): Promise<void> {
+    if (!hasRoleIn(this.#caller, "viewer", ingressKey.namespace)) return;
+    const listed = await this.#client.deployments(ingressKey.namespace);
+    this.#isIngressReady = listed.some(
+      (one) => one.name === ingressKey.name && isKnown(one) && one.running > 0,
     );
   }
 

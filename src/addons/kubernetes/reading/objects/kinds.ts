@@ -8,6 +8,7 @@ import { deploymentObjectsOf, type DeploymentState } from "./deployment-objects.
 import { autoscalerStatus, budgetStatus, claimStatus } from "./document-status.ts";
 import { eventsOf, inEventsGroup } from "./events.ts";
 import { autoscalersFromSpec, servicesFromSpec } from "./from-spec.ts";
+import { gatewayClassStatus, gatewayStatus, httpRouteStatus } from "./gateway-status.ts";
 import { uidOf } from "./metadata.ts";
 import { loadBalancerStatus, nodeOf } from "./nodes.ts";
 import { backendNodes, endpointsOf, serviceOf } from "./services.ts";
@@ -16,6 +17,9 @@ import { servedFormOf } from "./workload.ts";
 export interface Needs {
   /** The kind whose documents are needed. */
   readonly documents?: string;
+  /** Other kinds in documents that the status depends on. */
+  readonly related?: readonly string[];
+  readonly ingress?: boolean;
   readonly deployments?: boolean;
   readonly versions?: boolean;
   readonly history?: boolean;
@@ -27,6 +31,9 @@ export interface Needs {
 export interface Inputs {
   /** Undefined if the caller may not read documents. */
   readonly stored: readonly StoredObject[] | undefined;
+  readonly related: readonly StoredObject[];
+  /** Whether the ingress has a ready replica. Undefined if the caller may not see the ingress. */
+  readonly isIngressReady: boolean | undefined;
   readonly deployments: readonly DeploymentState[];
   readonly nodes: readonly NodeView[];
   readonly namespaces: readonly string[];
@@ -42,20 +49,28 @@ interface Recipe {
 /** The kinds in documents that a viewer gets in a form made from the deployments. */
 export const kindsForViewers: readonly string[] = ["Service", "HorizontalPodAutoscaler"];
 
+type StatusOf = (object: KubernetesObject, inputs: Inputs) => object;
+
+const routingKinds: Readonly<Record<string, readonly [Needs, StatusOf]>> = {
+  Ingress: [{ nodes: true }, (_ingress, { nodes }) => loadBalancerStatus(nodes)],
+  HTTPRoute: [{ related: ["Gateway", "Service"] }, httpRouteStatus],
+  Gateway: [{ related: ["HTTPRoute", "Secret"], nodes: true, ingress: true }, gatewayStatus],
+  GatewayClass: [{}, gatewayClassStatus],
+};
+
 export function recipeOf({ kind, apiVersion, storage }: Resource): Recipe {
   const stored = (inputs: Inputs) => inputs.stored?.map(servedFormOf) ?? [];
   const computed = ({ deployments }: Inputs) =>
     deployments.flatMap((state) => deploymentObjectsOf(state).objects).filter((one) => one.kind === kind);
   const services = (inputs: Inputs) =>
     inputs.stored ? stored(inputs) : inputs.deployments.flatMap(({ view }) => servicesFromSpec(view));
-  const withStatus = (
-    needs: Needs,
-    objects: Recipe["objects"],
-    statusOf: (object: KubernetesObject, inputs: Inputs) => object,
-  ): Recipe => ({
+  const withStatus = (needs: Needs, objects: Recipe["objects"], statusOf: StatusOf): Recipe => ({
     needs: { ...needs, documents: kind },
-    objects: (inputs) => objects(inputs).map((object) => ({ ...object, status: statusOf(object, inputs) })),
+    objects: (inputs) =>
+      objects(inputs).map((object) => ({ ...object, apiVersion, status: statusOf(object, inputs) })),
   });
+  const routing = routingKinds[kind];
+  if (routing !== undefined) return withStatus(routing[0], stored, routing[1]);
   switch (kind) {
     case "Pod":
       return {
@@ -102,8 +117,6 @@ export function recipeOf({ kind, apiVersion, storage }: Resource): Recipe {
         (inputs) => [...stored(inputs), ...inputs.namespaces.map(implicitNamespace)],
         () => ({ phase: "Active" }),
       );
-    case "Ingress":
-      return withStatus({ nodes: true }, stored, (_ingress, { nodes }) => loadBalancerStatus(nodes));
     case "PersistentVolume":
       return withStatus({}, stored, () => ({ phase: "Available" }));
     case "PersistentVolumeClaim":

@@ -11,7 +11,7 @@ function hostsOf({ addresses }: NodeView): readonly string[] {
 }
 
 /** Returns the status of a LoadBalancer Service or an Ingress: an address of each live machine. */
-export function loadBalancerStatus(nodes: readonly NodeView[]): object {
+export function loadBalancerStatus(nodes: readonly NodeView[]) {
   const hosts = nodes.filter(({ status }) => status === "alive").flatMap((node) => hostsOf(node).slice(0, 1));
   return {
     loadBalancer: {

@@ -10,6 +10,8 @@ import type {
 } from "kubernetes-types/core/v1";
 import type { EndpointSlice } from "kubernetes-types/discovery/v1";
 import type { Ingress } from "kubernetes-types/networking/v1";
+import { listAt, valueAt } from "../../../../kubernetes/schema/json.ts";
+import type { HttpRoute } from "../../../../kubernetes/schema/gateway-types.ts";
 import type { RoleBinding } from "kubernetes-types/rbac/v1";
 import type { Resource } from "../../../../kubernetes/resources.ts";
 import { mapAt } from "../../../../kubernetes/schema/json.ts";
@@ -22,6 +24,10 @@ function abbreviated(items: readonly string[]): string {
 
 function externalAddresses({ status }: Service): string {
   return abbreviated(status?.loadBalancer?.ingress?.map(({ ip, hostname = "" }) => ip ?? hostname) ?? []);
+}
+
+function condition(type: string): Column {
+  return text<Service>(type, ({ status }) => status?.conditions?.find((one) => one.type === type)?.status);
 }
 
 function endpointAddresses({ subsets = [] }: Endpoints): string {
@@ -131,6 +137,14 @@ const columns: Readonly<Record<string, readonly Column[]>> = {
     age,
   ],
   IngressClass: [text("Controller", "spec.controller"), text("Parameters", "spec.parameters.name"), age],
+  HTTPRoute: [text<HttpRoute>("Hostnames", ({ spec }) => JSON.stringify(spec.hostnames), ""), age],
+  Gateway: [
+    text("Class", "spec.gatewayClassName"),
+    text("Address", (object) => valueAt(listAt(object, "status", "addresses")[0], "value"), ""),
+    condition("Programmed"),
+    age,
+  ],
+  GatewayClass: [text("Controller", "spec.controllerName"), condition("Accepted"), age],
   NetworkPolicy: [text("Pod-Selector", selectorAt("spec.podSelector")), age],
   ConfigMap: [data, age],
   Secret: [text("Type", "type"), data, age],

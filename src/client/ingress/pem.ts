@@ -2,8 +2,8 @@
  * Parses a user's PEM file into a key and certificate chain, normalized to the format that HAProxy accepts.
  */
 import { createPrivateKey, X509Certificate, type KeyObject } from "node:crypto";
-import { sanitize } from "../../../model/sanitize.ts";
-import { namesCovering, formatUtcTime } from "./served.ts";
+import { sanitize } from "../../model/sanitize.ts";
+import { wildcardOver } from "../../model/ingress/owners.ts";
 
 export interface ReadPair {
   /** The private key in PKCS#8, followed by the host's certificate and then each issuer's certificate. */
@@ -27,9 +27,18 @@ const keyAndChainHint = "provide both the key and the chain: cat privkey.pem ful
 
 /**
  * Returns the normalized key and chain, or a validation error. If `nowMs` is given, the certificate must be
- * valid at that time.
+ * valid at that time. With `acceptsCommonName`, a certificate without subjectAltName is valid for its CN.
  */
-export function readPair(text: string, host: string, nowMs?: number): ReadPair | PairFault {
+export function readPair(
+  text: string,
+  host: string,
+  nowMs?: number,
+  { acceptsCommonName = false } = {},
+): ReadPair | PairFault {
+  const namesOf = (one: X509Certificate): readonly string[] =>
+    acceptsCommonName && !one.subjectAltName
+      ? (/^cn=(.+)$/m.exec(`${one.subject}`.toLowerCase())?.slice(1) ?? [])
+      : alternativeNamesOf(one);
   const parts = partsOf(text);
   if ("fault" in parts) return parts;
   const { keys, certificates } = parts;
@@ -38,7 +47,7 @@ export function readPair(text: string, host: string, nowMs?: number): ReadPair |
   const keyOf = (one: X509Certificate) => keys.find((key) => one.checkPrivateKey(key));
   const matching = certificates.filter((one) => keyOf(one) !== undefined);
   const [leaf] = matching
-    .filter((one) => namesCovering(host).some((name) => namesOf(one).includes(name)))
+    .filter((one) => [host, wildcardOver(host)].some((name) => namesOf(one).includes(name)))
     .toSorted((a, b) => Date.parse(b.validTo) - Date.parse(a.validTo));
   if (matching[0] === undefined)
     return {
@@ -97,7 +106,7 @@ function isIssuer(issuer: X509Certificate, of: X509Certificate): boolean {
   return issuer.subject === of.issuer && of.verify(issuer.publicKey);
 }
 
-function namesOf({ subjectAltName = "" }: X509Certificate): readonly string[] {
+function alternativeNamesOf({ subjectAltName = "" }: X509Certificate): readonly string[] {
   return subjectAltName
     .split(", ")
     .flatMap((one) => (one.startsWith("DNS:") ? one.slice(4).toLowerCase() : []));
@@ -150,4 +159,9 @@ function partsOf(
     }
   }
   return parts;
+}
+
+/** Formats a time as `2027-01-31 14:05 UTC`. */
+export function formatUtcTime(ms: number): string {
+  return `${new Date(ms).toISOString().slice(0, 16).replace("T", " ")} UTC`;
 }

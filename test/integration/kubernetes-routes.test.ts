@@ -1,0 +1,181 @@
+/** Tests the translation of Ingresses, HTTPRoutes and TLS Secrets, and their objects in kubectl. */
+import { describe, expect, test } from "bun:test";
+import { selfSigned } from "../../src/addons/ingress/self-signed.ts";
+import type { KubernetesObject } from "../../src/kubernetes/object.ts";
+import { placesOf, service, specOf, workload } from "../../src/kubernetes/translate/testing/objects.ts";
+import { gateway, httpRoute, ingress, tlsSecret } from "../../src/kubernetes/translate/testing/routes.ts";
+import { translate } from "../../src/kubernetes/translate/translate.ts";
+import { protocolOfSpec } from "../../src/model/fleet/protocol.ts";
+import { hostItemsOf } from "../../src/model/ingress/claims.ts";
+import { KubernetesApi, missingKubernetesClients } from "../kubernetes-clients.ts";
+import { createMemoryNode } from "../memory-node.ts";
+import { isLong } from "../rounds.ts";
+
+const [web, next] = [workload(), workload({ name: "next" })];
+const base = [web, next, service(), service("", "next")];
+const site = { host: "a.test", port: 8080 };
+const plain = { ...site, redirect: false };
+const secret = tlsSecret(selfSigned("a.test"));
+const certificate = expect.stringMatching(/^Secret\.tls@\w{32}$/);
+const https =
+  "{name: https, port: 443, protocol: HTTPS, hostname: a.test, tls: {certificateRefs: [{name: tls}]}}";
+const weighted = (weights: Record<string, number>) =>
+  httpRoute(
+    JSON.stringify({
+      backendRefs: Object.entries(weights).map(([name, weight]) => ({ name, weight, port: 80 })),
+    }),
+  );
+
+function hostsOf(...objects: KubernetesObject[]) {
+  const { workloads } = translate({ objects: [...base, ...objects] });
+  return Object.fromEntries(workloads.map(({ spec }) => [spec.name, hostItemsOf(spec)]));
+}
+
+describe("an Ingress", () => {
+  test("with a renewed Secret changes the hosts, and puts nothing into the template", () => {
+    const [before, after] = [secret, tlsSecret(selfSigned("a.test"))].map(
+      (one) =>
+        translate({ objects: [...base, ingress({ secret: "tls" }), one], changed: [one] }).workloads[0]?.spec,
+    );
+    expect(after && hostItemsOf(after)).toEqual([{ ...site, certificate }]);
+    expect(after?.programs).not.toEqual(before?.programs);
+    expect(after?.template).toEqual(specOf(web).template);
+  });
+
+  test.each([
+    ["does not exist", []],
+    ["is not PEM", [tlsSecret("text")]],
+    ["is for b.test, not for a.test", [tlsSecret(selfSigned("b.test"))]],
+  ])("is served without a Secret that %s", (text, secrets) => {
+    const objects = [ingress({ secret: "tls" }), ...secrets];
+    expect(hostsOf(...objects)["web"]).toEqual([site]);
+    expect(JSON.stringify(translate({ objects }).diagnostics)).toContain(text);
+  });
+
+  test("gets the newer fields only once every machine is upgraded", () => {
+    const objects = [
+      web,
+      service(),
+      secret,
+      ingress({ secret: "tls" }, 'enable-cors: "true"', 'limit-rps: "2"'),
+    ];
+    const results = [true, false].flatMap((isFleetBehind) =>
+      translate({
+        objects,
+        compatibility: { isFleetBehind, isStored: () => true, legacyPods: new Set(["web"]) },
+      }).workloads.map(({ spec }) => [protocolOfSpec(spec), hostItemsOf(spec)]),
+    );
+    expect(results).toEqual([
+      [4, [site]],
+      [5, [{ ...site, certificate, cors: { credentials: true }, rateLimit: "10/5s" }]],
+    ]);
+  });
+
+  test("may have an exact path beside the same prefix", () => {
+    expect(hostsOf(ingress({}), ingress({ name: "next", type: "Exact" }))).toEqual({
+      web: [plain],
+      next: [{ ...plain, path: "/", exact: true }],
+    });
+  });
+
+  test("gives a canary its weight", () => {
+    expect(
+      hostsOf(ingress({}), ingress({ name: "next" }, 'canary: "true"', 'canary-weight: "10"')),
+    ).toMatchObject({
+      web: [{ backends: { "service/web": 90 } }],
+      next: [{ backends: { "service/next": 10 } }],
+    });
+  });
+
+  test.each([
+    "app-root: /a",
+    'limit-connections: "1"',
+    "ingress.class: nginx-internal",
+    "upstream-vhost: $host",
+    `cors-allow-origin: "https://a' if TRUE"`,
+    'cors-allow-headers: "%[env(HOME)]"',
+  ])("with %s is harmful, but still has a spec", (annotation) => {
+    const { diagnostics, workloads } = translate({
+      objects: [...base, ingress({}, 'enable-cors: "true"', annotation)],
+    });
+    expect([diagnostics.filter(({ isHarmful }) => isHarmful).length, workloads.length]).toEqual([1, 2]);
+  });
+});
+
+describe("an HTTPRoute", () => {
+  test("omits a backend with the weight 0, and fails the share of a missing one", () => {
+    expect(hostsOf(weighted({ web: 3, next: 0, absent: 1 }))).toEqual({
+      web: [{ ...plain, errorPercent: 25 }],
+      next: [],
+    });
+  });
+
+  test("keeps the requests of a rule without backends from a shorter path", () => {
+    const route = httpRoute("{backendRefs: [{name: web, port: 80}]}, {matches: [{path: {value: /admin/}}]}");
+    expect(hostsOf(route)["web"]).toEqual([plain, { ...plain, path: "/admin", errorPercent: 100 }]);
+  });
+
+  test("updates all its workloads when one of its Services changes", () => {
+    const objects = [...base, weighted({ web: 1, next: 1 })];
+    expect(translate({ objects, changed: [service()] }).workloads).toHaveLength(2);
+  });
+
+  test("takes its host and certificate from a listener, and loses them with the Gateway", () => {
+    const route = httpRoute(undefined, "parentRefs: [{name: edge}]");
+    expect(hostsOf(route, gateway(https), secret)["web"]).toEqual([{ ...site, certificate }]);
+    const { workloads } = translate({ objects: [...base, route], changed: [gateway(https)] });
+    expect(workloads.map(({ spec }) => hostItemsOf(spec))).toEqual([[]]);
+  });
+
+  test("redirects to HTTPS if another route of its host says so", () => {
+    const redirect = httpRoute(
+      "{filters: [{type: RequestRedirect, requestRedirect: {scheme: https}}]}",
+      undefined,
+      "a",
+    );
+    expect(hostsOf(httpRoute(), redirect)["web"]).toEqual([site]);
+  });
+
+  test.each([
+    ["matches: [{method: GET}]", "matches[0].method"],
+    ["matches: [{headers: [{name: a, value: b}]}]", "matches[0].headers"],
+    ["matches: [{path: {type: RegularExpression}}]", "matches[0].path.type"],
+    ["filters: [{type: ExtensionRef}]", "filters[0].type"],
+    ["filters: [{type: RequestRedirect}]", "filters[0]"],
+    ["backendRefs: [{name: web, port: 80, namespace: other}]", "backendRefs[0].namespace"],
+  ])("with %s is refused", (rule, place) => {
+    expect(placesOf("error", ...base, httpRoute(`{${rule}}`))).toEqual([
+      `httproute/web spec.rules[0].${place}`,
+    ]);
+  });
+});
+
+test.skipIf(!isLong || missingKubernetesClients().length > 0)(
+  "kubectl applies both versions of an HTTPRoute, and shows its status",
+  async () => {
+    const node = await createMemoryNode();
+    const api = new KubernetesApi(node.socketPath);
+    const apply = async (one: object, flags = "") => {
+      const { code, out, errors } = await api.run(`kubectl apply${flags} -f -`, JSON.stringify(one));
+      expect(code, errors).toBe(0);
+      return out;
+    };
+    const reasons = (name: string) => api.kubectl(`get -n shop ${name} -o jsonpath={..reason}`);
+    try {
+      const beta = { ...httpRoute(), apiVersion: "gateway.networking.k8s.io/v1beta1" };
+      await apply(beta);
+      expect(await reasons("httproute/web")).toBe("Accepted BackendNotFound");
+      await apply(service());
+      await apply(weighted({ web: 2 }));
+      await apply(beta, " --server-side");
+      expect(await reasons("httproutes.v1beta1.gateway.networking.k8s.io/web")).toBe("Accepted ResolvedRefs");
+      await apply(gateway(https.replace("a.test", "b.test")));
+      expect(await reasons("httproute/web")).toBe("NoMatchingListenerHostname ResolvedRefs");
+      expect(await reasons("gateway/edge")).toContain("InvalidCertificateRef");
+      expect(await api.kubectl("get -n shop httproute,gtw")).toMatch(/\["a.test"\][^]*muster .*False/);
+    } finally {
+      await api.close();
+      await node.close();
+    }
+  },
+);
