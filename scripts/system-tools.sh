@@ -143,6 +143,25 @@ install_kubernetes_tools() {
     kubernetes-client=1.34.3 kubernetes-server=1.34.3 kubernetes-helm=4.2.0 k9s=0.50.18 etcd=3.4.16
 }
 
+# Installs stern and the official Python and JavaScript clients of Kubernetes, which only the long run needs.
+# The JavaScript client needs a newer Node.js than Debian 12 has.
+install_kubernetes_libraries() {
+  local prefix=$tools/kubernetes-libraries work=$tools/conda.new
+  local packages=(python-kubernetes=35.0.0 nodejs=24) library=@kubernetes/client-node@2.0.2
+  [ -d /usr/lib/python3/dist-packages/kubernetes ] || install_packages python3-kubernetes
+  install_from_conda stern stern stern=1.34.0
+  has micromamba && [ "$(cat "$prefix/versions" 2>/dev/null)" != "${packages[*]} $library" ] || return 0
+  say "installing into .tools: ${packages[*]} $library"
+  (
+    trap 'rm -rf "$work"' EXIT
+    rm -rf "$prefix" && mkdir -p "$work" &&
+      HOME=$work micromamba create --yes --quiet --root-prefix "$work/root" --prefix "$prefix" \
+        --override-channels --channel conda-forge "${packages[@]}" >/dev/null &&
+      npm install --silent --ignore-scripts --no-audit --cache "$work/npm" --prefix "$prefix" "$library" &&
+      echo "${packages[*]} $library" >"$prefix/versions"
+  ) || say "the installation failed, so the tests that need them cannot run"
+}
+
 # Installs restic and an S3 server, which only the long run needs. Debian's rclone 1.60 has no `serve s3`.
 install_backup_tools() {
   has mkfs.xfs || install_packages xfsprogs
@@ -259,6 +278,7 @@ has docker-registry || unpack_program docker-registry docker-registry
 [ "${with_tests:-no}" = no ] || [ -d "$tools/cloud-init" ] || unpack_cloud_init
 [ "${with_tests:-no}" = no ] || install_kubernetes_tools
 [ "${with_tests:-no}" = no ] || [ "${LONG:-0}" = 0 ] || install_backup_tools
+[ "${with_tests:-no}" = no ] || [ "${LONG:-0}" = 0 ] || install_kubernetes_libraries
 if [ "${with_tests:-no}" = yes ] && ! has promtool; then
   # From Debian 13, promtool is a separate package.
   if is_available promtool; then unpack_program promtool promtool; else unpack_program prometheus promtool; fi

@@ -265,3 +265,28 @@ test.each(seeds(1, 10))(
     }
   },
 );
+
+test("restarts in place use the backoff, and end at tries, failureLimit or the time limit", async () => {
+  const jobs = new Jobs(1, 1);
+  const settings = { retryInPlace: true, backoffMs: 2_000 } as const;
+  try {
+    await jobs.world.boot();
+    await jobs.declare("fails", settings, [7, 100]);
+    await jobs.declare(
+      "many",
+      { ...settings, tries: 9, completions: 2, parallel: 2, failureLimit: 2 },
+      [7, 100],
+    );
+    await jobs.declare("hangs", { ...settings, tries: 2, timeLimitMs: 1_000 }, [0, 600_000]);
+    await jobs.world.run(4_000);
+    expect(await jobs.runs("fails")).toMatchObject([{ result: "working" }]);
+    await jobs.world.run(6_000);
+    expect(await jobs.runs("fails")).toMatchObject([
+      { result: "failed", tries: 1, restarts: 2, exitCode: 7 },
+    ]);
+    expect(await jobs.runs("many")).toMatchObject([{ result: "failed", reason: "exited with 7" }]);
+    expect(await jobs.runs("hangs")).toMatchObject([{ result: "failed", tries: 2 }]);
+  } finally {
+    await jobs.world.close();
+  }
+});

@@ -287,7 +287,10 @@ interface DeploymentRoutes {
   "PUT /v1/deployments/:namespace/:name/scale": WithBody<{ replicas: number }, WriteResponse>;
   "GET /v1/deployments/:namespace/:name/runs": Bare<RunsView>;
   "POST /v1/deployments/:namespace/:name/runs": Bare<WriteResponse>;
-  "POST /v1/deployments/:namespace/:name/runs/end": Bare<WriteResponse>;
+  "POST /v1/deployments/:namespace/:name/runs/end": WithQuery<
+    { run?: number; expire?: boolean },
+    WriteResponse
+  >;
   "GET /v1/deployments/:namespace/:name/cohort": Bare<CohortView>;
   "GET /v1/deployments/:namespace/:name/events/verify": WithQuery<{ against?: string }, Verification>;
   "GET /v1/deployments/:namespace/:name/events": WithQuery<

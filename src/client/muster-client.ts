@@ -241,8 +241,12 @@ export class MusterClient {
     return this.#json("POST /v1/deployments/:namespace/:name/runs", { key }, { headers: writeHeaders() });
   }
 
-  endRun(key: DeploymentKey) {
-    return this.#json("POST /v1/deployments/:namespace/:name/runs/end", { key }, { headers: writeHeaders() });
+  endRun(key: DeploymentKey, query: { readonly run?: number; readonly expire?: boolean } = {}) {
+    return this.#json(
+      "POST /v1/deployments/:namespace/:name/runs/end",
+      { key, query },
+      { headers: writeHeaders() },
+    );
   }
 
   verifyEvents(key: DeploymentKey, query: { readonly against?: string }) {

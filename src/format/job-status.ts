@@ -39,12 +39,15 @@ export function formatRunResult(run: Pick<Run, "result" | "reason" | "completed"
  * in 3h`.
  */
 export function formatJobStatus(job: JobView, nowMs: number): readonly string[] {
-  const { working, waiting, last, unmet, nextDueMs, isStopped } = job;
+  const { working, waiting, last, unmet, nextDueMs, isStopped, isPaused, earlier = [] } = job;
+  if (isPaused && working !== undefined && job.schedule === undefined)
+    return [`run ${working.number} paused, ${working.completed} of ${working.completions} done`];
   const isProblem = last?.number === unmet?.number && isStopped !== true;
   const lastResult =
     last === undefined ? [] : [`run ${last.number} ${last.result} ${formatAgo(last, nowMs)}`];
   return [
-    ...(isStopped === true ? ["stopped"] : []),
+    ...(isStopped === true ? ["stopped"] : isPaused ? ["paused"] : []),
+    ...earlier.toReversed().map((run) => formatActiveRun(run, nowMs)),
     // Skip overdue and unsuccessful runs, because they are already reported as problems.
     ...(working === undefined || isOverdue(job) ? [] : [formatActiveRun(working, nowMs)]),
     ...(working === undefined && !isProblem && (last?.result === "ok" || last?.result === "ended")

@@ -59,7 +59,7 @@ export interface AgentPorts extends ResourceReaders {
   readonly csi: CsiHost;
   readonly prober: Prober;
   /** Opens a TCP connection to the first address that accepts it. */
-  readonly connect: (addresses: readonly string[], port: number) => Promise<ExecSession>;
+  readonly connect: (addresses: readonly string[], port: number, namespace?: string) => Promise<ExecSession>;
   readonly clock: Clock;
   readonly entropy: Entropy;
   readonly logger: Logger;

@@ -36,7 +36,7 @@ import { errorLines } from "../adapters/system/error-lines.ts";
 import { LineLogger } from "../adapters/system/line-logger.ts";
 import { readMachineUsage } from "../adapters/system/machine-usage.ts";
 import { ProcessMetrics } from "../adapters/system/process-metrics.ts";
-import { connectTcp } from "../adapters/system/tcp-connection.ts";
+import { adoptTcp, connectTcp } from "../adapters/system/tcp-connection.ts";
 import { SystemClock } from "../adapters/system/system-clock.ts";
 import { SystemEntropy } from "../adapters/system/system-entropy.ts";
 import { parseAddress } from "../adapters/transports/tls/address.ts";
@@ -89,6 +89,7 @@ import { LocalScratch } from "../adapters/scratch/local-scratch.ts";
 import { LocalSwaps } from "../adapters/volumes/restore/local-swaps.ts";
 import { machineLoadReader } from "../adapters/system/machine-load.ts";
 import { readFilesystemUsage } from "../adapters/system/filesystem-usage.ts";
+import { connectLoopback } from "../adapters/fabrics/host/loopback-socket.ts";
 
 export interface RunningNode {
   readonly api: NodeApi;
@@ -329,7 +330,10 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       ...networkOf(options, { clock, logger, names, key: shortId(identity.id) }),
       nameServer: names,
       machineNetwork,
-      connect: connectTcp,
+      connect: (addresses, port, namespace) =>
+        connectTcp(addresses, port).catch((error: unknown) =>
+          namespace === undefined ? Promise.reject(error) : connectLoopback(namespace, port).then(adoptTcp),
+        ),
       csi: localCsiHost(dataDirectory),
       ...openVolumes({
         root: join(dataDirectory, "volumes"),

@@ -2,7 +2,7 @@
  * Adapts a TCP connection to `ExecSession`: received data is the output, the input is sent, and closing is
  * the exit.
  */
-import { connect, type Socket } from "node:net";
+import { Socket } from "node:net";
 import type { ExecSession } from "../../model/container/exec.ts";
 
 const connectTimeoutMs = 5_000;
@@ -20,9 +20,14 @@ export async function connectTcp(addresses: readonly string[], port: number): Pr
   throw failure;
 }
 
-function connected(host: string, port: number): Promise<Socket> {
+/** Takes over the descriptor of a connected socket. */
+export async function adoptTcp(fd: number): Promise<ExecSession> {
+  return sessionOver(await connected("127.0.0.1", 0, fd));
+}
+
+function connected(host: string, port: number, fd?: number): Promise<Socket> {
   return new Promise((resolve, reject) => {
-    const socket = connect({ host, port, allowHalfOpen: true });
+    const socket = new Socket({ allowHalfOpen: true });
     const refuse = (error: Error): void => {
       socket.destroy();
       reject(error);
@@ -36,6 +41,7 @@ function connected(host: string, port: number): Promise<Socket> {
       socket.off("error", refuse);
       resolve(socket);
     });
+    socket.connect({ host, port, ...(fd !== undefined && { fd }) });
   });
 }
 

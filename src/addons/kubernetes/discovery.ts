@@ -127,9 +127,12 @@ function openApiOf(prefix: string, members: readonly Resource[]): object {
 function buildDocuments(): ReadonlyMap<string, object> {
   const groups: APIGroup[] = [];
   const paths: Record<string, object> = {};
+  const platform = `linux/${process.arch === "x64" ? "amd64" : process.arch}`;
+  // The schema requires these fields.
+  const build = { buildDate: "", compiler: "", gitCommit: "", gitTreeState: "", goVersion: "" };
   const documents = new Map<string, object>([
     // A suffix after `-` would be a pre-release, which fails the `kubeVersion` constraints of charts.
-    ["/version", { major: "1", minor: "34", gitVersion: "v1.34.3+muster" }],
+    ["/version", { major: "1", minor: "34", gitVersion: "v1.34.3+muster", platform, ...build }],
     ["/api", { kind: "APIVersions", versions: ["v1"], serverAddressByClientCIDRs: [] }],
     ["/apis", { kind: "APIGroupList", apiVersion: "v1", groups }],
     ["/openapi/v3", { paths }],

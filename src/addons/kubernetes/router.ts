@@ -18,7 +18,7 @@ import { create, update } from "./writing/write.ts";
 import { keyIn, writeRequestOf } from "./writing/write-request.ts";
 
 const pathPattern =
-  /^\/(?:api\/(v1)|apis\/([^/]+\/[^/]+))(?:\/namespaces\/([^/]+))?\/([^/]+)(?:\/([^/]+))?(?:\/([^/]+))?$/;
+  /^\/(?:api\/(v1)|apis\/([^/]+\/[^/]+))(?:\/namespaces\/([^/]+)(?!\/status$))?\/([^/]+)(?:\/([^/]+))?(?:\/([^/]+))?$/;
 
 /** Returns whether the response is a watch or a log, which outlasts its handler. */
 export function isStreamed({ url }: Request): boolean {
@@ -62,7 +62,10 @@ export async function route(
     );
   if (subresource === "scale") return serveScale(writeRequestOf(session, target, request));
   const abortable = new Request(url, { headers, signal });
-  if (subresource !== undefined) return servePodStream(session, target, subresource, abortable);
+  if (subresource === "status" && method !== "GET")
+    throw new StatusError("MethodNotAllowed", "Muster computes each status; change the object's spec");
+  if (subresource !== undefined && subresource !== "status")
+    return servePodStream(session, target, subresource, abortable);
   if (method === "GET") return read(session, target, abortable);
 
   if (resource.storage === "computed" && !(resource.kind === "Node" && method === "PATCH"))
@@ -84,7 +87,9 @@ function parsePath(path: string): Target & { readonly subresource: string | unde
   if (
     resource === undefined ||
     (resource.namespaced && name !== undefined && namespace === undefined) ||
-    (subresource !== undefined && !subresourcesOf(resource).some((one) => one.name === subresource))
+    (subresource !== undefined &&
+      subresource !== "status" &&
+      !subresourcesOf(resource).some((one) => one.name === subresource))
   )
     throw new StatusError("NotFound", `Muster does not serve ${path}; kubectl api-resources lists the kinds`);
   if (namespace !== undefined && !/^[a-z\d]([a-z\d-]{0,61}[a-z\d])?$/.test(namespace) && resource.namespaced)

@@ -61,6 +61,7 @@ function formatChange({
 function formatJob(state: string, job: JobSpec, isStopped: boolean): string {
   if (state === "completed") return "job completed";
   if (isStopped) return `${state} (stopped job)`;
+  if (job.paused) return `${state} (paused job)`;
   const next = formatNextRun(job);
   return next === undefined ? `${state} (job)` : `${state} (job, ${next})`;
 }

@@ -87,7 +87,7 @@ export class Sequence {
 
   /** Returns whether declaring a new version starts a run. A scheduled job runs only on its schedule. */
   runsWhenDeclared(spec: DeploymentSpec): boolean {
-    return this.isJob(spec) && !isScheduledJob(spec) && !isStopped(spec);
+    return this.isJob(spec) && !isScheduledJob(spec) && !isStopped(spec) && !spec.job?.paused;
   }
 
   /** Returns true for a failed job, which `apply` runs again. A successful job is not repeated. */

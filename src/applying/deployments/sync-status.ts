@@ -44,7 +44,7 @@ const settleMs = 5_000;
 export function isRunning(view: DeploymentView, sinceMs: number, nowMs: number): boolean {
   const { spec, job, replicas, templateHash } = view;
   if (view.freshness.source !== "steward" || view.heldUpdate !== undefined) return false;
-  if (isStopped(spec) || isScheduledJob(spec)) return true;
+  if (isStopped(spec) || isScheduledJob(spec) || job?.isPaused) return true;
   if (workloadOf(spec).kind === "job")
     return job?.last?.templateHash === templateHash && job.last.result === "ok";
   const isGood = (one: ReplicaView): boolean =>

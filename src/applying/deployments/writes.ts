@@ -10,6 +10,7 @@ import type { Key } from "../declared.ts";
 import type { DeploymentWrite } from "../changes.ts";
 import { waitUntilExported } from "../volumes/export-wait.ts";
 import type { DeploymentView } from "../../model/views.ts";
+import { deletesItself } from "../../model/jobs/job.ts";
 
 const stopMarginMs = 60_000;
 
@@ -37,7 +38,7 @@ export async function waitUntilStopped(
 
 export function waitFor(
   client: MusterClient,
-  { key, response, end, missing, volume }: DeploymentWrite,
+  { key, response, end, missing, volume, job }: DeploymentWrite,
 ): (options: WaitOptions) => Promise<Reached> {
   if (end === "deleted") return (options) => waitUntilGone(client, key, response, options).then(() => "gone");
   if (volume?.copies === 1)
@@ -48,10 +49,13 @@ export function waitFor(
     return () => Promise.reject(new ProblemError({ code: "conflict", message, next }));
   }
   const untilReady = readinessWaiter(client, key, response);
+  let seen: DeploymentView | undefined;
   return async (options) => {
-    const { running, desired, spec } = await untilReady(options);
+    // A completed job may be gone at the second check.
+    if (seen === undefined || !deletesItself(job)) seen = await untilReady(options);
+    const { running, desired, spec } = seen;
     if (workloadOf(spec).kind === "job")
-      return !isScheduledJob(spec) && !isStopped(spec) ? "completed" : "accepted";
+      return !isScheduledJob(spec) && !isStopped(spec) && !spec.job?.paused ? "completed" : "accepted";
     return running === 0 && desired > 0 ? "completed" : "running";
   };
 }

@@ -19,6 +19,7 @@ import { isWorkload } from "../../kubernetes/resources.ts";
 import { validateUpdate } from "../../kubernetes/schema/validate.ts";
 import { lastAppliedManifest } from "../../kubernetes/patch/last-applied.ts";
 import { mapAt, valueAt } from "../../kubernetes/schema/json.ts";
+import { isReplaceable } from "../../kubernetes/objects/job-settings.ts";
 
 export interface NamespaceInput {
   readonly objects: readonly FileObject[];
@@ -37,7 +38,7 @@ export function planNamespace(
   for (const sent of objects) {
     const key = keyOf(sent.object);
     const current = snapshot.get(key);
-    const { object, faults } = merged(current?.object, sent);
+    const { object, faults } = merged(current?.object, sent, snapshot);
     put.push({ object, application: applicationOf(key, current, application) });
     for (const fault of faults) diagnostics.push({ ...fault, severity: "error", object: key });
     if (current !== undefined)
@@ -89,12 +90,14 @@ function keptKeyWarnings(live: KubernetesObject, sent: KubernetesObject): readon
 function merged(
   live: KubernetesObject | undefined,
   { object: sent, manifest }: FileObject,
+  snapshot: NamespaceSnapshot,
 ): { readonly object: KubernetesObject; readonly faults: readonly FieldMessage[] } {
   try {
     const object = clientSideApply(live, sent, manifest);
     // Helm replaces a hook instead of updating it, so a chart may change any of its fields.
     const isHook = sent.metadata.annotations?.[hookAnnotation] !== undefined;
-    return { object, faults: live === undefined || isHook ? [] : validateUpdate(live, object) };
+    const isNew = live === undefined || isHook || isReplaceable(live, snapshot);
+    return { object, faults: isNew ? [] : validateUpdate(live, object) };
   } catch (error) {
     if (!(error instanceof PatchError)) throw error;
     return { object: sent, faults: [{ path: [], message: error.message }] };

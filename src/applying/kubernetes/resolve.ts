@@ -146,6 +146,7 @@ function emptyFleetContext(objects: readonly KubernetesObject[]): ChangeContext 
   return {
     isOperator: true,
     isFleetBehind: false,
+    namespacesWithQuota: new Set(),
     nowMs: 0,
     newUid: () => crypto.randomUUID(),
     takenPorts: new Set(),

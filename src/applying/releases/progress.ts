@@ -31,6 +31,8 @@ export interface ExpectedVersion extends Key {
   readonly templateHash?: string | undefined;
   /** The version only has to be ready, because it has run before or is about to be replaced. */
   readonly skipsWatch?: boolean;
+  /** The job is deleted after its success. */
+  readonly expires?: boolean | undefined;
 }
 
 interface Progress {
@@ -44,8 +46,8 @@ interface Progress {
 
 export function expectedVersions(namespace: string, release: StoredRelease): readonly ExpectedVersion[] {
   const skipsWatch = release.undoTo !== undefined;
-  return release.deployments.flatMap(({ name, templateHash, isPruned }) =>
-    isPruned === true ? [] : { namespace, name, templateHash, skipsWatch },
+  return release.deployments.flatMap(({ name, templateHash, isPruned, expires }) =>
+    isPruned === true ? [] : { namespace, name, templateHash, skipsWatch, expires },
   );
 }
 
@@ -101,7 +103,7 @@ function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined,
     outcome: "replaced",
     failure: new CommandFailure({ code: "conflict", message }),
   };
-  if (view === undefined) return replaced;
+  if (view === undefined) return expected.expires === true ? { outcome: "succeeded" } : replaced;
   const { name, spec, rollout, job, replicas } = view;
   const { templateHash = rollout?.failure?.templateHash ?? view.templateHash } = expected;
   const nowMs = Date.now();

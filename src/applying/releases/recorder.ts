@@ -9,6 +9,7 @@ import type { PendingChange, ReleaseOptions, Work } from "../kind.ts";
 import { hasDeployments, historyTimeoutMs, withCurrentOutcome } from "./history.ts";
 import { combined, updateHistory, updateRelease } from "./stored.ts";
 import type { Changes, History, ReleaseKey, StoredRelease } from "./stored.ts";
+import { deletesItself } from "../../model/jobs/job.ts";
 
 export class ReleaseRecorder {
   readonly releases: ReleaseKey[] = [];
@@ -89,6 +90,9 @@ export class ReleaseRecorder {
         deployments: release.deployments.map((one) => ({
           ...one,
           templateHash: hashes.get(one.name) ?? one.templateHash,
+          ...(own.some(({ key: { name }, job }) => deletesItself(job) && name === one.name) && {
+            expires: true,
+          }),
         })),
         outcome: refusals.length === 0 ? "in-progress" : "failed",
         cause: refusals.length === 0 ? undefined : "a change was refused",

@@ -48,7 +48,13 @@ const releaseSchema = v.object({
   /** An editor has written the document since this release, and so may have altered the entry. */
   byEditor: flag,
   deployments: v.array(
-    v.object({ name: v.string(), templateHash: text, isPruned: flag, before: v.optional(beforeSchema) }),
+    v.object({
+      name: v.string(),
+      templateHash: text,
+      isPruned: flag,
+      expires: flag,
+      before: v.optional(beforeSchema),
+    }),
   ),
   /** Kubernetes objects. The content of a Secret or of a very large object is not stored. */
   objects: v.array(

@@ -23,6 +23,7 @@ export function isJobFulfilled(
   const { spec, replicas } = view;
   if (isStopped(spec))
     return working === undefined && replicas.every(({ phase }) => phase === "broken" || phase === "stopped");
+  if (spec.job?.paused === true) return true;
   if (isScheduledJob(spec)) return nextDueMs !== undefined;
   if (working !== undefined || waiting !== undefined || last?.templateHash !== view.templateHash)
     return false;

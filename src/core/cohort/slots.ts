@@ -4,6 +4,7 @@
  * such a replacement, the new replica has an additional slot.
  */
 import type { CohortState } from "./state.ts";
+import { activeTasks } from "../../model/jobs/job-state.ts";
 
 export type Slots = Pick<CohortState, "closed" | "replacements"> &
   Partial<Pick<CohortState, "job">> & {
@@ -11,7 +12,7 @@ export type Slots = Pick<CohortState, "closed" | "replacements"> &
   };
 
 export function isWantedSlot(slots: Slots, slot: number): boolean {
-  if (slots.job !== undefined) return slots.job.work?.tasks.some((task) => task.slot === slot) === true;
+  if (slots.job !== undefined) return activeTasks(slots.job).some((task) => task.slot === slot);
   return isOwnSlot(slots, slot) || isSuccessor(slots, slot);
 }
 

@@ -5,7 +5,7 @@
 import type { Cause } from "../../model/causes/cause.ts";
 import { type LeaseDuration, leaseMs } from "../../model/cohort/lease.ts";
 import type { Locks } from "../../model/storage/lock.ts";
-import type { JobState } from "../../model/jobs/job-state.ts";
+import { activeRuns, type JobState } from "../../model/jobs/job-state.ts";
 import type { Advice } from "../../model/problems/advice.ts";
 import type { ReplicaNetwork } from "../../model/network/endpoints.ts";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
@@ -16,7 +16,12 @@ import type { Dependencies } from "../../model/deployment/start-order.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { failedContainer, type ContainerReport, type InstancePhase } from "../../model/cohort/promise.ts";
-import { longLeasesSince, protocolOfSpec, protocolOfTemplate } from "../../model/fleet/protocol.ts";
+import {
+  longLeasesSince,
+  protocolOfJob,
+  protocolOfSpec,
+  protocolOfTemplate,
+} from "../../model/fleet/protocol.ts";
 import type { ReportedProblem } from "../../model/problems/reported-problems.ts";
 import type { DeploymentSpec, PortSpec, ReplicaTemplate } from "../../model/deployment/spec.ts";
 import type { Relations } from "../../model/cohort/ancestry.ts";
@@ -207,6 +212,7 @@ export function protocolOfState(state: CohortState): number {
   const { spec, heldUpdate, templates, rollout } = state;
   return Math.max(
     protocolOfSpec(spec),
+    ...activeRuns(state.job).map(({ settings }) => protocolOfJob(settings)),
     longestLeaseMs(state) === undefined ? 0 : longLeasesSince,
     heldUpdate === undefined ? 0 : protocolOfSpec(heldUpdate.spec),
     ...templates.values().map(protocolOfTemplate),

@@ -17,6 +17,7 @@ import type { ChangeContext, NamespaceSnapshot } from "./snapshot.ts";
 import type { ObjectRecord } from "./stored-object.ts";
 import { compatibilityOf } from "./compatibility.ts";
 import { isLeftAlone, sourceFields } from "./operator-workloads.ts";
+import { withJobSettings } from "./job-settings.ts";
 
 export interface Put extends ObjectRecord {
   /** Defaults to the object's current application. */
@@ -81,7 +82,8 @@ export function planChanges(
     if (sent === undefined) return [];
     const record = { ...sent, ...sourceFields(workload, { record: sent, snapshot, input, context }) };
     const surroundings = { record, snapshot, input, context };
-    const change = deploymentChangeOf(workload, record, snapshot, written.has(idOf(workload.key)));
+    const planned = deploymentChangeOf(workload, record, snapshot, written.has(idOf(workload.key)));
+    const change = { ...planned, spec: withJobSettings(planned, snapshot, context) };
     if (isLeftAlone(change, workload, surroundings))
       return [{ ...change, spec: (change.before ?? change).spec }];
     const errors = escalationErrors(change, workload, surroundings);

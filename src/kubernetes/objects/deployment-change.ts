@@ -15,6 +15,7 @@ import { withDefaults } from "../schema/defaults.ts";
 import { translationVersion } from "./compatibility.ts";
 import { withCurrentSets } from "../../model/storage/config-set.ts";
 import { withOwnConfigs } from "../../model/storage/own-config.ts";
+import { valueAt } from "../schema/json.ts";
 
 export interface DeploymentChange {
   readonly key: ObjectKey;
@@ -94,12 +95,10 @@ function missingField(missing: readonly string[]): { readonly missing?: string }
 
 /** Returns whether the workload runs to completion with an unchanged pod. A new template would run it again. */
 function isSameRun({ object: before }: ObjectRecord, { object: after }: ObjectRecord): boolean {
-  // Only a Helm hook may change a Job's pod, which `muster apply` then runs again.
-  if (after.kind === "Job")
-    return (
-      after.metadata.annotations?.[hookAnnotation] === undefined ||
-      Bun.deepEquals(specOf(withDefaults(before))["template"], specOf(withDefaults(after))["template"])
-    );
+  // `muster apply` may change the pod of a Helm hook or of an expired Job, which then runs again.
+  const part = after.metadata.annotations?.[hookAnnotation] === undefined ? ["spec"] : [];
+  const podOf = (job: KubernetesObject): unknown => valueAt(withDefaults(job), "spec", "template", ...part);
+  if (after.kind === "Job") return Bun.deepEquals(podOf(before), podOf(after));
   const { restartPolicy = "Always" } = specOf(after);
   const runsOnce = after.kind === "Pod" && restartPolicy !== "Always";
   return runsOnce && canonicalJson(before["spec"]) === canonicalJson(after["spec"]);

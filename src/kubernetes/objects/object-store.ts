@@ -28,6 +28,7 @@ import {
 import { demandOf } from "../../model/quota/quota.ts";
 import { dryRunChanges, checkRemoval } from "./dry-run.ts";
 import { isOperatorOnly } from "./operator-workloads.ts";
+import { ownedJobs } from "./job-settings.ts";
 
 /** A write is retried for this long, which outlasts a recovery after quorum loss with default settings. */
 const retryMsMax = 20_000;
@@ -92,7 +93,7 @@ class FleetObjectStore implements ObjectStore {
       const stored = snapshot.get(key) ?? (isNamespace ? implicitNamespace(snapshot) : undefined);
       if (stored === undefined) return undefined;
       options.check?.(stored);
-      const remove = isNamespace ? contentsOf(snapshot) : [key];
+      const remove = isNamespace ? contentsOf(snapshot) : [...ownedJobs(stored.object, snapshot), key];
       const context = await readChangeContext(this.#client, []);
       const planned = planChanges(snapshot, { put: [], remove }, context);
       await checkRemoval(this.#client, remove, { snapshot, context });

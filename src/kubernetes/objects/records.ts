@@ -91,7 +91,7 @@ export function objectInDeployment(spec: DeploymentSpec): StoredObject | undefin
   if (record === undefined || !isWorkload(record.object)) return undefined;
   const { namespace, name } = record.object.metadata;
   if (namespace !== spec.namespace || name !== spec.name) return undefined;
-  const object = record.isHeld === true ? record.object : withReplicas(record.object, spec.replicas);
+  const object = record.isHeld === true ? record.object : withReplicas(record.object, spec);
   return { ...record, object, revision: revisionOf(object), application: spec.application };
 }
 
@@ -101,8 +101,8 @@ export function lacksReplicaCount({ kind }: Pick<ObjectKey, "kind">): boolean {
 }
 
 /** Returns the object with the count that `muster scale`, `muster stop` or the autoscaler has set. */
-function withReplicas(object: KubernetesObject, replicas: number): KubernetesObject {
-  if (lacksReplicaCount(object)) return object;
+function withReplicas(object: KubernetesObject, { replicas, job }: DeploymentSpec): KubernetesObject {
+  if (lacksReplicaCount(object) || (job?.paused === true && replicas > 0)) return object;
   const isJob = object.kind === "Job" || object.kind === "CronJob";
   const [field, value, absent] = isJob ? ["suspend", replicas === 0, false] : ["replicas", replicas, 1];
   const spec = specOf(object);

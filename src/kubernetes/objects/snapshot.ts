@@ -150,6 +150,8 @@ export interface ChangeContext {
   readonly isOperator: boolean;
   /** Whether a machine still runs 0.3.0. */
   readonly isFleetBehind: boolean;
+  /** Read only if a CronJob is being written. */
+  readonly namespacesWithQuota?: ReadonlySet<string> | undefined;
   readonly nowMs: number;
   readonly newUid: () => string;
   /** The published ports, such as `80/tcp`. `planChanges` adds the ports that it assigns. */
@@ -169,8 +171,10 @@ export async function readChangeContext(
   if (role !== "operator")
     for (const service of objects.filter(isPublishedService))
       await addHiddenPorts(client, service, takenPorts);
+  const namespaces = objects.some(({ kind }) => kind === "CronJob") ? await client.namespaces() : undefined;
   return {
     isOperator: role === "operator",
+    namespacesWithQuota: namespaces && new Set(namespaces.flatMap(({ name, quota }) => (quota ? name : []))),
     isFleetBehind: nodes.some(
       ({ status, protocol = oldestProtocol }) => status !== "left" && isBehind(protocol, podLifecycleSince),
     ),

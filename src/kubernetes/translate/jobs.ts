@@ -1,7 +1,7 @@
 /** Translates the settings of Jobs and CronJobs into `job`. */
 import type { CronJob, JobSpec } from "kubernetes-types/batch/v1";
 import { jobDurationMsMax } from "../../manifest/schemas/job-schema.ts";
-import { parallelMax, triesMax } from "../../model/jobs/job.ts";
+import { completionsMax, concurrentRunsMax, parallelMax, triesMax } from "../../model/jobs/job.ts";
 import type { DraftMap } from "./draft.ts";
 import { atMost, choose } from "./field.ts";
 import type { Workload } from "./workload.ts";
@@ -9,8 +9,10 @@ import type { Workload } from "./workload.ts";
 /** Kubernetes applies this default to a Job, but not to a CronJob's template. */
 const backoffLimitDefault = 6;
 const secondsMax = jobDurationMsMax / 1000;
+/** A finished Job stays at least this long, so that a waiting client sees its result. */
+const ttlSecondsMin = 5;
 
-export function jobFields({ root, spec, pod }: Workload): DraftMap {
+export function jobFields({ kind, root, spec, pod, isFleetBehind, hasLegacyPods }: Workload): DraftMap {
   const job = spec.as<JobSpec>();
   const cron = root.as<CronJob>().get("spec");
   const retries = job
@@ -22,31 +24,76 @@ export function jobFields({ root, spec, pod }: Workload): DraftMap {
   // Without completions, the pods work on a common queue, and each runs until it succeeds.
   const completions = job.get("completions").or(parallel);
   const [ofJob, ofPod] = [job.get("activeDeadlineSeconds"), pod.get("activeDeadlineSeconds")];
-  if (ofJob.isSet && (retries.value !== 0 || (completions.value ?? 1) > 1))
-    ofJob.note("limits each attempt, not the whole Job");
-  if (job.get("completionMode").value === "Indexed" && pod.get("subdomain").isSet)
-    pod
-      .get("subdomain")
-      .note("a host name ends in the replica number, which may differ from the completion index");
   const overlap = choose(cron.get("concurrencyPolicy"), {
     Allow: "wait",
     Forbid: "skip",
     Replace: "replace",
   });
-  if (overlap.value === "wait")
-    overlap.note("runs never overlap: with Allow, a run that is due waits for the previous one");
-  const isSuspended = cron.get("suspend").value || job.get("suspend").value || parallelism.value === 0;
+  const isHalted = job.get("suspend").value === true || parallelism.value === 0;
+  const isSuspended = isHalted || cron.get("suspend").value === true;
+  const common = {
+    tries: atMost(retries, triesMax - 1).map((count) => count + 1),
+    completions,
+    parallel: atMost(parallel, parallelMax),
+    timeLimit: atMost((ofPod.value ?? Infinity) < (ofJob.value ?? Infinity) ? ofPod : ofJob, secondsMax),
+    schedule: cron.get("schedule").map((schedule) => schedule.replaceAll("?", "*")),
+    timeZone: cron.get("timeZone"),
+    overlap,
+    startWithin: atMost(cron.get("startingDeadlineSeconds"), secondsMax).map((seconds) => seconds || 1),
+  };
+  // A Job of 0.3.0 must not expire, because the next apply would run it again.
+  if (kind === "Job" ? hasLegacyPods : isFleetBehind)
+    return { replicas: isSuspended ? 0 : 1, job: job.with(common) };
+
+  const [count, atOnce] = [completions.value ?? 1, Math.min(parallel.value ?? 1, parallelMax)];
+  const isIndexed = job.get("completionMode").value === "Indexed";
+  const isPerIndex = job.get("backoffLimitPerIndex").isSet;
+  const failedIndexes = Math.min(job.get("maxFailedIndexes").value ?? count, count);
+  if (isIndexed && pod.get("subdomain").isSet && count > atOnce)
+    pod
+      .get("subdomain")
+      .harmful(
+        "a pod's DNS name has its index only if all pods run together; set parallelism to completions",
+      );
   return {
-    replicas: isSuspended ? 0 : 1,
+    replicas: 1,
     job: job.with({
-      tries: atMost(retries, triesMax - 1).map((count) => count + 1),
-      completions,
-      parallel: atMost(parallel, parallelMax),
-      timeLimit: atMost((ofPod.value ?? Infinity) < (ofJob.value ?? Infinity) ? ofPod : ofJob, secondsMax),
-      schedule: cron.get("schedule").map((schedule) => schedule.replaceAll("?", "*")),
-      timeZone: cron.get("timeZone"),
-      overlap,
-      startWithin: atMost(cron.get("startingDeadlineSeconds"), secondsMax).map((seconds) => seconds || 1),
+      ...common,
+      schedule: common.schedule.map(withKubernetesDays),
+      paused: isSuspended,
+      concurrentRuns: overlap.value === "wait" ? concurrentRunsMax : undefined,
+      backoff: "10s",
+      retryInPlace: pod.get("restartPolicy").value === "OnFailure",
+      failureLimit: (isPerIndex ? job.get("backoffLimit") : retries).map((limit) =>
+        count > 1 && limit < completionsMax ? limit + 1 : undefined,
+      ),
+      failedCompletions: (isPerIndex && failedIndexes) || undefined,
+      completionMode: isIndexed
+        ? "indexed"
+        : job.get("completions").isSet || count === 1
+          ? undefined
+          : "queue",
+      timeLimit: atMost(ofPod, secondsMax),
+      deadline: ofJob.map((seconds) => Math.min(seconds || 1, secondsMax)),
+      expireAfter: job
+        .get("ttlSecondsAfterFinished")
+        .map((seconds) => (seconds > secondsMax ? undefined : Math.max(seconds, ttlSecondsMin))),
+      updateRun: kind === "Job",
     }),
   };
+}
+
+/**
+ * Rewrites the day fields to mean what they mean to robfig/cron, which Kubernetes uses. There, a field is
+ * unrestricted only if an item is `*` with a step of 1, and the week ends at 6.
+ */
+function withKubernetesDays(schedule: string): string {
+  const [minute, hour, day = "", month, weekday, ...rest] = schedule.trim().split(/\s+/);
+  if (weekday === undefined) return schedule;
+  const simplified = (field: string): string => (/(^|,)\*(\/0*1)?(,|$)/.test(field) ? "*" : field);
+  let days = simplified(day);
+  let weekdays = simplified(weekday).replaceAll(/(?<=^|,)(0?[0-6]|[a-z]+)\//gi, "$1-6/");
+  if (days !== "*" && weekdays !== "*")
+    [days, weekdays] = [days.replace("*", "1-31"), weekdays.replace("*", "0-6")];
+  return [minute, hour, days, month, weekdays, ...rest].join(" ");
 }

@@ -105,11 +105,11 @@ test.each<[Parts, object]>([
   ],
   [
     { kind: "Job", spec: "parallelism: 3, backoffLimit: 0, activeDeadlineSeconds: 9" },
-    { job: { tries: 1, completions: 3, parallel: 3, timeLimitMs: 9_000 } },
+    { job: { tries: 1, completions: 3, parallel: 3, deadlineMs: 9_000 } },
   ],
   [
     { kind: "Job", spec: "backoffLimit: 1000, suspend: true" },
-    { replicas: 0, job: { tries: 100 } },
+    { replicas: 1, job: { paused: true, tries: 100 } },
   ],
   [
     { kind: "CronJob", spec: 'schedule: "0 1 ? * MON", concurrencyPolicy: Forbid' },

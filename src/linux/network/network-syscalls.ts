@@ -8,6 +8,7 @@ export function openNetworkCalls() {
     send: { args: ["i32", "ptr", "u64", "i32"], returns: FFIType.i64_fast },
     sendto: { args: ["i32", "ptr", "u64", "i32", "ptr", "i32"], returns: FFIType.i64_fast },
     recv: { args: ["i32", "ptr", "u64", "i32"], returns: FFIType.i64_fast },
+    connect: { args: ["i32", "ptr", "i32"], returns: "i32" },
     bind: { args: ["i32", "ptr", "i32"], returns: "i32" },
     setsockopt: { args: ["i32", "i32", "i32", "ptr", "i32"], returns: "i32" },
     close: { args: ["i32"], returns: "i32" },

@@ -2,7 +2,9 @@
 import * as v from "valibot";
 import { formatDuration } from "../../format/duration.ts";
 import {
+  completionModes,
   completionsMax,
+  concurrentRunsMax,
   jobDefaults,
   overlaps,
   parallelMax,
@@ -21,6 +23,7 @@ import { parseDuration } from "../values/quantity.ts";
 import type { Flag, Form } from "../tables/field.ts";
 import { choice, field, parsedText, type Written } from "./text-schemas.ts";
 import type { Conflict } from "../validation/conflict.ts";
+import { optionalTrueForm } from "../tables/forms.ts";
 
 export const jobDurationMsMin = 1_000;
 export const jobDurationMsMax = 366 * 86_400_000;
@@ -64,6 +67,8 @@ function upTo(max: number): (text: string) => Outcome<number, string> {
 
 const duration = parsedText("a duration such as 1h", parseJobDuration);
 const count = (max: number) => parsedText("a whole number", upTo(max));
+const flag = (meaning: string) =>
+  v.optional(field(optionalTrueForm.schema, { type: "true or false", meaning, example: "true" }), "false");
 
 const jobFields = closedObject({
   schedule: v.optional(
@@ -136,16 +141,86 @@ const jobFields = closedObject({
     }),
     `${jobDefaults.parallel}`,
   ),
+  completionMode: v.optional(
+    field(choice(completionModes), {
+      type: "indexed or queue",
+      meaning:
+        "With `indexed`, a replica's host name ends in its completion index. With `queue`, no attempt starts after the first success, and the run succeeds when the others have ended.",
+      example: "queue",
+      absent: "every completion must succeed",
+    }),
+  ),
+  paused: flag(
+    "With a schedule, starts no further scheduled runs, and lets active runs finish. Without one, stops the run's attempts and keeps its finished completions.",
+  ),
+  concurrentRuns: v.optional(
+    field(count(concurrentRunsMax), {
+      type: "whole number",
+      meaning:
+        "Number of scheduled runs that may be active together before `overlap` applies. A quota counts them all.",
+      example: "3",
+      absent: "1",
+    }),
+  ),
+  backoff: v.optional(
+    field(duration, {
+      type: "duration",
+      meaning: "Delay after the first failed attempt. The delay doubles with each failure, up to 6 min.",
+      example: "10s",
+      absent: "10 s, 1 min and then 5 min",
+    }),
+  ),
+  retryInPlace: flag(
+    "Restarts a failed container in its replica, which keeps its scratch mounts. Each restart counts towards `tries`.",
+  ),
+  failureLimit: v.optional(
+    field(count(completionsMax), {
+      type: "whole number",
+      meaning: "Number of failed attempts, over all completions, at which the run fails.",
+      example: "5",
+      absent: "no limit",
+    }),
+  ),
+  failedCompletions: v.optional(
+    field(count(completionsMax), {
+      type: "whole number",
+      meaning:
+        "Number of completions that may use up their `tries` while the others continue. The run then fails at its end.",
+      example: "2",
+      absent: "0",
+    }),
+  ),
+  deadline: v.optional(
+    field(duration, {
+      type: "duration",
+      meaning:
+        "Maximum duration of a run, including scheduling and all attempts. A longer run is stopped and fails.",
+      example: "2h",
+      absent: "no limit",
+    }),
+  ),
+  expireAfter: v.optional(
+    field(duration, {
+      type: "duration",
+      meaning:
+        "Time after the end of its run at which a job without a schedule is deleted, unless it has failed and belongs to an application. With a schedule, the run is only marked as expired.",
+      example: "1h",
+      absent: "never",
+    }),
+  ),
+  updateRun: flag(
+    "Applies changes of `parallel`, `tries`, `failureLimit` and `deadline` to the active run. Only for a job without a schedule.",
+  ),
 });
 
 export const jobForm: Form<JobSpec | undefined> = {
   schema: v.optional(
     v.pipe(
       jobFields,
-      v.transform(({ schedule, timeLimit, startWithin, ...rest }): JobSpec => ({
-        ...omitUndefined({ schedule }),
-        ...rest,
-        ...omitUndefined({ timeLimitMs: timeLimit, startWithinMs: startWithin }),
+      v.transform(({ timeLimit, startWithin, backoff, deadline, expireAfter, ...rest }): JobSpec => ({
+        ...jobDefaults,
+        ...omitUndefined({ ...rest, timeLimitMs: timeLimit, startWithinMs: startWithin }),
+        ...omitUndefined({ backoffMs: backoff, deadlineMs: deadline, expireAfterMs: expireAfter }),
       })),
     ),
   ),
@@ -154,17 +229,27 @@ export const jobForm: Form<JobSpec | undefined> = {
 
 /** Converts a job to its manifest form, omitting default values. */
 function writtenJob(job: JobSpec): Written {
-  const own = (key: "timeZone" | "tries" | "overlap" | "completions" | "parallel") =>
-    job[key] === jobDefaults[key] ? undefined : `${job[key]}`;
+  const own = (key: keyof JobSpec) => (job[key] === jobDefaults[key] ? undefined : `${job[key]}`);
+  const time = (ms: number | undefined) => (ms === undefined ? undefined : formatDuration(ms));
   return {
     schedule: job.schedule,
     timeZone: own("timeZone"),
     tries: own("tries"),
-    timeLimit: job.timeLimitMs === undefined ? undefined : formatDuration(job.timeLimitMs),
+    timeLimit: time(job.timeLimitMs),
     overlap: own("overlap"),
-    startWithin: job.startWithinMs === undefined ? undefined : formatDuration(job.startWithinMs),
+    startWithin: time(job.startWithinMs),
     completions: own("completions"),
     parallel: own("parallel"),
+    completionMode: own("completionMode"),
+    paused: own("paused"),
+    concurrentRuns: own("concurrentRuns"),
+    backoff: time(job.backoffMs),
+    retryInPlace: own("retryInPlace"),
+    failureLimit: own("failureLimit"),
+    failedCompletions: own("failedCompletions"),
+    deadline: time(job.deadlineMs),
+    expireAfter: time(job.expireAfterMs),
+    updateRun: own("updateRun"),
   };
 }
 
@@ -243,6 +328,13 @@ export function jobConflicts({ job, replicas, update, place, template }: WithJob
   if (job === undefined) return [];
   return [
     template.restartLimit !== undefined && { path: ["restartLimit"], message: restartWithJobError },
+    job.updateRun === true &&
+      job.schedule !== undefined && {
+        path: ["job", "updateRun"],
+        message: "cannot be combined with a schedule",
+      },
+    job.concurrentRuns !== undefined &&
+      job.schedule === undefined && { path: ["job", "concurrentRuns"], message: "needs a schedule" },
     replicas > 1 && {
       path: ["replicas"],
       message:

@@ -24,6 +24,7 @@ import { isMap } from "../is-map.ts";
 import { runtimeOf } from "../runtimes/runtime-table.ts";
 import { heldVolumesOf } from "../storage/guest.ts";
 import { anyTaint } from "../scheduling/place.ts";
+import { jobSince, type JobSpec } from "../jobs/job.ts";
 
 /**
  * The oldest protocol version that can share a fleet with this release. Every node in the fleet supports this
@@ -110,7 +111,15 @@ export function protocolOfTemplate(template: ReplicaTemplate): number {
  * guarantee, job and sleep settings.
  */
 export function protocolOfReplica({ template, guarantee, job, sleep }: DeploymentSpec): number {
-  return Math.max(protocolOfTemplate(template), newestIn({ guarantee, job, sleep }, deploymentSince));
+  return Math.max(
+    protocolOfTemplate(template),
+    newestIn({ guarantee, job, sleep }, deploymentSince),
+    protocolOfJob(job),
+  );
+}
+
+export function protocolOfJob(job: JobSpec | undefined): number {
+  return newestIn(job ?? {}, jobSince);
 }
 
 function hasNewAction({ preStop, probes: { startup, readiness, liveness } }: ContainerTemplate): boolean {
@@ -151,6 +160,7 @@ export function protocolOfSpec(spec: DeploymentSpec): number {
     protocolOfTemplate(spec.template),
     newestIn(spec, deploymentSince),
     protocolOfHosts(spec),
+    protocolOfJob(spec.job),
     place,
     held,
   );

@@ -17,8 +17,8 @@ export function hasFailed({ result }: Pick<Run, "result">): boolean {
  * counts instead. An unscheduled run that a user stopped is ignored too.
  */
 export function unmetRun<R extends Run>(runs: readonly R[]): R | undefined {
-  const isCut = ({ cause, result }: Run): boolean =>
-    cause === "schedule" && (result === "missed" || result === "ended");
+  const isCut = ({ cause, result, isExpired }: Run): boolean =>
+    cause === "schedule" && (result === "missed" || (result === "ended" && isExpired !== true));
   const successes = runs.filter(({ result }) => result === "ok");
   return runs.findLast(
     (run) =>

@@ -24,13 +24,15 @@ export interface Task {
   readonly pauseMs?: number;
 }
 
-/** The active run. A run keeps the settings and the template with which it started. */
+/** An active run. A run keeps its template and, without `updateRun`, its settings. */
 export interface ActiveRun {
   readonly number: number;
   readonly settings: JobSpec;
   readonly templateHash: string;
   readonly nextCompletion: number;
   readonly tasks: readonly Task[];
+  /** The time from which `deadline` counts. Absent while the run is paused, or can have no deadline. */
+  readonly sinceMs?: number;
 }
 
 export interface JobState {
@@ -39,7 +41,12 @@ export interface JobState {
   readonly nextNumber: number;
   /** Oldest first. */
   readonly runs: readonly KeptRun[];
+  /** The newest active run. */
   readonly work?: ActiveRun;
+  /** With `concurrentRuns`, the other active runs, oldest first. */
+  readonly earlier?: readonly ActiveRun[];
+  /** Set from a pause of the schedule until the next `due` entry, which then reports no time as missed. */
+  readonly wasPaused?: true;
   /**
    * The template hash for which a run has already been triggered, so that declaring the same template again
    * starts no new run.
@@ -69,4 +76,13 @@ export const noRuns: JobState = { revision: 0, nextNumber: 1, runs: [] };
 /** Returns the state without run output, for nodes outside the cohort. */
 export function withoutOutput(job: JobState): JobState {
   return { ...job, runs: job.runs.map(({ sealedOutput: _output, ...run }) => run) };
+}
+
+/** Returns the active runs, oldest first. */
+export function activeRuns(job: JobState | undefined): readonly ActiveRun[] {
+  return job?.work === undefined ? [] : [...(job.earlier ?? []), job.work];
+}
+
+export function activeTasks(job: JobState): readonly Task[] {
+  return activeRuns(job).flatMap(({ tasks }) => tasks);
 }

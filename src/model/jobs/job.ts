@@ -4,6 +4,7 @@
  */
 import type { NodeId } from "../ids.ts";
 import type { OpenEnum } from "../open-enum.ts";
+import { backoffMs } from "../backoff.ts";
 
 /**
  * The policy for a run that is due while another run is active. The new run is skipped, waits (at most one
@@ -35,7 +36,34 @@ export interface JobSpec {
   readonly completions: number;
   /** The number of completions that run at the same time. */
   readonly parallel: number;
+  // The remaining fields are described in src/manifest/schemas/job-schema.ts.
+  readonly paused?: true;
+  readonly concurrentRuns?: number;
+  readonly backoffMs?: number;
+  readonly retryInPlace?: true;
+  readonly failureLimit?: number;
+  readonly failedCompletions?: number;
+  readonly completionMode?: (typeof completionModes)[number];
+  readonly deadlineMs?: number;
+  readonly expireAfterMs?: number;
+  readonly updateRun?: true;
 }
+
+export const completionModes = ["indexed", "queue"] as const;
+
+/** The protocol version that added each of the later fields. */
+export const jobSince = {
+  paused: 5,
+  concurrentRuns: 5,
+  backoffMs: 5,
+  retryInPlace: 5,
+  failureLimit: 5,
+  failedCompletions: 5,
+  completionMode: 5,
+  deadlineMs: 5,
+  expireAfterMs: 5,
+  updateRun: 5,
+} satisfies Partial<Record<keyof JobSpec, number>>;
 
 export const jobDefaults: JobSpec = {
   timeZone: "UTC",
@@ -48,6 +76,7 @@ export const jobDefaults: JobSpec = {
 export const triesMax = 100;
 export const completionsMax = 10_000;
 export const parallelMax = 100;
+export const concurrentRunsMax = 10;
 /** Maximum length of a schedule, and of a time zone's name. */
 export const scheduleLengthMax = 256;
 /** The number of runs that a job retains, in addition to the last successful and the last failed one. */
@@ -56,10 +85,21 @@ export const runsKept = 10;
 export const outputBytesKept = 4 * 1024;
 
 const tryPausesMs = [10_000, 60_000, 300_000] as const;
+const backoffMsMax = 360_000;
 
 /** Returns the backoff delay after `failed` failed tries. */
-export function pauseAfterMs(failed: number): number {
+export function pauseAfterMs(failed: number, firstMs?: number): number {
+  if (firstMs !== undefined) return backoffMs(firstMs, Math.max(firstMs, backoffMsMax), failed - 1);
   return tryPausesMs[failed - 1] ?? tryPausesMs[2];
+}
+
+/** Returns whether the settings suspend the run itself. The pause of a schedule affects only later runs. */
+export function pausesRun(job: JobSpec | undefined): boolean {
+  return job?.paused === true && job.schedule === undefined;
+}
+
+export function deletesItself(job: JobSpec | undefined): boolean {
+  return job?.expireAfterMs !== undefined && job.schedule === undefined;
 }
 
 export function restartOfJob({ tries }: Pick<JobSpec, "tries">): "never" | "on-failure" {
@@ -74,7 +114,8 @@ export function replicasAtOnce({
   readonly replicas: number;
   readonly job?: JobSpec;
 }): number {
-  return job === undefined || replicas === 0 ? replicas : Math.min(job.parallel, job.completions);
+  if (job === undefined || replicas === 0) return replicas;
+  return Math.min(job.parallel, job.completions) * (job.concurrentRuns ?? 1);
 }
 
 /**
@@ -92,6 +133,16 @@ export function formatJob(job: JobSpec | undefined): string {
     startWithinMs !== undefined && `start within ${startWithinMs / 1_000} s`,
     completions !== jobDefaults.completions && `completions ${completions}`,
     parallel !== jobDefaults.parallel && `parallel ${parallel}`,
+    job.paused === true && "paused",
+    job.concurrentRuns !== undefined && `concurrent runs ${job.concurrentRuns}`,
+    job.backoffMs !== undefined && `backoff ${job.backoffMs / 1_000} s`,
+    job.retryInPlace === true && "retry in place",
+    job.failureLimit !== undefined && `failure limit ${job.failureLimit}`,
+    job.failedCompletions !== undefined && `failed completions ${job.failedCompletions}`,
+    job.completionMode ?? false,
+    job.deadlineMs !== undefined && `deadline ${job.deadlineMs / 1_000} s`,
+    job.expireAfterMs !== undefined && `expire after ${job.expireAfterMs / 1_000} s`,
+    job.updateRun === true && "update run",
   ].filter((text) => text !== false);
   const when = schedule === undefined ? "job once" : `job at "${schedule}"`;
   return settings.length === 0 ? when : `${when} (${settings.join(", ")})`;
@@ -127,6 +178,8 @@ export interface RunTerms {
   /** Counted from 1. */
   readonly try: number;
   readonly timeLimitMs?: number;
+  /** The first delay before a container restarts in place. */
+  readonly backoffMs?: number;
 }
 
 /**
@@ -206,6 +259,12 @@ export interface Run {
    * independently, so another run may have the same number.
    */
   readonly isOfOtherSide?: true;
+  /** The lowest replica number of the run. Absent for 0, which every run has unless it overlaps another. */
+  readonly firstReplica?: number;
+  /** With `retryInPlace`, the restarts of the last finished try. */
+  readonly restarts?: number;
+  /** Set after `expireAfter` or at a user's request. The run keeps its result and output. */
+  readonly isExpired?: true;
 }
 
 /** A run as the API returns it. */
@@ -217,6 +276,8 @@ export interface RunView extends Run {
    * runs, and only if there is output.
    */
   readonly output?: string;
+  /** The unfinished completions of an active run, each with its replica number and its failed tries. */
+  readonly tasks?: readonly { readonly slot: number; readonly completion: number; readonly failed: number }[];
 }
 
 /** The job status in a deployment's view. */
@@ -224,9 +285,13 @@ export interface JobView {
   /** `schedule` and `timeZone` are absent if the job has no schedule. */
   readonly schedule?: string;
   readonly timeZone?: string;
-  /** Absent without a schedule, and while the job is stopped. */
+  /** Absent without a schedule, and while the job is stopped or paused. */
   readonly nextDueMs?: number;
+  /** The newest active run. */
   readonly working?: RunView;
+  /** The other active runs, newest first. */
+  readonly earlier?: readonly RunView[];
+  readonly isPaused?: true;
   /** Set if the spec's `replicas` is 0. */
   readonly isStopped?: true;
   readonly waiting?: RunView;
@@ -234,7 +299,7 @@ export interface JobView {
   readonly last?: RunView;
   /** The newest run or due time that did not succeed, unless a run has succeeded since. */
   readonly unmet?: RunView;
-  /** The most recent finished runs and due times without a run, newest first. */
+  /** The most recent finished runs and due times without a run, and the last success and failure, newest first. */
   readonly recent?: readonly RunView[];
 }
 
@@ -246,6 +311,8 @@ export interface RunsView {
 
 /**
  * `begin-run` starts an unscheduled run, and is refused while another run is active. `end-run` stops the
- * active run, or the run with the given number.
+ * active run, or the run with the given number. With `expires`, that run may have finished already.
  */
-export type RunChange = { readonly kind: "begin-run" } | { readonly kind: "end-run"; readonly run?: number };
+export type RunChange =
+  | { readonly kind: "begin-run" }
+  | { readonly kind: "end-run"; readonly run?: number; readonly expires?: true };

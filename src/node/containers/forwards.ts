@@ -21,8 +21,8 @@ export interface ForwardsPorts {
   readonly clock: Clock;
   readonly promiseTable: Pick<PromiseTableDriver, "get" | "keepAwake">;
   readonly fabric: Pick<Fabric, "list">;
-  /** Connects to the first address that accepts the connection. */
-  readonly connect: (addresses: readonly string[], port: number) => Promise<ExecSession>;
+  /** Connects to the first address that accepts the connection, or else to 127.0.0.1 in the network namespace. */
+  readonly connect: (addresses: readonly string[], port: number, namespace?: string) => Promise<ExecSession>;
 }
 
 const openTimeoutMs = 2_000;
@@ -59,15 +59,18 @@ export class Forwards {
     const endpoint = (await fabric.list()).find((one) => one.ipv6 === ipv6);
     if (endpoint === undefined) throw new ProblemError(replicaMovedProblem("the node"));
     const addresses = [endpoint.ipv4, endpoint.ipv6];
-    return awakeSession(promiseTable, promise, () => connect(addresses, port)).catch((cause: unknown) => {
-      throw new ProblemError(
-        {
-          code: "conflict",
-          message: `cannot connect to port ${port} of the replica: ${errorMessage(cause)}`,
-          next: "check that the process listens on this port, and not only on 127.0.0.1",
-        },
-        { cause },
-      );
-    });
+    const namespace = endpoint.networkMode === "host" ? undefined : endpoint.networkNamespace;
+    return awakeSession(promiseTable, promise, () => connect(addresses, port, namespace)).catch(
+      (cause: unknown) => {
+        throw new ProblemError(
+          {
+            code: "conflict",
+            message: `cannot connect to port ${port} of the replica: ${errorMessage(cause)}`,
+            next: "check that the process listens on this port",
+          },
+          { cause },
+        );
+      },
+    );
   }
 }

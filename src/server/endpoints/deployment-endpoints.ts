@@ -15,6 +15,7 @@ import {
   listQuery,
   nodeQuery,
   recoverySchema,
+  endRunQuery,
   restartQuery,
   rolloutSchema,
   scaleSchema,
@@ -263,14 +264,14 @@ export const deploymentEndpoints = [
     path: "/v1/deployments/:namespace/:name/runs/end",
     needs: "change",
     summary: "Stop the active run of a job",
-    takes: noInput,
+    takes: query(endRunQuery),
     headers: [idempotent],
     response: json("write"),
-    handle: async ({ api, caller, key, headers, isGivenUp }) =>
+    handle: async ({ api, caller, key, given: { expire, ...run }, headers, isGivenUp }) =>
       valueOf(
         await api.deployments.steerRun(
           key,
-          { kind: "end-run" },
+          { kind: "end-run", ...run, ...(expire && { expires: true }) },
           writeOptions({ caller, headers, isGivenUp }),
         ),
       ),

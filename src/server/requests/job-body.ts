@@ -1,7 +1,9 @@
 /** Schema of the `job` field of a spec in its stored JSON form. The rules are the same as in manifests. */
 import * as v from "valibot";
 import {
+  completionModes,
   completionsMax,
+  concurrentRunsMax,
   jobDefaults,
   overlaps,
   parallelMax,
@@ -23,15 +25,28 @@ import { choice } from "../../manifest/schemas/text-schemas.ts";
 import { integerInRange } from "./body-values.ts";
 import { parsed } from "./template-body.ts";
 
+const duration = v.exactOptional(integerInRange(jobDurationMsMin, jobDurationMsMax));
+const flag = v.exactOptional(v.literal(true, "expected true, or no field"));
+
 export const jobSchema = closedObject({
   schedule: v.exactOptional(parsed(parseScheduleText)),
   timeZone: v.optional(parsed(parseTimeZone), jobDefaults.timeZone),
   tries: v.optional(integerInRange(1, triesMax), jobDefaults.tries),
-  timeLimitMs: v.exactOptional(integerInRange(jobDurationMsMin, jobDurationMsMax)),
+  timeLimitMs: duration,
   overlap: v.optional(choice(overlaps), jobDefaults.overlap),
-  startWithinMs: v.exactOptional(integerInRange(jobDurationMsMin, jobDurationMsMax)),
+  startWithinMs: duration,
   completions: v.optional(integerInRange(1, completionsMax), jobDefaults.completions),
   parallel: v.optional(integerInRange(1, parallelMax), jobDefaults.parallel),
+  paused: flag,
+  concurrentRuns: v.exactOptional(integerInRange(1, concurrentRunsMax)),
+  backoffMs: duration,
+  retryInPlace: flag,
+  failureLimit: v.exactOptional(integerInRange(1, completionsMax)),
+  failedCompletions: v.exactOptional(integerInRange(1, completionsMax)),
+  completionMode: v.exactOptional(choice(completionModes)),
+  deadlineMs: duration,
+  expireAfterMs: duration,
+  updateRun: flag,
 } satisfies FieldsOf<JobSpec>);
 
 export function jobValidationErrors(spec: Parameters<typeof jobConflicts>[0]): readonly string[] {

@@ -378,6 +378,10 @@ export const restartQuery = v.pipe(
     "a container can be named only together with a replica",
   ),
 );
+export const endRunQuery = closedObject({
+  run: v.exactOptional(queryCount),
+  expire: v.exactOptional(queryFlag),
+});
 export const filesQuery = closedObject({
   ...choice,
   path: v.pipe(text, v.startsWith("/", expected("an absolute path")), v.maxLength(4_096)),

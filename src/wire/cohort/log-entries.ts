@@ -123,7 +123,12 @@ const configsChange = {
 const pauseChange = { kind: v.literal("pause"), ...confinement };
 const resumeChange = { kind: v.literal("resume"), ...confinement };
 const beginRunChange = { kind: v.literal("begin-run"), ...confinement };
-const endRunChange = { kind: v.literal("end-run"), ...confinement, run: v.exactOptional(countSchema) };
+const endRunChange = {
+  kind: v.literal("end-run"),
+  ...confinement,
+  run: v.exactOptional(countSchema),
+  expires: v.exactOptional(v.literal(true)),
+};
 const deleteChange = {
   kind: v.literal("delete"),
   documentDigest: v.exactOptional(hashSchema),
@@ -225,6 +230,7 @@ export const cohortCommandSchema = v.variant("kind", [
   v.object({ ...storeChange, ...request }),
   v.object({ ...stamp, ...dueFields }),
   v.object({ ...stamp, kind: v.literal("too-late"), run: countSchema }),
+  v.object({ ...stamp, kind: v.literal("job-timeout"), nowMs: dueFields.nowMs }),
   v.object({ ...deleteChange, ...request }),
   v.object({
     ...stamp,

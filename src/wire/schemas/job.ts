@@ -1,7 +1,9 @@
 /** Schemas of a job's settings and runs, for peer messages, stored state and the API. */
 import * as v from "valibot";
 import {
+  completionModes,
   completionsMax,
+  concurrentRunsMax,
   outputBytesKept,
   overlaps,
   parallelMax,
@@ -23,6 +25,7 @@ import type { ViewRules } from "../views/view-rules.ts";
 
 const optional = v.exactOptional;
 const text = v.string();
+const flag = optional(v.literal(true));
 const scheduleText = v.pipe(text, v.minLength(1), v.maxLength(scheduleLengthMax));
 const upTo = (max: number) => v.pipe(v.number(), v.integer(), v.minValue(1), v.maxValue(max));
 
@@ -35,6 +38,16 @@ export const jobFields = {
   startWithinMs: optional(upTo(Number.MAX_SAFE_INTEGER)),
   completions: upTo(completionsMax),
   parallel: upTo(parallelMax),
+  paused: flag,
+  concurrentRuns: optional(upTo(concurrentRunsMax)),
+  backoffMs: optional(countSchema),
+  retryInPlace: flag,
+  failureLimit: optional(countSchema),
+  failedCompletions: optional(countSchema),
+  completionMode: optional(v.picklist(completionModes)),
+  deadlineMs: optional(countSchema),
+  expireAfterMs: optional(countSchema),
+  updateRun: flag,
 } satisfies FieldsOf<JobSpec>;
 
 export const jobSchema = v.object(jobFields);
@@ -45,6 +58,7 @@ export const runTermsSchema = v.object({
   completion: countSchema,
   try: countSchema,
   timeLimitMs: optional(countSchema),
+  backoffMs: optional(countSchema),
 } satisfies FieldsOf<RunTerms>);
 
 type RunRules = Pick<ViewRules, "object" | "word" | "count">;
@@ -68,6 +82,9 @@ export function runFieldsOf(is: RunRules) {
     templateHash: optional(text),
     skipped: optional(is.count),
     isOfOtherSide: optional(v.literal(true)),
+    firstReplica: optional(is.count),
+    restarts: optional(is.count),
+    isExpired: flag,
   } satisfies FieldsOf<Run>;
 }
 
@@ -76,6 +93,7 @@ export function runViewOf(is: RunRules): Checked<RunView> {
     ...runFieldsOf(is),
     nodeNames: v.array(text),
     output: optional(text),
+    tasks: optional(v.array(is.object({ slot: is.count, completion: is.count, failed: is.count }))),
   } satisfies FieldsOf<RunView>);
 }
 
@@ -86,6 +104,8 @@ export function jobViewOf(is: RunRules): Checked<JobView> {
     timeZone: optional(text),
     nextDueMs: optional(is.count),
     working: run,
+    earlier: optional(v.array(runViewOf(is))),
+    isPaused: flag,
     isStopped: optional(v.literal(true)),
     waiting: run,
     last: run,
@@ -109,6 +129,27 @@ export const sealedOutputSchema = v.pipe(text, v.maxLength(4 * outputBytesKept))
 const storedRules: RunRules = { object: v.object, word: openEnumSchema, count: countSchema };
 export const runFields = runFieldsOf(storedRules);
 
+const activeRunSchema = v.object({
+  number: countSchema,
+  settings: jobSchema,
+  templateHash: text,
+  nextCompletion: countSchema,
+  sinceMs: optional(millisSchema),
+  tasks: v.pipe(
+    v.array(
+      v.object({
+        slot: countSchema,
+        completion: countSchema,
+        failed: countSchema,
+        promise: optional(promiseIdSchema),
+        isBegun: optional(v.literal(true)),
+        pauseMs: optional(countSchema),
+      } satisfies FieldsOf<Task>),
+    ),
+    v.maxLength(parallelMax),
+  ),
+});
+
 export const jobStateSchema = v.object({
   revision: countSchema,
   nextNumber: countSchema,
@@ -116,27 +157,9 @@ export const jobStateSchema = v.object({
     v.array(v.object({ ...runFields, sealedOutput: optional(sealedOutputSchema) })),
     v.maxLength(64),
   ),
-  work: optional(
-    v.object({
-      number: countSchema,
-      settings: jobSchema,
-      templateHash: text,
-      nextCompletion: countSchema,
-      tasks: v.pipe(
-        v.array(
-          v.object({
-            slot: countSchema,
-            completion: countSchema,
-            failed: countSchema,
-            promise: optional(promiseIdSchema),
-            isBegun: optional(v.literal(true)),
-            pauseMs: optional(countSchema),
-          } satisfies FieldsOf<Task>),
-        ),
-        v.maxLength(parallelMax),
-      ),
-    }),
-  ),
+  work: optional(activeRunSchema),
+  earlier: optional(v.pipe(v.array(activeRunSchema), v.maxLength(concurrentRunsMax))),
+  wasPaused: flag,
   servedHash: optional(text),
   plan: optional(v.object({ schedule: text, nextMs: optional(millisSchema) })),
   lastDueMs: optional(millisSchema),

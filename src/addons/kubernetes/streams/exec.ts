@@ -5,7 +5,7 @@ import * as v from "valibot";
 import { sleep } from "../../../client/sleep.ts";
 import type { ExecSession, TerminalSize } from "../../../model/container/exec.ts";
 import { statusOf } from "../responses.ts";
-import type { MessageSocket } from "./message-socket.ts";
+import { afterInput, type MessageSocket } from "./message-socket.ts";
 
 /** Version 4 lacks only the `close` channel. */
 export const execProtocols = ["v5.channel.k8s.io", "v4.channel.k8s.io"];
@@ -22,6 +22,8 @@ export interface ExecOptions {
   readonly tty: boolean;
   /** False for `attach`: kubectl would take an exit code for a failure to attach, and print the log again. */
   readonly reportsExitCode: boolean;
+  /** Whether the protocol can end the input only by closing the socket, as a copy into a Pod then does. */
+  readonly endsInputByClosing: boolean;
   open(terminal: TerminalSize | undefined): Promise<ExecSession>;
 }
 
@@ -35,6 +37,8 @@ export async function runExec(socket: MessageSocket, options: ExecOptions): Prom
       )
     : options.open(undefined);
 
+  const lingers = options.endsInputByClosing && options.stdin && !options.tty;
+
   async function copyInput(): Promise<void> {
     for await (const message of socket.messages) {
       const [channel, data] = [message[0], message.subarray(1)];
@@ -46,12 +50,14 @@ export async function runExec(socket: MessageSocket, options: ExecOptions): Prom
       if (channel === channels.stdin) await session.write(data);
       if (channel === channels.close && data[0] === channels.stdin) await session.closeInput();
     }
+    if (lingers) await (await opened).closeInput();
   }
 
   async function copyOutput(): Promise<number> {
     const session = await opened;
     session.enableBackpressure?.();
-    addAbortListener(socket.closed, () => session.kill());
+    if (lingers) afterInput(socket, () => session.kill());
+    else addAbortListener(socket.closed, () => session.kill());
     for await (const { stream, data } of session.output)
       if (options[stream]) await send(channels[stream], data);
     const exitCode = await session.exitCode;

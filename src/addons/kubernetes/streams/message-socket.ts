@@ -1,8 +1,9 @@
 /** A server's WebSocket as a stream of binary messages, with backpressure in both directions. */
+import { addAbortListener } from "node:events";
 import type { ServerWebSocket, WebSocketHandler } from "bun";
 
 export interface MessageSocket {
-  /** Ends when the socket closes. */
+  /** Ends when the socket has closed, and all messages are read. */
   readonly messages: AsyncIterable<Uint8Array>;
   readonly closed: AbortSignal;
   /** Queues the message at once, and resolves when there is room for another. */
@@ -18,6 +19,12 @@ export interface SocketUpgrade {
 const messageBytesMax = 1024 * 1024;
 const unreadMessagesMax = 8;
 const pongMs = 5_000;
+const lingerMs = 5_000;
+
+/** Calls `end` shortly after the socket has closed, so that the last input can still take effect. */
+export function afterInput({ closed }: MessageSocket, end: () => void): void {
+  addAbortListener(closed, () => setTimeout(end, lingerMs).unref());
+}
 
 export const socketHandler: WebSocketHandler<UpgradedSocket> = {
   maxPayloadLength: messageBytesMax,
@@ -86,7 +93,7 @@ export class UpgradedSocket implements MessageSocket {
   }
 
   async *#read(): AsyncGenerator<Uint8Array> {
-    while (!this.closed.aborted) {
+    while (!this.closed.aborted || this.#unread.length > 0) {
       const message = this.#unread.shift();
       if (message !== undefined) yield message;
       else {

@@ -8,7 +8,8 @@ import { StatusError } from "../status-error.ts";
 import { execProtocols, runExec, type ExecOptions } from "./exec.ts";
 import { serveLogs } from "./logs.ts";
 import type { SocketUpgrade } from "./message-socket.ts";
-import { PortForward, portForwardProtocols, type Forwarder } from "./port-forward.ts";
+import { PortForward, spdyProtocol, type Forwarder } from "./port-forward.ts";
+import { channelProtocol, forwardChannels, portsIn } from "./channel-forward.ts";
 
 export async function servePodStream(
   session: Session,
@@ -29,14 +30,17 @@ export async function servePodStream(
       connect: (port) => client.forward(deployment, { replica, port }),
       acquireSlot: () => credential.acquireSlot(),
     };
-    return {
-      protocol: selectProtocol(request, portForwardProtocols),
-      run: (socket) => new PortForward(socket, forwarder).run(),
-    };
+    const protocol = selectProtocol(request, [spdyProtocol, channelProtocol]);
+    if (protocol === spdyProtocol)
+      return { protocol, run: (socket) => new PortForward(socket, forwarder).run() };
+    const ports = portsIn(query);
+    return { protocol, run: (socket) => forwardChannels(socket, ports, forwarder) };
   }
 
   const choice = { replica, ...omitUndefined({ container: query.get("container") || undefined }) };
+  const protocol = selectProtocol(request, execProtocols);
   const options: ExecOptions = {
+    endsInputByClosing: protocol === channelProtocol && subresource === "exec",
     stdin: flagIn(query, "stdin"),
     stdout: flagIn(query, "stdout"),
     stderr: flagIn(query, "stderr"),
@@ -54,7 +58,7 @@ export async function servePodStream(
       return started;
     },
   };
-  return { protocol: selectProtocol(request, execProtocols), run: (socket) => runExec(socket, options) };
+  return { protocol, run: (socket) => runExec(socket, options) };
 }
 
 function selectProtocol({ headers }: Request, supported: readonly string[]): string {

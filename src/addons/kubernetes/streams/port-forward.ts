@@ -8,7 +8,7 @@ import { statusOf } from "../responses.ts";
 import type { MessageSocket } from "./message-socket.ts";
 import { SpdyDecoder, SpdyEncoder, SpdyError, spdyLimits, type SpdyFrame } from "./spdy.ts";
 
-export const portForwardProtocols = ["SPDY/3.1+portforward.k8s.io"];
+export const spdyProtocol = "SPDY/3.1+portforward.k8s.io";
 
 export interface Forwarder {
   connect(port: number): Promise<ExecSession>;

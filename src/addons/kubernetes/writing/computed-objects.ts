@@ -103,6 +103,12 @@ export async function deleteComputed(
   const { namespace = "", name, uid, deletionTimestamp } = live.metadata;
   const removal = { uid, diagnostics: [] };
   if (deletionTimestamp !== undefined) return removal;
+  const cronJob = live.kind === "Job" ? live.metadata.ownerReferences?.[0]?.name : undefined;
+  if (cronJob !== undefined) {
+    const run = Number(name.slice(cronJob.length + 1));
+    if (!dryRun) await client.endRun({ namespace, name: cronJob }, { run, expire: true });
+    return removal;
+  }
   const pod = live.kind === "Pod" ? await reader.locatePod(namespace, name) : undefined;
   if (pod === undefined && !isWholeDeployment(live)) throw refusalOf(keyOf(live));
   if (dryRun) return removal;

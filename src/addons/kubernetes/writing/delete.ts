@@ -28,13 +28,19 @@ const optionsSchema = v.object({
 });
 
 const success = { kind: "Status", apiVersion: "v1", metadata: {}, status: "Success" };
+/** For these kinds, generated clients parse the response as the deleted object. */
+const returnedKinds = /^(Pod|Service|ServiceAccount|PersistentVolume(Claim)?|ResourceQuota|StorageClass)$/;
 
 export async function deleteObject(write: WriteRequest): Promise<Response> {
   const { resource, name = "" } = write.target;
+  const live = returnedKinds.test(resource.kind)
+    ? await write.session.reader.refresh(keyIn(write.target)).catch(() => undefined)
+    : undefined;
   const removed = await remove(await readOptions(write));
   if (removed === undefined) throw notFound(resource, name);
   const details = { name, kind: resource.plural, uid: removed.uid };
-  return withWarnings(Response.json({ ...success, details }), removed.diagnostics);
+  const body = live !== undefined && live.metadata.uid === removed.uid ? live : { ...success, details };
+  return withWarnings(Response.json(body), removed.diagnostics);
 }
 
 export async function deleteCollection(write: WriteRequest): Promise<Response> {

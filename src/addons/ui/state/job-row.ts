@@ -27,7 +27,9 @@ export interface RunRow {
 
 export function jobRow(job: JobView, nowMs: number): JobRow {
   const { schedule, timeZone = "UTC", nextDueMs, waiting, working, last } = job;
-  const runs = [waiting, working, ...(job.recent ?? [last])].filter((run) => run !== undefined);
+  const runs = [waiting, working, ...(job.earlier ?? []), ...(job.recent ?? [last])].filter(
+    (run) => run !== undefined,
+  );
   return {
     state: stateOf(job),
     schedule: schedule === undefined ? undefined : sanitize(`${schedule} (${timeZone})`),
@@ -36,8 +38,9 @@ export function jobRow(job: JobView, nowMs: number): JobRow {
   };
 }
 
-function stateOf({ isStopped, working, schedule, nextDueMs, last }: JobView): string {
+function stateOf({ isStopped, isPaused, working, schedule, nextDueMs, last }: JobView): string {
   if (isStopped === true) return "is stopped";
+  if (isPaused && (working === undefined || schedule === undefined)) return "is paused";
   if (working !== undefined) return `is running (run ${working.number})`;
   if ((schedule ?? nextDueMs) !== undefined) return "runs on a schedule";
   if (last === undefined) return "has not run yet";

@@ -211,7 +211,11 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
  * Describes a job. Ages are omitted, because they change every second. A failed run is omitted too, because
  * it is already among the deployment's problems.
  */
-function jobFacts({ working, last, isStopped }: JobView, where: string): readonly string[] {
+function jobFacts(
+  { working, last, isStopped, isPaused, schedule }: JobView,
+  where: string,
+): readonly string[] {
+  if (isPaused && (working === undefined || schedule === undefined)) return ["a paused job"];
   if (working !== undefined) return [`run ${working.number} is in progress${where}`];
   if (isStopped === true) return ["a stopped job"];
   if (last === undefined) return ["a job that has not run yet"];

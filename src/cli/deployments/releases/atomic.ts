@@ -16,6 +16,7 @@ import { printCrashOutput } from "../status/crash-output.ts";
 import { waitWithProgress } from "../wait-with-progress.ts";
 import { waitTimeoutMsDefault, type WriteFlags } from "../writes.ts";
 import { failuresOf, formatUndo, undoCommand, waitForReleases } from "./application.ts";
+import { deletesItself } from "../../../model/jobs/job.ts";
 
 /** The default is longer than that of `--wait`, because a timeout undoes the release. */
 const timeoutMsDefault = 600_000;
@@ -48,7 +49,9 @@ export async function applyAtomically(
   };
   const areRunning: AreRunning = (writes) => {
     const versions = writes.flatMap((one) =>
-      one.kind === "deployment" ? { ...one.key, templateHash: one.response.templateHash } : [],
+      one.kind === "deployment"
+        ? { ...one.key, templateHash: one.response.templateHash, expires: deletesItself(one.job) }
+        : [],
     );
     return succeeds((wait) => waitForVersions(client, versions, wait));
   };

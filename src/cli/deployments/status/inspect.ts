@@ -245,8 +245,11 @@ function formatLoad({ scale, spec, desired, replicas }: DeploymentView): string 
     : `${scale.loadPercent}% of the reserved CPU over the last minute`;
 }
 
-function runFacts({ working, waiting, last, nextDueMs }: JobView, zone: string): readonly [string, string][] {
-  const runs = [last, working, waiting].filter((run) => run !== undefined);
+function runFacts(
+  { working, earlier = [], waiting, last, nextDueMs }: JobView,
+  zone: string,
+): readonly [string, string][] {
+  const runs = [last, ...earlier.toReversed(), working, waiting].filter((run) => run !== undefined);
   const facts = runs.map((run): [string, string] => [
     `run ${run.number}`,
     `due ${formatDueTime(run.dueMs, zone)}, ${formatRunResult(run)}`,

@@ -20,17 +20,21 @@ import {
   addPlaceholder,
   amendRun,
   closeRun,
+  expireRun,
+  hasRoomForRun,
   isOpen,
   isUnstarted,
   jobOf,
   promote,
   queueRun,
   revise,
+  runOf,
   runWithResult,
   scheduleKey,
   settingsOf,
 } from "./runs.ts";
-import { followTries } from "./tries.ts";
+import { followSettings, followTries } from "./tries.ts";
+import { activeRuns, activeTasks } from "../../../model/jobs/job-state.ts";
 
 /** Brings the job in line with the rest of the state. Called after every entry. */
 export function settleJob(draft: Draft, reports: readonly InstanceReport[] = []): void {
@@ -40,6 +44,8 @@ export function settleJob(draft: Draft, reports: readonly InstanceReport[] = [])
   const idle = whyIdle(draft);
   if (idle === undefined) {
     followDeclaration(draft);
+    followPause(draft);
+    for (const work of activeRuns(draft.job)) followSettings(draft, work);
     promote(draft);
     if (draft.base.job === undefined) followTries(draft, []);
   } else suspendJob(draft, idle);
@@ -87,8 +93,16 @@ function followDeclaration(draft: Draft): void {
     closeRun(draft, job.work.number, "ended", causeText("run-replaced", { run: next.number }));
 }
 
+function followPause(draft: Draft): void {
+  const { paused, schedule } = settingsOf(draft);
+  if (paused !== true || schedule === undefined) return;
+  draft.job = { ...jobOf(draft), wasPaused: true };
+  const waiting = runWithResult(draft.job, "waiting");
+  if (waiting?.cause === "schedule") closeRun(draft, waiting.number, "skipped", causeText("job-paused"));
+}
+
 function releaseUnbound(draft: Draft): void {
-  const bound = new Set(jobOf(draft).work?.tasks.map(({ promise }) => promise));
+  const bound = new Set(activeTasks(jobOf(draft)).map(({ promise }) => promise));
   for (const promise of draft.promises.values()) {
     if (!isServing(promise) || bound.has(promise.id)) continue;
     draft.promises.set(promise.id, { ...promise, stage: "releasing", sinceMs: draft.atMs });
@@ -106,16 +120,18 @@ export function applyDue(draft: Draft, change: DueChange): void {
   }
   const { schedule, wasMs, runMs, nextMs, nowMs } = change;
   if (whyIdle(draft) !== undefined || schedule !== scheduleKey(settingsOf(draft))) return;
+  if (settingsOf(draft).paused === true) return;
   if (job.plan === undefined ? wasMs !== undefined : wasMs === undefined || wasMs !== job.plan.nextMs) return;
   const plan = nextMs === undefined ? { schedule } : { schedule, nextMs };
-  const { isInDoubt = false, ...rest } = job;
+  const { isInDoubt = false, wasPaused, ...rest } = job;
   revise(draft, { ...rest, plan, lastDueMs: runMs ?? nowMs });
   if (wasMs === undefined || runMs === undefined) return;
   const { startWithinMs = Infinity } = settingsOf(draft);
-  const reason = isInDoubt ? causeText("may-have-run") : causeText("no-leader-in-time");
+  const reason = causeText(isInDoubt ? "may-have-run" : wasPaused ? "job-paused" : "no-leader-in-time");
+  const result = wasPaused ? "skipped" : "missed";
   const isMissed = isInDoubt || nowMs - runMs > startWithinMs;
-  if (wasMs < runMs) addPlaceholder(draft, { result: "missed", reason, dueMs: wasMs, untilMs: runMs - 1 });
-  if (isMissed) addPlaceholder(draft, { result: "missed", reason, dueMs: runMs });
+  if (wasMs < runMs) addPlaceholder(draft, { result, reason, dueMs: wasMs, untilMs: runMs - 1 });
+  if (isMissed) addPlaceholder(draft, { result, reason, dueMs: runMs });
   else runOrSkip(draft, runMs);
 }
 
@@ -126,14 +142,15 @@ function whyNotStarted({ unplaced }: Draft, result: string): Cause {
 
 function runOrSkip(draft: Draft, dueMs: number): void {
   const job = jobOf(draft);
-  const working = runWithResult(job, "working");
+  const newest = runWithResult(job, "working");
+  const working = hasRoomForRun(draft) ? undefined : runOf(job, activeRuns(job)[0]?.number);
   const { overlap } = settingsOf(draft);
-  if (working?.cause === "schedule" && isUnstarted(job, working))
-    closeRun(draft, working.number, "missed", whyNotStarted(draft, working.result));
+  if (newest?.cause === "schedule" && isUnstarted(job, newest))
+    closeRun(draft, newest.number, "missed", whyNotStarted(draft, newest.result));
   else if (working !== undefined && overlap === "replace")
     closeRun(draft, working.number, "ended", causeText("run-replaced", { run: job.nextNumber }));
   else if (working !== undefined && (overlap === "skip" || runWithResult(job, "waiting") !== undefined)) {
-    amendRun(draft, working.number, (run) => ({ ...run, skipped: (run.skipped ?? 0) + 1 }));
+    amendRun(draft, (newest ?? working).number, (run) => ({ ...run, skipped: (run.skipped ?? 0) + 1 }));
     return addPlaceholder(draft, {
       result: "skipped",
       reason: causeText("run-overlaps", { run: working.number }),
@@ -149,8 +166,9 @@ export function applyRunChange(draft: Draft, change: RunChange): Outcome<number,
   if (workloadOf(draft.spec).kind !== "job") return refused(noJobProblem(name));
   const job = jobOf(draft);
   if (change.kind === "end-run") {
-    const number = change.run ?? job.work?.number;
-    if (number === undefined || !job.runs.some((run) => run.number === number && isOpen(run)))
+    const number = change.run ?? activeRuns(job)[0]?.number;
+    const run = runOf(job, number);
+    if (run === undefined || !(isOpen(run) || change.expires))
       return refused({
         code: "conflict",
         message:
@@ -158,13 +176,15 @@ export function applyRunChange(draft: Draft, change: RunChange): Outcome<number,
             ? causeText("no-active-run", { name })
             : causeText("run-not-active", { run: number, name }),
       });
-    closeRun(draft, number, "ended", causeText("run-stopped", { user: draft.by ?? "a user" }));
-    return ok(number);
+    if (isOpen(run))
+      closeRun(draft, run.number, "ended", causeText("run-stopped", { user: draft.by ?? "a user" }));
+    if (change.expires) expireRun(draft, run.number);
+    return ok(run.number);
   }
   const idle = whyIdle(draft);
   if (idle !== undefined)
     return refused({ code: "conflict", message: causeText("job-idle", { name, cause: idle }) });
-  if (job.work !== undefined)
+  if (job.work !== undefined && !hasRoomForRun(draft))
     return refused({
       code: "conflict",
       message: causeText("run-active", { run: job.work.number, name }),

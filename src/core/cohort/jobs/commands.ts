@@ -20,3 +20,9 @@ export type DueChange =
     }
   /** `startWithin` has expired. Ignored if the run has started. */
   | { readonly kind: "too-late"; readonly run: number };
+
+/** Applies each `deadline` and `expireAfter` that has passed at `nowMs`, according to the voters' clocks. */
+export interface JobTimeout {
+  readonly kind: "job-timeout";
+  readonly nowMs: number;
+}

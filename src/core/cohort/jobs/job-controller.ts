@@ -3,8 +3,8 @@
  * ("try") of the active run.
  */
 import { causeText } from "../../../model/causes/cause.ts";
-import type { Calendar, JobSpec } from "../../../model/jobs/job.ts";
-import type { JobState, Task, ActiveRun } from "../../../model/jobs/job-state.ts";
+import { pausesRun, type Calendar, type JobSpec } from "../../../model/jobs/job.ts";
+import { activeRuns, type JobState } from "../../../model/jobs/job-state.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { desiredReplicas } from "../../../model/deployment/replica-count.ts";
 import type { Instant } from "../../machine.ts";
@@ -16,6 +16,7 @@ import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import type { DueChange } from "./commands.ts";
 import { isOpen, isUnstarted, scheduleKey } from "./runs.ts";
 import { VotersClock } from "./voters-clock.ts";
+import { timeoutsOf } from "./timeouts.ts";
 
 /** Longest wait before the time is read again, because wall clocks can be adjusted. */
 const clockPollMs = 60_000;
@@ -49,48 +50,56 @@ export class JobController {
     const { state } = step;
     this.#deadline = undefined;
     breakLost(step, leases);
-    const { work } = job;
-    const templateHash = work?.templateHash ?? state.templateHash;
+    const ready = pausesRun(state.spec.job) ? [] : this.#tasksToStart(step, job);
+    // The scheduler places one template at a time. The newest comes first, because it may correct the others.
+    const templateHash = ready.at(-1)?.templateHash ?? job.work?.templateHash ?? state.templateHash;
+    const slots = ready.filter((task) => task.templateHash === templateHash).map(({ slot }) => slot);
     const template = state.templates.get(templateHash) ?? state.spec.template;
     const ofRun = { ...step, state: { ...state, templateHash, spec: { ...state.spec, template } } };
-    scheduler.advance(ofRun, work === undefined ? [] : this.#slotsToFill(step, work));
-    this.#keepSchedule(step, job);
+    scheduler.advance(ofRun, slots);
+    this.#keepTime(step, job);
     for (const part of [scheduler, leases, this.clock])
       this.#deadline = earlier(this.#deadline, part.deadline());
   }
 
-  #slotsToFill({ state, now }: LeaderStep, { number, tasks }: ActiveRun): readonly number[] {
-    const keyOf = ({ completion, failed }: Task): string => `${number}/${completion}/${failed}`;
-    const idle = tasks.filter(({ promise }) => promise === undefined);
-    this.#pauses = new Map(
-      idle.map((task) => [keyOf(task), this.#pauses.get(keyOf(task)) ?? now + (task.pauseMs ?? 0)]),
+  #tasksToStart({ state, now }: LeaderStep, job: JobState) {
+    const idle = activeRuns(job).flatMap(({ number, templateHash, tasks }) =>
+      tasks
+        .filter(({ promise }) => promise === undefined)
+        .map((task) => ({ ...task, templateHash, key: `${number}/${task.completion}/${task.failed}` })),
     );
+    this.#pauses = new Map(idle.map(({ key, pauseMs = 0 }) => [key, this.#pauses.get(key) ?? now + pauseMs]));
     for (const until of this.#pauses.values())
       if (until > now) this.#deadline = earlier(this.#deadline, until);
     const held = [...state.promises.values()].filter(isOccupying);
     // Start nothing while a replica of the previous run is still stopping, in any slot.
     if (held.some(({ stage, phase }) => stage === "releasing" && phase !== "completed")) return [];
     return idle
-      .filter((task) => (this.#pauses.get(keyOf(task)) ?? now) <= now)
-      .map(({ slot }) => slot)
-      .filter((slot) => !held.some(({ replica }) => replica === slot));
+      .filter(({ key }) => (this.#pauses.get(key) ?? now) <= now)
+      .filter(({ slot }) => !held.some(({ replica }) => replica === slot));
   }
 
-  #keepSchedule(step: LeaderStep, job: JobState): void {
+  #keepTime(step: LeaderStep, job: JobState): void {
     const { now, state } = step;
-    const settings = desiredReplicas(state) > 0 ? state.spec.job : undefined;
-    if (settings?.schedule === undefined || step.isInFlight("due") || step.isInFlight("too-late"))
-      return this.clock.cancel();
+    const { schedule, paused } = state.spec.job ?? {};
+    const settings =
+      desiredReplicas(state) > 0 && schedule !== undefined && !paused ? state.spec.job : undefined;
+    const timeouts = timeoutsOf(state).map(({ atMs }) => atMs);
+    const isProposed = (["due", "too-late", "job-timeout"] as const).some(step.isInFlight);
+    if (isProposed || (settings === undefined && timeouts.length === 0)) return this.clock.cancel();
     const nextCheckAt = (): Instant => {
       const { reading } = this.clock;
-      if (reading === undefined || job.plan === undefined || isInDoubt(job)) return now;
-      const times = [job.plan.nextMs ?? Infinity, ...startDeadlines(job, settings).map(({ atMs }) => atMs)];
+      if (reading === undefined || (settings && (job.plan === undefined || isInDoubt(job)))) return now;
+      const times = [...timeouts];
+      if (settings)
+        times.push(job.plan?.nextMs ?? Infinity, ...startDeadlines(job, settings).map(({ atMs }) => atMs));
       return Math.min(reading.at + clockPollMs, Math.min(...times) - reading.offsetMs);
     };
     if (now >= nextCheckAt() || this.clock.deadline() !== undefined) {
       const nowMs = this.clock.read(step);
       if (nowMs === undefined) return;
-      const change = this.#due(job, settings, nowMs);
+      if (timeouts.some((atMs) => atMs <= nowMs)) return step.propose({ kind: "job-timeout", nowMs });
+      const change = settings && this.#due(job, settings, nowMs);
       if (change !== undefined) return step.propose(change);
     }
     this.#deadline = earlier(this.#deadline, Math.max(nextCheckAt(), now + 1));

@@ -15,6 +15,7 @@ import { recoveredState } from "../lineages/recovered-state.ts";
 import { decodeState, encodeState } from "../state-codec.ts";
 import { isServing, type CohortState } from "../state.ts";
 import { specOf } from "../testing/harness.ts";
+import { termsOfTry } from "./tries.ts";
 
 class Log {
   state: CohortState;
@@ -271,3 +272,115 @@ test.each([
     expect(one.results).toEqual(results);
   },
 );
+
+function change(log: Log, job: JobSpec): void {
+  log.write({ kind: "declare", spec: { ...log.state.spec, job }, templateHash: "h1", createOnly: false });
+}
+
+test("a paused schedule keeps its active run, and runs the last due time when it resumes", () => {
+  const log = scheduled();
+  log.due(100);
+  log.attempt();
+  change(log, { ...jobDefaults, schedule: "*", paused: true });
+  log.due(200);
+  expect([log.results, log.serving.length]).toEqual([["working"], 1]);
+  log.report(0);
+  change(log, { ...jobDefaults, schedule: "*" });
+  log.due(200, 400);
+  expect(log.results).toEqual(["ok", "skipped", "working"]);
+});
+
+test("a paused run keeps its completions, and counts neither a failure nor its deadline", () => {
+  const settings = { ...jobDefaults, completions: 2, failureLimit: 1, deadlineMs: 1_000 };
+  const log = new Log(settings);
+  log.attempt(0);
+  log.attempt();
+  change(log, { ...settings, paused: true });
+  log.write({ kind: "job-timeout", nowMs: 9_000 });
+  expect(log.serving).toEqual([]);
+  change(log, settings);
+  log.attempt(0);
+  expect(log.state.job?.runs).toMatchObject([{ result: "ok", tries: 2 }]);
+});
+
+test("concurrent runs have their own replicas and templates, and a further run waits", () => {
+  const log = scheduled({ concurrentRuns: 2, overlap: "wait" });
+  log.due(100);
+  log.attempt();
+  log.declare("h2");
+  log.due(200);
+  log.award(1);
+  log.due(300);
+  expect(log.results).toEqual(["working", "working", "waiting"]);
+  expect(log.serving.map(({ templateHash }) => templateHash)).toEqual(["h1", "h2"]);
+  log.report(0);
+  expect(log.results).toEqual(["ok", "working", "working"]);
+  log.write({ kind: "end-run", run: 2, expires: true });
+  expect([log.results, log.serving]).toEqual([["ok", "ended", "working"], []]);
+});
+
+test("backoff doubles up to six minutes", () => {
+  const log = new Log({ tries: 9, backoffMs: 10_000 });
+  for (const seconds of [10, 20, 40, 80, 160, 320, 360]) {
+    log.attempt(1);
+    expect(log.state.job?.work?.tasks[0]?.pauseMs).toBe(seconds * 1_000);
+  }
+});
+
+test.each<[string, Partial<JobSpec>, number[], number]>([
+  ["failureLimit counts over all completions", { failureLimit: 2 }, [1, 0, 1], 1],
+  ["failedCompletions lets the other completions run", { tries: 1, failedCompletions: 1 }, [1, 0, 0], 2],
+  ["a run ends when it exceeds failedCompletions", { tries: 1, failedCompletions: 1 }, [1, 1], 0],
+])("%s", (_name, settings, exitCodes, completed) => {
+  const log = new Log({ completions: 3, ...settings });
+  for (const exitCode of exitCodes) log.attempt(exitCode);
+  expect(log.state.job?.runs).toMatchObject([{ result: "failed", completed, tries: exitCodes.length }]);
+});
+
+test("a queue waits for its running workers after a success, and replaces none", () => {
+  const log = new Log({ completions: 3, parallel: 3, completionMode: "queue" });
+  log.award(0);
+  log.award(1);
+  log.report(0);
+  expect(log.results).toEqual(["working"]);
+  log.report(1);
+  expect(log.results).toEqual(["ok"]);
+});
+
+test("updateRun gives the active run more replicas, fewer replicas and a deadline", () => {
+  const settings = { ...jobDefaults, completions: 9, updateRun: true } as const;
+  const log = new Log(settings);
+  change(log, { ...settings, parallel: 3 });
+  change(log, { ...settings, deadlineMs: 1_000 });
+  log.attempt(0);
+  log.write({ kind: "job-timeout", nowMs: 999 });
+  expect(log.state.job?.work?.tasks.map(({ completion }) => completion)).toEqual([1, 2]);
+  log.write({ kind: "job-timeout", nowMs: 1_000 });
+  expect(log.results).toEqual(["failed"]);
+});
+
+test("an indexed attempt has the host name of its completion", () => {
+  const log = new Log({ completions: 2, completionMode: "indexed" });
+  log.attempt(0);
+  log.attempt();
+  const { state, serving } = log;
+  expect(termsOfTry(state, defined(serving[0], "a try"), state.spec.template).template?.hostname).toBe(
+    `${state.spec.name}-1`,
+  );
+});
+
+test("a job expires after its result, but not while it is stopped or runs again", () => {
+  const log = new Log({ expireAfterMs: 1_000 });
+  const statusLater = (): string => {
+    log.write({ kind: "job-timeout", nowMs: 9_000 });
+    return log.state.status;
+  };
+  log.write({ kind: "scale", replicas: 0 });
+  expect(statusLater()).toBe("active");
+  log.write({ kind: "scale", replicas: 1 });
+  log.attempt(0);
+  log.write({ kind: "begin-run" });
+  expect(statusLater()).toBe("active");
+  log.attempt(0);
+  expect(statusLater()).toBe("deleting");
+});

@@ -5,11 +5,11 @@
 import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { Branch } from "../../../model/cohort/ancestry.ts";
 import type { Run } from "../../../model/jobs/job.ts";
-import { noRuns, type JobState, type KeptRun, type Task } from "../../../model/jobs/job-state.ts";
+import { activeRuns, noRuns, type JobState, type KeptRun, type Task } from "../../../model/jobs/job-state.ts";
 import { baseHash } from "../../../model/deployment/spec-version.ts";
 import type { Draft } from "../log/draft.ts";
 import type { CohortState } from "../state.ts";
-import { bounded, isPlaceholder, isOpen, revise } from "./runs.ts";
+import { bounded, isPlaceholder, isOpen, revise, withActiveRuns } from "./runs.ts";
 
 /**
  * Tolerated clock skew when two lineages merge. If the losing lineage's last due time is further in the
@@ -32,14 +32,14 @@ export function jobRecovered({ job, spec, promises }: CohortState, atMs: number)
   if (job === undefined) return undefined;
   const sharedBelow = job.runs.find(isOpen)?.number ?? job.nextNumber;
   if (spec.guarantee === undefined && spec.job?.tries !== 1) return { ...job, sharedBelow };
-  const { work, ...rest } = job;
-  const isFollowed =
-    work !== undefined &&
-    work.nextCompletion === work.settings.completions &&
-    work.tasks.every(({ promise }) => promise !== undefined && promises.has(promise));
-  const goesOn = (run: Run): boolean => isFollowed && run.result === "working";
+  const followed = activeRuns(job).filter(
+    (work) =>
+      work.nextCompletion === work.settings.completions &&
+      work.tasks.every(({ promise }) => promise !== undefined && promises.has(promise)),
+  );
+  const goesOn = (run: Run): boolean => followed.some(({ number }) => number === run.number);
   const runs = job.runs.map((run) => (goesOn(run) ? run : lost(run, causeText("lost-in-recovery"), atMs)));
-  return { ...rest, ...(isFollowed ? { work } : {}), runs, sharedBelow, isInDoubt: true };
+  return { ...withActiveRuns(job, followed), runs, sharedBelow, isInDoubt: true };
 }
 
 /**
@@ -84,7 +84,7 @@ export function mergeJob(draft: Draft, from: Branch, other: JobState | undefined
   const hasOwnTry = (one: Run, run: Run): boolean =>
     run.tries > one.tries ||
     run.nodes.some((node) => !one.nodes.includes(node)) ||
-    (other.work?.number === run.number && other.work.tasks.some(isForeign));
+    activeRuns(other).some(({ number, tasks }) => number === run.number && tasks.some(isForeign));
   const isKnown = (run: Run): boolean =>
     job.runs.some((one) => {
       if (one.isOfOtherSide === true) return isSameOfOther(one, run) && isOpen(run);

@@ -2,8 +2,22 @@
 import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { defined } from "../../../model/assert.ts";
 import { byField } from "../../../model/cohort/event.ts";
-import { runsKept, type JobSpec, type Run, type RunCause, type RunResult } from "../../../model/jobs/job.ts";
-import { noRuns, type JobState, type KeptRun } from "../../../model/jobs/job-state.ts";
+import {
+  pausesRun,
+  runsKept,
+  type JobSpec,
+  type Run,
+  type RunCause,
+  type RunResult,
+} from "../../../model/jobs/job.ts";
+import {
+  activeRuns,
+  activeTasks,
+  noRuns,
+  type ActiveRun,
+  type JobState,
+  type KeptRun,
+} from "../../../model/jobs/job-state.ts";
 import { note, type Draft } from "../log/draft.ts";
 
 /** Maximum length of a reason, in characters. The cohort record carries all kept runs. */
@@ -32,7 +46,7 @@ export function isPlaceholder({ result }: Run): boolean {
 }
 
 export function runWithResult({ runs }: JobState, result: "waiting" | "working"): KeptRun | undefined {
-  return runs.find((run) => run.result === result);
+  return runs.findLast((run) => run.result === result);
 }
 
 /**
@@ -47,6 +61,27 @@ export function amendRun(draft: Draft, number: number, amend: (run: KeptRun) => 
   const job = jobOf(draft);
   const isIt = (run: Run): boolean => run.number === number && run.isOfOtherSide !== true;
   draft.job = { ...job, runs: job.runs.map((run) => (isIt(run) ? amend(run) : run)) };
+}
+
+export function runOf({ runs }: JobState, number: number | undefined): KeptRun | undefined {
+  return runs.find((run) => run.number === number && run.isOfOtherSide !== true);
+}
+
+export function withActiveRuns(
+  { work: _work, earlier: _earlier, ...job }: JobState,
+  active: readonly ActiveRun[],
+): JobState {
+  const work = active.at(-1);
+  return { ...job, ...(work && { work }), ...(active.length > 1 && { earlier: active.slice(0, -1) }) };
+}
+
+export function amendActiveRun(draft: Draft, number: number, amend: (work: ActiveRun) => ActiveRun): void {
+  const active = activeRuns(draft.job).map((work) => (work.number === number ? amend(work) : work));
+  draft.job = withActiveRuns(jobOf(draft), active);
+}
+
+export function hasRoomForRun(draft: Draft): boolean {
+  return activeRuns(draft.job).length < (settingsOf(draft).concurrentRuns ?? 1);
 }
 
 function addRun(draft: Draft, run: Pick<Run, "cause" | "dueMs" | "result"> & Partial<Run>): number {
@@ -100,7 +135,7 @@ export function addPlaceholder(
 }
 
 /**
- * Queues a run, replacing any run that was already queued. `promote` starts it once no other run is active.
+ * Queues a run, replacing any run that was already queued. `promote` starts it once there is room for it.
  */
 export function queueRun(draft: Draft, cause: RunCause, dueMs: number): number {
   const waiting = runWithResult(jobOf(draft), "waiting");
@@ -116,15 +151,21 @@ export function queueRun(draft: Draft, cause: RunCause, dueMs: number): number {
 
 export function promote(draft: Draft): void {
   const waiting = runWithResult(jobOf(draft), "waiting");
-  if (waiting === undefined || jobOf(draft).work !== undefined) return;
+  if (waiting === undefined || !hasRoomForRun(draft) || pausesRun(draft.spec.job)) return;
   const { number } = waiting;
   const { templateHash } = draft;
   const settings = settingsOf(draft);
   const { completions, parallel } = settings;
   const length = Math.min(completions, parallel);
-  const tasks = Array.from({ length }, (_, slot) => ({ slot, completion: slot, failed: 0 }));
-  amendRun(draft, number, (run) => ({ ...run, result: "working", templateHash, completions }));
-  revise(draft, { ...jobOf(draft), work: { number, settings, templateHash, nextCompletion: length, tasks } });
+  const taken = activeTasks(jobOf(draft));
+  let first = 0;
+  while (taken.some(({ slot }) => slot >= first && slot < first + length)) first += length;
+  const tasks = Array.from({ length }, (_, at) => ({ slot: first + at, completion: at, failed: 0 }));
+  const offset = first === 0 ? {} : { firstReplica: first };
+  amendRun(draft, number, (run) => ({ ...run, result: "working", templateHash, completions, ...offset }));
+  const since = (settings.deadlineMs ?? settings.updateRun) === undefined ? {} : { sinceMs: draft.atMs };
+  const work = { number, settings, templateHash, nextCompletion: length, tasks, ...since };
+  revise(draft, withActiveRuns(jobOf(draft), [...activeRuns(draft.job), work]));
   note(draft, { kind: "run", cause: causeText("run-started", { run: number }) });
 }
 
@@ -137,16 +178,19 @@ export function closeRun(draft: Draft, number: number, result: RunResult, why?: 
     endedMs: draft.atMs,
     ...reason,
   }));
-  const { work, ...rest } = jobOf(draft);
-  revise(draft, {
-    ...rest,
-    ...(work === undefined || work.number === number ? {} : { work }),
-    runs: bounded(rest.runs),
-  });
+  const job = jobOf(draft);
+  const others = activeRuns(job).filter((work) => work.number !== number);
+  revise(draft, { ...withActiveRuns(job, others), runs: bounded(job.runs) });
   note(draft, { kind: "run", cause: causeText("run-result", { run: number, result, cause: why }) });
 }
 
+export function expireRun(draft: Draft, number: number): void {
+  amendRun(draft, number, (run) => ({ ...run, isExpired: true }));
+  revise(draft, jobOf(draft));
+}
+
 /** Returns whether no attempt of the run has been awarded to a node. */
-export function isUnstarted({ work }: JobState, { number, tries }: Run): boolean {
-  return tries === 0 && (work?.number !== number || work.tasks.every(({ promise }) => promise === undefined));
+export function isUnstarted(job: JobState, { number, tries }: Run): boolean {
+  const tasks = activeRuns(job).find((work) => work.number === number)?.tasks ?? [];
+  return tries === 0 && tasks.every(({ promise }) => promise === undefined);
 }

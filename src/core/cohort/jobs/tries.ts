@@ -6,14 +6,15 @@
 import { asCause, causeText, type Cause } from "../../../model/causes/cause.ts";
 import { parseCause } from "../../../model/causes/parse.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { pauseAfterMs, runVariables } from "../../../model/jobs/job.ts";
-import type { Task, ActiveRun } from "../../../model/jobs/job-state.ts";
+import { pauseAfterMs, pausesRun, runVariables } from "../../../model/jobs/job.ts";
+import { activeRuns, type Task, type ActiveRun } from "../../../model/jobs/job-state.ts";
 import type { ContainerReport, InstanceReport, PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { ContainerTemplate, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Draft } from "../log/draft.ts";
 import { isServing, type CohortState, type PromiseRecord } from "../state.ts";
-import { amendRun, closeRun, jobOf, runWithResult } from "./runs.ts";
+import { amendActiveRun, amendRun, closeRun, jobOf, runOf, settingsOf } from "./runs.ts";
+import { defaultHostname } from "../../../model/deployment/dns-label.ts";
 
 /** Maximum number of nodes recorded for a run. The most recent ones are kept. */
 const nodesMax = 32;
@@ -27,10 +28,54 @@ type TryEnd =
  * just applied.
  */
 export function followTries(draft: Draft, reports: readonly InstanceReport[]): void {
-  for (const task of jobOf(draft).work?.tasks ?? []) {
-    const { work } = jobOf(draft);
-    if (work !== undefined) follow(draft, work, task, reports);
+  for (const { number, tasks } of activeRuns(draft.job))
+    for (const task of tasks) {
+      const work = activeRuns(draft.job).find((one) => one.number === number);
+      if (work !== undefined) follow(draft, work, task, reports);
+    }
+  for (const work of activeRuns(draft.job)) judgeRun(draft, work);
+}
+
+/** Ends a run that has reached `failureLimit`, or whose queue is empty. */
+function judgeRun(draft: Draft, { number, settings, tasks }: ActiveRun): void {
+  const { tries = 0, completed = 0, reason } = runOf(jobOf(draft), number) ?? {};
+  const live = tasks.flatMap(({ promise = "" }) => draft.promises.get(promise) ?? []);
+  const restarted = settings.retryInPlace ? live.flatMap(({ containers }) => containers) : [];
+  const restarts = restarted.reduce((sum, one) => sum + one.restarts, 0);
+  const failures = tries - completed - tasks.filter(({ isBegun }) => isBegun).length;
+  if (failures + restarts >= (settings.failureLimit ?? Infinity)) {
+    const cause = reason === undefined ? restarted.find((one) => one.restarts > 0)?.lastEnd : asCause(reason);
+    return closeRun(draft, number, "failed", cause);
   }
+  if (settings.completionMode !== "queue" || completed === 0) return;
+  if (live.length === 0) return closeRun(draft, number, "ok");
+  for (const { slot, promise } of tasks) if (promise === undefined) putTask(draft, slot, undefined);
+}
+
+/** Applies `paused` and `updateRun` to the run of a job without a schedule. */
+export function followSettings(draft: Draft, work: ActiveRun): void {
+  const wanted = settingsOf(draft);
+  if (pausesRun(wanted)) {
+    // An attempt that the pause stops has not failed.
+    const stopped = work.tasks.filter(({ isBegun }) => isBegun).length;
+    amendRun(draft, work.number, (run) => ({ ...run, tries: run.tries - stopped }));
+    const tasks = work.tasks.map(({ slot, completion, failed }) => ({ slot, completion, failed }));
+    return amendActiveRun(draft, work.number, ({ sinceMs: _sinceMs, ...rest }) => ({ ...rest, tasks }));
+  }
+  if (pausesRun(draft.base.spec.job))
+    amendActiveRun(draft, work.number, (one) => ({ ...one, sinceMs: draft.atMs }));
+  if (!work.settings.updateRun || !wanted.updateRun || wanted === draft.base.spec.job) return;
+  const { failureLimit: _limit, deadlineMs: _deadline, ...kept } = work.settings;
+  const { parallel, tries, failureLimit, deadlineMs } = wanted;
+  const settings = { ...kept, parallel, tries, ...omitUndefined({ failureLimit, deadlineMs }) };
+  const tasks = [...work.tasks];
+  let { nextCompletion } = work;
+  // A quota counts the spec's replicas, so the run may not grow beyond them.
+  const room = Math.min(parallel, wanted.completions);
+  for (let slot = 0; tasks.length < room && nextCompletion < settings.completions; slot++)
+    if (!tasks.some((one) => one.slot === slot))
+      tasks.push({ slot, completion: nextCompletion++, failed: 0 });
+  amendActiveRun(draft, work.number, (one) => ({ ...one, settings, tasks, nextCompletion }));
 }
 
 function follow(draft: Draft, work: ActiveRun, before: Task, reports: readonly InstanceReport[]): void {
@@ -49,15 +94,20 @@ function follow(draft: Draft, work: ActiveRun, before: Task, reports: readonly I
   }
   const sealedOutput = reports.find((report) => report.promise === id)?.sealedOutput;
   const exitCode = end.result === "lost" ? undefined : promise?.exitCode;
+  const { tries, retryInPlace, backoffMs, completionMode, failedCompletions = 0 } = work.settings;
+  const restarts = retryInPlace && promise?.restarts;
   amendRun(draft, work.number, ({ exitCode: _exitCode, ...run }) => ({
     ...run,
-    ...omitUndefined({ exitCode, sealedOutput }),
+    ...omitUndefined({ exitCode, sealedOutput, restarts }),
     ...("reason" in end ? { reason: end.reason } : { completed: run.completed + 1 }),
   }));
   if (!("reason" in end)) return complete(draft, work, slot);
-  if (end.isFinal === true || failed + 1 >= work.settings.tries)
-    return closeRun(draft, work.number, end.result, end.reason);
-  const pause = end.result === "lost" ? {} : { pauseMs: pauseAfterMs(failed + 1) };
+  const isQueueEmpty = completionMode === "queue" && completedBy(draft, work) > 0;
+  const isExhausted = failed + (restarts ?? 0) + 1 >= tries && !isQueueEmpty;
+  if (isExhausted && work.nextCompletion - work.tasks.length - completedBy(draft, work) < failedCompletions)
+    return complete(draft, work, slot);
+  if (end.isFinal === true || isExhausted) return closeRun(draft, work.number, end.result, end.reason);
+  const pause = end.result === "lost" ? {} : { pauseMs: pauseAfterMs(failed + 1, backoffMs) };
   putTask(draft, slot, { slot, completion, failed: failed + 1, ...pause });
 }
 
@@ -124,42 +174,51 @@ function countTry(draft: Draft, { number }: ActiveRun, node: NodeId | undefined)
   }));
 }
 
+function completedBy(draft: Draft, { number }: ActiveRun): number {
+  return runOf(jobOf(draft), number)?.completed ?? 0;
+}
+
+/** Gives the slot the next completion, or ends the run after its last one. */
 function complete(draft: Draft, work: ActiveRun, slot: number): void {
   const { nextCompletion: completion, settings, number } = work;
-  if (completion < settings.completions) {
-    draft.job = { ...jobOf(draft), work: { ...work, nextCompletion: completion + 1 } };
+  const count = settings.completions - completedBy(draft, work);
+  if (completion < settings.completions && work.tasks.length <= settings.parallel) {
+    amendActiveRun(draft, number, (one) => ({ ...one, nextCompletion: completion + 1 }));
     putTask(draft, slot, { slot, completion, failed: 0 });
-  } else if (work.tasks.length === 1) closeRun(draft, number, "ok");
-  else putTask(draft, slot, undefined);
+  } else if (work.tasks.length > 1) putTask(draft, slot, undefined);
+  else if (settings.failedCompletions === undefined || count === 0) closeRun(draft, number, "ok");
+  else closeRun(draft, number, "failed", causeText("completions-failed", { count }));
 }
 
 function putTask(draft: Draft, slot: number, task: Task | undefined): void {
-  const job = jobOf(draft);
-  if (job.work === undefined) return;
-  const tasks = job.work.tasks.flatMap((one) => (one.slot === slot ? (task ?? []) : one));
-  draft.job = { ...job, work: { ...job.work, tasks } };
+  for (const work of activeRuns(draft.job)) {
+    const tasks = work.tasks.flatMap((one) => (one.slot === slot ? (task ?? []) : one));
+    amendActiveRun(draft, work.number, () => ({ ...work, tasks }));
+  }
 }
 
 /**
  * Returns the fields that a job adds to an award: the run's details, and a template with the run's
- * environment variables and `restart: never`. The node never restarts an attempt, because the leader
- * schedules retries.
+ * environment variables and restart policy. Without `retryInPlace`, the leader schedules all retries.
  */
 export function termsOfTry(
-  { job }: Pick<CohortState, "job">,
+  { job, spec }: Pick<CohortState, "job" | "spec">,
   { id }: PromiseRecord,
   template: ReplicaTemplate,
 ): Partial<Pick<PromiseTerms, "run" | "template">> {
-  const task = job?.work?.tasks.find(({ promise }) => promise === id);
-  const working = job === undefined ? undefined : runWithResult(job, "working");
-  if (task === undefined || working === undefined) return {};
-  const timeLimitMs = job?.work?.settings.timeLimitMs;
+  const work = activeRuns(job).find(({ tasks }) => tasks.some(({ promise }) => promise === id));
+  const task = work?.tasks.find(({ promise }) => promise === id);
+  const working = job && runOf(job, work?.number);
+  if (work === undefined || task === undefined || working === undefined) return {};
+  const { timeLimitMs, retryInPlace, backoffMs, tries, completionMode } = work.settings;
+  const restartLimit = retryInPlace ? tries - task.failed - 1 : 0;
+  const isIndexed = completionMode === "indexed" && template.networkMode !== "host";
   const run = {
     number: working.number,
     dueMs: working.dueMs,
     completion: task.completion,
     try: task.failed + 1,
-    ...omitUndefined({ timeLimitMs }),
+    ...omitUndefined({ timeLimitMs, backoffMs }),
   };
   const withRunVariables = (one: ContainerTemplate): ContainerTemplate => ({
     ...one,
@@ -169,8 +228,9 @@ export function termsOfTry(
   return {
     run,
     template: {
+      ...(isIndexed && { hostname: defaultHostname(spec.name, task.completion) }),
       ...template,
-      restart: "never",
+      ...(restartLimit > 0 ? { restart: "on-failure", restartLimit } : { restart: "never" }),
       initContainers: initContainers.map(withRunVariables),
       containers: containers.map(withRunVariables),
     },

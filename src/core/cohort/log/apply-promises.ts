@@ -24,6 +24,7 @@ import { cancelMove } from "../storage/apply-roles.ts";
 import { heldVolumesOf } from "../../../model/storage/guest.ts";
 import { mayBreakEarly } from "../storage/early-break.ts";
 import { convertFormerVersions } from "../shared-volumes/former-versions.ts";
+import { activeRuns } from "../../../model/jobs/job-state.ts";
 
 type Change<Kind extends LeaderChange["kind"]> = Extract<LeaderChange, { readonly kind: Kind }>;
 
@@ -33,7 +34,7 @@ export function applyAward(draft: Draft, change: Change<"award">): void {
   const isWanted =
     job === undefined
       ? isFilling(draft, change.templateHash)
-      : job.work?.templateHash === change.templateHash;
+      : activeRuns(job).some(({ templateHash }) => templateHash === change.templateHash);
   if (!isWanted) return;
   const occupied = new Set<number>();
   for (const promise of draft.promises.values()) if (isOccupying(promise)) occupied.add(promise.replica);

@@ -32,6 +32,7 @@ import { applySecondary } from "../storage/apply-roles.ts";
 import { applyRelease } from "./release.ts";
 import type { Sha256 } from "../../../model/history/chain.ts";
 import { appended, withChain } from "./history-chain.ts";
+import { applyTimeouts } from "../jobs/timeouts.ts";
 
 export interface Applied {
   readonly state: CohortState;
@@ -133,6 +134,8 @@ function applyLeader(draft: Draft, change: LeaderChange): void {
       return applyUnplaced(draft, change);
     case "placeable":
       return applyUnplaced(draft, { key: "", reasons: [] });
+    case "job-timeout":
+      return applyTimeouts(draft, change.nowMs);
     case "due":
     case "too-late":
       return applyDue(draft, change);

@@ -7,9 +7,9 @@
 import type { Generation } from "../../../model/storage/replication.ts";
 import type { Cause } from "../../../model/causes/cause.ts";
 import type { LoggedDuration } from "../../../model/cohort/lease.ts";
-import type { RunChange } from "../../../model/jobs/job.ts";
+import { jobSince, type RunChange } from "../../../model/jobs/job.ts";
 import type { LocksChange } from "../locks/apply-locks.ts";
-import type { DueChange } from "../jobs/commands.ts";
+import type { DueChange, JobTimeout } from "../jobs/commands.ts";
 import type { Advice } from "../../../model/problems/advice.ts";
 import type { Confinement } from "../../../model/permissions/confinement.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
@@ -142,12 +142,14 @@ type RequestedChange =
 /** Returns the protocol version that all nodes must support before this change may be logged. */
 export function protocolOfChange(change: UserChange): number {
   if (change.kind === "verify-copies" || change.kind === "keep-copy") return copyChecksSince;
+  if (change.kind === "end-run" && change.expires === true) return jobSince.expireAfterMs;
   if (change.kind === "restore-data") return snapshotsSince;
   return change.kind === "declare" ? protocolOfSpec(change.spec) : oldestProtocol;
 }
 
 export type LeaderChange =
   | DueChange
+  | JobTimeout
   | SecondaryChange
   /** The first entry of a new leader. The leader acts only after this entry is committed. */
   | {

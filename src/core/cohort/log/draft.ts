@@ -21,6 +21,7 @@ import {
   requestsMax,
 } from "../state.ts";
 import { withoutDocument } from "../../../model/deployment/template-document.ts";
+import { activeRuns, activeTasks } from "../../../model/jobs/job-state.ts";
 
 /** Maximum length of a history event's `cause`, in characters. This also bounds text that nodes report. */
 const causeMax = 1_000;
@@ -208,7 +209,8 @@ export function slotsWithout(draft: Draft, counts: (promise: PromiseRecord) => b
   const slots = new Set<number>();
   for (const promise of draft.promises.values())
     if (isWantedSlot(draft, promise.replica) && counts(promise)) slots.add(promise.replica);
-  const wanted = draft.job?.work?.tasks.length ?? draft.spec.replicas + draft.replacements.size;
+  const wanted =
+    (draft.job?.work && activeTasks(draft.job).length) ?? draft.spec.replicas + draft.replacements.size;
   return wanted - slots.size;
 }
 
@@ -243,8 +245,8 @@ function dropOldest(map: Map<string, unknown>, count: number): void {
 
 function neededTemplates(draft: Draft): CohortState["templates"] {
   const templates = new Map([[draft.templateHash, withoutDocument(draft.spec.template)]]);
-  const ofRun = draft.job?.work?.templateHash ?? draft.templateHash;
-  if (!templates.has(ofRun)) templates.set(ofRun, draft.base.templates.get(ofRun) ?? draft.spec.template);
+  for (const { templateHash: ofRun } of activeRuns(draft.job))
+    if (!templates.has(ofRun)) templates.set(ofRun, draft.base.templates.get(ofRun) ?? draft.spec.template);
   const former = new Map(draft.rollout?.former.map((one) => [one.templateHash, one.template]));
   for (const promise of draft.promises.values()) {
     const awarded = awardedHash(promise.templateHash);

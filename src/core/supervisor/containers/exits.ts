@@ -19,6 +19,8 @@ import { isSidecar, noRun, type Part } from "./part.ts";
 import { crashDelayMs, describeExit, shouldRestart } from "./restart-policy.ts";
 import { formatDuration } from "../../../format/duration.ts";
 import { isStoppedForSleep } from "../sleep/state.ts";
+import { pauseAfterMs } from "../../../model/jobs/job.ts";
+import { isCause } from "../../../model/causes/parse.ts";
 
 /** Records a container's exit. `status` is undefined if the container does not exist any more. */
 export function containerEnded(
@@ -97,7 +99,7 @@ export function applyRestartPolicy(
   // A stop initiated by the node counts as a failure, regardless of the exit code.
   const exitCode = part.ending === undefined ? state.exitCode : undefined;
   part.ending = undefined;
-  if (hasRun && isFinal(instance, part, exitCode)) {
+  if (hasRun && (isFinal(instance, part, exitCode) || (isCause(cause, "time-limit") && !isSidecar(part)))) {
     updateContainerEntry(instance, part, { isDone: true });
     if (part.isInit && exitCode === 0) {
       setPartMessage(instance, part, undefined);
@@ -117,7 +119,9 @@ export function applyRestartPolicy(
     updateContainerEntry(instance, part, { retries: retries + 1 });
   }
   part.crashes++;
-  const delayMs = crashDelayMs(part.crashes, options);
+  const { run } = instance.entry.terms;
+  const isRetry = run !== undefined && hasRun && !isSidecar(part);
+  const delayMs = isRetry ? pauseAfterMs(part.crashes, run.backoffMs) : crashDelayMs(part.crashes, options);
   if (delayMs > 0) part.retryAt = Math.max(part.retryAt ?? now, now + delayMs);
   return cause;
 }

@@ -166,11 +166,11 @@ test("alternative terms for both architectures admit every node", () => {
   expect(specOf(workload({ pod: nodes(...terms) })).place).toBeUndefined();
 });
 
-test("an indexed Job with a subdomain gets a note about its host names", () => {
+test("an indexed Job with a subdomain is refused unless all its pods run together", () => {
   const job = workload({
     kind: "Job",
     spec: "completionMode: Indexed, completions: 2",
     pod: "subdomain: peers",
   });
-  expect(placesOf("note", job)).toEqual(["job/web spec.template.spec.subdomain"]);
+  expect(placesOf("error", job)).toEqual(["job/web spec.template.spec.subdomain"]);
 });

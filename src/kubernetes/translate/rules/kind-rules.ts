@@ -16,7 +16,6 @@ const controller: Rules = { template, selector: "informational", minReadySeconds
 const replicaSet: Rules = { ...controller, replicas: "supported" };
 const revisionHistoryLimit = ignored("Muster keeps up to 10 versions", 10);
 const strategy: Rules = { type: "supported", rollingUpdate: supported("maxSurge maxUnavailable") };
-const runHistory = "muster runs shows the job's recent runs";
 
 const job: Rules = {
   ...supported(
@@ -28,12 +27,8 @@ const job: Rules = {
     "podFailurePolicy successPolicy",
     refused("remove the field; every completion must succeed within backoffLimit"),
   ),
-  ttlSecondsAfterFinished: ignored("a finished Job stays until you delete it"),
-  maxFailedIndexes: ignored("the run fails when one index has used all its attempts", 0),
-  podReplacementPolicy: ignored(
-    "an attempt is replaced when it ends or its node is lost",
-    "TerminatingOrFailed",
-  ),
+  ...supported("ttlSecondsAfterFinished maxFailedIndexes"),
+  podReplacementPolicy: "informational",
   managedBy: refused("Muster runs every Job itself; remove the field", "kubernetes.io/job-controller"),
 };
 
@@ -86,8 +81,7 @@ export const kindRules: Rules = {
   CronJob: withSpec({
     ...supported("schedule timeZone concurrencyPolicy startingDeadlineSeconds suspend"),
     jobTemplate: { metadata: "informational", spec: job },
-    successfulJobsHistoryLimit: ignored(runHistory, 3),
-    failedJobsHistoryLimit: ignored(runHistory, 1),
+    ...each("successfulJobsHistoryLimit failedJobsHistoryLimit", "informational"),
   }),
   Service: withSpec({
     ...supported("type selector clusterIP clusterIPs publishNotReadyAddresses loadBalancerSourceRanges"),

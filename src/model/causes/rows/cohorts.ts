@@ -221,6 +221,10 @@ export const cohortRows = {
   "job-deleted": { stored: "the job is deleted", shown: "the job was deleted" },
   "job-removed": { stored: "it is no job any more", shown: "the deployment is no longer a job" },
   "job-stopped": "the job is stopped",
+  "job-paused": "the job is paused",
+  "job-expired": "the finished job has expired",
+  "run-deadline": "the run exceeded its deadline of {seconds:number} s",
+  "completions-failed": "{count:number} of the completions failed",
   "job-waiting": "the job waits for other deployments",
   // Members, recoveries and merges.
   elected: { stored: "leads since term {term:number}", shown: "elected in term {term}" },

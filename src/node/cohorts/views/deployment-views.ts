@@ -51,6 +51,8 @@ import { copiesField } from "./copies-views.ts";
 import { placementHintsOf } from "../../fleet/membership/fleet-state.ts";
 import { staysThroughShutdown } from "../../../model/fleet/maintenance.ts";
 import { rolledBack } from "../../../core/cohort/storage/spec-rules.ts";
+import { pausesRun } from "../../../model/jobs/job.ts";
+import { activeTasks } from "../../../model/jobs/job-state.ts";
 
 /** This node's view of the fleet's membership, used to look up the names and statuses of nodes. */
 export interface FleetView {
@@ -302,7 +304,8 @@ function dataNodesField(
 /** Returns the desired replica count. A job has replicas only during a run. */
 function desiredOf(state: CohortState): number {
   const { status, job } = state;
-  return status === "active" && job !== undefined ? (job.work?.tasks.length ?? 0) : desiredReplicas(state);
+  if (pausesRun(state.spec.job)) return 0;
+  return status === "active" && job !== undefined ? activeTasks(job).length : desiredReplicas(state);
 }
 
 /**

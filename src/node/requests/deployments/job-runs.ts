@@ -45,9 +45,10 @@ export async function runsOf(
   if (job === undefined) return refused(await noLeader(ports, record));
   const nodes = job.runs.flatMap((run) => run.nodes);
   const view = await locatedView(ports, [...new Set(nodes)]);
+  const { plan: _plan, ...unplanned } = job;
   return ok(
     runsView(
-      job,
+      known.spec.job?.paused === true ? unplanned : job,
       (node) => nodeNameOf(view, node),
       (sealed) => seal.open(sealed),
     ),

@@ -70,7 +70,7 @@ function workloadSpecOf(kind: string, spec: DeploymentSpec, labels: object): obj
   }
   const { schedule, timeZone, completions } = job;
   const run = { template, completions, parallelism: job.parallel, backoffLimit: job.tries - 1 };
-  const suspend = replicas === 0;
+  const suspend = replicas === 0 || job.paused === true;
   if (kind === "Job") return { ...run, suspend };
   return {
     schedule,

@@ -3,12 +3,14 @@ import { formatReason } from "../../../../format/event-cause.ts";
 import type { KubernetesObject } from "../../../../kubernetes/object.ts";
 import { withDefaults } from "../../../../kubernetes/schema/defaults.ts";
 import { mapAt, valueAt } from "../../../../kubernetes/schema/json.ts";
-import type { RunView } from "../../../../model/jobs/job.ts";
+import { pausesRun, type RunView } from "../../../../model/jobs/job.ts";
 import { omitUndefined } from "../../../../model/omit-undefined.ts";
 import { condition, ownedBy, referenceTo, timestampOf, uidOf } from "./metadata.ts";
 import type { Instance } from "./pod-status.ts";
 import { podObject, type ReplicaPod } from "./pods.ts";
 import { activeReplicas, findVersion, type Version, type Workload } from "./workload.ts";
+import { completionIndexLabel } from "../../../../kubernetes/translate/workload.ts";
+import { isCause } from "../../../../model/causes/parse.ts";
 
 export interface WorkloadObjects {
   readonly objects: readonly KubernetesObject[];
@@ -26,8 +28,8 @@ export function jobObjectsOf(workload: Workload): WorkloadObjects {
 
 export function cronJobObjectsOf(workload: Workload): WorkloadObjects {
   const { view, object, blocked } = workload;
-  const { waiting, working, last, recent = [] } = view.job ?? {};
-  const runs = [waiting, working, last, ...recent.filter(({ number }) => number !== last?.number)]
+  const { waiting, working, earlier = [], last, recent = [] } = view.job ?? {};
+  const runs = [waiting, working, ...earlier, last, ...recent.filter(({ number }) => number !== last?.number)]
     .filter((run) => run !== undefined)
     .filter(({ result }) => result !== "skipped" && result !== "missed");
   const jobOf = ({ number, dueMs }: RunView): KubernetesObject => {
@@ -57,7 +59,22 @@ export function cronJobObjectsOf(workload: Workload): WorkloadObjects {
     // kstatus reads this condition on any kind.
     conditions: blocked && [condition("Reconciling", true, undefined, blocked)],
   };
-  const jobs = runs.map((run) => runObjects({ ...workload, blocked: undefined }, jobOf(run), run));
+  const limited = (key: string, isSuccess: boolean): readonly RunView[] =>
+    runs
+      .filter((run) => !isOpen(run) && (run.result === "ok") === isSuccess)
+      .filter(
+        ({ result, isExpired, reason }) =>
+          result !== "ended" || !(isExpired || isCause(reason, "run-replaced")),
+      )
+      .slice(0, Number(valueAt(object, "spec", key) ?? Infinity))
+      .filter(({ isExpired }) => !isExpired);
+  const history = [
+    ...limited("successfulJobsHistoryLimit", true),
+    ...limited("failedJobsHistoryLimit", false),
+  ];
+  const jobs = [...runs.filter(isOpen), ...history].map((run) =>
+    runObjects({ ...workload, blocked: undefined }, jobOf(run), run),
+  );
   return {
     objects: [{ ...object, status }, ...jobs.flatMap(({ objects }) => objects)],
     pods: jobs.flatMap(({ pods }) => pods),
@@ -79,29 +96,40 @@ function runObjects(workload: Workload, job: KubernetesObject, run: RunView | un
     "job-name": name,
     "batch.kubernetes.io/job-name": name,
   };
-  const live = run?.result === "working" ? activeReplicas(workload.view) : [];
+  const { tasks, firstReplica = 0 } = run ?? {};
+  const isOwn = ({ replica }: { readonly replica: number }): boolean =>
+    tasks?.some(({ slot }) => slot === replica) ?? true;
+  const live = run?.result === "working" ? activeReplicas(workload.view).filter(isOwn) : [];
   const slots = new Set(live.map(({ replica }) => replica));
   // A finished try has no replica, so its Pod is made from the run. Completions share a slot's Pod and log.
-
+  const isPaused = pausesRun(workload.view.spec.job) && run !== undefined && isOpen(run);
   const hasUnfinished =
-    live.length === 0 && (run === undefined ? workload.blocked !== undefined : run.result !== "ok");
+    !isPaused &&
+    live.length === 0 &&
+    (run === undefined ? workload.blocked !== undefined : run.result !== "ok");
   const idle = (workload.view.spec.job?.parallel ?? 1) - live.length - Number(hasUnfinished);
   const finished = Math.min(idle, run?.completed ?? 0);
-  for (let replica = 0; slots.size < live.length + finished + Number(hasUnfinished); replica++)
+  for (let replica = firstReplica; slots.size < live.length + finished + Number(hasUnfinished); replica++)
     slots.add(replica);
   const pods = [...slots].map((replica, at): ReplicaPod => {
     const instance = live.find((one) => one.replica === replica);
     const shown = instance ?? (run && endedTry(run, version, at < live.length + finished));
+    const task = tasks?.find(({ slot }) => slot === replica);
+    const completion = task?.completion ?? replica - firstReplica;
+    // A try keeps its uid after its end, so that clients do not print its log again.
+    const ended = task?.failed ?? (run?.completions === 1 ? run.tries : 0);
+    const attempt = instance === undefined ? Math.max(0, ended - 1) : task?.failed;
+    const isIndexed = valueAt(job, "spec", "completionMode") === "Indexed";
     const metadata = {
-      name: `${name}-${replica}`,
-      uid: uidOf(uid, run?.number, replica, instance?.restarts ?? 0),
-      labels,
+      name: `${name}-${replica - firstReplica}`,
+      uid: uidOf(uid, run?.number, completion, attempt),
+      labels: { ...labels, ...(isIndexed && { [completionIndexLabel]: `${completion}` }) },
       ownerReferences: ownedBy(job),
     };
     return { object: podObject(workload, version, shown, metadata), replica, instance, run: run?.number };
   });
   const status = {
-    ...(run && runStatus(run, live.length)),
+    ...(run && !(isPaused && run.tries === 0) && runStatus(run, live.length)),
     ready: live.filter(({ ready }) => ready).length,
     conditions: conditionsOf(workload, job, run),
   };
@@ -133,7 +161,8 @@ function endedTry(
         ({ name }) => ({ ...idle, name, isInit: true, phase: "completed", exitCode: 0 }) as const,
       ),
       ...(spec?.containers ?? []).map(
-        ({ name }) => ({ ...idle, name, isInit: false, phase, ...exit }) as const,
+        ({ name }) =>
+          ({ ...idle, name, isInit: false, phase, restarts: run.restarts ?? 0, ...exit }) as const,
       ),
     ],
   };
@@ -166,8 +195,10 @@ function conditionsOf(
     return ["SuccessCriteriaMet", "Complete"].map((type) =>
       condition(type, true, run.endedMs, { reason: "CompletionsReached" }),
     );
+  const limit = isCause(run.reason, "completions-failed") ? "FailedIndexes" : "BackoffLimitExceeded";
   const cause = {
-    reason: run.result === "ended" ? "Stopped" : "BackoffLimitExceeded",
+    reason:
+      run.result === "ended" ? "Stopped" : isCause(run.reason, "run-deadline") ? "DeadlineExceeded" : limit,
     message: formatReason(run.reason ?? run.result),
   };
   return ["FailureTarget", "Failed"].map((type) => condition(type, true, run.endedMs, cause));

@@ -131,6 +131,8 @@ export function recipeOf({ kind, apiVersion, storage }: Resource): Recipe {
         },
         claimStatus,
       );
+    case "ResourceQuota":
+      return withStatus({}, stored, () => ({}));
     case "PodDisruptionBudget":
       return withStatus({ deployments: true }, stored, (budget, { deployments }) =>
         budgetStatus(budget, deployments),

@@ -56,6 +56,8 @@ export function nodeOf(node: NodeView): KubernetesObject {
       ],
       nodeInfo: {
         machineID: id,
+        // The schema requires these fields, which Muster does not collect.
+        ...{ bootID: "", systemUUID: "", kernelVersion: "", osImage: "", kubeProxyVersion: "" },
         architecture,
         operatingSystem: "linux",
         kubeletVersion: `v${node.version}`,

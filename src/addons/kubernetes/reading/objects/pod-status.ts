@@ -3,7 +3,7 @@ import type { Container, PodSpec } from "kubernetes-types/core/v1";
 import { formatExitReason, formatReason, formatSchedulingReasons } from "../../../../format/event-cause.ts";
 import { failedContainer } from "../../../../model/cohort/promise.ts";
 import type { ContainerView, ReplicaView } from "../../../../model/views.ts";
-import { condition, timestampOf, type Cause } from "./metadata.ts";
+import { condition, timestampOf, uidOf, type Cause } from "./metadata.ts";
 import type { Workload } from "./workload.ts";
 
 export type Instance = Pick<
@@ -37,7 +37,7 @@ export function pendingStatus({ view, blocked, current }: Workload, spec: PodSpe
   };
 }
 
-export function podStatus(instance: Instance, spec: PodSpec): object {
+export function podStatus(instance: Instance, spec: PodSpec, uid: string | undefined): object {
   const { ready, sinceMs, containers, ipv4 } = instance;
   const phase = phaseOf(instance);
   const isInitialized =
@@ -48,7 +48,7 @@ export function podStatus(instance: Instance, spec: PodSpec): object {
   const unready = ready
     ? {}
     : { reason: phase === "Succeeded" ? "PodCompleted" : "ContainersNotReady", message };
-  const statusOf = (container: Container): object => containerStatus(container, instance, isInitialized);
+  const statusOf = (container: Container): object => containerStatus(container, instance, isInitialized, uid);
   return {
     phase,
     ...(phase === "Unknown" && { reason: "NodeLost", message }),
@@ -74,14 +74,21 @@ function phaseOf({ phase, containers }: Instance): string {
   return hasStarted || ["running", "stopping", "releasing"].includes(phase) ? "Running" : "Pending";
 }
 
-function containerStatus({ name, image }: Container, instance: Instance, isInitialized: boolean): object {
+function containerStatus(
+  { name, image }: Container,
+  instance: Instance,
+  isInitialized: boolean,
+  uid: string | undefined,
+): object {
   const report = instance.containers.find((one) => one.name === name);
   const time = timestampOf(instance.sinceMs);
   const started = report?.phase === "running" || report?.phase === "stopping";
   const hasEnded = report?.phase === "completed";
+  const idOf = (restarts: number): string => `muster://${uidOf(uid, name, restarts)}`;
+  const restarts = report?.restarts ?? 0;
   const exit =
     report && (hasEnded || report.exitCode !== undefined)
-      ? { terminated: { ...exitOf(report), finishedAt: time } }
+      ? { terminated: { ...exitOf(report), finishedAt: time, containerID: idOf(restarts - Number(started)) } }
       : {};
   const waiting = waitingCause(report, instance) ?? {
     reason: isInitialized ? "ContainerCreating" : "PodInitializing",
@@ -89,12 +96,13 @@ function containerStatus({ name, image }: Container, instance: Instance, isIniti
   return {
     name,
     image,
+    containerID: started || exit.terminated ? idOf(restarts) : undefined,
     imageID: report?.imageDigest ?? "",
     ready: report?.isInit
       ? hasEnded && report.exitCode === 0
       : instance.phase !== "broken" && (report?.ready ?? false),
     started,
-    restartCount: report?.restarts ?? 0,
+    restartCount: restarts,
     state: started ? { running: { startedAt: time } } : hasEnded ? exit : { waiting },
     lastState: hasEnded ? {} : exit,
   };

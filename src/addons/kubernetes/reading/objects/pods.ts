@@ -38,7 +38,7 @@ export function podObject(
       ...metadata,
     },
     spec: { ...spec, nodeName: instance?.nodeName ?? spec.nodeName },
-    status: instance === undefined ? pendingStatus(workload, spec) : podStatus(instance, spec),
+    status: instance === undefined ? pendingStatus(workload, spec) : podStatus(instance, spec, metadata.uid),
   };
 }
 
