@@ -219,7 +219,7 @@ interface DocumentRoutes {
   "GET /v1/documents/:namespace/:name": Bare<Document>;
   "GET /v1/documents/:namespace/:name/backup": Bare<DocumentBackup>;
   "PUT /v1/documents/:namespace/:name": WithContent<
-    { secret?: boolean; byEditor?: boolean; application?: string },
+    { secret?: boolean; byEditor?: boolean; alias?: string; application?: string },
     DocumentWritten
   >;
   "DELETE /v1/documents/:namespace/:name": Bare<{ readonly changed: boolean }>;

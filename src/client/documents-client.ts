@@ -46,10 +46,10 @@ export class DocumentsClient {
   }
 
   put(
-    { namespace, name, content, secret, byEditor, application }: DocumentSpec,
+    { namespace, name, content, secret, byEditor, application, alias }: DocumentSpec,
     conditions: DocumentConditions = {},
   ) {
-    const query = omitUndefined({ secret, byEditor, application });
+    const query = omitUndefined({ secret, byEditor, application, alias });
     const sent = { key: { namespace, name }, query, content: new TextEncoder().encode(content) };
     return this.#json("PUT /v1/documents/:namespace/:name", sent, optionsOf(conditions));
   }

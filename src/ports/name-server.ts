@@ -17,7 +17,15 @@ export interface NameQuestion {
 export type NameReply =
   | { readonly kind: "answer"; readonly packet: Uint8Array }
   /** Forward the query to these resolver addresses. Undefined means the host's resolvers. */
-  | { readonly kind: "outside"; readonly resolvers?: readonly string[] }
+  | {
+      readonly kind: "outside";
+      readonly resolvers?: readonly string[];
+      /** The query to forward instead, and the conversion of its response. */
+      readonly rewrite?: {
+        readonly query: Uint8Array;
+        readonly response: (packet: Uint8Array) => Uint8Array;
+      };
+    }
   | { readonly kind: "silence" };
 
 export interface NameServer {

@@ -114,7 +114,7 @@ export interface OverlayService {
    * The host ports that forward to the service. Excludes node-chosen ports, which belong to individual
    * replicas.
    */
-  readonly ports: readonly PortSpec[];
+  readonly ports: readonly OverlayPort[];
   /**
    * Sends connections that enter through this host, such as on `ports`, to a local replica whenever
    * `replicas` has one.
@@ -159,6 +159,11 @@ export interface OverlayAlias {
   readonly replicas: readonly OverlayReplica[];
   /** As for a service. */
   readonly clientsWait?: true;
+}
+
+export interface OverlayPort extends PortSpec {
+  /** IPv4 connections go to this port of an alias. An alias has no IPv6 address. */
+  readonly alias?: { readonly id: string; readonly port: number };
 }
 
 export interface ServicePlace {

@@ -140,7 +140,9 @@ export class HostNameServer implements NameServer {
       if (replied.kind === "answer") return replied.packet;
       if (replied.kind === "silence") return undefined;
       const { packet, isStream } = query;
-      return (await this.#resolvers.query(packet, isStream, replied.resolvers)) ?? servfailFor(packet);
+      const { resolvers, rewrite } = replied;
+      const response = await this.#resolvers.query(rewrite?.query ?? packet, isStream, resolvers);
+      return response === undefined ? servfailFor(packet) : (rewrite?.response(response) ?? response);
     } finally {
       this.#pending -= 1;
       if (this.#pending === 0) {

@@ -42,8 +42,9 @@ export class MemoryNameServer implements NameServer {
     this.#ports.questions.attach(async (question) => {
       const replied = await reply(question);
       if (replied.kind !== "outside") return replied;
-      const { packet } = question;
-      return { kind: "answer", packet: (await this.#ports.outside(packet)) ?? servfailFor(packet) };
+      const packet = replied.rewrite?.query ?? question.packet;
+      const response = (await this.#ports.outside(packet)) ?? servfailFor(packet);
+      return { kind: "answer", packet: replied.rewrite?.response(response) ?? response };
     });
   }
 

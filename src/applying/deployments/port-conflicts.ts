@@ -6,11 +6,11 @@ import { ProblemError } from "../../model/problems/problem.ts";
 import { claimedPlaces, isCovered, takenPortsProblem } from "../../model/network/port-claims.ts";
 import { portsConflict, formatHostPort, type HostPort } from "../../model/network/host-port.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
-import { portsOf } from "../../model/deployment/template.ts";
 import type { NodeNetworkView } from "../../model/network/network-views.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
+import { allPortsOf, sharePort } from "../../model/network/published-aliases.ts";
 
 /**
  * Returns the network status of the node that the client is connected to. Returns undefined if that node has
@@ -40,14 +40,15 @@ export function conflictingPorts(
         (other) =>
           deploymentName(other) !== deploymentName(spec) &&
           other.status === "active" &&
+          !sharePort(spec, other.spec, port) &&
           publishedBy(other.spec).some((one) => portsConflict(one, port)),
       );
       return holder === undefined ? [] : [{ port: formatHostPort(port), holder: deploymentName(holder) }];
     });
 }
 
-export function publishedBy({ template }: DeploymentSpec): readonly HostPort[] {
-  return claimedPlaces(portsOf(template));
+export function publishedBy(spec: DeploymentSpec): readonly HostPort[] {
+  return claimedPlaces(allPortsOf(spec));
 }
 
 /** Sorts the specs so that those releasing a port come before those that need it. */

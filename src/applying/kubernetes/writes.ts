@@ -6,6 +6,7 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { messagesOf } from "./messages.ts";
 import type { Resolved } from "../declared.ts";
+import { addBeforeRemoving } from "../../kubernetes/objects/selector-switch.ts";
 
 /**
  * Returns a replacement for `client.declare` that pauses or resumes updates, and fails if the deployment has
@@ -13,7 +14,14 @@ import type { Resolved } from "../declared.ts";
  */
 export function conditionalDeclare(client: MusterClient, { workloads }: Resolved): MusterClient["declare"] {
   const unwritten = new Map(workloads);
+  const prepare = async (): Promise<void> => {
+    for (const changes of Map.groupBy(workloads.values(), ({ spec }) => spec.namespace).values())
+      for (const change of await addBeforeRemoving(client, changes))
+        unwritten.set(deploymentName(change.spec), change);
+  };
+  let prepared: Promise<void> | undefined;
   return async (spec, options) => {
+    await (prepared ??= prepare());
     const change = unwritten.get(deploymentName(spec));
     // A handover or a host move writes a deployment several times. The condition holds only for the first.
     if (change === undefined) return client.declare(spec, options);
@@ -21,7 +29,8 @@ export function conditionalDeclare(client: MusterClient, { workloads }: Resolved
     const sealed = change.isPaused || change.resumes ? await checkDeployment(client, change) : undefined;
     if (sealed !== undefined) await steerBeforeWrite(client, change, sealed);
     const condition = change.before === undefined ? { createOnly: true } : { basis: change.before };
-    return client.declare(spec, { ...options, ...condition });
+    const response = await client.declare(spec, { ...options, ...condition });
+    return change === workloads.get(deploymentName(spec)) ? response : { ...response, changed: true };
   };
 }
 

@@ -37,10 +37,10 @@ export function deploymentBefore(view: DeploymentView, spec: DeploymentSpec | un
 
 export function objectBefore(document: Document | undefined): ChangedObject["before"] {
   if (document === undefined) return undefined;
-  const { content, secret, application, byEditor } = document;
+  const { content, secret, application, byEditor, alias } = document;
   return secret === true || Buffer.byteLength(content) > objectBytesMax
     ? {}
-    : { content, application, byEditor };
+    : { content, application, byEditor, alias };
 }
 
 /** Returns whether another version would repeat work that is meant to happen once, such as a migration. */

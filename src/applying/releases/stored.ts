@@ -61,7 +61,7 @@ const releaseSchema = v.object({
     v.object({
       name: v.string(),
       before: v.optional(
-        v.object({ content: text, application: text, byEditor: v.optional(v.literal(true)) }),
+        v.object({ content: text, application: text, alias: text, byEditor: v.optional(v.literal(true)) }),
       ),
     }),
   ),

@@ -2,12 +2,12 @@
 import type { NetworkView } from "../../model/network/network-views.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
-import { portsOf } from "../../model/deployment/template.ts";
 import type { DiagnosisContext } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { offSiteCovered } from "./backup-coverage.ts";
+import { allPortsOf } from "../../model/network/published-aliases.ts";
 
 export async function diagnosisContextOf(
   client: MusterClient,
@@ -20,8 +20,8 @@ export async function diagnosisContextOf(
   return { others: views, network, backedUp: offSiteCovered(around), nowMs: Date.now() };
 }
 
-export function isPublished({ template }: Pick<DeploymentSpec, "template">): boolean {
-  return portsOf(template).some(({ published }) => published !== undefined);
+export function isPublished(spec: Pick<DeploymentSpec, "template">): boolean {
+  return allPortsOf(spec).some(({ published }) => published !== undefined);
 }
 
 /**

@@ -9,7 +9,6 @@ import { replicasMax } from "../../model/deployment/spec.ts";
 import type { DeploymentEndpoints, ReplicaEndpoint } from "../../model/network/endpoints.ts";
 import { reachOf } from "../../model/network/reach.ts";
 import { heldVolumesOf } from "../../model/storage/guest.ts";
-import { portsOf } from "../../model/deployment/template.ts";
 import { isOccupying, isRunning, isServing, type CohortState, type PromiseRecord } from "./state.ts";
 import { listedCauseMax, type ListedVersion } from "../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -20,6 +19,8 @@ import { portsClaimedField } from "./port-claims.ts";
 import { waitingUpdate } from "./versions/held-update.ts";
 import { volumeNodesOf } from "./shared-volumes/volume-nodes.ts";
 import { machineAccessOf } from "../../model/permissions/machine-access.ts";
+import { allPortsOf } from "../../model/network/published-aliases.ts";
+import { documentAliasFields } from "../../model/storage/document-cohort.ts";
 
 /**
  * Returns the endpoint list. Replicas that are being released or deleted are omitted, so that clients stop
@@ -39,9 +40,10 @@ export function endpointsOf(state: CohortState): DeploymentEndpoints {
     epoch,
     index,
     declaredMs,
-    ports: portsOf(spec.template),
+    ports: allPortsOf(spec),
     ...portsClaimedField(state),
     ...reachOf(spec),
+    ...documentAliasFields(spec),
     ...forPrograms(state),
     ...forAliasMaps(state),
     ...(machineAccessOf(spec.template).length > 0 && { hasHostAccess: true }),

@@ -18,6 +18,8 @@ import type { ObjectRecord } from "./stored-object.ts";
 import { compatibilityOf } from "./compatibility.ts";
 import { isLeftAlone, sourceFields } from "./operator-workloads.ts";
 import { withJobSettings } from "./job-settings.ts";
+import { allPortsOf } from "../../model/network/published-aliases.ts";
+import { divertedNameErrors, documentAliasOf } from "./service-names.ts";
 
 export interface Put extends ObjectRecord {
   /** Defaults to the object's current application. */
@@ -57,7 +59,7 @@ export function planChanges(
   }
   // Only Services reserve these ports. A deployment has a deleted Service's ports until the reconciliation.
   for (const { spec } of snapshot.deployments.values())
-    for (const { published, protocol, direct } of spec.template.containers.flatMap(({ ports }) => ports))
+    for (const { published, protocol, direct } of allPortsOf(spec))
       if (spec.template.document !== undefined && direct === undefined)
         context.takenPorts.delete(`${published}/${protocol}`);
   for (const { object } of records.values()) reservePorts(object, context);
@@ -86,13 +88,16 @@ export function planChanges(
     const change = { ...planned, spec: withJobSettings(planned, snapshot, context) };
     if (isLeftAlone(change, workload, surroundings))
       return [{ ...change, spec: (change.before ?? change).spec }];
-    const errors = escalationErrors(change, workload, surroundings);
+    const errors = [
+      ...escalationErrors(change, workload, surroundings),
+      ...divertedNameErrors(change, translation.workloads, snapshot),
+    ];
     diagnostics.push(...errors, ...takeoverNotes(change), ...missingNotes(change));
     return errors.length === 0 ? [change] : [];
   });
   const documents = [...written.values()]
     .filter(({ object }) => !isWorkload(object))
-    .map((record) => documentChangeOf(record, snapshot));
+    .map((record) => documentChangeOf(record, snapshot, compatibility.isFleetBehind));
   return {
     documents,
     deployments,
@@ -147,15 +152,18 @@ function reservePorts(object: KubernetesObject, { takenPorts }: ChangeContext): 
   for (const port of portsOf(object)) takenPorts.add(port);
 }
 
-function documentChangeOf(record: Put, snapshot: NamespaceSnapshot): DocumentChange {
+function documentChangeOf(record: Put, snapshot: NamespaceSnapshot, isFleetBehind: boolean): DocumentChange {
   const key = keyOf(record.object);
   const before = snapshot.documents.get(documentKeyOf(key).name);
+  const content = formatRecord(record);
+  const alias =
+    before?.content === content ? before.alias : isFleetBehind ? undefined : documentAliasOf(record.object);
   const spec: DocumentSpec = {
     ...documentKeyOf(key),
-    content: formatRecord(record),
+    content,
     ...(key.kind === "Secret" ? { secret: true } : {}),
     // A merge keeps the fields that an editor added, so the flag stays until the object is deleted.
-    ...omitUndefined({ application: record.application, byEditor: before?.byEditor }),
+    ...omitUndefined({ alias, application: record.application, byEditor: before?.byEditor }),
   };
   return { key, spec, before };
 }

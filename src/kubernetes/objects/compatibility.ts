@@ -31,7 +31,12 @@ export function compatibilityOf(
     const [before, after] = [snapshot.get(key)?.object, byId.get(idOf(key))];
     return before !== undefined && Bun.deepEquals(fieldAt(before, path), fieldAt(after, path));
   };
-  return { isFleetBehind, isStored, legacyPods: new Set(legacy.map(({ metadata }) => metadata.name)) };
+  return {
+    isFleetBehind,
+    hasPartialViews: context.hasPartialViews,
+    isStored,
+    legacyPods: new Set(legacy.map(({ metadata }) => metadata.name)),
+  };
 }
 
 /** Returns the part of a workload whose change replaces its pods. */

@@ -1,7 +1,6 @@
 /** Finds the deployment writes that the agent would refuse, before any object is stored. */
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { DeploymentSpec, PortSpec } from "../../model/deployment/spec.ts";
-import { portsOf } from "../../model/deployment/template.ts";
 import type { HostPort } from "../../model/network/host-port.ts";
 import { claimedPlaces, isCovered } from "../../model/network/port-claims.ts";
 import { hasCode, ProblemError } from "../../model/problems/problem.ts";
@@ -11,6 +10,7 @@ import { checkDeployment } from "./reconcile.ts";
 import type { ChangeContext, NamespaceSnapshot } from "./snapshot.ts";
 import { editorProblem, isOperatorOnly } from "./operator-workloads.ts";
 import type { ObjectKey } from "../object.ts";
+import { aliasBehind, allPortsOf } from "../../model/network/published-aliases.ts";
 
 export interface CheckedChange extends DeploymentChange {
   readonly refusal?: ProblemError;
@@ -34,10 +34,7 @@ export async function dryRunChanges(
   changes: readonly DeploymentChange[],
   { snapshot, context, leaving = [] }: Surroundings,
 ): Promise<readonly CheckedChange[]> {
-  const released = claimedPlaces([
-    ...leaving.flatMap(({ template }) => portsOf(template)),
-    ...changes.flatMap(releasedPorts),
-  ]);
+  const released = claimedPlaces([...leaving.flatMap(allPortsOf), ...changes.flatMap(releasedPorts)]);
   const checked: CheckedChange[] = [];
   for (const change of changes) {
     try {
@@ -63,8 +60,8 @@ function isOutside(port: PortSpec, places: readonly HostPort[]): boolean {
 }
 
 function releasedPorts({ spec, before }: DeploymentChange): readonly PortSpec[] {
-  const kept = claimedPlaces(portsOf(spec.template));
-  return before === undefined ? [] : portsOf(before.spec.template).filter((port) => isOutside(port, kept));
+  const kept = claimedPlaces(allPortsOf(spec));
+  return before === undefined ? [] : allPortsOf(before.spec).filter((port) => isOutside(port, kept));
 }
 
 function withoutPorts(spec: DeploymentSpec, places: readonly HostPort[]): DeploymentSpec {
@@ -72,7 +69,10 @@ function withoutPorts(spec: DeploymentSpec, places: readonly HostPort[]): Deploy
     ...container,
     ports: container.ports.filter((port) => isOutside(port, places)),
   }));
-  return { ...spec, template: { ...spec.template, containers } };
+  const aliasMaps = spec.aliasMaps?.filter(
+    (alias) => !places.some((place) => aliasBehind({ ...spec, aliasMaps: [alias] }, place)),
+  );
+  return { ...spec, ...(aliasMaps && { aliasMaps }), template: { ...spec.template, containers } };
 }
 
 /** Throws if the caller may not delete an object, or change a workload that depends on it. */

@@ -217,7 +217,7 @@ class FleetObjectStore implements ObjectStore {
       spec,
       before ? { ifMatch: before.etag } : { createOnly: true },
     );
-    snapshot.setDocument(spec.name, { ...before, ...spec, etag });
+    snapshot.setDocument(spec.name, { ...spec, etag });
   }
 
   async #remove(key: ObjectKey, snapshot: NamespaceSnapshot): Promise<void> {

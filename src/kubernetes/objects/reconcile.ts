@@ -9,8 +9,11 @@ import type { DeploymentChange } from "./deployment-change.ts";
 import { objectInDeployment, specOf } from "./records.ts";
 import { readChangeContext, readNamespace, type NamespaceSnapshot } from "./snapshot.ts";
 import { InvalidObject } from "./stored-object.ts";
+import { addBeforeRemoving, admittingIngress } from "./selector-switch.ts";
+import { addMissingAliases } from "./service-names.ts";
 
 const passesMax = 8;
+const ingressReloadMs = 3_000;
 
 /**
  * Repeats until a pass finds nothing to write. Of several concurrent writers, the last one therefore checks
@@ -28,7 +31,10 @@ export async function reconcile(client: MusterClient, namespace: string): Promis
     for (const name of snapshot.unknown)
       failures.push(new ProblemError(unknownProblem({ namespace, name }, "it may lack recent changes")));
     let isSettled = true;
-    for (const change of deployments) {
+    if (pass === 0) await addMissingAliases(client, snapshot, context);
+    const rebased = await addBeforeRemoving(client, deployments);
+    const changes = rebased.map((change) => admittingIngress(change, deployments));
+    for (const change of changes) {
       try {
         if (await writeDeployment(client, change)) isSettled = false;
       } catch (error) {
@@ -38,6 +44,7 @@ export async function reconcile(client: MusterClient, namespace: string): Promis
     }
     if (isSettled && failures.length > 0) throw failures[0];
     if (isSettled) return;
+    if (changes.some((change, index) => change !== rebased[index])) await Bun.sleep(ingressReloadMs);
   }
   const message = `other writers keep changing the namespace ${namespace}`;
   throw new ProblemError({ code: "changed", message, next: "apply again when they have finished" });

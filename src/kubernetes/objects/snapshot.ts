@@ -2,7 +2,6 @@
 import type { MusterClient } from "../../client/muster-client.ts";
 import { readAll } from "../../client/queries/known-views.ts";
 import { isKnown, unknownProblem, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
-import { portsOf } from "../../model/deployment/template.ts";
 import { claimedPlaces } from "../../model/network/port-claims.ts";
 import { hasCode, ProblemError } from "../../model/problems/problem.ts";
 import type { Document, DocumentKey } from "../../model/storage/document.ts";
@@ -13,6 +12,7 @@ import { objectInDeployment, objectInDocument, objectKeyOf, specOf } from "./rec
 import type { StoredObject } from "./stored-object.ts";
 import { isBehind, oldestProtocol, podLifecycleSince } from "../../model/fleet/protocol.ts";
 import { addHiddenPorts } from "./hidden-ports.ts";
+import { allPortsOf } from "../../model/network/published-aliases.ts";
 
 const parallelReads = 8;
 export const helmReleasePrefix = "sh.helm.release.v1.";
@@ -152,6 +152,7 @@ export interface ChangeContext {
   readonly isFleetBehind: boolean;
   /** Read only if a CronJob is being written. */
   readonly namespacesWithQuota?: ReadonlySet<string> | undefined;
+  readonly hasPartialViews?: boolean;
   readonly nowMs: number;
   readonly newUid: () => string;
   /** The published ports, such as `80/tcp`. `planChanges` adds the ports that it assigns. */
@@ -165,8 +166,8 @@ export async function readChangeContext(
   objects: readonly KubernetesObject[],
 ): Promise<ChangeContext> {
   const all = objects.some(isPublishedService) ? await client.deployments(undefined) : [];
-  const ports = all.filter(isKnown).flatMap(({ spec }) => claimedPlaces(portsOf(spec.template)));
-  const [{ role }, nodes] = await Promise.all([client.self(), client.nodes({})]);
+  const ports = all.filter(isKnown).flatMap(({ spec }) => claimedPlaces(allPortsOf(spec)));
+  const [{ role }, nodes, { view }] = await Promise.all([client.self(), client.nodes({}), client.status()]);
   const takenPorts = new Set(ports.map(({ port, protocol }) => `${port}/${protocol}`));
   if (role !== "operator")
     for (const service of objects.filter(isPublishedService))
@@ -178,6 +179,7 @@ export async function readChangeContext(
     isFleetBehind: nodes.some(
       ({ status, protocol = oldestProtocol }) => status !== "left" && isBehind(protocol, podLifecycleSince),
     ),
+    hasPartialViews: view !== undefined,
     nowMs: Date.now(),
     newUid: () => crypto.randomUUID(),
     takenPorts,

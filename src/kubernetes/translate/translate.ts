@@ -44,8 +44,8 @@ export function translate({ objects, changed, compatibility }: TranslationInput)
   const context: Context = {
     index,
     diagnostics,
-    ...translateServices(index),
     hosts: translateHosts(index),
+    ...translateServices(index, compatibility?.hasPartialViews === true),
     policies: translatePolicies(index),
     autoscalers: translateAutoscalers(index),
     boundAccounts: boundAccountsOf(index),
@@ -146,7 +146,7 @@ function translateWorkload(workload: Workload, context: Context): TranslatedWork
   const volumes = new Volumes(workload, references);
   const [published, hosts] = [context.published.get(workload), context.hosts.get(workload)];
   const hostPorts = declaredPortsOf(workload).filter((port) => port.published !== undefined);
-  const replica = podFields(workload, references, volumes, published);
+  const replica = podFields(workload, references, volumes, context.templatePorts.get(workload));
   const claims = [...volumes.claims.values()];
   const scaling = scalingOf(workload, context.autoscalers.get(workload));
   const rollout: Rollout = workload.isJob ? { fields: jobFields(workload) } : rolloutOf(workload);

@@ -6,6 +6,8 @@ import type { Diagnostic, KubernetesObject, ObjectKey } from "../object.ts";
 export interface Compatibility {
   /** A machine still runs 0.3.0, so the agents refuse the fields of protocol version 5. */
   readonly isFleetBehind: boolean;
+  /** With partial views, only a template can publish a port. */
+  readonly hasPartialViews?: boolean | undefined;
   /** The workloads, by name, whose replicas would be replaced if their unchanged pods were translated anew. */
   readonly legacyPods: ReadonlySet<string>;
   /** Returns whether the field of a diagnostic had its value before this write. */

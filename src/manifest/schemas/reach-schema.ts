@@ -65,9 +65,17 @@ const aliasPortSchema = shortOrLong(
         field(choice(protocols), { type: "tcp or udp", meaning: "Protocol of the port.", example: "udp" }),
         "tcp",
       ),
+      published: v.optional(
+        field(listOf("a list such as [30080]", portNumber, entryPortsMax), {
+          type: "list of port numbers",
+          meaning:
+            "Ports of every node that lead to this port. The deployments that have the alias may share them, and a change replaces no replica.",
+          example: "[30080]",
+        }),
+      ),
     }),
-    v.transform(({ name, port, target = port, protocol }): AliasPort => ({
-      ...omitUndefined({ name }),
+    v.transform(({ name, port, target = port, protocol, published }): AliasPort => ({
+      ...omitUndefined({ name, published }),
       port,
       target,
       protocol,
@@ -98,10 +106,15 @@ const aliasMapSchema = v.pipe(
       meaning: "Includes replicas that are not ready, even while their init containers run.",
       example: "true",
     }),
+    local: field(optionalTrueForm.schema, {
+      type: "true or false",
+      meaning: "Includes only the replicas on the client's node.",
+      example: "true",
+    }),
   }),
-  v.transform(({ name, ports, each, unready }): AliasMap => ({
+  v.transform(({ name, ports, each, unready, local }): AliasMap => ({
     name,
-    ...omitUndefined({ ports, each, unready }),
+    ...omitUndefined({ ports, each, unready, local }),
   })),
 );
 
@@ -152,12 +165,12 @@ export const allowForm: Form<MixedReach["allow"]> = {
     ),
 };
 
-function writtenAlias({ name, ports, each, unready }: AliasMap): Written {
+function writtenAlias({ name, ports, each, unready, local }: AliasMap): Written {
   const writtenPort = (one: AliasPort): Written =>
-    one.name === undefined
+    (one.name ?? one.published) === undefined
       ? formatAliasPort(one)
       : {
-          name: one.name,
+          ...omitUndefined({ name: one.name, published: one.published?.map(String) }),
           port: `${one.port}`,
           ...(one.target === one.port ? {} : { target: `${one.target}` }),
           ...(one.protocol === "tcp" ? {} : { protocol: one.protocol }),
@@ -167,13 +180,22 @@ function writtenAlias({ name, ports, each, unready }: AliasMap): Written {
     ports: ports?.map(writtenPort),
     each: each && "true",
     unready: unready && "true",
+    local: local && "true",
   });
 }
 
 /** Returns the errors that involve several entries or ports. */
 export function reachErrors(given: MixedReach): readonly string[] {
   const { aliasMaps = [], allowPorts = [] } = canonicalReach(given);
+  const published = aliasMaps.flatMap(({ ports = [] }) =>
+    ports.flatMap((one) => (one.published ?? []).map((port) => `${port}/${one.protocol}`)),
+  );
   return [
+    ...repeated(published).map((port) => `the aliases publish the port ${port} twice: remove one`),
+    ...(published.length > entryPortsMax ? [`the aliases publish more than ${entryPortsMax} ports`] : []),
+    ...aliasMaps
+      .filter(({ each, ports }) => each && ports?.some((one) => one.published))
+      .map(({ name }) => `the alias ${name} has no address to publish: remove each or published`),
     ...repeated(aliasMaps.map(({ name }) => name)).map(
       (name) => `the alias ${name} has two maps: merge them`,
     ),
@@ -222,9 +244,9 @@ export function canonicalReach({ aliases = [], allow = [] }: MixedReach): Reach 
   });
 }
 
-function canonicalAlias({ name, ports = [], each, unready }: AliasMap): AliasMap {
+function canonicalAlias({ name, ports = [], each, unready, local }: AliasMap): AliasMap {
   const sorted = ports.toSorted((a, b) => a.port - b.port || order(a.protocol, b.protocol));
-  return { name, ...omitUndefined({ ports: unlessEmpty(sorted), each, unready }) };
+  return { name, ...omitUndefined({ ports: unlessEmpty(sorted), each, unready, local }) };
 }
 
 function repeated(texts: readonly string[]): readonly string[] {

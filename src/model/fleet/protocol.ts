@@ -155,6 +155,8 @@ function protocolOfHosts({ programs }: DeploymentSpec): number {
 /** Returns the protocol version that a node must support to lead a deployment with this spec. */
 export function protocolOfSpec(spec: DeploymentSpec): number {
   const place = spec.place?.tolerate?.includes(anyTaint) === true ? podLifecycleSince : oldestProtocol;
+  if (spec.aliasMaps?.some(({ local, ports }) => local ?? ports?.some(({ published }) => published)))
+    return podLifecycleSince;
   const held = heldVolumesOf(spec.template).length > 0 ? deploymentSince.holder : oldestProtocol;
   return Math.max(
     protocolOfTemplate(spec.template),

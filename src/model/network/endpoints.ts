@@ -82,6 +82,8 @@ export interface DeploymentEndpoints extends Reach {
   readonly unready?: readonly ReplicaEndpoint[];
   /** The template's `hostname`. Set only if the deployment has `aliasMaps`. */
   readonly hostname?: string;
+  /** The target of a document's alias. */
+  readonly canonicalName?: string;
   /** The sleep policy's `waitMs`. Set only if the deployment may sleep. */
   readonly waitMs?: number;
   /**

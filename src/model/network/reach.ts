@@ -16,6 +16,8 @@ export interface AliasPort {
   readonly port: number;
   readonly target: number;
   readonly protocol: Protocol;
+  /** The ports of every node that lead to this port. */
+  readonly published?: readonly number[];
 }
 
 /**
@@ -30,6 +32,8 @@ export interface AliasMap {
   readonly each?: true;
   /** Includes replicas that have an address but are not ready. */
   readonly unready?: true;
+  /** Includes only the replicas on the client's node. */
+  readonly local?: true;
 }
 
 /** An inclusive range of ports. */
@@ -76,6 +80,10 @@ export function reachOf({ allow, private: isPrivate, aliases, aliasMaps, allowPo
   return omitUndefined({ allow, private: isPrivate, aliases, aliasMaps, allowPorts });
 }
 
+export function aliasNamesOf({ aliases = [], aliasMaps = [] }: Reach): readonly string[] {
+  return [...aliases, ...aliasMaps.map(({ name }) => name)];
+}
+
 /** Returns text such as `80:8080` or `53/udp`, without the port's name. */
 export function formatAliasPort({ port, target, protocol }: AliasPort): string {
   return `${port}${target === port ? "" : `:${target}`}${protocol === "tcp" ? "" : `/${protocol}`}`;
@@ -86,11 +94,15 @@ export function formatPortRange({ first, last, protocol }: PortRange): string {
   return `${first}${last === first ? "" : `-${last}`}${protocol === "tcp" ? "" : `/${protocol}`}`;
 }
 
-export function formatAliasMap({ name, ports = [], each, unready }: AliasMap): string {
+export function formatAliasMap({ name, ports = [], each, unready, local }: AliasMap): string {
   const details = [
     each === true ? "each" : "balanced",
     ...(unready === true ? ["unready"] : []),
     ...ports.map((one) => `${one.name === undefined ? "" : `${one.name}=`}${formatAliasPort(one)}`),
+    ...ports.flatMap(({ port, protocol, published }) =>
+      published ? `published=${published.join()}:${port}/${protocol}` : [],
+    ),
+    ...(local === true ? ["local"] : []),
   ];
   return `${name} (${details.join(" ")})`;
 }

@@ -14,10 +14,10 @@ import { rankOf } from "../scheduling/constraints.ts";
 import { placeOf, formatHostPort, type HostPort } from "../network/host-port.ts";
 import type { Problem } from "../problems/problem.ts";
 import { anyPort, deploymentName, type DeploymentSpec } from "../deployment/spec.ts";
-import { portsOf } from "../deployment/template.ts";
 import type { OpenEnum } from "../open-enum.ts";
 import type { DeploymentView } from "../views.ts";
 import { priorities } from "../scheduling/place.ts";
+import { allPortsOf } from "../network/published-aliases.ts";
 
 export interface Confinement {
   /** Set if the caller is not an operator. */
@@ -112,9 +112,10 @@ export function isPrivilegedPort({ port }: HostPort): boolean {
  * Returns a spec's privileges as human-readable text. For a priority above `normal`, all lower priorities
  * above `normal` are listed too, so that lowering the priority does not count as adding a privilege.
  */
-function privilegesOf({ place, template, holder }: DeploymentSpec): readonly string[] {
+function privilegesOf(spec: DeploymentSpec): readonly string[] {
+  const { place, template, holder } = spec;
   const ranks = priorities.slice(rankOf(undefined) + 1, rankOf(place) + 1);
-  const ports = portsOf(template).filter((port) => isPrivilegedPort(placeOf(port)));
+  const ports = allPortsOf(spec).filter((port) => isPrivilegedPort(placeOf(port)));
   const limits = [...template.initContainers, ...template.containers].flatMap(({ ulimits = {} }) =>
     Object.entries(ulimits).filter(([name]) => schedulingLimits.includes(name)),
   );

@@ -15,7 +15,6 @@ import { networkProblems } from "./network-diagnosis.ts";
 import { outlineOf, type Outline } from "./template-outline.ts";
 import { deploymentName } from "../deployment/spec.ts";
 import { isPlannedEnd, isReadyOrDone } from "../cohort/promise.ts";
-import { portsOf } from "../deployment/template.ts";
 import type { ContainerView, DeploymentView, Freshness, ReplicaView } from "../views.ts";
 import type { WatchedDeployment } from "../watch/stream.ts";
 import { omitUndefined } from "../omit-undefined.ts";
@@ -28,6 +27,7 @@ import {
   type Symptom,
   type DeploymentProblem,
 } from "./deployment-problem.ts";
+import { allPortsOf } from "../network/published-aliases.ts";
 
 /**
  * A deployment with its problems, as the API returns it. The API omits network problems, which the CLI adds.
@@ -76,7 +76,7 @@ type Diagnosed = Omit<WatchedDeployment, "images" | "labels">;
 export function problemsOf(view: DeploymentView, around: DiagnosisContext): readonly DeploymentProblem[] {
   const { template } = view.spec;
   return problemsOfWatched(
-    { ...view, outline: outlineOf(template), ports: portsOf(template) },
+    { ...view, outline: outlineOf(template), ports: allPortsOf(view.spec) },
     view.freshness.source,
     around,
   );

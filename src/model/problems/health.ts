@@ -4,7 +4,6 @@
  */
 import { findCause } from "../causes/parse.ts";
 import { deploymentName } from "../deployment/spec.ts";
-import { portsOf } from "../deployment/template.ts";
 import type { DeploymentName } from "../ids.ts";
 import { ingressProgram } from "../ingress/site.ts";
 import { omitUndefined } from "../omit-undefined.ts";
@@ -14,6 +13,7 @@ import type { WatchedDeployment } from "../watch/stream.ts";
 import type { DeploymentProblem } from "./deployment-problem.ts";
 import type { DiagnosedDeployment } from "./diagnosis.ts";
 import { outlineOf } from "./template-outline.ts";
+import { allPortsOf } from "../network/published-aliases.ts";
 
 /** Least severe first. */
 export const severities = ["ok", "in-progress", "at-risk", "unknown", "down"] as const;
@@ -56,7 +56,7 @@ export function healthInputOf(view: DiagnosedDeployment): HealthInput {
   const { template, application, after, programs } = view.spec;
   const fromSpec = {
     outline: outlineOf(template),
-    ports: portsOf(template),
+    ports: allPortsOf(view.spec),
     ...omitUndefined({ application, after, programs }),
   };
   return {

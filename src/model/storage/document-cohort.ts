@@ -7,6 +7,7 @@ import type { DeploymentSpec } from "../deployment/spec.ts";
 import { documentDigestOf } from "../deployment/template-document.ts";
 import { singleContainer } from "../deployment/template.ts";
 import { isDocument, type Document, type DocumentSpec, type DocumentView } from "./document.ts";
+import type { DeploymentEndpoints } from "../network/endpoints.ts";
 
 /** The hash never changes, so the cohort keeps no former versions. */
 export const documentTemplateHash = "0".repeat(64);
@@ -15,11 +16,13 @@ const flagNames = ["secret", "byEditor"] as const;
 
 /** The content of a secret document must already be sealed. */
 export function cohortSpecOf(stored: DocumentSpec, cohortName: string): DeploymentSpec {
-  const { namespace, name, application = "", content } = stored;
+  const { namespace, name, application = "", content, alias } = stored;
+  // 0.3.0 searches the flags for substrings, so the alias is in upper case.
+  const aliasFlag = alias === undefined ? [] : [`@${alias.toUpperCase()}`];
   const document = [
     name,
     application,
-    flagNames.filter((flag) => stored[flag] === true).join(),
+    [...flagNames.filter((flag) => stored[flag] === true), ...aliasFlag].join(),
     content,
   ].join("\n");
   const template = { ...singleContainer({ image: "document" }), document };
@@ -32,15 +35,25 @@ export function storedDocumentOf(spec: DeploymentSpec): Document | undefined {
   if (!isDocument(spec) || template.document === undefined) return undefined;
   const header = template.document.split("\n", 3);
   const [name = "", application = "", flags = ""] = header;
+  const alias = /@([^,]+)/.exec(flags)?.[1]?.toLowerCase();
   return {
     namespace,
     name,
     ...(application === "" ? {} : { application }),
     ...(flags.includes("secret") ? { secret: true } : {}),
     ...(flags.includes("byEditor") ? { byEditor: true } : {}),
+    ...(alias === undefined ? {} : { alias }),
     etag: `"${documentDigestOf(template)}"`,
     content: template.document.slice(header.join("\n").length + 1),
   };
+}
+
+/** Returns the fields with which a document's cohort announces its alias. */
+export function documentAliasFields(
+  spec: DeploymentSpec,
+): Pick<DeploymentEndpoints, "aliasMaps" | "canonicalName"> {
+  const [name, canonicalName] = storedDocumentOf(spec)?.alias?.split("=") ?? [];
+  return name === undefined ? {} : { aliasMaps: [{ name }], ...(canonicalName && { canonicalName }) };
 }
 
 export function documentViewOf({ content: _content, ...view }: Document): DocumentView {

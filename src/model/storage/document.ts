@@ -10,6 +10,8 @@ export const documentNamePattern = /^(?!.*[/%])[A-Za-z0-9][ -~]{0,319}$/;
 export const documentNameRule =
   "a name of at most 320 printable ASCII characters other than / and %, which begins with a letter or a digit";
 
+export const documentAliasPattern = /^[a-z\d-]{1,63}(=(?=.{1,253}$)[a-z\d-]{1,63}(\.[a-z\d-]{1,63})*)?$/;
+
 /** The name of a document's cohort is this prefix and a digest. A deployment's name has no colon. */
 export const documentPrefix = "document:";
 
@@ -33,6 +35,11 @@ export interface DocumentSpec extends DocumentKey {
    */
   readonly byEditor?: true;
   readonly application?: string;
+  /**
+   * An alias that resolves even while no deployment has it. `NAME` then refuses connections, and `NAME=TARGET` is
+   * a CNAME record.
+   */
+  readonly alias?: string;
 }
 
 /** A document in a list or a watch, without its content. */

@@ -6,6 +6,8 @@ import type { Problem } from "../../model/problems/problem.ts";
 import type { CohortMember } from "../cohorts/cohort-member.ts";
 import { indexRefOf } from "../fleet/directory/cohort-records.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
+import { documentAliasFields } from "../../model/storage/document-cohort.ts";
+import { aliasNamesOf } from "../../model/network/reach.ts";
 
 export const indexPollMs = 2_000;
 export const aliasIndexOf = (namespace: string): RecordRef<"index"> => indexRefOf(`aliases ${namespace}`);
@@ -57,10 +59,10 @@ export class IndexWriter {
     const version = `${isCurrentLeader} ${status} ${epoch} ${state.specVersion}`;
     const before = this.#seen.get(member);
     if (before?.version === version) return;
-    const aliases = [...(spec.aliases ?? []), ...(spec.aliasMaps ?? []).map(({ name }) => name)];
+    const aliases = aliasNamesOf({ ...spec, ...documentAliasFields(spec) });
     const programs = Object.keys(spec.programs ?? {});
     const listed = new Map(programs.map((program) => [programIndexOf(program).key, [deploymentName(spec)]]));
-    if (aliases.length > 0) listed.set(aliasIndexOf(spec.namespace).key, aliases);
+    if (aliases.length > 0) listed.set(aliasIndexOf(spec.namespace).key, [...aliases]);
     const keys = [...new Set([...listed.keys(), ...(before?.keys ?? [])])].slice(0, 64);
     this.#seen.set(member, { version, keys });
     const order = { name: id, id, epoch, lineage: lineageOf(state), version: state.index };

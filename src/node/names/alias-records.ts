@@ -2,11 +2,13 @@
  * The DNS records of alias maps. They are IPv4 only, and the names in them are under `svc.cluster.local`, like
  * the fully qualified host name that `subdomain` gives a replica.
  */
+import { isIPv4 } from "node:net";
 import { defaultHostname } from "../../model/deployment/dns-label.ts";
 import type { AliasPort } from "../../model/network/reach.ts";
 import type { DnsRecord } from "../../wire/network/dns-message.ts";
 import { kubernetesZone, type AliasCandidate } from "./name-candidates.ts";
 import type { AliasMember, NamedAlias, NamedReplica } from "./name-directory.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 
 interface AliasQuery {
   readonly written: string;
@@ -48,6 +50,12 @@ export function aliasRecords(
   wanted: AliasCandidate["port"],
   { written, type, ttl }: AliasQuery,
 ): Readonly<Record<"answers" | "additionals", readonly DnsRecord[]>> | undefined {
+  const { canonicalName: data } = alias;
+  if (data !== undefined && wanted === undefined) {
+    // An address as the target is a common mistake, which worked with kube-dns.
+    const record = { type: isIPv4(data) ? "A" : "CNAME", name: written, ttl, data } as const;
+    return { answers: record.type === "CNAME" || type === "A" ? [record] : [], additionals: [] };
+  }
   const isWanted = ({ name, port, protocol }: AliasPort): boolean =>
     wanted === undefined ||
     (protocol === wanted.protocol && [undefined, name, `${port}`].includes(wanted.label));
@@ -97,4 +105,13 @@ function targetsOf({ namespace, name, ipv4, members }: NamedAlias): readonly Tar
 /** Returns a host name that only this replica of the member has. */
 function hostOf({ name, hostname, replicas }: AliasMember, { replica }: NamedReplica): string {
   return hostname !== undefined && replicas.length === 1 ? hostname : defaultHostname(name, replica);
+}
+
+/** Returns the error of a command that looks for the deployments behind a document's alias. */
+export function emptyAliasProblem({ namespace, name, ipv4, canonicalName }: NamedAlias): Problem {
+  const answer = canonicalName ?? `${ipv4}, which refuses connections`;
+  return {
+    code: "not-found",
+    message: `no deployment in the namespace ${namespace} has the alias ${name}; the name resolves to ${answer}`,
+  };
 }

@@ -61,7 +61,10 @@ function answersOf(...deployments: readonly NamedDeployment[]): DnsResponder {
       const names = namespace === "shop" ? (aliases.get(alias) ?? []) : [];
       return deployments.filter(({ name }) => names.includes(name));
     },
-    findAliasMap: async () => undefined,
+    findAliasMap: async (namespace, name) =>
+      name === "hosted"
+        ? { namespace, name, ipv4: undefined, members: [], canonicalName: "db.example.org" }
+        : undefined,
     aliasesAt: () => [],
     hasAliasBelow: (namespace, ending) =>
       namespace === "shop" && aliases.keys().some((one) => one.endsWith(`.${ending}`)),
@@ -427,4 +430,22 @@ test("a response packet is ignored", async () => {
   expect(await answersOf(web).reply({ packet, from: "10.208.4.10", isStream: false })).toEqual({
     kind: "silence",
   });
+});
+
+test("the external target of a CNAME record is resolved upstream", async () => {
+  const questions = [{ name: "hosted", type: "A" } as const];
+  const reply = await answersOf().reply({
+    packet: encode({ id: 7, questions }),
+    from: "10.208.4.10",
+    isStream: false,
+  });
+  const { query, response } = defined(reply.kind === "outside" ? reply.rewrite : undefined, "a new query");
+  expect(decode(Buffer.from(query)).questions).toMatchObject([{ name: "db.example.org", type: "A" }]);
+  const record = { type: "A", name: "db.example.org", data: "192.0.2.7" } as const;
+  expect(decode(Buffer.from(response(encode({ type: "response", answers: [record] }))))).toMatchObject({
+    id: 7,
+    questions,
+    answers: [{ type: "CNAME", name: "hosted", data: "db.example.org" }, record],
+  });
+  expect(decode(Buffer.from(response(Uint8Array.of(1))))).toMatchObject({ rcode: "SERVFAIL" });
 });

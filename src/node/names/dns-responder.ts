@@ -3,7 +3,9 @@ import { shuffled, type Rng } from "../../core/rng.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { NameQuestion, NameReply } from "../../ports/name-server.ts";
 import {
+  readAnswer,
   readQuestion,
+  withName,
   writeAnswer,
   type DnsAnswer,
   type DnsQuestion,
@@ -25,6 +27,8 @@ export interface DnsResponderPorts {
  * arbitrary names.
  */
 const loggedMax = 100;
+/** Ends a loop of CNAME records. */
+const chainMax = 8;
 
 export class DnsResponder {
   readonly #ports: DnsResponderPorts;
@@ -42,22 +46,34 @@ export class DnsResponder {
     if (read === undefined) return { kind: "silence" };
     if (read.kind === "refusal") return { kind: "answer", packet: read.answer };
     const { question } = read;
-    const respond = (answer: DnsAnswer): NameReply => ({
-      kind: "answer",
-      packet: writeAnswer(question, answer, isStream),
-    });
+    const chain: DnsRecord[] = [];
+    const write = (answer: DnsAnswer): Uint8Array =>
+      writeAnswer(question, { ...answer, answers: [...chain, ...(answer.answers ?? [])] }, isStream);
+    const respond = (answer: DnsAnswer): NameReply => ({ kind: "answer", packet: write(answer) });
     if (!question.isInternet) return respond({ code: "refused" });
-    const { name, type } = question;
-    const found = await this.#names.find({ name, type, home: this.#ports.directory.namespaceAt(from) });
-    if (found.kind !== "outside") return respond(this.#answerOf(question, found));
+    const { type } = question;
+    let { name } = question;
+    let found = await this.#names.find({ name, type, home: this.#ports.directory.namespaceAt(from) });
+    // Stub resolvers do not follow a CNAME record themselves.
+    while (found.kind === "found" && found.answers[0]?.type === "CNAME" && question.type !== "CNAME") {
+      if (chain.push(found.answers[0]) > chainMax) return respond({ code: "failed" });
+      name = found.answers[0].data;
+      found = await this.#names.find({ name, type, home: undefined });
+    }
+    if (found.kind !== "outside") return respond(this.#answerOf({ ...question, name }, found));
+    const rewrite = chain.length > 0 && {
+      rewrite: { query: withName(question, name), response: (bytes: Uint8Array) => write(readAnswer(bytes)) },
+    };
     // External queries are forwarded to the host's resolvers. A query from the host is refused, because
     // forwarding it back to the host would loop.
     if (isFromHost(from)) return respond({ code: "refused" });
     const resolvers = this.#ports.directory.resolversAt(from);
-    if (resolvers === undefined) return { kind: "outside" };
+    if (resolvers === undefined) return { kind: "outside", ...rewrite };
     if (resolvers.length === 0) return respond({ code: "noSuchName" });
     const reachable = await this.#ports.directory.reachableResolversAt(from);
-    return reachable.length === 0 ? respond({ code: "refused" }) : { kind: "outside", resolvers: reachable };
+    return reachable.length === 0
+      ? respond({ code: "refused" })
+      : { kind: "outside", resolvers: reachable, ...rewrite };
   }
 
   #answerOf(question: DnsQuestion, resolution: Exclude<Resolution, { kind: "outside" }>): DnsAnswer {

@@ -48,7 +48,9 @@ export interface NamedAlias {
   readonly name: string;
   /** The load-balanced address. Undefined if a member sets `each`. */
   readonly ipv4: string | undefined;
-  /** Sorted by name. */
+  /** The target of the alias's CNAME record. */
+  readonly canonicalName?: string | undefined;
+  /** Sorted by name. Empty if only a document has the alias. */
   readonly members: readonly AliasMember[];
 }
 

@@ -140,7 +140,7 @@ export class Network {
       },
     });
     this.#reach = new KnownReach(ports);
-    const aliases = new AliasTable({ overlay, reach: this.#reach });
+    const aliases = new AliasTable({ self: id, overlay, reach: this.#reach });
     this.#services = new ServiceTable(
       {
         clock,

@@ -15,6 +15,7 @@ import { withoutRestart } from "../cohorts/specs/restart-label.ts";
 import { deploymentView, type FleetView } from "../cohorts/views/deployment-views.ts";
 import { documentViewOf, storedDocumentOf } from "../../model/storage/document-cohort.ts";
 import { versionTag } from "../../model/deployment/spec-version.ts";
+import { allPortsOf } from "../../model/network/published-aliases.ts";
 
 /** Returns a short hash that is the same on all nodes for equal values. */
 export function digestOf(value: object): string {
@@ -34,7 +35,7 @@ export function statusUpdateOf(
   const is: WatchedDeployment = {
     ...view,
     images: containers.map(({ image }) => image),
-    ports: containers.flatMap(({ ports }) => ports),
+    ports: allPortsOf(spec),
     labels,
     ...omitUndefined({ programs: spec.programs, application: spec.application, after: spec.after }),
     outline: outlineOf(spec.template),

@@ -5,6 +5,7 @@ import { expected } from "../../manifest/schemas/text-schemas.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import {
+  documentAliasPattern,
   documentBytesMax,
   documentNamePattern,
   documentNameRule,
@@ -20,6 +21,12 @@ const documentName = v.pipe(v.string(), v.regex(documentNamePattern, expected(do
 const putQuery = closedObject({
   secret: v.exactOptional(queryFlag),
   byEditor: v.exactOptional(queryFlag),
+  alias: v.exactOptional(
+    v.pipe(
+      v.string(),
+      v.regex(documentAliasPattern, expected("NAME or NAME=TARGET, as DNS names in lower case")),
+    ),
+  ),
   application: v.exactOptional(nameSchema),
 });
 

@@ -44,6 +44,7 @@ import { withoutEarlierStates } from "../../model/deployment/release.ts";
 import { sourceProblem } from "../../model/permissions/source-documents.ts";
 import type { DocumentKey } from "../../model/storage/document.ts";
 import type { Image } from "../../model/images/image.ts";
+import { refuseOperatorAliases } from "./aliases.ts";
 
 const confined: Confinement = { isConfined: true };
 
@@ -163,16 +164,19 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
     async declare(spec, options) {
       await checkForeignReferences(spec);
       await refuseNewWildcards({ deployments: api, quotas }, spec);
+      await refuseOperatorAliases(api, spec);
       return written(api.declare(spec, { ...options, ...confined }));
     },
     async dryRun(spec) {
       await checkForeignReferences(spec);
       await refuseNewWildcards({ deployments: api, quotas }, spec);
+      await refuseOperatorAliases(api, spec);
       return withCallerErrors(caller, api.dryRun(spec, confined));
     },
     async sealed(spec) {
       await checkForeignReferences(spec);
       await refuseNewWildcards({ deployments: api, quotas }, spec);
+      await refuseOperatorAliases(api, spec);
       return withCallerErrors(caller, api.sealed(spec, confined));
     },
     // Only operators may change a program's deployment. A program may still scale and restart itself, because
@@ -356,7 +360,14 @@ function documentsFor({ documents: api, deployments }: NodeApi, caller: Caller):
       if (found.value.secret === true) requirePermission(caller, "reveal", key.namespace);
       return ok({ ...found.value, content: withoutEarlierStates(found.value.content) });
     },
-    put: (spec, options) => unlessSource(spec, () => api.put({ ...spec, byEditor: true }, options)),
+    put: (spec, options) =>
+      unlessSource(spec, async () => {
+        await refuseOperatorAliases(deployments, {
+          namespace: spec.namespace,
+          aliases: spec.alias?.split("=", 1) ?? [],
+        });
+        return api.put({ ...spec, byEditor: true }, options);
+      }),
     delete: (key, options) => unlessSource(key, () => api.delete(key, options)),
     saved: operatorsOnly(caller),
     ofVersions: (key) => api.ofVersions(key),

@@ -18,12 +18,19 @@ import { protocols } from "../../model/network/protocol.ts";
 const port = integerInRange(1, 65_535);
 const protocol = choice(protocols);
 const optionalTrue = v.exactOptional(v.literal(true, expected("true")));
-const aliasPort = closedObject({ name: v.exactOptional(parsed(parseName)), port, target: port, protocol });
+const aliasPort = closedObject({
+  name: v.exactOptional(parsed(parseName)),
+  port,
+  target: port,
+  protocol,
+  published: v.exactOptional(listOf("a list of ports", port, entryPortsMax)),
+});
 const aliasMap = closedObject({
   name: parsed(parseAlias),
   ports: v.exactOptional(listOf("a list of ports", aliasPort, entryPortsMax)),
   each: optionalTrue,
   unready: optionalTrue,
+  local: optionalTrue,
 });
 const portRange = v.pipe(
   closedObject({ first: port, last: port, protocol }),

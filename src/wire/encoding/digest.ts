@@ -91,3 +91,8 @@ export function idOfName(deployment: string): DeploymentId {
   const [namespace = "", name = ""] = deployment.split("/");
   return deploymentIdOf(namespace, name);
 }
+
+/** Returns the ID of an alias's address. No deployment has this ID, because no name contains a space. */
+export function aliasIdOf(namespace: string, alias: string): string {
+  return deploymentIdOf(namespace, `alias ${alias}`);
+}

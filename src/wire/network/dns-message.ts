@@ -44,6 +44,7 @@ export type DnsRecord = Exclude<Answer, OptAnswer>;
 
 export interface DnsAnswer {
   readonly code: ResponseCode;
+  readonly isTruncated?: boolean;
   readonly answers?: readonly DnsRecord[];
   /** The authority section, which names the zone if the name does not exist or has no record of the type. */
   readonly authorities?: readonly DnsRecord[];
@@ -120,6 +121,30 @@ export function readQuestion(packet: Uint8Array): ReadPacket | undefined {
   };
 }
 
+/** Encodes the same query for another name. */
+export function withName({ head }: DnsQuestion, name: string): Uint8Array {
+  const questions = [{ ...head.question, name }];
+  return encode({ id: head.id, flags: recursionDesired, questions, additionals: [ownOptRecord] });
+}
+
+/** Parses another server's response. */
+export function readAnswer(packet: Uint8Array): DnsAnswer {
+  try {
+    const { flags = 0, answers = [] } = decode(Buffer.from(packet));
+    const code =
+      (["fine", "noSuchName"] as const).find((one) => responseCodes[one] === (flags & 15)) ?? "failed";
+    // The library decodes some records that it cannot encode.
+    encode({ answers });
+    return {
+      code,
+      answers: answers.filter((one) => one.type !== "OPT"),
+      isTruncated: (flags & truncatedFlag) !== 0,
+    };
+  } catch {
+    return { code: "failed" };
+  }
+}
+
 /** Returns an error response with only a header, because the rest of the query could not be read. */
 function errorResponse(packet: Buffer, code: ResponseCode): ReadPacket {
   return {
@@ -166,7 +191,7 @@ export function writeAnswer(question: DnsQuestion, answer: DnsAnswer, isStream: 
       isAuthoritative |
       recursionAvailable |
       (head.isRecursionDesired ? recursionDesired : 0) |
-      (answers.length < (answer.answers?.length ?? 0) ? truncatedFlag : 0) |
+      (answer.isTruncated === true || answers.length < (answer.answers?.length ?? 0) ? truncatedFlag : 0) |
       responseCodes[answer.code],
     questions: [head.question],
   });

@@ -61,6 +61,7 @@ const pieceSchema = v.object({
     followsVolume: v.exactOptional(v.literal(true)),
     draining: v.exactOptional(replicasSchema),
     unready: v.exactOptional(replicasSchema),
+    canonicalName: v.exactOptional(textSchema),
     hostname: v.exactOptional(textSchema),
     progress: v.exactOptional(enumWithFallbackSchema(progresses, "started")),
     version: v.exactOptional(listedVersionSchema),

@@ -40,6 +40,7 @@ const protocolSchema = v.picklist(protocols);
 const aliasPortSchema = v.object({
   name: v.exactOptional(nameSchema),
   port: portNumberSchema,
+  published: v.exactOptional(v.pipe(v.array(portNumberSchema), v.maxLength(256))),
   target: portNumberSchema,
   protocol: protocolSchema,
 });
@@ -48,6 +49,7 @@ export const aliasMapSchema = v.object({
   ports: v.exactOptional(v.pipe(v.array(aliasPortSchema), v.maxLength(256))),
   each: v.exactOptional(v.literal(true)),
   unready: v.exactOptional(v.literal(true)),
+  local: v.exactOptional(v.literal(true)),
 });
 const portRangeSchema = v.object({
   first: portNumberSchema,

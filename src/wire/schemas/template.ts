@@ -480,7 +480,8 @@ export const templateSchema = templateOf(peerRules);
 export const ownConfigsSchema = ownConfigsOf(peerRules);
 export const configSetsSchema = configSetsOf(peerRules);
 export const probeSchema = probeOf(peerRules);
-export const portsSchema = peerRules.list("ports", portOf(peerRules));
+/** Has room for the ports of a template and for those that aliases publish. */
+export const portsSchema = v.pipe(v.array(portOf(peerRules)), v.maxLength(512));
 export const resourcesSchema = v.object({
   cpuMillis: countSchema,
   memoryBytes: countSchema,

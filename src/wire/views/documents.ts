@@ -7,6 +7,7 @@ const metadata = {
   name: v.string(),
   secret: v.exactOptional(v.literal(true)),
   byEditor: v.exactOptional(v.literal(true)),
+  alias: v.exactOptional(v.string()),
   application: v.exactOptional(v.string()),
 };
 

@@ -10,6 +10,7 @@ import { firewallProblems } from "../../../model/problems/network-diagnosis.ts";
 import { fleetNetworkView, isPublished } from "../../../client/queries/diagnosis-context.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { Note } from "../../note.ts";
+import { allPortsOf } from "../../../model/network/published-aliases.ts";
 
 type Publisher = Pick<DeploymentSpec, "namespace" | "name" | "template">;
 
@@ -24,7 +25,7 @@ export async function networkFor(
 
 export function portNotes(spec: Publisher, network: NetworkView | undefined): readonly Note[] {
   if (network === undefined) return [];
-  const walls = firewallProblems(portsOf(spec.template), spec.template, network.nodes, new Set());
+  const walls = firewallProblems(allPortsOf(spec), spec.template, network.nodes, new Set());
   return [
     ...absentPlaces(addressBoundPortsOf(spec), network.nodes).map((place): Note => ({
       kind: "port-nowhere",

@@ -22,7 +22,7 @@ import { waitsFor } from "../../../format/replica-status.ts";
 import { formatFacts, formatTable } from "../../terminal/table.ts";
 import { formatDuration } from "../../../format/duration.ts";
 import { deploymentTarget } from "../../terminal/target.ts";
-import { formatImages, mainContainer, portsOf, requestOf } from "../../../model/deployment/template.ts";
+import { formatImages, mainContainer, requestOf } from "../../../model/deployment/template.ts";
 import { reservedCpuOf, formatScale } from "../../../model/deployment/autoscaling.ts";
 import { kindOf, formatDeclinedConfigs } from "../../../model/storage/config.ts";
 import { withPlaceholders, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
@@ -48,6 +48,7 @@ import { deploymentName } from "../../../model/deployment/spec.ts";
 import { groupByCause } from "../../../model/problems/health-groups.ts";
 import { causeKey, type Health, type RatedDeployment } from "../../../model/problems/health.ts";
 import { ignoreRefusal } from "../../../model/problems/problem.ts";
+import { allPortsOf } from "../../../model/network/published-aliases.ts";
 
 const withheldNote = `viewers see ${withheld} instead of commands, variables and file contents`;
 
@@ -159,7 +160,7 @@ function formatDeployment(
   if (entrypoint !== undefined) facts.splice(4, 0, ["entrypoint", JSON.stringify(entrypoint)]);
   if (command !== undefined) facts.splice(4, 0, ["command", JSON.stringify(command)]);
   for (const { image, digest } of view.pins ?? []) facts.push(["digest", `${image}@${digest}`]);
-  for (const port of portsOf(template))
+  for (const port of allPortsOf(view.spec))
     facts.push(["port", `${writtenPort(port)}${port.direct === true ? ", direct" : ""}`]);
   const { allow, aliases } = formatReach(view.spec);
   const { application, after, update, place, guarantee } = view.spec;

@@ -1,7 +1,7 @@
 import { formatPublishedPorts } from "../../../format/published-ports.ts";
 import { formatMissingVoters, missingVotersAdvice } from "../../../format/store-status.ts";
 import { listStores } from "../../../client/queries/store-quorum.ts";
-import { formatImages, portsOf } from "../../../model/deployment/template.ts";
+import { formatImages } from "../../../model/deployment/template.ts";
 import { withProblems, type DiagnosedDeployment } from "../../../model/problems/diagnosis.ts";
 import type { DeploymentView, NodeView } from "../../../model/views.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
@@ -39,6 +39,7 @@ import { deploymentName } from "../../../model/deployment/spec.ts";
 import { groupByApplication, groupByCause } from "../../../model/problems/health-groups.ts";
 import { needsAttention, type Health, type RatedDeployment } from "../../../model/problems/health.ts";
 import { sanitize } from "../../../model/sanitize.ts";
+import { allPortsOf } from "../../../model/network/published-aliases.ts";
 
 type Row = DiagnosedDeployment & { readonly health: Health };
 
@@ -149,9 +150,7 @@ function formatDeployments(rows: readonly Row[], loss: LossAnswer, isTerminal: b
   const views = isTerminal ? [...groups.values()].flat() : rows;
   const hasApplications = isTerminal && groups.size > new Set(rows.map(({ namespace }) => namespace)).size;
   const hasHealth = isTerminal && rows.some(({ health }) => needsAttention(health.severity));
-  const ports = views.map(({ spec, replicas }) =>
-    formatPublishedPorts(portsOf(spec.template), replicas).join(","),
-  );
+  const ports = views.map(({ spec, replicas }) => formatPublishedPorts(allPortsOf(spec), replicas).join(","));
   const hasPorts = ports.some((text) => text !== "");
   const restarts = views.map(({ replicas }) => replicas.reduce((sum, one) => sum + one.restarts, 0));
   const hasRestarts = restarts.some((count) => count > 0);

@@ -34,16 +34,46 @@ describe("a Service", () => {
   test("publishes its ports at the server, not at a Job with the same labels", () => {
     const job = workload({ kind: "Job", name: "migrate", app: "web" });
     const balancer = service("type: LoadBalancer, ports: [{port: 80, targetPort: 8080, nodePort: 30080}]");
-    expect(specOf(web, job, balancer).template.containers[0]?.ports).toMatchObject([
-      { container: 8080, published: 80 },
-      { published: 30_080 },
-    ]);
+    expect(specOf(web, job, balancer).aliasMaps).toMatchObject([{ ports: [{ published: [30_080, 80] }] }]);
+    expect(specOf(web, job, balancer).template).toEqual(specOf(web).template);
     expect(specOf(job, web, balancer)).toEqual(specOf(job));
   });
 
+  test("leaves a published port in the template of a workload of 0.3.0 when a canary joins", () => {
+    const compatibility = { isFleetBehind: false, isStored: () => false, legacyPods: new Set(["web"]) };
+    const objects = [web, service("type: NodePort, ports: [{port: 80, nodePort: 30080}]")];
+    const [alone] = translate({ objects, compatibility }).workloads;
+    const [joining, stable] = translate({ objects: [canary, ...objects], compatibility }).workloads;
+    expect(alone?.spec.template.containers[0]?.ports).toContainEqual({
+      container: 80,
+      published: 30_080,
+      protocol: "tcp",
+    });
+    expect(stable).toEqual(alone);
+    expect(joining?.spec.aliasMaps).toMatchObject([{ ports: [{ published: [30_080] }] }]);
+  });
+
+  test("may have a fixed address that no object uses, and session affinity for one pod", () => {
+    const fixed = service("clusterIP: 10.96.0.7, sessionAffinity: ClientIP");
+    const settings = (address: string) => object("ConfigMap", "settings", `data: {db: "${address}:80"}`);
+    expect(placesOf("error", web, fixed, settings("10.96.0.70"))).toEqual([]);
+    expect(placesOf("error", web, fixed, settings("10.96.0.7"))).toEqual(["service/web spec.clusterIP"]);
+  });
+
   test.each([
-    ["type: NodePort", "selector"],
-    ["type: ExternalName, externalName: db.example", "type"],
+    ["networking.gke.io/load-balancer-type: Internal", 1],
+    ["service.beta.kubernetes.io/aws-load-balancer-scheme: internal", 1],
+    ["service.beta.kubernetes.io/aws-load-balancer-scheme: internet-facing", 0],
+    ['service.beta.kubernetes.io/azure-load-balancer-internal: "false"', 0],
+  ])("with the annotation %s has %d errors", (annotation, count) => {
+    const balancer = object("Service", "web", "spec: {type: LoadBalancer, ports: [{port: 80}]}", annotation);
+    expect(placesOf("error", balancer)).toHaveLength(count);
+  });
+
+  test.each([
+    ["sessionAffinity: ClientIP", "sessionAffinity"],
+    ["type: LoadBalancer, loadBalancerClass: private", "loadBalancerClass"],
+    ["type: ExternalName, externalName: db..example", "externalName"],
     ["ports: [{port: 80, protocol: SCTP}]", "ports[0].protocol"],
     [
       "selector: {statefulset.kubernetes.io/pod-name: web-0}",

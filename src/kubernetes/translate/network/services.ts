@@ -6,7 +6,8 @@ import { choose, type Field } from "../field.ts";
 import { hostPortsOf } from "../node-ports.ts";
 import { MultiMap, type ObjectIndex } from "../object-index.ts";
 import { selectorOfLabels } from "../selectors.ts";
-import { declaredPort, perPodLabels, runningContainers, type Workload } from "../workload.ts";
+import { declaredPort, runningContainers, type Workload } from "../workload.ts";
+import { checkService, clusterIpOf } from "./service-checks.ts";
 
 export interface PublishedPort {
   readonly origin: Field;
@@ -18,6 +19,8 @@ export interface PublishedPort {
 export interface Services {
   readonly aliases: MultiMap<Workload, Draft>;
   readonly published: MultiMap<Workload, PublishedPort>;
+  /** The published ports that are part of the template, as in 0.3.0. The aliases publish the others. */
+  readonly templatePorts: MultiMap<Workload, PublishedPort>;
 }
 
 export function protocolOf(port: Field<{ protocol?: string }>): string {
@@ -26,7 +29,7 @@ export function protocolOf(port: Field<{ protocol?: string }>): string {
 
 export function selectedByService(service: Field<Service>, index: ObjectIndex): readonly Workload[] {
   const selector = selectorOfLabels(service.get("spec").get("selector"));
-  return selector.length === 0 ? [] : index.select(selector);
+  return selector.length === 0 || service.value?.spec?.type === "ExternalName" ? [] : index.select(selector);
 }
 
 /** Returns the workload's port behind a Service's port, or undefined if the workload does not serve it. */
@@ -66,95 +69,67 @@ export function backendOf(
   );
 }
 
-export function translateServices(index: ObjectIndex): Services {
-  const services: Services = { aliases: new MultiMap(), published: new MultiMap() };
+export function translateServices(index: ObjectIndex, hasPartialViews: boolean): Services {
+  const services: Services = {
+    aliases: new MultiMap(),
+    published: new MultiMap(),
+    templatePorts: new MultiMap(),
+  };
+  const needsTemplate = hasPartialViews || index.isFleetBehind;
   for (const service of index.ofKind<Service>("Service")) {
     const selected = selectedByService(service, index);
-    checkService(service, selected);
-    for (const workload of selected) services.aliases.add(workload, aliasOf(service, workload));
+    checkService(service, selected, index);
+    const ports = new MultiMap<Workload, Draft>();
     for (const port of service.get("spec").get("ports").items()) {
       const protocol = protocolOf(port);
-      if (selected.length > 0 && selected.every((workload) => targetOf(port, workload) === undefined))
+      const backends = backendsOf(selected, port);
+      if (selected.length > 0 && backends.length === 0)
         port.get("targetPort").note("no selected container declares this port, so connections to it fail");
       const hostPorts = port.map((value) => hostPortsOf(service.value ?? {}, value)).value ?? [];
       const origin = port.get("nodePort");
-      if (hostPorts.length === 0) {
-        if (origin.value) origin.error("requires the type NodePort or LoadBalancer");
-        continue;
+      if (hostPorts.length === 0 && origin.value) origin.error("requires the type NodePort or LoadBalancer");
+      if (hostPorts.length > 0 && backends.length > 1 && needsTemplate)
+        service
+          .get("spec")
+          .get("selector")
+          .error(
+            `selects ${backends.length} workloads, which cannot share a published port ${hasPartialViews ? "with partial views" : "until every machine is upgraded"}: narrow the selector`,
+          );
+      // A workload of 0.3.0 keeps the port in its template when a canary joins.
+      const legacy = backends.find(({ workload }) => workload.hasLegacyPods || needsTemplate)?.workload;
+      const serving = new Set(backends.map(({ workload }) => workload));
+      for (const workload of selected) {
+        const target = targetOf(port, workload);
+        if (target === undefined) continue;
+        const usesHost = workload.pod.get("hostNetwork").value === true;
+        if (usesHost && hostPorts.length > 0)
+          port.note(
+            `is not published, because ${formatKey(workload)} uses the host's network: connect to port ${target} of its nodes`,
+          );
+        const numbers = usesHost || !serving.has(workload) ? [] : hostPorts;
+        const open = numbers.map((published) => ({ origin, container: target, published, protocol }));
+        for (const one of open) services.published.add(workload, one);
+        for (const one of workload === legacy ? open : []) services.templatePorts.add(workload, one);
+        const published = workload === legacy || numbers.length === 0 ? undefined : origin.with(numbers);
+        const fields = { name: port.get("name"), port: port.get("port"), protocol, published };
+        ports.add(workload, port.with({ ...fields, target: port.get("targetPort").with(target) }));
       }
-      const backend = backendOf(selected, port, service.get("spec").get("selector"), "a published port");
-      if (backend === undefined) continue;
-      const { workload, target } = backend;
-      if (workload.pod.get("hostNetwork").value === true)
-        port.note(
-          `is not published, because ${formatKey(workload)} uses the host's network: connect to port ${target} of its nodes`,
-        );
-      else
-        for (const published of hostPorts)
-          services.published.add(workload, { origin, container: target, published, protocol });
     }
+    for (const workload of selected)
+      services.aliases.add(workload, aliasOf(service, workload, ports.get(workload)));
   }
   return services;
 }
 
-function clusterIpOf(service: Field<Service>): Field<string> {
-  const spec = service.get("spec");
-  return spec.get("clusterIP").or(spec.get("clusterIPs").map(([first]) => first));
-}
-
-function aliasOf(service: Field<Service>, workload: Workload): Draft {
+function aliasOf(service: Field<Service>, workload: Workload, ports: readonly Draft[]): Draft {
   const spec = service.get("spec");
   const each = clusterIpOf(service).value === "None";
-  const ports = spec
-    .get("ports")
-    .items()
-    .flatMap((port) => {
-      const target = targetOf(port, workload);
-      if (target === undefined) return [];
-      return port.with({
-        name: port.get("name"),
-        port: port.get("port"),
-        target: port.get("targetPort").with(target),
-        protocol: protocolOf(port),
-      });
-    });
   if (!each && ports.length === 0) return undefined;
   return service.with({
     name: service.get("metadata").get("name"),
     ports: spec.get("ports").with(ports),
     each,
     unready: spec.get("publishNotReadyAddresses"),
+    local: spec.get("internalTrafficPolicy").value === "Local" && !each && !workload.isFleetBehind,
   });
-}
-
-function checkService(service: Field<Service>, selected: readonly Workload[]): void {
-  const spec = service.get("spec");
-  const type = spec.get("type");
-  if (type.value === "ExternalName")
-    return type.error("ExternalName is not supported: give the clients the external name itself");
-
-  const selector = spec.get("selector");
-  const perPod = selector.entries().find(([key]) => perPodLabels.includes(key));
-  if (perPod !== undefined)
-    perPod[1].error("a Service cannot select a single pod: use the name POD.SERVICE of a headless Service");
-  else if (selector.entries().length === 0)
-    selector.note("the Service has no selector, so its name does not resolve");
-  else if (selected.length === 0)
-    selector.note("matches no workload yet; the Service's name resolves once one does");
-
-  const address = clusterIpOf(service);
-  if (address.value && address.value !== "None")
-    address.note("is ignored: each node has its own address for a Service, so connect by name");
-
-  if (type.value !== "LoadBalancer") return;
-  const ranges = spec.get("loadBalancerSourceRanges");
-  const isOpen = "a published port accepts all clients that reach a node";
-  if (ranges.value?.length && !ranges.value.includes("0.0.0.0/0"))
-    ranges.error(`cannot be enforced, because ${isOpen}: remove the field, and use a firewall or an Ingress`);
-  for (const [key, annotation] of service.get("metadata").get("annotations").entries())
-    if (
-      /load-?balancer.*(internal|source-ranges)/i.test(`${key}=${annotation.value?.slice(0, 16)}`) &&
-      annotation.value !== "false"
-    )
-      annotation.warning(`is not enforced: ${isOpen}`);
 }

@@ -86,15 +86,14 @@ export const kindRules: Rules = {
   Service: withSpec({
     ...supported("type selector clusterIP clusterIPs publishNotReadyAddresses loadBalancerSourceRanges"),
     ports: { ...supported("name port targetPort nodePort protocol"), appProtocol: "informational" },
-    // The type ExternalName is refused, and other types do not use this field.
-    externalName: "informational",
+    ...supported("externalName internalTrafficPolicy sessionAffinity"),
+    sessionAffinityConfig: ignored("a Service with session affinity may have only one pod"),
     externalIPs: refused("use the type LoadBalancer, which publishes the port on every node"),
-    ...each(
-      "sessionAffinity sessionAffinityConfig",
-      ignored("each connection may reach another replica", "None"),
+    loadBalancerClass: harmful(
+      "the class may be private, but every node would publish the ports; remove it to accept that",
     ),
     ...each(
-      "externalTrafficPolicy internalTrafficPolicy trafficDistribution",
+      "externalTrafficPolicy trafficDistribution",
       ignored("a connection may reach a replica on any node", "Cluster"),
     ),
     ...each(
@@ -102,7 +101,7 @@ export const kindRules: Rules = {
       ignored("a Service's name resolves to IPv4 only", ["IPv4"], "SingleStack", "PreferDualStack"),
     ),
     ...each(
-      "loadBalancerIP loadBalancerClass healthCheckNodePort",
+      "loadBalancerIP healthCheckNodePort",
       ignored("the ports are published on the addresses of all nodes", 0),
     ),
     allocateLoadBalancerNodePorts: ignored("a LoadBalancer always has node ports", true),

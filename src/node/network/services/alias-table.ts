@@ -1,13 +1,15 @@
 /** This node's alias maps, each combined from the services of all deployments that have the alias. */
-import type { DeploymentId } from "../../../model/ids.ts";
+import type { DeploymentId, NodeId } from "../../../model/ids.ts";
 import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
 import { targetOf } from "../../../model/network/reach.ts";
 import type { Overlay, OverlayAlias, OverlayReplica, OverlayService } from "../../../ports/overlay.ts";
-import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
+import { aliasIdOf } from "../../../wire/encoding/digest.ts";
 import type { AliasMember, NamedAlias } from "../../names/name-directory.ts";
 import type { KnownReach } from "./known-reach.ts";
+import { isDocument } from "../../../model/storage/document.ts";
 
 export interface AliasTablePorts {
+  readonly self: NodeId;
   readonly overlay: Pick<Overlay, "setAlias" | "removeAlias">;
   readonly reach: Pick<KnownReach, "mapped">;
 }
@@ -15,6 +17,7 @@ export interface AliasTablePorts {
 interface Member extends AliasMember {
   readonly replicas: readonly OverlayReplica[];
   readonly clientsWait: boolean;
+  readonly canonicalName: string | undefined;
 }
 
 interface Entry {
@@ -64,9 +67,9 @@ export class AliasTable {
       this.#marked.add(entry);
     }
     this.#byDeployment.delete(deployment);
-    if (endpoints?.aliasMaps === undefined || service === undefined) return;
-    const { namespace, name, hostname, aliasMaps } = endpoints;
-    const { replicas, unready = [], clientsWait = false } = service;
+    if (endpoints?.aliasMaps === undefined || (service === undefined && !isDocument(endpoints))) return;
+    const { namespace, name, hostname, aliasMaps, canonicalName } = endpoints;
+    const { replicas = [], unready = [], clientsWait = false } = service ?? {};
     const entries = aliasMaps.map((map) => {
       const key = `${namespace}/${map.name}`;
       const entry: Entry = this.#entries.get(key) ?? { namespace, name: map.name, members: new Map() };
@@ -74,7 +77,10 @@ export class AliasTable {
         name,
         map,
         hostname: hostname?.toLowerCase(),
-        replicas: map.unready === true ? [...replicas, ...unready] : replicas,
+        replicas: (map.unready === true ? [...replicas, ...unready] : replicas).filter(
+          ({ node }) => map.local !== true || node === this.#ports.self,
+        ),
+        canonicalName,
         clientsWait,
       });
       this.#entries.set(key, entry);
@@ -94,21 +100,25 @@ export class AliasTable {
   async #syncOne(entry: Entry): Promise<void> {
     const { overlay, reach } = this.#ports;
     const { namespace, name } = entry;
-    const members = [...entry.members.values()].toSorted(byName);
+    const all = [...entry.members.values()].toSorted(byName);
+    // A document only keeps the alias in existence, and takes no connection from a deployment.
+    const members = all.filter((one) => !isDocument(one));
+    const canonicalName = members.length === 0 ? all[0]?.canonicalName : undefined;
     // After a restart, the kernel may still route to members whose endpoints have not arrived. A member
     // without replicas, such as a stopped canary, must not remove those routes.
     const isIdle = members.every(({ replicas }) => replicas.length === 0);
-    if (entry.named === undefined && isIdle && reach.mapped(namespace, name).length > members.length) return;
-    const isBalanced = members.length > 0 && members.every(({ map }) => map.each !== true);
+    if (entry.named === undefined && isIdle && reach.mapped(namespace, name).length > all.length) return;
+    const isBalanced =
+      all.length > 0 && canonicalName === undefined && members.every(({ map }) => map.each !== true);
     const routed = isBalanced ? overlayAliasOf(entry, members) : undefined;
     let ipv4 = routed && entry.named?.ipv4;
     if (routed === undefined && entry.routed !== undefined) await overlay.removeAlias(entry.routed.id);
     if (routed !== undefined && !Bun.deepEquals(routed, entry.routed))
       ({ ipv4 } = await overlay.setAlias(routed));
     entry.routed = routed;
-    entry.named = { namespace, name, ipv4, members };
+    entry.named = { namespace, name, ipv4, members, canonicalName };
     this.#marked.delete(entry);
-    if (members.length === 0) this.#entries.delete(`${namespace}/${name}`);
+    if (all.length === 0) this.#entries.delete(`${namespace}/${name}`);
   }
 }
 
@@ -117,8 +127,7 @@ function overlayAliasOf({ namespace, name }: Entry, members: readonly Member[]):
     members.flatMap(({ map }) => map.ports ?? []).map((one) => [`${one.port}/${one.protocol}`, one]),
   );
   return {
-    // No deployment's name contains a space.
-    id: deploymentIdOf(namespace, `alias ${name}`),
+    id: aliasIdOf(namespace, name),
     name: `${namespace}/${name}`,
     ports: [...ports.values()].map(({ port, protocol }) => ({
       port,

@@ -9,11 +9,14 @@ import type { DeploymentId } from "../../../model/ids.ts";
 import { isCovered } from "../../../model/network/port-claims.ts";
 import { portsConflict, placeOf, type HostPort } from "../../../model/network/host-port.ts";
 import type { PortSpec } from "../../../model/deployment/spec.ts";
+import { aliasBehind, sharePort } from "../../../model/network/published-aliases.ts";
+import type { OverlayPort } from "../../../ports/overlay.ts";
+import { aliasIdOf } from "../../../wire/encoding/digest.ts";
 
 /** The fields of a deployment that determine port ownership. */
 export type PortClaimant = Pick<
   DeploymentEndpoints,
-  "deployment" | "namespace" | "name" | "declaredMs" | "ports" | "portsClaimedMs"
+  "deployment" | "namespace" | "name" | "declaredMs" | "ports" | "portsClaimedMs" | "aliasMaps"
 >;
 
 export interface HeldPort {
@@ -74,20 +77,30 @@ export class PortTable {
    * Returns the published ports that this node load-balances across the deployment's replicas. Direct ports
    * are excluded, because they go only to the local replica.
    */
-  portsOf({ deployment, ports }: PortClaimant): readonly PortSpec[] {
-    return ports.filter(
+  portsOf(claimant: PortClaimant): readonly OverlayPort[] {
+    const { deployment, namespace, ports } = claimant;
+    const owned = ports.filter(
       (port) =>
         isFixed(port.published) &&
         port.direct === undefined &&
         this.#ownerOf(port)?.deployment === deployment,
     );
+    return owned.map((port) => {
+      const sharers = this.#claimantsOf(port).filter((one) => sharePort(claimant, one, placeOf(port)));
+      const [alias] = sharers.flatMap((one) => aliasBehind(one, placeOf(port)) ?? []);
+      const map = claimant.aliasMaps?.find(({ name }) => name === alias?.name);
+      // The deployment's own service is enough for its ready replicas, and may prefer a local one.
+      return alias === undefined || map?.local === true || (sharers.length === 1 && map?.unready !== true)
+        ? port
+        : { ...port, alias: { id: aliasIdOf(namespace, alias.name), port: alias.port } };
+    });
   }
 
   /** Returns the deployment's published ports that another deployment owns on this node. */
   heldByOthers({ deployment, ports }: PortClaimant): readonly HeldPort[] {
     return ports.flatMap((port) => {
-      const holder = isFixed(port.published) ? this.#ownerOf(port) : undefined;
-      return holder === undefined || holder.deployment === deployment ? [] : [{ port, holder }];
+      const holder = isFixed(port.published) ? this.#rivalOf(deployment, port) : undefined;
+      return holder === undefined ? [] : [{ port, holder }];
     });
   }
 
@@ -107,26 +120,31 @@ export class PortTable {
       claimant.ports
         .filter(({ published }) => isFixed(published))
         .map((port) => {
-          const owner = this.#ownerOf(port);
           const { namespace, name, deployment } = claimant;
+          const owner = this.#rivalOf(deployment, port);
           return {
             ...placeOf(port),
             namespace,
             name,
-            ...(owner === undefined || owner.deployment === deployment
-              ? {}
-              : { holder: `${owner.namespace}/${owner.name}` }),
+            ...(owner === undefined ? {} : { holder: `${owner.namespace}/${owner.name}` }),
           };
         }),
     );
   }
 
+  /** Returns the port's owner, unless that is the deployment or shares the port with it. */
+  #rivalOf(deployment: DeploymentId, port: PortSpec): PortClaimant | undefined {
+    const [owner, own] = [this.#ownerOf(port), this.#claimants.get(deployment)];
+    return owner === own || (owner && own && sharePort(owner, own, placeOf(port))) ? undefined : owner;
+  }
+
+  #claimantsOf(port: PortSpec): readonly PortClaimant[] {
+    return [...(this.#byPort.get(keyOf(port)) ?? [])].flatMap((id) => this.#claimants.get(id) ?? []);
+  }
+
   #ownerOf(port: PortSpec): PortClaimant | undefined {
-    const claimants = [...(this.#byPort.get(keyOf(port)) ?? [])].flatMap(
-      (id) => this.#claimants.get(id) ?? [],
-    );
     const place = placeOf(port);
-    const claims = claimants.flatMap((claimant) =>
+    const claims = this.#claimantsOf(port).flatMap((claimant) =>
       claimant.ports.flatMap((other, index): Claim[] => {
         if (!portsConflict(placeOf(other), place)) return [];
         const sinceMs = claimant.portsClaimedMs?.[index] ?? claimant.declaredMs;

@@ -14,6 +14,7 @@ import { isInBlock } from "../blocks/address-blocks.ts";
 import type { PortTable } from "./port-table.ts";
 import type { AliasTable } from "./alias-table.ts";
 import { LostBackends, type LostBackendsPorts } from "./lost-backends.ts";
+import { isDocument } from "../../../model/storage/document.ts";
 
 export interface ServiceTablePorts extends LostBackendsPorts {
   readonly overlay: Pick<Overlay, "setService" | "removeService" | "closeConnections">;
@@ -114,13 +115,17 @@ export class ServiceTable {
     const marked = this.#marked.union(this.#marked.size === 0 ? this.#marked : this.#outsideBlock);
     this.#marked = new Set();
     const failures: unknown[] = [];
-    const synced = [...marked].map((deployment) =>
+    const syncOne = (deployment: DeploymentId): Promise<void> =>
       this.#syncOne(deployment).catch((error: unknown) => {
         this.#marked.add(deployment);
         failures.push(error);
-      }),
+      });
+    // A port's new owner goes first, so that the port stays open.
+    const { gaining, other = [] } = Object.groupBy(marked, (one) =>
+      this.#gainsPort(one) ? "gaining" : "other",
     );
-    await Promise.all(synced);
+    if (gaining !== undefined) await Promise.all(gaining.map(syncOne));
+    await Promise.all(other.map(syncOne));
     const { aliases } = this.#ports;
     for (const deployment of marked)
       aliases.set(deployment, this.#known.get(deployment), this.#synced.get(deployment));
@@ -128,12 +133,20 @@ export class ServiceTable {
     if (failures.length > 0) throw failures[0];
   }
 
+  #gainsPort(deployment: DeploymentId): boolean {
+    const [endpoints, before] = [this.#known.get(deployment), this.#synced.get(deployment)];
+    if (endpoints?.aliasMaps === undefined || before === undefined) return false;
+    return this.#ports.published
+      .portsOf(endpoints)
+      .some(({ published }) => !before.ports.some((one) => one.published === published));
+  }
+
   async #syncOne(deployment: DeploymentId): Promise<void> {
     const { overlay } = this.#ports;
     const endpoints = this.#known.get(deployment);
     if (endpoints === undefined) this.#ports.clientWaits.remove(deployment);
     const before = this.#synced.get(deployment);
-    const service = endpoints && this.#serviceOf(endpoints);
+    const service = endpoints && !isDocument(endpoints) ? this.#serviceOf(endpoints) : undefined;
     if (service === undefined || lacksAddresses(endpoints, service)) {
       if (before === undefined) return;
       await overlay.removeService(deployment);

@@ -41,6 +41,7 @@ import type { Namespaces } from "../../fleet/namespaces.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { areMutuallyOpen } from "../services/open-namespaces.ts";
 import type { NamedAlias, NameDirectory } from "../../names/name-directory.ts";
+import { emptyAliasProblem } from "../../names/alias-records.ts";
 
 export interface TracesPorts {
   readonly discovery: Discovery;
@@ -143,6 +144,7 @@ export class Traces {
     const { isSingle, name, inNamespace, rest } = parseEnd(to, namespace);
     const names = isSingle || rest.length > 0 ? undefined : this.#ports.network?.names;
     const alias = await names?.findAliasMap(labelOf(inNamespace), name.toLowerCase()).catch(() => undefined);
+    if (alias?.members.length === 0) return refused(emptyAliasProblem(alias));
     if (alias !== undefined) return this.#aliasReceivers(alias, port);
     const found = await this.#find(to, namespace);
     if (!found.ok) return found;

@@ -23,6 +23,7 @@ import type { Quotas } from "../../fleet/quotas.ts";
 import { findDemand, demandIn, type Finding } from "../quotas/namespace-use.ts";
 import type { GatedChange, QuotaGate } from "../quotas/quota-gate.ts";
 import { TakenPorts, type TakenPortsPorts } from "./taken-ports.ts";
+import { allPortsOf } from "../../../model/network/published-aliases.ts";
 
 export interface AdmissionPorts extends TakenPortsPorts {
   readonly quotas: Pick<Quotas, "of">;
@@ -96,6 +97,17 @@ export class Admission {
     change: AdmittedChange,
     options: AdmissionOptions,
   ): Promise<Problem | undefined> {
+    // With a partial view, only the scheduler keeps two claims on a port apart, and it sees only templates.
+    if (
+      change.kind === "declare" &&
+      this.#ports.discovery.isPartial &&
+      allPortsOf(change.spec).length > portsOf(change.spec.template).length
+    )
+      return {
+        code: "unsupported",
+        message: "an alias cannot publish ports in a fleet with partial views",
+        next: "publish them in ports",
+      };
     if (!this.#mayConcernOthers(key, change, options)) return undefined;
     const finding = await findDemand(this.#ports, deploymentIdOf(key.namespace, key.name));
     const held = finding.kind === "declared" ? finding : undefined;
@@ -120,7 +132,7 @@ export class Admission {
     if (change.kind === "undo") return true;
     if (change.kind === "scale")
       return change.replicas > 0 && (isConfined === true || this.#taken.hasLostPort(key));
-    const ports = portsOf(change.spec.template);
+    const ports = allPortsOf(change.spec);
     if (isConfined === true) return hasRaisedPriority(change.spec.place) || claimedPlaces(ports).length > 0;
     return ports.some(({ address }) => address !== undefined) || this.#taken.rivalsFor(key, ports).length > 0;
   }
@@ -156,7 +168,7 @@ export class Admission {
     change: AdmittedChange,
     { isConfined, isPlan }: AdmissionOptions,
   ): Promise<Problem | undefined> {
-    const currentPorts = held === undefined ? [] : portsOf(held.spec.template);
+    const currentPorts = held === undefined ? [] : allPortsOf(held.spec);
     const { ports, replicas } = portsAfter(held, change);
     const isAdded = (port: PortSpec): boolean =>
       claimedPlaces([port]).some((one) => !isCovered(claimedPlaces(currentPorts), one));
@@ -180,7 +192,10 @@ export class Admission {
       if (namespace === key.namespace) return !mayBeSuccessor && isPlan !== true;
       return !mayBeSuccessor || isConfined === true;
     });
-    const claimed = takenPortsProblem(key, await this.#taken.confirmed(rivals));
+    const claimed = takenPortsProblem(
+      key,
+      await this.#taken.confirmed(rivals, change.kind === "declare" ? change.spec : held?.spec),
+    );
     // An operator may publish a port that a host process uses on some machines. The port then works on the
     // other machines.
     const checked = [...added, ...started].filter(
@@ -197,12 +212,11 @@ function portsAfter(
   held: Declared | undefined,
   change: AdmittedChange,
 ): { readonly ports: readonly PortSpec[]; readonly replicas: number } {
-  if (change.kind === "declare")
-    return { ports: portsOf(change.spec.template), replicas: change.spec.replicas };
+  if (change.kind === "declare") return { ports: allPortsOf(change.spec), replicas: change.spec.replicas };
   if (held === undefined) return { ports: [], replicas: 0 };
-  const { template, replicas } = held.spec;
+  const { replicas } = held.spec;
   if (change.kind === "undo") return { ports: undoTargetOf(held, change.to)?.ports ?? [], replicas };
-  return { ports: portsOf(template), replicas: change.kind === "scale" ? change.replicas : replicas };
+  return { ports: allPortsOf(held.spec), replicas: change.kind === "scale" ? change.replicas : replicas };
 }
 
 /**

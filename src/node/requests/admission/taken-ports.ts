@@ -6,8 +6,7 @@ import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { portsConflict, formatHostPort, type HostPort } from "../../../model/network/host-port.ts";
 import { claimedPlaces, type PortHolder } from "../../../model/network/port-claims.ts";
-import { deploymentName, type PortSpec } from "../../../model/deployment/spec.ts";
-import { portsOf } from "../../../model/deployment/template.ts";
+import { deploymentName, type DeploymentSpec, type PortSpec } from "../../../model/deployment/spec.ts";
 import type { PromiseTableSummary } from "../../../core/placement/promise-table.ts";
 import type { Fabric } from "../../../ports/fabric.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
@@ -17,6 +16,7 @@ import { queryMembers, queryTimeoutMs } from "../../peers/query-members.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { takenPorts } from "../../promises/admission/offers.ts";
 import { findDemand, type NamespaceUsePorts } from "../quotas/namespace-use.ts";
+import { allPortsOf, sharePort } from "../../../model/network/published-aliases.ts";
 
 export interface TakenPortsPorts extends NamespaceUsePorts {
   readonly network: Pick<Network, "block" | "publishedPorts" | "machineAddresses"> | undefined;
@@ -75,13 +75,17 @@ export class TakenPorts {
    * Checks each rival claim with the rival deployment's leader, and drops the claims on ports that were just
    * given up. This node's port table learns of such a change slightly later than the leader.
    */
-  async confirmed(rivals: readonly RivalClaim[]): Promise<readonly PortHolder[]> {
+  async confirmed(
+    rivals: readonly RivalClaim[],
+    spec: DeploymentSpec | undefined,
+  ): Promise<readonly PortHolder[]> {
     const confirm = async ({ namespace, name, ...place }: RivalClaim): Promise<readonly PortHolder[]> => {
       const finding = await findDemand(this.#ports, deploymentIdOf(namespace, name));
       const isHeld =
         finding.kind === "unknown" ||
         (finding.kind === "declared" &&
-          claimedPlaces(portsOf(finding.spec.template)).some((one) => portsConflict(one, place)));
+          !(spec !== undefined && sharePort(spec, finding.spec, place)) &&
+          claimedPlaces(allPortsOf(finding.spec)).some((one) => portsConflict(one, place)));
       return isHeld ? [{ port: formatHostPort(place), holder: deploymentName({ namespace, name }) }] : [];
     };
     return (await Promise.all(rivals.map(confirm))).flat();

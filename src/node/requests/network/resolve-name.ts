@@ -19,6 +19,7 @@ import type { FollowedNames } from "../../network/dns/followed-names.ts";
 import { areMutuallyOpen } from "../../network/services/open-namespaces.ts";
 import { formatAliasMap } from "../../../model/network/reach.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { emptyAliasProblem } from "../../names/alias-records.ts";
 
 export interface NameRequestsPorts {
   readonly names: FollowedNames;
@@ -54,6 +55,7 @@ export async function resolveName(
       message: `cannot resolve ${query}: the nodes that store its record do not respond`,
       ...advise`${{ kind: "list-nodes" }} shows which machines are missing`,
     });
+  if (alias?.members.length === 0) return refused(emptyAliasProblem(alias));
   if (alias !== undefined && records.length === 0) return refused(aliasProblem(query, alias));
   const members = alias?.members.map((member) => ({ ...member, namespace: alias.namespace }));
   const [owner, ...others] = members ?? ownersOf(ports.names, name, records);

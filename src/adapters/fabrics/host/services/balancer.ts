@@ -141,7 +141,7 @@ export class Balancer {
       ...waitingChanges(addresses, clientsWait),
     ];
     await this.#fabric.change(`update the backends of ${name}`, changes);
-    await this.#ports.set(addresses, service);
+    await this.#ports.set(addresses, service, (id) => this.#addressOf(id));
     const replicas = new Set(service.replicas.flatMap(hexPair));
     for (const address of hexPair(addresses)) this.#backends.set(address, replicas);
     const removed = new Set(before.flat()).difference(replicas);

@@ -50,11 +50,12 @@ export class PublishedPorts {
   async set(
     addresses: { readonly ipv4: string; readonly ipv6: string },
     { deployment, name, ports: declared }: OverlayService,
+    addressOf: (alias: string) => string,
   ): Promise<void> {
     const ports = declared.filter(({ published }) => published !== undefined);
     const before = this.#publications.get(deployment) ?? { elements: [], ports: [] };
     if (ports.length === 0 && before.ports.length === 0) return;
-    const elements = portElements(addresses, ports);
+    const elements = portElements(addresses, ports, addressOf);
     this.#publications.set(deployment, { elements, ports });
     const wanted = this.#wanted();
     const touched = [...before.elements, ...elements].map(({ set, key }) => {
@@ -125,9 +126,9 @@ export class PublishedPorts {
   }
 }
 
-/** Returns the ports whose protocol, address and number match none of `others`. */
+/** Returns the ports that equal none of `others`. */
 function without(ports: readonly PortSpec[], others: readonly PortSpec[]): readonly PortSpec[] {
-  return ports.filter((port) => !others.some((other) => Bun.deepEquals(placeOf(other), placeOf(port))));
+  return ports.filter((port) => !others.some((other) => Bun.deepEquals(other, port)));
 }
 
 function udpPorts(ports: readonly PortSpec[]): ReadonlySet<number> {

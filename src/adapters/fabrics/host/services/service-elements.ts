@@ -2,8 +2,7 @@
  * Conversion of services to nftables set elements. Each service has numbered backend slots, each with one
  * replica's address. Addresses are hexadecimal strings of their bytes, so eight digits mean IPv4.
  */
-import type { PortSpec } from "../../../../model/deployment/spec.ts";
-import type { OverlayReplica } from "../../../../ports/overlay.ts";
+import type { OverlayPort, OverlayReplica } from "../../../../ports/overlay.ts";
 import { addressBytes, ipv4Bytes, ipv6Bytes } from "../../../../linux/network/addresses.ts";
 import { portBytes } from "../nft-table.ts";
 import type { ElementChange } from "./managed-elements.ts";
@@ -116,25 +115,34 @@ export function strayElements(
 }
 
 /** Returns the elements that forward published ports to a service. */
-export function portElements(service: AddressPair, ports: readonly PortSpec[]): readonly ElementChange[] {
-  return ports.flatMap(({ protocol, published, container, local, address: at }): readonly ElementChange[] => {
-    if (published === undefined) return [];
-    if (at !== undefined) {
-      const version = at.includes(":") ? 1 : 0;
-      const value = hexPair(service)[version] + portBytes(container);
-      const key = addressBytes(at).toString("hex") + portBytes(published);
-      return [{ set: machineSets.at[protocol][version], key, value }];
-    }
-    const key = portKey(protocol, published);
-    return [
-      ...hexPair(service).map((address, index) => ({
-        set: machineSets.port[index === 0 ? 0 : 1],
-        key,
-        value: address + portBytes(container),
-      })),
-      ...(local === true ? [{ set: machineSets.local, key, value: "" }] : []),
-    ];
-  });
+export function portElements(
+  service: AddressPair,
+  ports: readonly OverlayPort[],
+  addressOf: (alias: string) => string,
+): readonly ElementChange[] {
+  return ports.flatMap(
+    ({ protocol, published, container, local, address: at, alias }): readonly ElementChange[] => {
+      if (published === undefined) return [];
+      if (at !== undefined) {
+        const version = at.includes(":") ? 1 : 0;
+        const value = hexPair(service)[version] + portBytes(container);
+        const key = addressBytes(at).toString("hex") + portBytes(published);
+        return [{ set: machineSets.at[protocol][version], key, value }];
+      }
+      const key = portKey(protocol, published);
+      return [
+        ...hexPair(service).map((address, index) => ({
+          set: machineSets.port[index === 0 ? 0 : 1],
+          key,
+          value:
+            alias && index === 0
+              ? ipv4Bytes(addressOf(alias.id)).toString("hex") + portBytes(alias.port)
+              : address + portBytes(container),
+        })),
+        ...(local === true ? [{ set: machineSets.local, key, value: "" }] : []),
+      ];
+    },
+  );
 }
 
 export function portKey(protocol: Protocol, port: number): string {

@@ -13,15 +13,16 @@ const placeholderAddress = "192.0.0.8";
 
 export function serviceOf(service: KubernetesObject, nodes: readonly NodeView[]): KubernetesObject {
   const spec = mapAt(service, "spec");
-  const clusterIP = spec["clusterIP"] ?? placeholderAddress;
+  if (spec["type"] === "ExternalName") return { ...service, status: { loadBalancer: {} } };
+  const clusterIP = spec["clusterIP"] || [spec["clusterIPs"]].flat()[0] || placeholderAddress;
   return {
     ...service,
     spec: {
-      clusterIP,
       clusterIPs: [clusterIP],
       ipFamilies: ["IPv4"],
       ipFamilyPolicy: "SingleStack",
       ...spec,
+      clusterIP,
     },
     status: spec["type"] === "LoadBalancer" ? loadBalancerStatus(nodes) : { loadBalancer: {} },
   };
@@ -40,8 +41,14 @@ function backendsOf(deployments: readonly DeploymentState[]) {
       members: deploymentObjectsOf(state).pods.flatMap(({ object, instance }) => {
         if (instance?.ipv4 === undefined || isBeingRemoved(instance) || instance.phase === "broken")
           return [];
-        const address = { ip: instance.ipv4, nodeName: instance.nodeName, targetRef: referenceTo(object) };
-        return [{ address, ready: instance.ready || unready }];
+        const { hostname, subdomain } = mapAt(object, "spec");
+        const address = {
+          ip: instance.ipv4,
+          ...(subdomain === name && { hostname }),
+          nodeName: instance.nodeName,
+          targetRef: referenceTo(object),
+        };
+        return [{ address, ready: instance.ready || unready, serving: instance.ready }];
       }),
     })),
   );
@@ -68,6 +75,7 @@ export function endpointsOf(
 ): readonly KubernetesObject[] {
   const backends = backendsOf(deployments);
   return services.flatMap((service) => {
+    if (mapAt(service, "spec")["type"] === "ExternalName") return [];
     const { namespace, name, uid, labels, creationTimestamp } = service.metadata;
     const metadata = omitUndefined({ namespace, name, uid: uidOf(uid), labels, creationTimestamp });
     const groups = [
@@ -96,9 +104,9 @@ export function endpointsOf(
       addressType: "IPv4",
       // `kubectl describe` dereferences a port's name.
       ports: ports?.map((port) => ({ ...port, name: port.name ?? "" })),
-      endpoints: members.map(({ address: { ip, ...rest }, ready }) => ({
+      endpoints: members.map(({ address: { ip, ...rest }, ready, serving }) => ({
         addresses: [ip],
-        conditions: { ready, serving: ready, terminating: false },
+        conditions: { ready, serving, terminating: false },
         ...rest,
       })),
     }));

@@ -1,0 +1,57 @@
+/** The DNS names of Services. A Service's document holds the name, so that it resolves without a workload. */
+import type { MusterClient } from "../../client/muster-client.ts";
+import { aliasNamesOf } from "../../model/network/reach.ts";
+import { specProblem } from "../../model/permissions/confinement.ts";
+import { ignoreRefusal } from "../../model/problems/problem.ts";
+import { formatKey, keyOf, type Diagnostic, type KubernetesObject } from "../object.ts";
+import type { DeploymentChange } from "./deployment-change.ts";
+import { documentKeyOf, specOf } from "./records.ts";
+import type { ChangeContext, NamespaceSnapshot } from "./snapshot.ts";
+
+/** Returns the `alias` of an object's document. A headless Service has no address of its own. */
+export function documentAliasOf(object: KubernetesObject): string | undefined {
+  const { type, externalName, clusterIP, clusterIPs } = specOf(object);
+  if (object.kind !== "Service" || [clusterIP, clusterIPs].flat().includes("None")) return undefined;
+  const target = type === "ExternalName" ? `=${String(externalName).replace(/\.$/, "")}` : "";
+  return `${object.metadata.name}${target}`;
+}
+
+/** Adds the aliases to documents that 0.3.0 wrote. An editor's write would mark an operator's document. */
+export async function addMissingAliases(
+  client: MusterClient,
+  snapshot: NamespaceSnapshot,
+  context: ChangeContext,
+): Promise<void> {
+  for (const { object } of context.isFleetBehind ? [] : snapshot.objects) {
+    const alias = documentAliasOf(object);
+    const document = snapshot.documents.get(documentKeyOf(keyOf(object)).name);
+    if (alias === undefined || document === undefined || document.alias !== undefined) continue;
+    if (context.isOperator || document.byEditor === true)
+      await client.documents.put({ ...document, alias }, { ifMatch: document.etag }).catch(ignoreRefusal);
+  }
+}
+
+/**
+ * Refuses a stored workload that would start to get the connections of one with host access. An editor may have
+ * stored its labels or its Service, and the agent does not check an operator's write.
+ */
+export function divertedNameErrors(
+  { key, spec, before, isWritten }: DeploymentChange,
+  planned: readonly Pick<DeploymentChange, "spec">[],
+  { deployments, documents }: NamespaceSnapshot,
+): readonly Diagnostic[] {
+  if (before === undefined || specProblem(spec) !== undefined) return [];
+  return aliasNamesOf(spec).flatMap((alias): readonly Diagnostic[] => {
+    if (aliasNamesOf(before.spec).includes(alias)) return [];
+    const isByEditor = documents.get(`Service.${alias}`)?.byEditor === true;
+    const holder = deployments.values().find(({ name, spec: held }) => {
+      const next = planned.find((one) => one.spec.name === name)?.spec ?? held;
+      const keepsAlias = [held, next].every((one) => aliasNamesOf(one).includes(alias));
+      return (
+        specProblem(next) !== undefined && ((keepsAlias && !isWritten) || (isByEditor && name === alias))
+      );
+    });
+    const message = `${formatKey(key)} would get the connections to ${holder?.name}, which has host access; if you intend that, delete service/${alias} and apply it again`;
+    return holder === undefined ? [] : [{ severity: "error", object: key, path: [], message }];
+  });
+}
