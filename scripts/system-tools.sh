@@ -150,6 +150,7 @@ install_kubernetes_libraries() {
   local packages=(python-kubernetes=35.0.0 nodejs=24) library=@kubernetes/client-node@2.0.2
   [ -d /usr/lib/python3/dist-packages/kubernetes ] || install_packages python3-kubernetes
   install_from_conda stern stern stern=1.34.0
+  install_from_conda leader-election kube-controller-manager kubernetes-server=1.34.3
   has micromamba && [ "$(cat "$prefix/versions" 2>/dev/null)" != "${packages[*]} $library" ] || return 0
   say "installing into .tools: ${packages[*]} $library"
   (

@@ -1,5 +1,6 @@
 /** The add-ons that are built into the executable, in the order in which `muster add` lists them. */
 import { backup } from "./backup/backup.ts";
+import { podApi } from "./kubernetes/pods/pod-api.ts";
 import { ingress } from "./ingress/ingress.ts";
 import { floatingIp } from "./floating-ip/floating-ip.ts";
 import { gitops } from "./gitops/gitops.ts";
@@ -19,6 +20,7 @@ export const addonTable: readonly Addon[] = [
   nats,
   ui,
   kubernetes,
+  podApi,
   floatingIp,
   machines,
   backup,

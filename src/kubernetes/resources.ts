@@ -43,6 +43,8 @@ const namespacedRows: readonly Row[] = [
   ["policy/v1", "PodDisruptionBudget", "poddisruptionbudgets", "document", "pdb"],
   ["rbac.authorization.k8s.io/v1", "Role", "roles", "document"],
   ["rbac.authorization.k8s.io/v1", "RoleBinding", "rolebindings", "document"],
+  // A Lease has its state in a key-value store (objects/leases.ts).
+  ["coordination.k8s.io/v1", "Lease", "leases", "document"],
   ["discovery.k8s.io/v1", "EndpointSlice", "endpointslices", "computed"],
   ["events.k8s.io/v1", "Event", "events", "computed", "ev"],
 ];

@@ -5,7 +5,7 @@ import { Driver } from "../../src/addons/ingress/haproxy/driver.ts";
 import { proxySettingsOf } from "../../src/addons/ingress/haproxy/settings.ts";
 import { listeningOf } from "../../src/addons/ingress/listening.ts";
 import { settle } from "../../src/model/ingress/owners.ts";
-import { selfSigned } from "../../src/addons/ingress/self-signed.ts";
+import { selfSigned } from "../../src/addons/tokens/self-signed.ts";
 import { claimsOf, desiredStateOf, type DesiredState } from "../../src/addons/ingress/desired-state.ts";
 import type { Values } from "../../src/addons/addon.ts";
 import { freePorts } from "../contract/free-port.ts";

@@ -4,7 +4,7 @@ import { createServer as createH2Server } from "node:http2";
 import { Agent } from "node:https";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { createServer as createTlsServer } from "node:tls";
-import { selfSigned } from "../../src/addons/ingress/self-signed.ts";
+import { selfSigned } from "../../src/addons/tokens/self-signed.ts";
 import { freePorts } from "../contract/free-port.ts";
 import { waitFor } from "../wait-for.ts";
 import { DrivenHaproxy } from "./driven-haproxy.ts";

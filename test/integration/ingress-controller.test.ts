@@ -8,7 +8,7 @@ import { MusterClient } from "../../src/client/muster-client.ts";
 import { ingressKey as self } from "../../src/model/ingress/status.ts";
 import { keyOf } from "../../src/addons/ingress/certificates/stored.ts";
 import { runController } from "../../src/addons/ingress/controller.ts";
-import { selfSigned } from "../../src/addons/ingress/self-signed.ts";
+import { selfSigned } from "../../src/addons/tokens/self-signed.ts";
 import { createMemoryNode } from "../memory-node.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";

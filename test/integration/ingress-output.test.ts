@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { connect as connectTls } from "node:tls";
-import { selfSigned } from "../../src/addons/ingress/self-signed.ts";
+import { selfSigned } from "../../src/addons/tokens/self-signed.ts";
 import { freePorts } from "../contract/free-port.ts";
 import { waitFor } from "../wait-for.ts";
 import { DrivenHaproxy } from "./driven-haproxy.ts";

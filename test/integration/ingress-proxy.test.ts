@@ -14,7 +14,7 @@ import { guessesMax } from "../../src/addons/ingress/haproxy/passwords.ts";
 import { Driver } from "../../src/addons/ingress/haproxy/driver.ts";
 import { senderAt, readProcesses } from "../../src/addons/ingress/haproxy/master.ts";
 import { settle } from "../../src/model/ingress/owners.ts";
-import { selfSigned } from "../../src/addons/ingress/self-signed.ts";
+import { selfSigned } from "../../src/addons/tokens/self-signed.ts";
 import {
   claimsOf,
   desiredStateOf,

@@ -8,7 +8,7 @@ import { Agent } from "node:https";
 import { createServer } from "node:http2";
 import { healthOf } from "../../src/addons/ingress/backend-health.ts";
 import { readServers } from "../../src/addons/ingress/haproxy/master.ts";
-import { selfSigned } from "../../src/addons/ingress/self-signed.ts";
+import { selfSigned } from "../../src/addons/tokens/self-signed.ts";
 import { waitFor } from "../wait-for.ts";
 import { DrivenHaproxy } from "./driven-haproxy.ts";
 import { enterFreshNetwork, run } from "./fabric-rig.ts";

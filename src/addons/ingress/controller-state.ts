@@ -14,7 +14,7 @@ import type { ProxySettings } from "./haproxy/settings.ts";
 import type { Listening } from "./listening.ts";
 import { ownersIn, ownersText } from "../../client/ingress/owners-store.ts";
 import { settle, type Claim, type Owners } from "../../model/ingress/owners.ts";
-import { selfSigned } from "./self-signed.ts";
+import { selfSigned } from "../tokens/self-signed.ts";
 import { claimsOf, desiredStateOf, type DesiredState } from "./desired-state.ts";
 
 interface Keys {

@@ -12,6 +12,8 @@ export interface ApiServerOptions {
   readonly listen: { readonly hostname: string; readonly port: number; readonly tls?: TLSOptions };
   /** Returns the same credential for all requests with one token. Throws if the token is not accepted. */
   readonly authenticate: (request: Request) => Credential | Promise<Credential>;
+  /** Replaces the router, for callers whose permissions are narrower than those of their credential. */
+  readonly route?: typeof route;
   readonly log: (line: string) => void;
 }
 
@@ -21,7 +23,7 @@ export interface ApiServer {
   stop(): Promise<{ readonly isReconciled: boolean }>;
 }
 
-export function serveApi({ listen, authenticate, log }: ApiServerOptions): ApiServer {
+export function serveApi({ listen, authenticate, route: serve = route, log }: ApiServerOptions): ApiServer {
   const sessions = new Sessions(log);
   const writes = new Set<Promise<unknown>>();
   let isStopping = false;
@@ -32,7 +34,7 @@ export function serveApi({ listen, authenticate, log }: ApiServerOptions): ApiSe
       if (isStopping) throw new StatusError("ServiceUnavailable", "the API server is stopping; try again");
       const session = await sessions.acquire(await authenticate(request), finished);
       server.timeout(request, 0);
-      const result = await route(session, request, finished.signal);
+      const result = await serve(session, request, finished.signal);
       if (!(result instanceof Response)) {
         const headers = { "sec-websocket-protocol": result.protocol };
         if (server.upgrade(request, { headers, data: new UpgradedSocket(result, finished) }))

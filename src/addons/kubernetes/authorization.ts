@@ -36,39 +36,52 @@ function requirementOf(
 }
 
 const text = v.nullish(v.string(), "");
-const accessReviewSchema = v.object({
-  spec: v.object({
-    resourceAttributes: v.nullish(
-      v.object({ verb: text, resource: text, subresource: text, namespace: text, name: text }),
-    ),
-  }),
+const attributesSchema = v.object({
+  verb: text,
+  group: text,
+  resource: text,
+  subresource: text,
+  namespace: text,
+  name: text,
 });
+const accessReviewSchema = v.object({ spec: v.object({ resourceAttributes: v.nullish(attributesSchema) }) });
+
+interface Reviewer {
+  readonly userInfo: object;
+  denialOf(attributes: v.InferOutput<typeof attributesSchema>): string | undefined;
+}
+
+export function reviewerOf(caller: Caller): Reviewer {
+  return {
+    userInfo: {
+      username: caller.name,
+      groups: [`muster:${caller.role}`],
+      extra: { namespaces: caller.namespaces },
+    },
+    denialOf({ verb, resource: plural, subresource, namespace, name }) {
+      const resource = servedResources.find((one) => one.plural === plural);
+      if (resource === undefined) return caller.role === "operator" ? undefined : "";
+      const isRead = ["get", "list", "watch"].includes(verb) && !entersContainer(subresource);
+      return denialOf(caller, isRead, {
+        resource,
+        namespace: namespace || undefined,
+        name: name || undefined,
+      });
+    },
+  };
+}
 
 export async function serveReview(
-  caller: Caller,
   { apiVersion, kind }: Resource,
   request: Request,
+  reviewer: Reviewer,
 ): Promise<Response> {
   if (request.method !== "POST") throw new StatusError("MethodNotAllowed", `a ${kind} can only be created`);
   const respond = (fields: object): Response =>
     Response.json({ apiVersion, kind, metadata: {}, ...fields }, { status: 201 });
-  if (kind === "SelfSubjectReview") {
-    const extra = { namespaces: caller.namespaces };
-    return respond({
-      status: { userInfo: { username: caller.name, groups: [`muster:${caller.role}`], extra } },
-    });
-  }
+  if (kind === "SelfSubjectReview") return respond({ status: { userInfo: reviewer.userInfo } });
   const { spec } = parseAs(accessReviewSchema, await readBody(request));
-  if (!spec.resourceAttributes) return respond({ spec, status: { allowed: true } });
-  const { verb, resource: plural, subresource, namespace, name } = spec.resourceAttributes;
-  const resource = servedResources.find((one) => one.plural === plural);
-  if (resource === undefined) return respond({ spec, status: { allowed: caller.role === "operator" } });
-  const isRead = ["get", "list", "watch"].includes(verb) && !entersContainer(subresource);
-  const reason = denialOf(caller, isRead, {
-    resource,
-    namespace: namespace || undefined,
-    name: name || undefined,
-  });
+  const reason = spec.resourceAttributes ? reviewer.denialOf(spec.resourceAttributes) : undefined;
   return respond({ spec, status: { allowed: reason === undefined, reason } });
 }
 

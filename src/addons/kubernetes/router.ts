@@ -1,7 +1,7 @@
 /** Routes an authenticated request by its path and method. */
 import { translate } from "../../kubernetes/translate/translate.ts";
 import { hasRoleIn } from "../../model/permissions/caller.ts";
-import { denialOf, entersContainer, serveReview } from "./authorization.ts";
+import { reviewerOf, denialOf, entersContainer, serveReview } from "./authorization.ts";
 import { reviews, servedResources, serveDiscovery, subresourcesOf } from "./discovery.ts";
 import { flagIn } from "./query.ts";
 import type { Target } from "./reader.ts";
@@ -50,7 +50,7 @@ export async function route(
     throw new StatusError("Forbidden", "Muster does not support --as; use that user's token");
   const { subresource, ...target } = parsePath(path);
   const { resource, name } = target;
-  if (reviews.includes(resource)) return serveReview(session.caller, resource, request);
+  if (reviews.includes(resource)) return serveReview(resource, request, reviewerOf(session.caller));
   if (method !== "GET" || entersContainer(subresource)) {
     const denial = denialOf(session.caller, false, target);
     if (denial !== undefined) throw new StatusError("Forbidden", denial);
@@ -78,7 +78,7 @@ export async function route(
   throw new StatusError("MethodNotAllowed", `${path} does not support ${method}`);
 }
 
-function parsePath(path: string): Target & { readonly subresource: string | undefined } {
+export function parsePath(path: string): Target & { readonly subresource: string | undefined } {
   const [core, grouped, namespace, plural, name, subresource] =
     pathPattern.exec(path)?.slice(1).map(decodeSegment) ?? [];
   const resource = servedResources.find(

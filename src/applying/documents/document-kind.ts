@@ -1,5 +1,6 @@
 /** The `Kind` implementation for documents, which store the Kubernetes objects other than workloads. */
 import type { MusterClient } from "../../client/muster-client.ts";
+import { Leases } from "../../kubernetes/objects/leases.ts";
 import { documentsIn } from "../../model/deployment/declaration.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -81,9 +82,10 @@ export function documentChangeOf(
 
 async function put(client: MusterClient, spec: DocumentSpec, declared: Declared): Promise<DocumentWrite> {
   const { namespace, name, action } = documentChangeOf(spec, declared);
-  const ifMatch = declared.resolved?.documents.get(deploymentName(spec))?.before?.etag;
-  const condition = ifMatch === undefined ? { createOnly: true } : { ifMatch };
-  const changed = action !== "none" && (await client.documents.put(spec, condition)).changed;
+  const before = declared.resolved?.documents.get(deploymentName(spec))?.before;
+  const condition = before === undefined ? { createOnly: true } : { ifMatch: before.etag };
+  const wroteLease = await new Leases(client).applyDeclared(spec, before);
+  const changed = (action !== "none" && (await client.documents.put(spec, condition)).changed) || wroteLease;
   return { kind: "document", key: { namespace, name }, response: { changed, notes: [] } };
 }
 
@@ -91,6 +93,7 @@ export async function deleteDocument(
   client: MusterClient,
   { namespace, name, etag }: DocumentView,
 ): Promise<DocumentWrite> {
+  await new Leases(client).deleteDeclared({ namespace, name });
   await client.documents.delete({ namespace, name }, omitUndefined({ ifMatch: etag }));
   return {
     kind: "document",

@@ -62,11 +62,7 @@ export async function withObjects(
     context.isOperator ? [] : all.filter((object) => namespaceOfObject(object) === undefined),
   );
   for (const key of [...skipped].map(keyOf))
-    report(
-      "note",
-      key,
-      `${formatKey(key)} is skipped: only an operator can store it, and it has no effect in Muster`,
-    );
+    report("note", key, `${formatKey(key)} is skipped: only an operator can store it`);
 
   let refusal: Problem | undefined;
   const declarations = [...declared.declarations];

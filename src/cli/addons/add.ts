@@ -1,4 +1,5 @@
 import { ProblemError } from "../../model/problems/problem.ts";
+import { leaseStoreName } from "../../model/storage/store.ts";
 import type { Quota } from "../../model/quota/quota.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { withoutControlChars } from "../../model/sanitize.ts";
@@ -54,6 +55,11 @@ export function registerAdd(program: Program, context: CliContext): void {
       if (name === undefined) return show(context, flags, await listAddons(client, namespace), formatList);
       const addon = requireAddon(name);
       const self = { namespace: namespace ?? addon.namespace, name: options.name ?? addon.name };
+      if (self.name === leaseStoreName && addon.name !== self.name)
+        throw usageFailure(
+          `the name ${self.name} belongs to another add-on`,
+          "choose another name with --name",
+        );
       const typed = await readParameters(addon, args, context.console);
       const withoutAgent = (error: unknown): undefined => {
         if (options.manifest === true && error instanceof AgentUnreachable) return undefined;

@@ -9,7 +9,12 @@
 import { ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
 import { hasRoleIn } from "../../model/permissions/caller.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
-import { removalMarkerKey, type StoreKey, type ValueView } from "../../model/storage/store.ts";
+import {
+  leaseStoreName,
+  removalMarkerKey,
+  type StoreKey,
+  type ValueView,
+} from "../../model/storage/store.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 
 export async function markRemoval(client: MusterClient, store: StoreKey): Promise<void> {
@@ -28,6 +33,8 @@ export async function unmarkRemoval(client: MusterClient, store: StoreKey): Prom
  * and the namespace has an editor.
  */
 export async function refuseForeignStore(client: MusterClient, store: StoreKey): Promise<void> {
+  // This store is shared with editors, and its add-on trusts none of its values.
+  if (store.name === leaseStoreName) return;
   const newest = (await valuesOf(client, store)).toSorted((a, b) => b.version - a.version)[0];
   if (newest === undefined || newest.key === removalMarkerKey) return;
   // Only an operator can install an add-on. Skip this check for other callers, so that they get the agent's

@@ -1,6 +1,6 @@
 /** The Kubernetes API on loopback, with its own certificate and token. kubectl sends no token without TLS. */
 import { randomBytes, X509Certificate } from "node:crypto";
-import { selfSigned } from "../../addons/ingress/self-signed.ts";
+import { selfSigned } from "../../addons/tokens/self-signed.ts";
 import { serveApi, type ApiServer } from "../../addons/kubernetes/api-server.ts";
 import type { Credential } from "../../addons/kubernetes/sessions.ts";
 import { StatusError } from "../../addons/kubernetes/status-error.ts";

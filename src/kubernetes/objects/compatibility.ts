@@ -1,10 +1,11 @@
 /** Decides which workloads keep the translation of 0.3.0, so that an upgrade of Muster restarts none. */
 import { oldestProtocol, protocolOfSpec } from "../../model/fleet/protocol.ts";
+import { tokenLabel } from "../translate/names.ts";
 import { keyOf, type KubernetesObject, idOf, type Diagnostic } from "../object.ts";
 import { isWorkload } from "../resources.ts";
 import { withDefaults } from "../schema/defaults.ts";
 import { valueAt } from "../schema/json.ts";
-import type { Compatibility } from "../translate/translation.ts";
+import { type PodApi, type Compatibility } from "../translate/translation.ts";
 import { podSpecPath } from "./records.ts";
 import type { ChangeContext, NamespaceSnapshot } from "./snapshot.ts";
 
@@ -34,9 +35,21 @@ export function compatibilityOf(
   return {
     isFleetBehind,
     hasPartialViews: context.hasPartialViews,
+    podApi: podApiOf(snapshot, objects),
     isStored,
     legacyPods: new Set(legacy.map(({ metadata }) => metadata.name)),
   };
+}
+
+function podApiOf(snapshot: NamespaceSnapshot, objects: readonly KubernetesObject[]): PodApi {
+  const running = objects.filter(isWorkload).flatMap((object) => {
+    const [stored, view] = [snapshot.get(keyOf(object)), snapshot.deployments.get(object.metadata.name)];
+    if (stored === undefined || view === undefined || stored.isHeld === true) return [];
+    if (stored.object !== object && !Bun.deepEquals(podTemplateOf(stored.object), podTemplateOf(object)))
+      return [];
+    return [[view.name, tokenLabel in view.spec.template.labels] as const];
+  });
+  return { credentials: snapshot.podCredentials, running: new Map(running) };
 }
 
 /** Returns the part of a workload whose change replaces its pods. */

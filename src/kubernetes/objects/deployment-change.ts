@@ -1,5 +1,6 @@
 /** Combines a translated workload with its current deployment. */
 import { isAutoscaled, withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
+import { tokenLabel } from "../translate/names.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { missingLengthMax, withoutDocument } from "../../model/deployment/template-document.ts";
 import { reachOf } from "../../model/network/reach.ts";
@@ -39,7 +40,11 @@ export function deploymentChangeOf(
   const { key, isPaused } = workload;
   const [before, current] = [snapshot.deployments.get(key.name), snapshot.get(key)];
   const started = current?.isHeld === true ? undefined : before?.spec;
-  const isFinal = started !== undefined && current !== undefined && isSameRun(current, { object });
+  const isFinal =
+    started !== undefined &&
+    current !== undefined &&
+    isSameRun(current, { object }) &&
+    !awaitsToken(before, workload.spec);
   const missing = isFinal ? [] : workload.missing;
   const isHeld = started === undefined && missing.length > 0;
   const keepsTemplate = started !== undefined && (isFinal || missing.length > 0);
@@ -91,6 +96,15 @@ function missingField(missing: readonly string[]): { readonly missing?: string }
   // A reference may have any name, even one that no object can have.
   const text = missing.join(", ").replaceAll(/[^ -~]/g, "?");
   return text === "" ? {} : { missing: text.slice(0, missingLengthMax) };
+}
+
+/** Returns whether an unfinished Job or Pod, which started without a token for the API, now gets one. */
+function awaitsToken(before: DeploymentView | undefined, { template }: DeploymentSpec): boolean {
+  if (before === undefined || tokenLabel in before.spec.template.labels || !(tokenLabel in template.labels))
+    return false;
+  return before.spec.job === undefined
+    ? before.replicas.some(({ phase }) => phase !== "completed")
+    : before.job?.working !== undefined;
 }
 
 /** Returns whether the workload runs to completion with an unchanged pod. A new template would run it again. */

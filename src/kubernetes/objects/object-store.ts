@@ -1,5 +1,6 @@
 /** Reads and writes single objects, for the API server. */
 import type { MusterClient } from "../../client/muster-client.ts";
+import { Leases } from "./leases.ts";
 import { defined } from "../../model/assert.ts";
 import { unknownProblem } from "../../model/deployment/listed-deployment.ts";
 import { hasCode, ProblemError, ignoreRefusal } from "../../model/problems/problem.ts";
@@ -44,14 +45,17 @@ export function openObjectStore(client: MusterClient, log: (line: string) => voi
 class FleetObjectStore implements ObjectStore {
   readonly #client: MusterClient;
   readonly #log: (line: string) => void;
+  readonly #leases: Leases;
   readonly #queues = new Map<string, NamespaceQueue>();
 
   constructor(client: MusterClient, log: (line: string) => void) {
     this.#client = client;
     this.#log = log;
+    this.#leases = new Leases(client);
   }
 
   async get(key: ObjectKey): Promise<StoredObject | undefined> {
+    if (key.kind === "Lease") return this.#leases.get(key);
     return (await this.#readOne(key)).get(key);
   }
 
@@ -60,6 +64,7 @@ class FleetObjectStore implements ObjectStore {
     update: (current: StoredObject | undefined) => ObjectRecord,
     { dryRun = false }: WriteOptions = {},
   ): Promise<ObjectWrite> {
+    if (key.kind === "Lease") return this.#leases.write(key, update, { dryRun });
     if (isWorkload(key) && !dryRun) await this.#awaitDeletion(key);
     return this.#attempt(key, async (snapshot, queue) => {
       const current = snapshot.get(key);
@@ -87,6 +92,7 @@ class FleetObjectStore implements ObjectStore {
   }
 
   delete(key: ObjectKey, options: DeleteOptions = {}): Promise<ObjectWrite | undefined> {
+    if (key.kind === "Lease") return this.#leases.delete(key, options);
     return this.#attempt(key, async (read, queue) => {
       const isNamespace = key.kind === "Namespace";
       const snapshot = isNamespace ? await readNamespace(this.#client, key.name) : read;
@@ -101,6 +107,8 @@ class FleetObjectStore implements ObjectStore {
         if (!isHelmRelease(key)) queue.markDirty();
         if (isNamespace) queue.snapshot = undefined;
         for (const one of remove) await this.#remove(one, snapshot);
+        for (const lease of isNamespace ? await this.#leases.list(key.name) : [])
+          await this.#leases.deleteDeclared(lease);
         if (context.isOperator) await this.#updateOperatorOnly(planned, snapshot);
       }
       const warnings = planned.diagnostics.filter(({ severity }) => severity !== "note");

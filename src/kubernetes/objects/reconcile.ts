@@ -1,5 +1,6 @@
 /** Brings a namespace's deployments in line with its stored objects. */
 import type { MusterClient } from "../../client/muster-client.ts";
+import type { KubernetesObject } from "../object.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { unknownProblem } from "../../model/deployment/listed-deployment.ts";
 import { hasCode, ProblemError } from "../../model/problems/problem.ts";
@@ -19,8 +20,12 @@ const ingressReloadMs = 3_000;
  * Repeats until a pass finds nothing to write. Of several concurrent writers, the last one therefore checks
  * the final state. A workload that fails does not block the others; the first failure is thrown at the end.
  */
-export async function reconcile(client: MusterClient, namespace: string): Promise<void> {
-  const context = await readChangeContext(client, []);
+export async function reconcile(
+  client: MusterClient,
+  namespace: string,
+  clusterObjects: readonly KubernetesObject[] = [],
+): Promise<void> {
+  const context = await readChangeContext(client, clusterObjects);
   let snapshot: NamespaceSnapshot | undefined;
   for (let pass = 0; pass < passesMax; pass++) {
     snapshot = await readNamespace(client, namespace, { skipsHelmReleases: true, previous: snapshot });

@@ -1,5 +1,7 @@
 /** Reads the objects and deployments of a namespace. */
 import type { MusterClient } from "../../client/muster-client.ts";
+import { readCredentials } from "../pod-api/credentials.ts";
+import { podApiName, type PodCredentials } from "../pod-api/tokens.ts";
 import { readAll } from "../../client/queries/known-views.ts";
 import { isKnown, unknownProblem, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { claimedPlaces } from "../../model/network/port-claims.ts";
@@ -26,6 +28,8 @@ export class NamespaceSnapshot {
   readonly unknown = new Set<string>();
   /** Set after a write that the snapshot does not reflect. */
   isOutdated = false;
+  /** Set if the namespace has the add-on pod-api. */
+  podCredentials: PodCredentials | undefined;
   readonly #inDocuments = new Map<string, StoredObject>();
   readonly #workloads = new Map<string, StoredObject>();
 
@@ -84,7 +88,14 @@ export function isHelmRelease({ kind, name }: ObjectKey): boolean {
   return kind === "Secret" && name.startsWith(helmReleasePrefix);
 }
 
+/** Only an operator can have set `api`. */
+export function hasPodApi({ deployments, unknown }: NamespaceSnapshot): boolean {
+  return unknown.has(podApiName) || deployments.get(podApiName)?.spec.template.api !== undefined;
+}
+
 interface ReadOptions {
+  /** Reads only the documents of these kinds. Such a snapshot cannot be translated. */
+  readonly kinds?: readonly string[];
   readonly skipsHelmReleases?: boolean;
   /** An earlier snapshot, whose unchanged documents need not be fetched again. */
   readonly previous?: NamespaceSnapshot | undefined;
@@ -93,7 +104,7 @@ interface ReadOptions {
 export async function readNamespace(
   client: MusterClient,
   namespace: string,
-  { skipsHelmReleases = false, previous }: ReadOptions = {},
+  { skipsHelmReleases = false, kinds, previous }: ReadOptions = {},
 ): Promise<NamespaceSnapshot> {
   const snapshot = new NamespaceSnapshot(namespace);
   // The deployments come first. A spec that a concurrent writer computed from newer documents then fails
@@ -105,12 +116,15 @@ export async function readNamespace(
     for (const listed of pending) {
       const key = objectKeyOf(listed);
       if (key === undefined || (skipsHelmReleases && isHelmRelease(key))) continue;
+      if (kinds?.includes(key.kind) === false) continue;
       const known = previous?.documents.get(listed.name);
       const isCurrent = known !== undefined && known.etag === listed.etag;
       snapshot.setDocument(listed.name, isCurrent ? known : await client.documents.get(listed), previous);
     }
   };
   await Promise.all(Array.from({ length: parallelReads }, read));
+  if (kinds === undefined && hasPodApi(snapshot))
+    snapshot.podCredentials = previous?.podCredentials ?? (await readCredentials(client, namespace));
   // Without a workload's labels, the policies of the others would stop allowing its connections.
   const [name] = snapshot.unknown;
   if (name !== undefined && snapshot.objects.some(({ object }) => object.kind === "NetworkPolicy"))

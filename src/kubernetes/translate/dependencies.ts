@@ -1,5 +1,6 @@
 /** Finds the workloads whose specs depend on an object. */
 import type { NetworkPolicy } from "kubernetes-types/networking/v1";
+import { accessUsersOf } from "./pod/service-account.ts";
 import type { KubernetesObject, ObjectKey } from "../object.ts";
 import { isWorkload } from "../resources.ts";
 import type { HttpRoute } from "../schema/gateway-types.ts";
@@ -43,6 +44,10 @@ export function dependentsOf(root: Field, index: ObjectIndex): readonly Workload
       return selectedByPolicy(root.as(), index);
     case "HorizontalPodAutoscaler":
       return selectedByAutoscaler(root.as(), index);
+    case "ServiceAccount":
+    case "Role":
+    case "RoleBinding":
+      return [...index.usersOf(kind, name), ...accessUsersOf(root, index)];
     default:
       return isWorkload(root.object) ? index.workloadsNamed(name) : index.usersOf(kind, name);
   }

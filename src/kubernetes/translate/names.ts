@@ -7,6 +7,8 @@ import { labelOf } from "../../model/deployment/dns-label.ts";
 export const kindLabel = "kubernetes.kind";
 /** The template label with a digest of the pod's labels and annotations. */
 export const metadataLabel = "kubernetes.metadata";
+/** The template label of pods that have a token for the API, with the value `true`. */
+export const tokenLabel = "kubernetes.token";
 
 /** Returns 12 hexadecimal digits. */
 export function digestOf(...parts: readonly unknown[]): string {

@@ -1,5 +1,7 @@
 /** The objects of a namespace, indexed so that a lookup does not scan all workloads. */
 import { order } from "../../manifest/canonical.ts";
+import { rbacKinds } from "../pod-api/rbac.ts";
+import { rootCaName, withToken } from "./pod/token-volume.ts";
 import { memoized } from "../memoized.ts";
 import { idOf, keyOf, type Diagnostic, type KubernetesObject } from "../object.ts";
 import { isWorkload } from "../resources.ts";
@@ -7,7 +9,7 @@ import { withDefaults } from "../schema/defaults.ts";
 import { Field } from "./field.ts";
 import { matches, type Selector } from "./selectors.ts";
 import { referencesOf, workloadOf, type Workload, serviceAccountOf } from "./workload.ts";
-import type { Compatibility } from "./translation.ts";
+import type { Compatibility, PodApi } from "./translation.ts";
 import type { ServiceAccount } from "kubernetes-types/core/v1";
 
 export class MultiMap<Key, Value> {
@@ -37,6 +39,8 @@ export class ObjectIndex {
   readonly roots: readonly Field[];
   readonly workloads: readonly Workload[];
   readonly isFleetBehind: boolean;
+  readonly podApi: PodApi;
+  readonly rbacObjects: readonly KubernetesObject[];
   /** The number of keys that workloads have imported from whole ConfigMaps and Secrets so far. */
   importedKeys = 0;
   private readonly byName = new Map<string, Field>();
@@ -55,10 +59,19 @@ export class ObjectIndex {
     this.roots = objects
       .map((object) => rootOf(object, diagnostics))
       .sort((a, b) => order(idOf(a.object), idOf(b.object)));
+    for (const root of this.roots) this.byName.set(`${root.object.kind}/${root.object.name}`, root);
+    this.podApi = compatibility?.podApi ?? { running: new Map() };
+    this.rbacObjects = objects.filter(({ kind }) => rbacKinds.includes(kind));
+    if (this.podApi.credentials !== undefined) {
+      const data = { "ca.crt": this.podApi.credentials.certificate };
+      this.byName.set(
+        `ConfigMap/${rootCaName}`,
+        new Field({ data }, { kind: "ConfigMap", name: rootCaName }, []),
+      );
+    }
     this.workloads = this.roots
       .filter(({ object }) => isWorkload(object))
-      .map((root) => workloadOf(root, compatibility));
-    for (const root of this.roots) this.byName.set(`${root.object.kind}/${root.object.name}`, root);
+      .map((root) => withToken(workloadOf(root, compatibility), this));
     for (const workload of this.workloads) {
       this.workloadsByName.add(workload.name, workload);
       for (const [kind, name] of referencesOf(workload)) this.byReference.add(`${kind}/${name}`, workload);

@@ -2,8 +2,9 @@
  * The pure function from a namespace's objects to deployment specs. Services, Ingresses, policies and
  * autoscalers become fields of the workloads that they select.
  */
-import type { RoleBinding } from "kubernetes-types/rbac/v1";
 import { canStartFirst } from "../../model/deployment/template.ts";
+import { specProblem } from "../../model/permissions/confinement.ts";
+import { checkAccount } from "./pod/service-account.ts";
 import { formatKey, idOf, keyOf, type Diagnostic, type KubernetesObject } from "../object.ts";
 import { scalingOf, translateAutoscalers, type Autoscaler } from "./autoscalers.ts";
 import { affectedBy, dependentsOf } from "./dependencies.ts";
@@ -23,7 +24,7 @@ import { Volumes } from "./pod/volumes.ts";
 import { rolloutOf, type Rollout } from "./rollouts.ts";
 import { checkObject } from "./rules/check-object.ts";
 import type { TranslatedWorkload, Translation, TranslationInput } from "./translation.ts";
-import { serviceAccountOf, type Workload } from "./workload.ts";
+import type { Workload } from "./workload.ts";
 import { checkDefaultResources, checkEgress } from "./unenforced.ts";
 import { addPullLogins } from "./pod/pull-secrets.ts";
 
@@ -33,8 +34,6 @@ interface Context extends Services {
   readonly hosts: MultiMap<Workload, Host>;
   readonly policies: MultiMap<Workload, Policy>;
   readonly autoscalers: MultiMap<Workload, Autoscaler>;
-  /** The service accounts that have a role, as `NAMESPACE/NAME`. */
-  readonly boundAccounts: ReadonlySet<string>;
 }
 
 export function translate({ objects, changed, compatibility }: TranslationInput): Translation {
@@ -48,7 +47,6 @@ export function translate({ objects, changed, compatibility }: TranslationInput)
     ...translateServices(index, compatibility?.hasPartialViews === true),
     policies: translatePolicies(index),
     autoscalers: translateAutoscalers(index),
-    boundAccounts: boundAccountsOf(index),
   };
   checkEgress(index);
   checkDefaultResources(index);
@@ -99,18 +97,11 @@ function withoutRepeats(diagnostics: readonly Diagnostic[]): readonly Diagnostic
   return [...groups.values()].flatMap((group) => group.slice(0, 1));
 }
 
-function boundAccountsOf(index: ObjectIndex): ReadonlySet<string> {
-  const bindings = ["RoleBinding", "ClusterRoleBinding"].flatMap((kind) => index.ofKind<RoleBinding>(kind));
-  return new Set(
-    bindings.flatMap(({ value, object }) =>
-      (value?.subjects ?? [])
-        .filter(({ kind }) => kind === "ServiceAccount")
-        .map(({ namespace, name }) => `${namespace || object.namespace}/${name}`),
-    ),
-  );
-}
-
-function translateWorkload(workload: Workload, context: Context): TranslatedWorkload | undefined {
+function translateWorkload(
+  workload: Workload,
+  context: Context,
+  isOperatorOnly = false,
+): TranslatedWorkload | undefined {
   const { index, diagnostics } = context;
   const { root, namespace, pod } = workload;
   const start = diagnostics.length;
@@ -129,19 +120,12 @@ function translateWorkload(workload: Workload, context: Context): TranslatedWork
     name.error(
       `${formatKey(other)} has the same name, and each workload becomes a deployment of its name: rename one`,
     );
-  const account = serviceAccountOf(workload);
-  if (
-    pod.get("automountServiceAccountToken").value !== false &&
-    context.boundAccounts.has(`${namespace}/${account.value}`)
-  )
-    account.note(
-      "the service account has a role, but the pods get no token: calls to the Kubernetes API fail",
-    );
+  checkAccount(workload, index);
   for (const claim of claimTemplatesOf(workload)) checkClaim(claim, [workload]);
   for (const volume of pod.get("volumes").items())
     checkClaimName(volume.get("persistentVolumeClaim").get("claimName"), index);
 
-  const references = new References(index);
+  const references = new References(index, isOperatorOnly);
   addPullLogins(workload, index, references);
   const volumes = new Volumes(workload, references);
   const [published, hosts] = [context.published.get(workload), context.hosts.get(workload)];
@@ -165,6 +149,9 @@ function translateWorkload(workload: Workload, context: Context): TranslatedWork
   });
   const spec = hasFailed() ? undefined : parseDraft(draft, namespace);
   if (spec === undefined || hasFailed()) return undefined;
+  // Only the finished spec shows which key must sign the token.
+  if (workload.hasToken && !isOperatorOnly && specProblem(spec) !== undefined)
+    return translateWorkload(workload, context, true);
 
   // Two versions share a claim only if its access mode says that the program expects other pods.
   const wantsOverlap = claims.length > 0 ? claims.every(allowsManyPods) : rollout.needsSurge === true;

@@ -1,9 +1,11 @@
 /** The input and the result of translating one namespace's objects into deployment specs. */
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import type { PodCredentials } from "../pod-api/tokens.ts";
 import type { Diagnostic, KubernetesObject, ObjectKey } from "../object.ts";
 
 /** The parts of a namespace that are translated as in Muster 0.3.0. */
 export interface Compatibility {
+  readonly podApi?: PodApi;
   /** A machine still runs 0.3.0, so the agents refuse the fields of protocol version 5. */
   readonly isFleetBehind: boolean;
   /** With partial views, only a template can publish a port. */
@@ -12,6 +14,13 @@ export interface Compatibility {
   readonly legacyPods: ReadonlySet<string>;
   /** Returns whether the field of a diagnostic had its value before this write. */
   readonly isStored: (diagnostic: Diagnostic) => boolean;
+}
+
+export interface PodApi {
+  /** Set if an operator has enabled the API for the namespace's pods. */
+  readonly credentials?: PodCredentials | undefined;
+  /** For each running workload with an unchanged pod template: whether its pods have a token. */
+  readonly running: ReadonlyMap<string, boolean>;
 }
 
 export interface TranslationInput {

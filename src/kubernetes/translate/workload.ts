@@ -23,6 +23,8 @@ export interface Workload {
   readonly labels: ReadonlyMap<string, string>;
   readonly annotations: ReadonlyMap<string, string>;
   readonly isJob: boolean;
+  /** Whether the pods get a token and the address of the API. */
+  readonly hasToken?: boolean;
   /** The spec must have no field of protocol version 5. */
   readonly isFleetBehind: boolean;
   /** The template must have the hash that 0.3.0 gave it. Always true if the fleet is behind. */

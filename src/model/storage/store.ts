@@ -19,8 +19,8 @@ export const writeBurstMax = 100;
 export const valueKeyLengthMax = 255;
 
 /**
- * The key that asks a program with `api: namespace` to pause. Editors may set and remove this key, but no
- * other key in that program's store.
+ * The key that asks a program with `api: namespace` to pause. Editors may set and remove this key in that
+ * program's store.
  */
 export const pauseKey = "muster.pause";
 
@@ -29,6 +29,15 @@ export const publicStatusKey = "muster.status";
 
 /** The key that `muster remove` writes last to an add-on's store. Only operators may write this key. */
 export const removalMarkerKey = "muster.removed";
+
+/** The only program store in which editors may write values: those with `sharedKeyPrefix`. */
+export const leaseStoreName = "pod-api";
+export const sharedKeyPrefix = "shared.";
+
+/** Returns the key that names a shared key's deployment. Only those who may change the deployment may write the shared key. */
+export function reservationOf(sharedKey: string): string {
+  return sharedKey.replace(sharedKeyPrefix, "owner.");
+}
 
 /** A key must be a URL path segment without escapes, and must not look like a command-line flag. */
 export const valueKeyPattern = new RegExp(`^[A-Za-z0-9_][A-Za-z0-9_.:@=+-]{0,${valueKeyLengthMax - 1}}$`);

@@ -59,6 +59,14 @@ export interface NameCandidates {
  * `clientNamespace` is the namespace of the replica that sent the query.
  */
 export function candidatesOf(name: string, clientNamespace: string | undefined): NameCandidates {
+  const candidates = parseName(name, clientNamespace);
+  // Programs have this name built in. Each namespace may have its own alias map for it.
+  if (clientNamespace === undefined || !/^kubernetes\.default\.svc(\.cluster\.local)?$/.test(name))
+    return candidates;
+  return { ...candidates, mapped: [{ namespace: clientNamespace, name, host: "" }, ...candidates.mapped] };
+}
+
+function parseName(name: string, clientNamespace: string | undefined): NameCandidates {
   for (const zone of [fleetZone, kubernetesZone] as const) {
     if (name === zone || name.endsWith(`.${zone}`)) {
       const labels = name === zone ? [] : name.slice(0, -zone.length - 1).split(".");

@@ -3,11 +3,19 @@
  * requests have the namespace in their URL path, which the endpoint has already checked.
  */
 import { configStoreName } from "../../model/storage/config.ts";
+import { viewProblem } from "../../model/permissions/confinement.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { hasNamespace, type Caller } from "../../model/permissions/caller.ts";
 import { isOwn, isSelfOnly } from "../../model/permissions/program.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
-import { pauseKey, removalMarkerKey, type StoreKey } from "../../model/storage/store.ts";
+import {
+  leaseStoreName,
+  reservationOf,
+  sharedKeyPrefix,
+  pauseKey,
+  removalMarkerKey,
+  type StoreKey,
+} from "../../model/storage/store.ts";
 import type { NodeApi } from "../../node/node-api.ts";
 import { refusalFor, requirePermission } from "./forbidden-errors.ts";
 import { csiKeyPrefix, csiStoreName } from "../../model/storage/csi.ts";
@@ -33,6 +41,17 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
           `the store ${store.name} holds the records of CSI volumes, and using them directly requires the operator role`,
         )
       : store;
+  const checkNotReserved = async (store: StoreKey, key: string): Promise<StoreKey> => {
+    const reservation = await api.get(store, reservationOf(key), {});
+    const owner = reservation.ok
+      ? await deployments.inspect({ ...store, name: new TextDecoder().decode(reservation.value.bytes) })
+      : reservation;
+    if (!owner.ok && owner.error.code !== "not-found") throw new ProblemError(owner.error);
+    if (!owner.ok || viewProblem(owner.value) === undefined) return store;
+    return refuse(
+      `${key.slice(sharedKeyPrefix.length)} is in use by ${deploymentName(owner.value)}, which only an operator may change`,
+    );
+  };
   /**
    * Rejects access to a store that belongs to a program. The program acts on the store's contents, with
    * permissions that an editor may lack. `written` is the key being written.
@@ -41,6 +60,8 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
     if (written !== undefined) checkNotCsiRecord(store, written);
     if (written === removalMarkerKey)
       return refuse(`only an operator may write or remove the key ${written}`);
+    if (store.name === leaseStoreName && written?.startsWith(sharedKeyPrefix))
+      return checkNotReserved(store, written);
     if (isOwn(caller, store)) return store;
     const name = deploymentName(store);
     const owner = await deployments.inspect(store);

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { hasPrograms } from "../../../../test/integration/machine-needs.ts";
-import { selfSigned } from "../self-signed.ts";
+import { selfSigned } from "../../tokens/self-signed.ts";
 import { certificateId, earliestRenewalMs, isPollDue, withRenewalInfo } from "./renewal-info.ts";
 import { dayMs } from "./served.ts";
 

@@ -56,10 +56,11 @@ function eventsAfter(
   { collection, sinceMs }: Listing,
   { filter, query }: WatchOptions,
 ): readonly WatchEvent[] | undefined {
-  const atMs = timeOf(version);
+  const loggedMs = collection.loggedAt(version);
+  const atMs = loggedMs ?? timeOf(version);
   if (collection.isOwnListVersion(version))
     return collection.changesAfter(atMs)?.flatMap((change) => eventOf([change], filter));
-  const isOwn = collection.hasLogged(version);
+  const isOwn = loggedMs !== undefined;
   // `kubectl get --watch` cannot list again, and its list may have gone to another server a moment ago.
   const graceMs = flagIn(query, "allowWatchBookmarks") || query.has("fieldSelector") ? 0 : clockSkewMs;
   if (!isOwn && (atMs < sinceMs - graceMs || atMs > collection.now() + clockSkewMs)) return undefined;

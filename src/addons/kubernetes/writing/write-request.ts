@@ -49,13 +49,14 @@ export function preconditionsIn(body: unknown): Preconditions {
 }
 
 /** The last six digits of a resourceVersion are the object's revision. The others differ between servers. */
-function revisionIn(resourceVersion: string): number {
-  return Number(resourceVersion.slice(-6));
+function revisionIn({ kind }: KubernetesObject, resourceVersion: string): number {
+  // A Lease has the exact version of its stored value.
+  return Number(kind === "Lease" ? resourceVersion : resourceVersion.slice(-6));
 }
 
 /** Pairs an object from the reader with its revision. */
 export function withRevision(object: KubernetesObject): StoredObject {
-  return { object, revision: revisionIn(object.metadata.resourceVersion ?? "") };
+  return { object, revision: revisionIn(object, object.metadata.resourceVersion ?? "") };
 }
 
 export function checkPreconditions(
@@ -66,5 +67,6 @@ export function checkPreconditions(
   const conflict = (text: string) =>
     objectError("Conflict", resource, object.metadata.name, `${text}; read it again and retry`);
   if (uid && uid !== (object.metadata.uid ?? uid)) throw conflict("has another uid");
-  if (resourceVersion && revisionIn(resourceVersion) !== revision) throw conflict("has been modified");
+  if (resourceVersion && revisionIn(object, resourceVersion) !== revision)
+    throw conflict("has been modified");
 }

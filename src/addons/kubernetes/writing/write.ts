@@ -1,5 +1,6 @@
 /** Creates, replaces and patches stored objects. */
 import { randomInt } from "node:crypto";
+import { servedFormOf } from "../reading/objects/workload.ts";
 import * as v from "valibot";
 import {
   formatKey,
@@ -88,6 +89,13 @@ export async function update(write: WriteRequest, edit: Edit): Promise<Response>
   const key = keyIn(target);
   const isComputed = target.resource.storage === "computed";
   if (edit.type === "apply" && !isComputed) return apply(write, withEmptyValues(edit.body));
+  if (key.kind === "Lease" && edit.type === "replace" && !preconditionsIn(edit.body).resourceVersion)
+    throw invalid(
+      key,
+      rated(key, "error", [
+        { path: ["metadata", "resourceVersion"], message: "must be specified for an update" },
+      ]),
+    );
   const [live, stored] = await Promise.all([
     session.reader.refresh(key),
     isComputed ? undefined : session.store.get(key),
@@ -196,7 +204,9 @@ async function save(
     return record;
   });
   // The write has succeeded, even if this read fails.
-  const live = await write.session.reader.refresh(key).catch(() => undefined);
+  const read = await write.session.reader.refresh(key).catch(() => undefined);
+  // With the version of a later holder's write, this client could overwrite that holder.
+  const live = key.kind === "Lease" ? servedFormOf(stored) : read;
   const after = withDefaults(stored.object);
   // `kubectl diff` compares a dry run with the live object, so the computed fields must be in both.
   const shown =

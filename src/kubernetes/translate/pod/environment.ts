@@ -4,6 +4,7 @@
  * objects go into a config set, so that a new value replaces no pod.
  */
 import type { Container, EnvFromSource, EnvVar } from "kubernetes-types/core/v1";
+import { apiVariablesOf } from "./service-account.ts";
 import { reservedKeys } from "../../../manifest/field-path.ts";
 import { envNamePattern, textLengthMax } from "../../../manifest/values/fields.ts";
 import type { Draft, DraftMap } from "../draft.ts";
@@ -60,6 +61,8 @@ export class Environment {
     this.references = references;
     this.hasImports = !workload.hasLegacyPods && container.get("envFrom").items().length > 0;
     if (this.hasImports) this.identity.push(container.get("envFrom").value ?? []);
+    for (const [name, value] of Object.entries(apiVariablesOf(workload)))
+      this.define(name, container.with([value]), this.hasImports);
     for (const source of container.get("envFrom").items()) this.importAll(source);
     for (const variable of container.get("env").items()) {
       const name = variable.get("name").value ?? "";

@@ -6,7 +6,7 @@ import { memoryBytesMin } from "../../../manifest/values/quantity.ts";
 import { runtimeKindOf } from "../../../model/runtimes/runtime-table.ts";
 import type { Draft, DraftMap } from "../draft.ts";
 import { atMost, choose, isEmpty, type Field } from "../field.ts";
-import { digestOf, kindLabel, metadataLabel } from "../names.ts";
+import { tokenLabel, digestOf, kindLabel, metadataLabel } from "../names.ts";
 import type { PublishedPort } from "../network/services.ts";
 import { isSidecar, runningContainers, type Workload } from "../workload.ts";
 import { quantityOf } from "./downward-api.ts";
@@ -159,6 +159,7 @@ function labelsOf(workload: Workload): DraftMap {
   const path = annotations.get("prometheus.io/path")?.replace(/^\/?/, "/") ?? "";
   return {
     [kindLabel]: kind,
+    [tokenLabel]: workload.hasToken || undefined,
     // Labeling a Pod must not restart it.
     [metadataLabel]: kind === "Pod" ? undefined : digestOf([...labels], [...annotations]),
     metrics:

@@ -1,5 +1,7 @@
 /** Lists the files of `configMap`, `secret`, `downwardAPI` and `projected` volumes. */
 import { posix } from "node:path";
+import { rootCaName } from "./token-volume.ts";
+import { tokenEntry } from "./service-account.ts";
 import type { Container, DownwardAPIVolumeFile, KeyToPath, Volume } from "kubernetes-types/core/v1";
 import { fileModeDefault } from "../../../manifest/values/container.ts";
 import type { Field } from "../field.ts";
@@ -96,11 +98,13 @@ export function projectedFilesOf(
     .get("sources")
     .items()
     .flatMap((part) => {
+      const token = part.get("serviceAccountToken");
+      if (token.isSet) return fileOf(token, tokenEntry(token, workload, references));
       const data = part.get("secret").or(part.get("configMap"));
       if (!data.isSet) return part.get("downwardAPI").get("items").items().flatMap(downwardFile);
       const reference = dataReference(part.get("secret").isSet ? "Secret" : "ConfigMap", data);
       // Kubernetes creates this ConfigMap for service account tokens, so waiting for it would never end.
-      const isClusterCa = reference.name.value === "kube-root-ca.crt";
+      const isClusterCa = reference.name.value === rootCaName;
       return dataFiles(
         isClusterCa ? { ...reference, optional: data.with(true) } : reference,
         data.get("items"),

@@ -48,9 +48,12 @@ export class References {
   readonly sets = new Map<string, Draft>();
   /** A config that no set uses would be in the template hash, so it is added only with its set. */
   private readonly offered = new Map<string, Draft>();
-  private readonly index: ObjectIndex;
+  readonly index: ObjectIndex;
+  /** Whether the workload is known to have host access. */
+  readonly isOperatorOnly: boolean;
 
-  constructor(index: ObjectIndex) {
+  constructor(index: ObjectIndex, isOperatorOnly = false) {
+    this.isOperatorOnly = isOperatorOnly;
     this.index = index;
   }
 

@@ -7,7 +7,7 @@ import { isWithin } from "../../../model/container/tree-path.ts";
 import type { Draft, DraftMap } from "../draft.ts";
 import { choose, type Field } from "../field.ts";
 import { volumeNameOf } from "../names.ts";
-import { allContainers, type Workload } from "../workload.ts";
+import { serviceAccountOf, allContainers, type Workload } from "../workload.ts";
 import { claimSource, claimTemplatesOf, ownershipOf, type Claim } from "./claims.ts";
 import { literalOf, quantityOf, expandableOf } from "./downward-api.ts";
 import type { Environment } from "./environment.ts";
@@ -116,7 +116,11 @@ export class Volumes {
     );
     // An older pod keeps its own labels and limits, but a Pod's labels change in place.
     const texts = this.workload.kind === "Pod" ? [] : files.flatMap(({ text = [] }) => text);
-    const identity = { volume, subpath, texts, hasGroup: group.isSet };
+    // An older pod must not get the token of another account, or that of an operator-only version.
+    const account = volume?.projected?.sources?.some((one) => one.serviceAccountToken)
+      ? [serviceAccountOf(this.workload).value, this.references.isOperatorOnly]
+      : undefined;
+    const identity = { volume, subpath, texts, account, hasGroup: group.isSet };
     return { configSet: this.references.addSet(volume?.name ?? "", identity, entries), group };
   }
 

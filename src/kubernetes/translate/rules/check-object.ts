@@ -1,5 +1,6 @@
 /** The checks of an object that apply whether or not a workload uses it. */
 import type { ConfigMap, PersistentVolumeClaim, Secret } from "kubernetes-types/core/v1";
+import { checkBinding, checkRole } from "../pod/service-account.ts";
 import type { Field } from "../field.ts";
 import { noteOtherNamespaces } from "../network/other-namespaces.ts";
 import type { ObjectIndex } from "../object-index.ts";
@@ -14,6 +15,8 @@ export function checkObject(root: Field, index: ObjectIndex): void {
     checkClaim(root.as(), index.usersOf(kind, name));
     checkClaimName(root.as<PersistentVolumeClaim>().get("metadata").get("name"), index);
   }
+  if (kind === "Role" || kind === "ClusterRole") checkRole(root.as());
+  if (kind === "RoleBinding" || kind === "ClusterRoleBinding") checkBinding(root.as(), index);
   if (kind === "ConfigMap")
     for (const [, entry] of root.as<ConfigMap>().get("data").entries())
       noteOtherNamespaces(entry, entry.value ?? "");

@@ -147,16 +147,15 @@ export const kindRules: Rules = {
   Namespace: withSpec({ finalizers: "informational" }),
   ServiceAccount: {
     ...header,
-    ...each(
-      "secrets automountServiceAccountToken",
-      ignored("pods get no token for the Kubernetes API", false),
-    ),
+    automountServiceAccountToken: "supported",
+    secrets: "informational",
     imagePullSecrets: supported("name"),
   },
-  ...each(
-    "Role ClusterRole RoleBinding ClusterRoleBinding",
-    withoutEffect("pods get no token, and users have Muster's roles"),
-  ),
+  // The add-on pod-api reads these objects.
+  Role: { ...header, rules: "informational" },
+  ClusterRole: { ...header, rules: "informational", aggregationRule: ignored("list the rules in this role") },
+  ...each("RoleBinding ClusterRoleBinding", { ...header, ...each("roleRef subjects", "informational") }),
+  Lease: { ...header, spec: "informational" },
   PodDisruptionBudget: withoutEffect("a drain does not consult it"),
   PriorityClass: withoutEffect("pods have Muster's normal priority"),
   StorageClass: withoutEffect("only the built-in class replicated changes how a claim is stored"),

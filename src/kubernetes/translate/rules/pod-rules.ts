@@ -123,7 +123,14 @@ const volume: Rules = {
     sources: {
       ...each("configMap secret", { ...keys, name: "supported" }),
       downwardAPI: downwardFiles,
-      serviceAccountToken: ignored("pods get no token for the Kubernetes API"),
+      serviceAccountToken: {
+        ...supported("path audience"),
+        expirationSeconds: unenforced(
+          "a token is valid for as long as its workload and its account exist",
+          3600,
+          3607,
+        ),
+      },
       ...each("clusterTrustBundle podCertificate", refused("put the certificates in a Secret")),
     },
   },

@@ -14,7 +14,7 @@ const volumes = {
   conf: "configMap: {name: conf}",
   login: "secret: {secretName: login, items: [{key: password, path: password}]}",
   info: downward,
-  all: `projected: {sources: [{configMap: {name: conf}}, {secret: {name: login}}, {${downward}}]}`,
+  all: `projected: {sources: [{configMap: {name: conf}}, {secret: {name: login}}, {serviceAccountToken: {path: token}}, {${downward}}]}`,
 };
 
 export const shop: readonly KubernetesObject[] = [
@@ -47,6 +47,7 @@ export const shop: readonly KubernetesObject[] = [
   service("type: LoadBalancer"),
   service("clusterIP: None", "db"),
   claim(),
+  object("ServiceAccount", "default", "automountServiceAccountToken: true"),
   object("ConfigMap", "conf", "data: {size: large, color: red}"),
   object("Secret", "login", "stringData: {user: ann, password: hunter2}"),
   object(

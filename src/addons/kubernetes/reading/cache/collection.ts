@@ -4,6 +4,7 @@
  *
  * A resourceVersion is the millisecond at which this server saw the change, times 10⁶, plus the object's
  * revision. In the version of a list or a bookmark, the collection's random id takes the place of the revision.
+ * A Lease has only its revision, which is exact.
  */
 import { randomInt } from "node:crypto";
 import type { KubernetesObject } from "../../../../kubernetes/object.ts";
@@ -38,7 +39,7 @@ function stamped(object: KubernetesObject, atMs: number, before?: KubernetesObje
   const revision = object.metadata.resourceVersion ?? revisionOf({ ...object, status: undefined });
   // A computed creation time is an estimate, which must not move while the object exists.
   const { creationTimestamp } = (before ?? object).metadata;
-  const resourceVersion = formatVersion(atMs, revision);
+  const resourceVersion = object.kind === "Lease" ? String(revision) : formatVersion(atMs, revision);
   return {
     ...object,
     metadata: { ...object.metadata, ...omitUndefined({ creationTimestamp, resourceVersion }) },
@@ -68,9 +69,10 @@ export class Collection {
     return Number(version % revisions) === this.#id && timeOf(version) <= this.#clockMs;
   }
 
-  hasLogged(version: bigint): boolean {
+  /** Returns the time of the first logged change with this version. */
+  loggedAt(version: bigint): number | undefined {
     const text = String(version);
-    return this.#log.some(({ object }) => object.metadata.resourceVersion === text);
+    return this.#log.find(({ object }) => object.metadata.resourceVersion === text)?.atMs;
   }
 
   get namespaces(): readonly string[] {

@@ -1,5 +1,6 @@
 /** The objects in documents. A document's content is read only if its kind is needed and its ETag has changed. */
 import type { MusterClient } from "../../../../client/muster-client.ts";
+import { Leases } from "../../../../kubernetes/objects/leases.ts";
 import { objectInDocument, objectKeyOf } from "../../../../kubernetes/objects/records.ts";
 import type { StoredObject } from "../../../../kubernetes/objects/stored-object.ts";
 import type { DocumentKey, DocumentView } from "../../../../model/storage/document.ts";
@@ -39,20 +40,24 @@ export class DocumentCache {
 
   async read(key: DocumentKey): Promise<void> {
     const readMs = performance.now();
-    const document = await this.#client.documents.get(key);
+    const object = objectKeyOf(key);
+    const isLease = object?.kind === "Lease";
+    const lease = isLease ? await new Leases(this.#client).get(object) : undefined;
+    const document = isLease ? undefined : await this.#client.documents.get(key);
+    const etag = lease?.revision.toString() ?? document?.etag;
     const slot = this.slots.at(key);
     if (readMs < slot.readMs) return;
     slot.readMs = readMs;
-    if (slot.value?.etag === document?.etag) return;
-    slot.value = document && { etag: document.etag, stored: objectInDocument(document) };
+    if (slot.value?.etag === etag) return;
+    slot.value =
+      etag === undefined ? undefined : { etag, stored: document ? objectInDocument(document) : lease };
     this.#onChange(key.namespace);
   }
 
   /** Brings all documents of a kind up to date. Rejects if one of them is unavailable. */
   async readAll(kind: string, namespace: string | undefined): Promise<void> {
-    const listed = (await this.#client.documents.list(namespace)).filter(
-      (one) => objectKeyOf(one)?.kind === kind,
-    );
+    const source = kind === "Lease" ? new Leases(this.#client) : this.#client.documents;
+    const listed = (await source.list(namespace)).filter((one) => objectKeyOf(one)?.kind === kind);
     const etags = new Map(listed.map((one) => [this.slots.at(one), one.etag]));
     // A known document that the list lacks is read too, because only its own record proves a deletion.
     const changed = this.slots.in(namespace).filter((slot) => {

@@ -117,6 +117,9 @@ export class FleetCache {
     if (this.#needsDeployments(needs, namespace))
       for (const key of this.deployments.outdated(needs, namespace))
         reads.set(`${key.namespace}/${key.name}`, () => this.deployments.read(key, needs));
+    // The watch has no Leases. This read is always pending, so it is repeated at each retry.
+    if (needs.documents === "Lease")
+      return reads.set(`leases:${namespace}`, () => this.documents.readAll("Lease", namespace));
     for (const kind of [needs.documents ?? [], needs.related ?? []].flat())
       for (const key of this.documents.outdated(kind, namespace))
         reads.set(`${key.namespace}/${key.name}`, () => this.documents.read(key));

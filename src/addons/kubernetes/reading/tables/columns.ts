@@ -149,6 +149,7 @@ const columns: Readonly<Record<string, readonly Column[]>> = {
   ConfigMap: [data, age],
   Secret: [text("Type", "type"), data, age],
   ServiceAccount: [count<ServiceAccount>("Secrets", ({ secrets }) => secrets?.length), age],
+  Lease: [text("Holder", "spec.holderIdentity", ""), age],
   RoleBinding: binding,
   ClusterRoleBinding: binding,
   PersistentVolumeClaim: [

@@ -1,8 +1,9 @@
 /**
- * Generates the fallback certificate for hosts that have none yet. The DER is built here because the runtime
+ * Generates self-signed certificates. The DER is built here because the runtime
  * can read X.509 (RFC 5280) but not write it.
  */
 import { generateKeyPairSync, randomBytes, sign, X509Certificate } from "node:crypto";
+import { isIPv4 } from "node:net";
 
 function der(tag: number, ...parts: readonly Uint8Array[]): Buffer {
   const content = Buffer.concat(parts);
@@ -18,16 +19,17 @@ const ecdsaWithSha256 = sequence(identifier("2a8648ce3d040302"));
 const commonName = identifier("550403");
 const subjectAltName = identifier("551d11");
 
-function addressExtension(ipv4: string): Buffer {
-  const names = sequence(der(0x87, Buffer.from(ipv4.split(".").map(Number))));
+function namesExtension(hosts: readonly string[]): Buffer {
+  const names = sequence(
+    ...hosts.map((host) =>
+      isIPv4(host) ? der(0x87, Buffer.from(host.split(".").map(Number))) : der(0x82, Buffer.from(host)),
+    ),
+  );
   return der(0xa3, sequence(sequence(subjectAltName, der(0x04, names))));
 }
 
-/**
- * Returns a key and self-signed certificate in PEM. The certificate never expires, which is harmless because
- * a client trusts it for one process's lifetime at most. With `ipv4`, the certificate is valid for that address.
- */
-export function selfSigned(subject: string, ipv4?: string): string {
+/** Returns a key and a self-signed certificate in PEM, for these names and IPv4 addresses. The certificate never expires. */
+export function selfSigned(subject: string, ...hosts: readonly string[]): string {
   const { privateKey, publicKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
   const name = sequence(der(0x31, sequence(commonName, der(0x0c, Buffer.from(subject)))));
   const body = sequence(
@@ -38,7 +40,7 @@ export function selfSigned(subject: string, ipv4?: string): string {
     sequence(der(0x17, Buffer.from("200101000000Z")), der(0x18, Buffer.from("99991231235959Z"))),
     name,
     publicKey.export({ type: "spki", format: "der" }),
-    ...(ipv4 === undefined ? [] : [addressExtension(ipv4)]),
+    ...(hosts.length === 0 ? [] : [namesExtension(hosts)]),
   );
   const certificate = sequence(
     body,

@@ -1,0 +1,50 @@
+/** The pod-api add-on, which serves the Kubernetes API to the pods of one namespace. */
+import { once } from "node:events";
+import { podApiName } from "../../../kubernetes/pod-api/tokens.ts";
+import { systemNamespace } from "../../../model/permissions/caller.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
+import type { Addon } from "../../addon.ts";
+
+const port = 8443;
+const aliases = ["kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"];
+
+export const podApi: Addon = {
+  name: podApiName,
+  summary: "lets the pods of a namespace read its Kubernetes objects and use Leases, as their Roles allow",
+  namespace: "default",
+  parameters: [],
+  fault({ self }) {
+    if (self.namespace === systemNamespace)
+      return `${podApiName} cannot serve the namespace ${systemNamespace}; choose another with -n`;
+    return self.name === podApiName ? undefined : `a namespace has only one ${podApiName}; omit --name`;
+  },
+  async check(_context, client) {
+    const { readChangeContext } = await import("../../../kubernetes/objects/snapshot.ts");
+    if (!(await readChangeContext(client, [])).isFleetBehind) return;
+    const message = `a machine's version of Muster is too old for ${podApiName}; nothing was changed`;
+    throw new ProblemError({ code: "unsupported", message, next: "upgrade all agents of the fleet" });
+  },
+  manifest: (_context, container) => ({
+    ...container,
+    // The add-on reads ClusterRoles, and gives operator-only workloads their tokens.
+    api: "fleet",
+    replicas: 2,
+    probes: { readiness: { tcp: port, period: "1s" } },
+    aliases: aliases.map((name) => ({ name, ports: [`443:${port}`] })),
+  }),
+  hint: ({ self }) =>
+    `note: running workloads in ${self.namespace} that have a Role restart once to get their token; muster remove ${self.namespace}/${self.name} ends the access`,
+  async leftovers({ namespace }, client) {
+    const { reconcile } = await import("../../../kubernetes/objects/reconcile.ts");
+    // The pods lose their token files.
+    await reconcile(client, namespace);
+    return undefined;
+  },
+  async run({ client, self: { namespace }, signal, log }) {
+    const { servePods } = await import("./pod-server.ts");
+    const server = await servePods(client, { namespace, aliases, listen: { hostname: "::", port }, log });
+    log(`serving the pods of ${namespace}`);
+    if (!signal.aborted) await once(signal, "abort");
+    await server.stop();
+  },
+};

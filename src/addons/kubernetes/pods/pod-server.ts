@@ -1,0 +1,77 @@
+/** The API server for the pods of one namespace. The server also gives running workloads their tokens. */
+import { randomBytes, X509Certificate } from "node:crypto";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import { ProblemReporter } from "../../../client/problem-reporter.ts";
+import { sleep } from "../../../client/sleep.ts";
+import { reconcile } from "../../../kubernetes/objects/reconcile.ts";
+import { ensureCredentials, publishCredentials } from "../../../kubernetes/pod-api/credentials.ts";
+import { apiHostOf } from "../../../kubernetes/translate/pod/service-account.ts";
+import { errorMessage } from "../../../model/error-message.ts";
+import { selfSigned } from "../../tokens/self-signed.ts";
+import { serveApi, type ApiServer, type ApiServerOptions } from "../api-server.ts";
+import type { Credential } from "../sessions.ts";
+import { Permissions } from "./permissions.ts";
+import { podRouter } from "./pod-router.ts";
+
+const pollMs = 10_000;
+
+interface PodServerOptions extends Pick<ApiServerOptions, "listen" | "log"> {
+  readonly namespace: string;
+  readonly aliases: readonly string[];
+}
+
+export async function servePods(
+  client: MusterClient,
+  { namespace, aliases, listen, log }: PodServerOptions,
+): Promise<ApiServer> {
+  const tlsKey = selfSigned("kubernetes", apiHostOf(namespace), ...aliases);
+  const credentials = await ensureCredentials(client, namespace, {
+    tlsKey,
+    certificate: new X509Certificate(tlsKey).toString(),
+    editorKey: randomBytes(32).toString("hex"),
+    operatorKey: randomBytes(32).toString("hex"),
+  });
+  // Reads must also work while the store has no majority. The loop below tries again.
+  await Promise.allSettled([publishCredentials(client, namespace, credentials)]);
+  const permissions = new Permissions(client, namespace, credentials);
+  // All pods share one cache, which has an editor's permissions.
+  const editor = client.asEditorOf(namespace);
+  const self = await editor.self();
+  const credential: Credential = { client: editor, confirm: async () => self, acquireSlot: () => () => {} };
+  const server = serveApi({
+    listen: { ...listen, tls: { key: credentials.tlsKey, cert: credentials.certificate } },
+    authenticate: () => credential,
+    route: podRouter(client, permissions),
+    log,
+  });
+
+  /** Reconciles at the start and after a change of the roles, because other writers do not read ClusterRoles. */
+  async function distributeTokens(signal: AbortSignal): Promise<void> {
+    const reporter = new ProblemReporter(client, { signal, log });
+    for (let done: unknown; !signal.aborted; await sleep(pollMs, signal)) {
+      try {
+        const { own, clusterObjects } = await permissions.read();
+        const inputs = [clusterObjects, own.documents, [...own.deployments.keys()]];
+        if (!Bun.deepEquals(inputs, done)) {
+          await publishCredentials(client, namespace, credentials);
+          await reconcile(client, namespace, clusterObjects);
+        }
+        done = inputs;
+        reporter.report([]);
+      } catch (error) {
+        reporter.report([
+          { id: "tokens", message: `some pods may lack their token: ${errorMessage(error)}` },
+        ]);
+      }
+    }
+  }
+  const stopped = new AbortController();
+  const distributing = distributeTokens(stopped.signal);
+  return {
+    port: server.port,
+    stop() {
+      stopped.abort();
+      return server.stop().finally(() => distributing);
+    },
+  };
+}
