@@ -1,5 +1,6 @@
 /** Moves a Service's name and routes between workloads, so that one of them serves at every moment. */
 import type { MusterClient } from "../../client/muster-client.ts";
+import { order } from "../../manifest/canonical.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { claimsOfSpec, hostItemsOf, withHosts } from "../../model/ingress/claims.ts";
 import { placeOfSite } from "../../model/ingress/site.ts";
@@ -42,10 +43,10 @@ export async function addBeforeRemoving<Change extends DeploymentChange>(
       aliasMaps: [
         ...(before.spec.aliasMaps ?? []),
         ...(spec.aliasMaps ?? []).filter(({ name }) => gained.has(name)),
-      ],
+      ].toSorted((a, b) => order(a.name, b.name)),
     };
     const written = await client.declare(interim, { createOnly: false, basis: before }).catch(ignoreRefusal);
-    if (written !== undefined) rebased[index] = { ...change, before: written.deployment };
+    if (written !== undefined) rebased[index] = { ...change, before: { ...before, spec: interim } };
   }
   if (rebased.some((change, index) => change !== changes[index])) await Bun.sleep(overlapMs);
   return rebased;

@@ -60,7 +60,7 @@ test("when two Services swap their workloads, each workload gains its alias befo
     return declare(spec, options);
   };
   await reconcile(client, "shop");
-  expect(writes).toEqual(["blue: live,next", "green: next,live", "blue: next", "green: live"]);
+  expect(writes).toEqual(["blue: live,next", "green: live,next", "blue: next", "green: live"]);
 });
 
 test("an editor cannot get the connections of an operator-only workload", async () => {

@@ -55,20 +55,6 @@ export function backendsOf(selected: readonly Workload[], port: Field<ServicePor
   return servers.length > 0 ? servers : all;
 }
 
-/** Returns the only workload behind a port. Refuses several at `origin`, because `what` belongs to one deployment. */
-export function backendOf(
-  selected: readonly Workload[],
-  port: Field<ServicePort>,
-  origin: Field,
-  what: string,
-): Backend | undefined {
-  const [first, second] = backendsOf(selected, port);
-  if (first === undefined || second === undefined) return first;
-  return origin.error(
-    `${formatKey(port.object)} selects ${formatKey(first.workload)} and ${formatKey(second.workload)}, but ${what} routes to one workload: narrow the Service's selector`,
-  );
-}
-
 export function translateServices(index: ObjectIndex, hasPartialViews: boolean): Services {
   const services: Services = {
     aliases: new MultiMap(),
