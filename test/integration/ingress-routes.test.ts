@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { X509Certificate } from "node:crypto";
 import { connect } from "node:tls";
 import { runController } from "../../src/addons/ingress/controller.ts";
-import { selfSigned } from "../../src/addons/ingress/self-signed.ts";
+import { selfSigned } from "../../src/addons/tokens/self-signed.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";
 import type { KubernetesObject } from "../../src/kubernetes/object.ts";
 import { service, workload } from "../../src/kubernetes/translate/testing/objects.ts";

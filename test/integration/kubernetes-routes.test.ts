@@ -1,6 +1,6 @@
 /** Tests the translation of Ingresses, HTTPRoutes and TLS Secrets, and their objects in kubectl. */
 import { describe, expect, test } from "bun:test";
-import { selfSigned } from "../../src/addons/ingress/self-signed.ts";
+import { selfSigned } from "../../src/addons/tokens/self-signed.ts";
 import type { KubernetesObject } from "../../src/kubernetes/object.ts";
 import { placesOf, service, specOf, workload } from "../../src/kubernetes/translate/testing/objects.ts";
 import { gateway, httpRoute, ingress, tlsSecret } from "../../src/kubernetes/translate/testing/routes.ts";
