@@ -173,6 +173,8 @@ export interface ContainerStatus {
   /** Present once the container has exited. 128 plus the signal number if a signal killed it. */
   readonly exitCode?: number;
   readonly oomKilled?: boolean;
+  /** The start of an exited container's `exitMessageFile`, unless that is empty. */
+  readonly exitMessage?: string;
   /** A user-facing reason why the node killed the container. Undefined if the node did not kill it. */
   readonly message?: Cause;
   /** Set if the node killed the container for disk usage that is mostly in scratch directories. */

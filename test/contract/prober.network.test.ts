@@ -30,6 +30,7 @@ function serveHttp(): number {
     port: 0,
     fetch: ({ url }) => {
       const { pathname } = new URL(url);
+      if (pathname === "/go") return Response.redirect(new URL(url).search.slice(1) || "/go", 302);
       if (pathname === "/elsewhere") return Response.redirect("http://127.0.0.1:1/nowhere", 302);
       return new Response(null, { status: pathname === "/fine" ? 204 : 503 });
     },
@@ -178,4 +179,30 @@ test("a probe fails if the response body times out", async () => {
     AbortSignal.timeout(200),
   );
   expect<unknown>(answer).toEqual({ isHealthy: false, detail: "no answer in time" });
+});
+
+test("followRedirects follows a limited number of redirects, and only to the same address", async () => {
+  const port = serveHttp();
+  const results = ["/fine", "/ill", "", `http://localhost:${port}/ill`].map(async (target) => {
+    const action = {
+      kind: "http",
+      port,
+      path: `/go?${target}`,
+      scheme: "http",
+      headers: {},
+      followRedirects: true,
+    } as const;
+    const { isHealthy, detail } = await new NetworkProber().probe(
+      action,
+      [address],
+      AbortSignal.timeout(30_000),
+    );
+    return `${isHealthy} ${detail}`;
+  });
+  expect(await Promise.all(results)).toEqual([
+    "true HTTP 204",
+    "false HTTP 503",
+    "false HTTP 302",
+    "true HTTP 302",
+  ]);
 });

@@ -26,6 +26,7 @@ export function oneOffFrom(
     copies: _copies,
     writeThrough: _writeThrough,
     csi: _csi,
+    timeLimitMs: _timeLimitMs,
     ...shared
   } = view.spec.template;
   const { postStart: _postStart, preStop: _preStop, startsBefore: _startsBefore, ...program } = chosen;

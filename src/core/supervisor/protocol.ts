@@ -65,6 +65,7 @@ export interface ContainerEntry extends VmStart {
   readonly oomKilled?: boolean;
   readonly limitHits?: LimitHits;
   readonly lastEnd?: Cause;
+  readonly exitMessage?: Cause;
   readonly message?: Cause;
   /** Set if `message` describes a problem that only a change of the spec can fix. */
   readonly needsChange?: true;
@@ -108,6 +109,8 @@ export interface PromiseEntry {
   readonly sleepProblem?: ReportedProblem;
   /** The ports on which the replica listened when it last fell asleep. */
   readonly portsBeforeSleep?: readonly ListeningPort[];
+  /** With a time limit: the wall clock when the first container began to run. */
+  readonly startedMs?: number;
   /** Wall clock, milliseconds since 1970, when the phase began. */
   readonly sinceMs: number;
 }
@@ -140,6 +143,7 @@ export interface ObservedContainer {
   readonly isUnbegun?: boolean;
   readonly exitCode?: number;
   readonly oomKilled?: boolean;
+  readonly exitMessage?: string;
   /** The guard has stopped or killed the container, because its lease ran out. */
   readonly isStoppedByGuard?: true;
   /** A human-readable reason why the node stopped the container. */

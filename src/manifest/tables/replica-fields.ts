@@ -37,7 +37,7 @@ import { configSetsForm } from "../schemas/config-set-schema.ts";
 
 const stopTimeoutSchema = v.pipe(
   parsedText("a duration such as 10s", parseDuration),
-  v.maxValue(stopTimeoutMsMax, "longer than an hour"),
+  v.maxValue(stopTimeoutMsMax, "longer than a week"),
 );
 const machineOnly = v.literal(ofMachine, expected(ofMachine));
 
@@ -104,7 +104,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: defaulted(stopTimeoutSchema, formatDuration(stopTimeoutMsDefault), formatDuration),
     type: "duration",
     meaning:
-      "Grace period between the stop signal and SIGKILL, up to one hour. A number without a unit means seconds.",
+      "Grace period between the stop signal and SIGKILL, up to one week. A number without a unit means seconds.",
     example: "30s",
     flags: [
       {
@@ -116,6 +116,17 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     ],
     compose: undefined,
     otherNames: ["stop_grace_period", "terminationGracePeriodSeconds"],
+  },
+  timeLimitMs: {
+    form: optional(parsedText("a duration such as 1h", parseDuration), formatDuration),
+    type: "duration",
+    meaning:
+      "Time from a replica's first start, after which its containers are stopped and not restarted. An exit code of 0 is then reported as 137. A job has `job.timeLimit`.",
+    example: "1h",
+    name: "timeLimit",
+    absent: "no limit",
+    flags: [],
+    compose: undefined,
   },
   stopTogether: {
     form: optionalTrueForm,

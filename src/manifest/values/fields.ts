@@ -31,7 +31,7 @@ export const headerNamePattern = /^[A-Za-z0-9!#$%&'*+.^_`|~-]{1,128}$/;
 export const httpPathPattern = /^\/[\x21-\x7e]{0,4095}$/;
 
 export const imageLengthMax = 512;
-export const stopTimeoutMsMax = 3_600_000;
+export const stopTimeoutMsMax = 7 * 24 * 3_600_000;
 /** Upper limit for the durations of a probe. */
 export const durationMsMax = 86_400_000;
 export const logFilesMax = 100;

@@ -78,5 +78,5 @@ export function parseLabelLine(text: string): Outcome<readonly [string, string],
 
 export function parseStopTimeout(text: string): Outcome<number, string> {
   const duration = parseDuration(text);
-  return duration.ok && duration.value > stopTimeoutMsMax ? refused("is longer than an hour") : duration;
+  return duration.ok && duration.value > stopTimeoutMsMax ? refused("is longer than a week") : duration;
 }

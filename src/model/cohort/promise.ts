@@ -109,6 +109,8 @@ export interface ContainerReport extends VmStart {
   readonly limitHits?: LimitHits;
   /** The human-readable reason for the last exit. The field is kept after a restart. */
   readonly lastEnd?: Cause;
+  /** The last run's `exitMessageFile`, as the cause `exit-message`. */
+  readonly exitMessage?: string;
   /** The human-readable reason for the current phase. */
   readonly message?: Cause;
   /**

@@ -243,6 +243,8 @@ export interface RuntimeSettings {
   readonly group?: string;
   /** The container is not created if its user is root. */
   readonly nonRoot?: true;
+  /** The path of a file that any user may write, whose content is reported with the exit. */
+  readonly exitMessageFile?: string;
   /** Host devices, in addition to the standard devices of every container. */
   readonly devices?: readonly Device[];
   readonly files: readonly FileSpec[];
@@ -363,7 +365,7 @@ export interface ReplicaTemplate extends SharedSettings {
   readonly initContainers: readonly ContainerTemplate[];
   /**
    * At least one container. The containers share their network, host name and IPC namespace. They start in
-   * this order, and stop in reverse order.
+   * this order, and stop in reverse order unless `stopTogether` is set.
    */
   readonly containers: readonly ContainerTemplate[];
   readonly restart: RestartPolicy;
@@ -376,6 +378,8 @@ export interface ReplicaTemplate extends SharedSettings {
   readonly stopTimeoutMs: number;
   /** All containers begin to stop at once, with one stop timeout. Only the sidecars' stop signals wait. */
   readonly stopTogether?: true;
+  /** Time from the first start of a container, after which all are stopped and none restarts. */
+  readonly timeLimitMs?: number;
   /** The name of a runtime on the node, such as `runc`. Defaults to the node's default runtime. */
   readonly runtime?: string;
   readonly vm?: Unikernel;
@@ -537,6 +541,7 @@ export const containerSince: Since<ContainerTemplate> = {
   postStart: 5,
   group: 5,
   nonRoot: 5,
+  exitMessageFile: 5,
   expand: 4,
   envFrom: 5,
   stopSignal: 2,
@@ -569,6 +574,7 @@ export const replicaSince: Since<ReplicaTemplate> = {
   pid: 2,
   shareProcesses: 5,
   stopTogether: 5,
+  timeLimitMs: 5,
   ipc: 2,
   oneOff: 3,
   document: 4,

@@ -167,6 +167,7 @@ export function sharedOf({
   networkMode: _networkMode,
   floatingIp: _floatingIp,
   pid: _pid,
+  timeLimitMs: _timeLimitMs,
   shareProcesses: _shareProcesses,
   stopTogether: _stopTogether,
   ipc: _ipc,

@@ -28,6 +28,7 @@ type Universal =
       | "restartLimit"
       | "stopTimeoutMs"
       | "stopTogether"
+      | "timeLimitMs"
       | "networkMode"
       | "floatingIp"
       | "document"
@@ -71,6 +72,7 @@ export const fieldFeatures: Readonly<Record<Field, string>> = {
   workingDirectory: "a working directory",
   user: "a user",
   group: "a primary group",
+  exitMessageFile: "an exit message file",
   nonRoot: "nonRoot",
   stopSignal: "a stop signal",
   sharedMemoryBytes: "a /dev/shm size",

@@ -52,7 +52,10 @@ const ownVm: Limitation = {
   reason: "a VM runs one container; give the others their own deployments",
 };
 
-const ownPids: Limitation = { features: ["shareProcesses"], reason: "use the runtime runc or crun" };
+const onlyRuncOrCrun: Limitation = {
+  features: ["shareProcesses", "exitMessageFile"],
+  reason: "use the runtime runc or crun",
+};
 
 const noSocket: Limitation = {
   features: ["api"],
@@ -67,7 +70,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
     since: 2,
     isConfining: true,
     lacks: [],
-    unsupported: [{ ...ownKernel, features: [...ownKernel.features, "sysctls"] }, ownPids],
+    unsupported: [{ ...ownKernel, features: [...ownKernel.features, "sysctls"] }, onlyRuncOrCrun],
   },
   /** Any other executable that implements the OCI runtime command line. */
   executable: {
@@ -106,7 +109,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
         ],
         reason: "it runs programs in the host's file system",
       },
-      ownPids,
+      onlyRuncOrCrun,
       { features: ["group", "nonRoot"], reason: "set user to USER:GROUP" },
       { features: ["imageProbe"], reason: "it uses no image" },
       { features: ["noNetwork"], reason: "use network: internal" },
@@ -117,7 +120,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
     since: 4,
     isConfining: true,
     lacks: [],
-    unsupported: [ownKernel, ownVm, ownPids, noSocket],
+    unsupported: [ownKernel, ownVm, onlyRuncOrCrun, noSocket],
   },
   /** `runtime: vm` with `vm.boot`. */
   unikernel: {
@@ -127,7 +130,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
     lacks: ["exec", "copy", "rewrite"],
     unsupported: [
       ownVm,
-      ownPids,
+      onlyRuncOrCrun,
       noSocket,
       {
         features: [
@@ -178,7 +181,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
     since: 4,
     isConfining: true,
     lacks: [],
-    unsupported: [ownPids],
+    unsupported: [onlyRuncOrCrun],
   },
   /** A containerd shim, named as `io.containerd.NAME.vN`. */
   shim: {
@@ -191,7 +194,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
         features: [...ownKernel.features, "sysctls"],
         reason: "a shim may have its own kernel; remove the field, or use the runtime containerd",
       },
-      ownPids,
+      onlyRuncOrCrun,
       {
         features: ["exclusive", "copies"],
         reason: "a shim may run the program outside the cgroup that the lease guard kills",
@@ -205,7 +208,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
     isConfining: true,
     lacks: [],
     unsupported: [
-      ownPids,
+      onlyRuncOrCrun,
       {
         features: ["userNamespace"],
         reason: "Docker maps users only for the whole daemon; use the runtime crun",
@@ -218,7 +221,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
     isConfining: true,
     lacks: [],
     unsupported: [
-      ownPids,
+      onlyRuncOrCrun,
       { features: ["api"], reason: "WASI has no Unix sockets; call the API over HTTPS with a token" },
     ],
   },

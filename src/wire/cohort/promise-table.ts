@@ -34,6 +34,7 @@ const containerEntrySchema = v.object({
   limitHits: v.exactOptional(limitHitsSchema),
   acceleration: v.exactOptional(v.picklist(accelerations)),
   fromSnapshot: v.exactOptional(v.boolean()),
+  exitMessage: v.exactOptional(causeSchema),
   lastEnd: v.exactOptional(causeSchema),
   needsChange: v.exactOptional(v.literal(true)),
   message: v.exactOptional(causeSchema),
@@ -46,6 +47,7 @@ export const promiseTableRecordSchema = v.variant("kind", [
   v.object({
     kind: v.literal("promise"),
     terms: termsSchema,
+    startedMs: v.exactOptional(v.number()),
     cohort: cohortRefSchema,
     order: countSchema,
     desired: v.picklist(["running", "released"]),

@@ -145,6 +145,7 @@ const containerReportSchema = v.object({
   limitHits: v.exactOptional(limitHitsSchema),
   acceleration: v.exactOptional(v.picklist(accelerations)),
   fromSnapshot: v.exactOptional(v.boolean()),
+  exitMessage: v.exactOptional(causeSchema),
   lastEnd: v.exactOptional(causeSchema),
   needsChange: v.exactOptional(v.literal(true)),
   message: v.exactOptional(causeSchema),

@@ -299,6 +299,7 @@ function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
     workingDirectory: optional(is.path),
     user: optional(is.user),
     group: optional(is.group),
+    exitMessageFile: optional(is.target),
     nonRoot: optional(is.mark),
     resources: is.object({
       cpuMillis: is.cpu,
@@ -392,6 +393,7 @@ export function templateOf(is: TemplateRules): Checked<ReplicaTemplate> {
     ),
     pid: optional(is.choice([ofMachine])),
     shareProcesses: optional(is.mark),
+    timeLimitMs: optional(countSchema),
     stopTogether: optional(is.mark),
     ipc: optional(is.choice([ofMachine])),
     oneOff: optional(

@@ -91,6 +91,7 @@ function containerViewOf(is: ViewRules): Checked<ContainerView> {
     fromSnapshot: optional(
       described(flag, "Whether the VM last started from a snapshot. Absent for other runtimes."),
     ),
+    exitMessage: optional(text),
     lastEnd: optional(text),
     message: optional(text),
     needsChange: optional(v.literal(true)),

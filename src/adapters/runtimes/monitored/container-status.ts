@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { asCause } from "../../../model/causes/cause.ts";
 import { readIfExists } from "../../../linux/files.ts";
 import type { ContainerStatus } from "../../../ports/container-runtime.ts";
+import { readExitMessage } from "./bundle/exit-message.ts";
 import { readMeta, readPid, type BundlePaths } from "./bundle/layout.ts";
 import { oomKills, type CgroupTree } from "./cgroups/cgroups.ts";
 import { pidExists, livesInCgroup, livesWithArgument } from "../../../linux/processes.ts";
@@ -36,7 +37,7 @@ export function containerStatus(
       phase: "exited" as const,
       exitCode,
       oomKilled,
-      ...omitUndefined({ message }),
+      ...omitUndefined({ message, exitMessage: readExitMessage(paths) }),
     };
   };
   const early = ended();

@@ -164,7 +164,7 @@ test("conflicting flags and unreadable files are rejected before the agent is co
     ["--after app=ready", "--after app: a deployment cannot wait for itself"],
     ["--constraint runs=app", "--constraint requires a node that already runs this deployment"],
     [`-e A=${"x".repeat(40_000)}`, "--env: the value of A is longer than 32768 characters"],
-    ["--stop-timeout 2h", "longer than an hour"],
+    ["--stop-timeout 169h", "longer than a week"],
     ["--shm-size 64m", "m means thousandths, write 64Mi"],
     ["--shm-size 0", "is less than 4Ki"],
     ["--ulimit nofile", "is not of the form NAME=SOFT[:HARD]"],

@@ -42,6 +42,9 @@ export function containerEnded(
   if (isStoppedForSleep(instance, part)) return noteSlowStop(instance, part);
   const cause = part.ending?.cause ?? describeExit(status);
   setExit(instance, part, { exitCode, oomKilled: status?.oomKilled === true, cause });
+  const output = status?.exitMessage;
+  if (output !== undefined)
+    updateContainerEntry(instance, part, { exitMessage: causeText("exit-message", { output }) });
   if (instance.entry.desired === "running") setPartMessage(instance, part, cause);
 }
 

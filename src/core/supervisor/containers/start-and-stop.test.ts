@@ -129,3 +129,15 @@ test("a liveness probe's stop timeout replaces the replica's", () => {
   steps(harness.probed("app", "liveness", false));
   expect([steps(harness.at(2_999)), steps(harness.at(3_000))]).toEqual(["", "kill app"]);
 });
+
+test("a time limit ends a replica that restarts always, or that still waits for its sidecar", () => {
+  for (const containers of [[app], [app, proxy]]) {
+    const [harness, name] = [replica(containers, { timeLimitMs: 5_000 }), containers.at(-1)?.name ?? ""];
+    expect(steps(harness.at(5_000))).toBe(`start ${name}, stop ${name}`);
+    expect(harness.report.phase).not.toBe("completed");
+    expect([steps(harness.ended(name, 0)), harness.report.phase]).toEqual(["", "completed"]);
+    expect(harness.report.containers[0]?.lastEnd).toBe(causeText("time-limit", { seconds: 5 }));
+expect(harness.report.exitCode).toBe(137);
+    expect(steps(harness.restart([], false))).toBe("");
+  }
+});

@@ -62,7 +62,7 @@ export interface Sleep {
 }
 
 export interface Instance {
-  /** The deadline of a job attempt's time limit. Set once a container runs. */
+  /** The deadline of the time limit. Set once a container runs. */
   limitAt?: Instant;
   /** The promise table entry that is on disk or about to be written. */
   entry: PromiseEntry;
@@ -281,7 +281,13 @@ export function setExit(
   part: Part,
   end: { readonly exitCode: number | undefined; readonly oomKilled: boolean; readonly cause: Cause },
 ): void {
-  const { exitCode: _code, oomKilled: _oom, limitHits: _hits, ...entry } = entryOf(instance, part);
+  const {
+    exitCode: _code,
+    oomKilled: _oom,
+    limitHits: _hits,
+    exitMessage: _text,
+    ...entry
+  } = entryOf(instance, part);
   replacePart(instance, part, {
     ...entry,
     lastEnd: end.cause,
@@ -334,9 +340,9 @@ export function isCompleted(instance: Instance): boolean {
 export function phaseOf(instance: Instance): InstancePhase {
   const { entry, parts } = instance;
   if (entry.desired === "released") return isGone(instance) ? "stopped" : "stopping";
-  // Sidecars may still be stopping after an init container has failed.
+  // After a failed init container or a time limit, other containers may still be stopping.
   const isActive = ({ state, inFlight }: Part) => state.kind === "running" || inFlight?.step === "start";
-  if (isCompleted(instance) && !parts.filter(isSidecar).some(isActive)) return "completed";
+  if (isCompleted(instance) && !parts.some(isActive)) return "completed";
   if (isAsleepOrWaking(entry)) return "running";
   const isWaiting = ({ retryAt, state }: Part): boolean => retryAt !== undefined && state.kind !== "running";
   if (instance.retryAt !== undefined || parts.some(isWaiting)) return "backoff";

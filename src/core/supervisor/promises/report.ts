@@ -71,6 +71,7 @@ function containerReports(entry: PromiseEntry): readonly ContainerReport[] {
       limitHits: container.limitHits,
       acceleration: container.acceleration,
       fromSnapshot: container.fromSnapshot,
+      exitMessage: container.exitMessage,
       lastEnd: container.lastEnd,
       message: container.message,
       needsChange: container.needsChange,

@@ -2,6 +2,7 @@
  * A simulated host for the supervisor's tests. Containers on the host can exit at random. The supervisor's
  * operations ("steps"), such as starting a container, can be slow, fail or falsely report success.
  */
+import { partsOf, startsBefore } from "../containers/part.ts";
 import { assert, defined } from "../../../model/assert.ts";
 import type { Rng } from "../../rng.ts";
 import type { Probe } from "../../../model/container/probe.ts";
@@ -87,6 +88,7 @@ export class SimulatedMachine {
     const held = this.#checkMounts(step, isAgentAlive);
     if (held !== undefined) return held;
     const isFailing = this.#chance(this.faults.fails);
+    if (isFailing && step.step === "post-start") this.#stoppable.add(step.container?.id ?? "");
     if (isFailing && this.#chance(0.5)) return failed("failed", this.#chance(0.2));
     if (!isAgentAlive && step.step === "create" && this.#chance(0.5)) return this.#halfCreate(step);
     const end = this.#execute(step);
@@ -277,16 +279,15 @@ export class SimulatedMachine {
       else assert(other.labels[containerLabel] !== name, `K4: ${what}, of the same promise`);
     }
     const history = defined(this.#history.get(endpointId), "the network of a container that starts");
-    const { initContainers, containers } = terms.template;
-    for (const earlier of initContainers) {
-      if (earlier.name === name) break;
+    const parts = partsOf(terms.template);
+    const before = parts.filter((one) => parts.some((own) => own.name === name && startsBefore(one, own)));
+    for (const earlier of before.filter(({ isInit }) => isInit)) {
       assert(
         history.succeeded.has(earlier.name),
         `K11: ${container.id} starts before ${earlier.name} is done`,
       );
     }
-    for (const earlier of initContainers.some((one) => one.name === name) ? [] : containers) {
-      if (earlier.name === name) break;
+    for (const earlier of before.filter(({ isInit }) => !isInit)) {
       // A container that has completed under its restart policy is not started again in a new network.
       const isDone = canEnd(terms.template) && this.#everStarted.has(`${terms.id} ${earlier.name}`);
       assert(
@@ -323,9 +324,17 @@ export class SimulatedMachine {
     if (!isRunning || this.mounts.ioOf(terms.id) === "failed") return;
     if (!this.released.has(terms.id)) {
       const isSick = this.#stoppable.has(id) || !this.endpoints.has(endpointId);
-      assert(isSick, `K6: ${step} for ${id}, which is running, promised and healthy`);
+      const isNeeded =
+        template.sidecar !== true ||
+        !canEnd(terms.template) ||
+        this.running().some(
+          (one) => one.id !== id && one.labels[promiseLabel] === terms.id && !this.lateStarts.has(one.id),
+        );
+      assert(isSick || !isNeeded, `K6: ${step} for ${id}, which is running, promised and healthy`);
       return;
     }
+    // A joint stop orders only the signals, and only until its timeout. See start-and-stop.test.ts.
+    if (terms.template.stopTogether === true) return;
     const names = terms.template.containers.map(({ name }) => name);
     const later = new Set(names.slice(names.indexOf(template.name) + 1));
     for (const other of this.running()) {

@@ -68,10 +68,14 @@ function pick<Item>(rng: Rng, items: readonly Item[]): Item {
 export function randomTemplate(rng: Rng): ReplicaTemplate {
   const many = (names: readonly string[]): readonly string[] => names.slice(0, pick(rng, [0, 0, 1, 2]));
   const names = ["app", "proxy", "scribe"].slice(0, pick(rng, [1, 1, 2, 3]));
+  const initNames = many(["fetch", "unpack"]);
+  const isPod = rng.next() < 0.4;
+  const sidecar = { sidecar: true, startsBefore: pick(rng, [...initNames, "app"]) } as const;
   return replicaOf(
-    names.map((name) => randomContainer(rng, name)),
+    names.map((name) => ({ ...randomContainer(rng, name), ...(isPod && name === "proxy" && sidecar) })),
     {
-      initContainers: many(["fetch", "unpack"]).map((name) => containerOf(name)),
+      ...(isPod && { stopTogether: true }),
+      initContainers: initNames.map((name) => containerOf(name)),
       restart: pick(rng, ["always", "always", "on-failure", "never"]),
       ...(rng.next() < 0.2 ? { restartLimit: pick(rng, [1, 3]) } : {}),
       stopTimeoutMs: pick(rng, [0, 1_000]),
@@ -110,6 +114,7 @@ function randomContainer(rng: Rng, name: string): ContainerTemplate {
       ...(readiness === undefined ? (rng.next() < 0.2 ? { asksImage: true } : {}) : { readiness }),
       ...omitUndefined({ liveness }),
     },
+    ...(rng.next() < 0.2 ? { postStart: { kind: "sleep", durationMs: 1 } } : {}),
     ...(rng.next() < 0.2 ? { preStop: { kind: "exec", command: ["drain"] } } : {}),
   });
 }

@@ -73,7 +73,19 @@ test.each<[Parts, object]>([
     { pod: "hostNetwork: true, hostPID: true, hostIPC: true" },
     { networkMode: "host", pid: "host", ipc: "host", stopTimeoutMs: 30_000 },
   ],
-  [{ pod: "terminationGracePeriodSeconds: 4800" }, { stopTimeoutMs: 3_600_000 }],
+  [{ pod: "terminationGracePeriodSeconds: 4800" }, { stopTimeoutMs: 4_800_000 }],
+  [{ kind: "Pod", pod: "activeDeadlineSeconds: 5" }, { timeLimitMs: 5_000 }],
+  [
+    {
+      pod: `resources: {limits: {cpu: 1, memory: 1Gi}, requests: {cpu: 300m}}, initContainers: [${sidecar}]`,
+    },
+    {
+      containers: [
+        { resources: { cpuMillis: 1_000, reservedCpuMillis: 300, memoryBytes: 2 ** 30 } },
+        { resources: { cpuMillis: 1_000, reservedCpuMillis: 0, reservedMemoryBytes: 0 } },
+      ],
+    },
+  ],
   [
     { pod: `initContainers: [${sidecar}, {name: setup, image: setup}, ${sidecar.replace("proxy", "logs")}]` },
     { stopTogether: true, containers: [{}, { startsBefore: "setup" }, { startsBefore: "main" }] },

@@ -1,24 +1,22 @@
 /** Translates a pod into the fields of a replica and its containers. */
 import type { StatefulSetSpec } from "kubernetes-types/apps/v1";
-import type { Container, Pod, PodSpec, ResourceRequirements } from "kubernetes-types/core/v1";
+import type { Container, Pod, PodSpec } from "kubernetes-types/core/v1";
+import { parseTarget } from "../../../manifest/values/container.ts";
 import { containersMax, stopTimeoutMsMax } from "../../../manifest/values/fields.ts";
-import { memoryBytesMin } from "../../../manifest/values/quantity.ts";
 import { runtimeKindOf } from "../../../model/runtimes/runtime-table.ts";
 import type { Draft, DraftMap } from "../draft.ts";
 import { atMost, choose, isEmpty, type Field } from "../field.ts";
 import { tokenLabel, digestOf, kindLabel, metadataLabel } from "../names.ts";
 import type { PublishedPort } from "../network/services.ts";
 import { isSidecar, runningContainers, type Workload } from "../workload.ts";
-import { quantityOf } from "./downward-api.ts";
 import { Environment } from "./environment.ts";
 import { portsOf } from "./ports.ts";
 import { lifecycleOf } from "./probes.ts";
 import type { References } from "./references.ts";
+import { resourcesOf } from "./resources.ts";
 import { securityOf } from "./security.ts";
 import type { Volumes } from "./volumes.ts";
 
-/** A pod has no field for this limit, and Kubernetes sets none by default, so it is above Muster's default. */
-const pidsLimit = 16_384;
 const hostnameLengthMax = 63;
 
 export function podFields(
@@ -50,7 +48,8 @@ export function podFields(
         Never: "never",
       }),
       workingDir: container.get("workingDir"),
-      resources: resourcesOf(container.get("resources")),
+      resources: resourcesOf(container, workload),
+      exitMessageFile: exitMessageFileOf(container, workload),
       ...securityOf(container, workload),
       ...lifecycleOf(container, workload, environment),
       ...volumes.fieldsOf(container, environment),
@@ -77,7 +76,12 @@ export function podFields(
     containers: main.with(containers),
     initContainers: init.with(initContainers),
     labels: labelsOf(workload),
-    stopTimeout: atMost(pod.get("terminationGracePeriodSeconds"), stopTimeoutMsMax / 1000),
+    stopTimeout: atMost(
+      pod.get("terminationGracePeriodSeconds"),
+      workload.hasLegacyPods ? 3_600 : stopTimeoutMsMax / 1000,
+    ),
+    timeLimit:
+      workload.kind === "Pod" && !workload.hasLegacyPods ? pod.get("activeDeadlineSeconds") : undefined,
     runtime: runtimeOf(pod.get("runtimeClassName")),
     sharedMemory: volumes.sharedMemory,
     network: host(pod.get("hostNetwork")),
@@ -121,24 +125,14 @@ function initContainersOf(pod: Field<PodSpec>): readonly Field<Container>[] {
   });
 }
 
-function resourcesOf(resources: Field<ResourceRequirements>): Draft {
-  const [limits, requests] = [resources.get("limits"), resources.get("requests")];
-  for (const [name, amount] of [...limits.entries(), ...requests.entries()])
-    if (!["cpu", "memory", "ephemeral-storage"].includes(name) && quantityOf(amount).value !== 0)
-      amount.error(
-        "only cpu, memory and ephemeral-storage are supported: remove it, or use devices in a Muster manifest",
-      );
-  const reserved = (name: string): Draft =>
-    quantityOf(requests.get(name)).map((bytes) => bytes && Math.max(bytes, memoryBytesMin));
-  return resources.with({
-    cpu: limits.get("cpu"),
-    memory: limits.get("memory"),
-    disk: limits.get("ephemeral-storage"),
-    pids: pidsLimit,
-    cpuReservation: requests.get("cpu"),
-    memoryReservation: reserved("memory"),
-    diskReservation: reserved("ephemeral-storage"),
-  });
+function exitMessageFileOf(container: Field<Container>, { pod, hasLegacyPods }: Workload): Draft {
+  const [path, standard] = [container.get("terminationMessagePath"), "/dev/termination-log"];
+  if (hasLegacyPods) return undefined;
+  if (!parseTarget(path.value ?? standard).ok || /^\/dev\/(null|std)/.test(path.value ?? ""))
+    return path.note("is ignored: use the absolute path of an ordinary file");
+  if (["runc", "crun"].includes(pod.get("runtimeClassName").value ?? "runc"))
+    return path.or(path.with(standard));
+  return (path.value ?? standard) === standard ? undefined : path.note("needs the runtime runc or crun");
 }
 
 function runtimeOf(runtimeClass: Field<string>): Draft {
@@ -168,7 +162,7 @@ function labelsOf(workload: Workload): DraftMap {
 }
 
 /** Returns the fields for the replica's host name and name resolution. */
-function nameFields({ kind, name, root, pod, spec }: Workload): DraftMap {
+function nameFields({ kind, name, root, pod, spec, hasLegacyPods }: Workload): DraftMap {
   const dns = pod.get("dnsConfig");
   const servers = dns.get("nameservers");
   const ownsServers = choose(pod.get("dnsPolicy"), {
@@ -178,8 +172,11 @@ function nameFields({ kind, name, root, pod, spec }: Workload): DraftMap {
     None: true,
   });
   // Kubernetes lists these servers after the cluster's own, so they answer only while that one is down.
-  if (!isEmpty(servers.value) && ownsServers.value !== true)
-    servers.note("replace the node's name servers for names outside the fleet");
+  const usesServers = ownsServers.value === true || hasLegacyPods;
+  if (!isEmpty(servers.value) && !usesServers)
+    servers.note(
+      "are not used, because the fleet's name server answers first: to use them, set dnsPolicy: None",
+    );
   const usesHost = pod.get("hostNetwork").value === true;
   const isStateful = kind === "StatefulSet";
   if (isStateful && `${name}-${spec.get("replicas").value}`.length > hostnameLengthMax)
@@ -206,7 +203,7 @@ function nameFields({ kind, name, root, pod, spec }: Workload): DraftMap {
         ),
     ),
     dns: dns.with({
-      servers: servers.with(servers.items()),
+      servers: servers.with(usesServers ? servers.items() : []),
       search: dns.get("searches").items(),
       options: dns
         .get("options")

@@ -5,7 +5,10 @@ import type { Draft, DraftMap } from "../draft.ts";
 import { choose, type Field } from "../field.ts";
 import type { Workload } from "../workload.ts";
 
-export function securityOf(container: Field<Container>, { pod, hasLegacyPods }: Workload): DraftMap {
+export function securityOf(
+  container: Field<Container>,
+  { pod, annotations, hasLegacyPods }: Workload,
+): DraftMap {
   const [own, shared] = [container.get("securityContext"), pod.get("securityContext")];
   const user = own.get("runAsUser").or(shared.get("runAsUser"));
   const group = own.get("runAsGroup").or(shared.get("runAsGroup"));
@@ -19,6 +22,9 @@ export function securityOf(container: Field<Container>, { pod, hasLegacyPods }: 
   const hasNoImageGroups = policy.value === "Strict" || pod.get("runtimeClassName").value === "process";
   const primary = hasLegacyPods || (hasNoImageGroups && user.isSet) ? undefined : group;
   const seccomp = own.get("seccompProfile").get("type").or(shared.get("seccompProfile").get("type"));
+  const appArmor = `container.apparmor.security.beta.kubernetes.io/${container.value?.name}`;
+  if (annotations.get(appArmor)?.startsWith("localhost/"))
+    container.get("name").harmful(`cannot have its own AppArmor profile: remove the annotation ${appArmor}`);
   const privileged = own.get("privileged");
   return {
     user: user.map((id) => (group.isSet && !primary ? `${id}:${group.value}` : id)),

@@ -1,5 +1,5 @@
 /** The rules for the fields of a pod and of a claim. */
-import { each, ignored, refused, supported, unenforced, type Rules } from "./rule.ts";
+import { each, harmful, ignored, refused, supported, unenforced, type Rules } from "./rule.ts";
 
 const requirement = supported("key operator values");
 export const labelSelector: Rules = { matchLabels: "supported", matchExpressions: requirement };
@@ -23,11 +23,15 @@ const probe: Rules = {
   terminationGracePeriodSeconds: "supported",
 };
 
+const ownProfile = harmful("Muster applies only its own profile; use the type RuntimeDefault");
 const security: Rules = {
   ...supported("runAsUser runAsGroup runAsNonRoot"),
-  seccompProfile: { type: "supported", localhostProfile: unenforced("Muster's own seccomp filter applies") },
-  seLinuxOptions: ignored("Muster sets no SELinux labels"),
-  appArmorProfile: ignored("a pod cannot choose its AppArmor profile", { type: "RuntimeDefault" }),
+  seccompProfile: { type: "supported", localhostProfile: ownProfile },
+  seLinuxOptions: unenforced("Muster sets no SELinux labels"),
+  appArmorProfile: {
+    type: ignored("Muster's own AppArmor profile applies", "RuntimeDefault", "Localhost"),
+    localhostProfile: ownProfile,
+  },
   windowsOptions: "informational",
 };
 
@@ -72,10 +76,7 @@ const container: Rules = {
   volumeDevices: refused("mount the volume as a file system"),
   resizePolicy: ignored("a change of resources replaces the replicas"),
   restartPolicyRules: refused("use the pod's restartPolicy"),
-  terminationMessagePath: ignored(
-    "muster logs --previous shows a failed container's output",
-    "/dev/termination-log",
-  ),
+  terminationMessagePath: "supported",
   terminationMessagePolicy: "informational",
 };
 
@@ -196,7 +197,7 @@ export const podSpec: Rules = {
   schedulerName: ignored("Muster places the replicas itself", "default-scheduler"),
   readinessGates: ignored("only probes decide whether a pod is ready"),
   overhead: ignored("Muster accounts for the overhead of its runtimes itself"),
-  resources: unenforced("set resources on each container"),
+  resources: { ...supported("limits requests"), claims: deviceClaims },
   os: { name: refused("all nodes run Linux", "linux") },
   shareProcessNamespace: "supported",
   resourceClaims: deviceClaims,

@@ -1,7 +1,7 @@
 /** Container fields for probes, standard input and shutdown. */
 import * as v from "valibot";
 import type { ContainerTemplate } from "../../../model/deployment/spec.ts";
-import { parseStopSignal } from "../../values/container.ts";
+import { parseStopSignal, parseTarget } from "../../values/container.ts";
 import { probesSchema, hookSchema, writtenAction, writtenProbes } from "../../schemas/probe-schema.ts";
 import { parsedText, textOf } from "../../schemas/text-schemas.ts";
 import type { Table } from "../field.ts";
@@ -58,6 +58,16 @@ export const lifecycleFields = {
     example: "main",
     absent: "after the init containers, and nothing waits for the probe",
     notOfInit: true,
+    flags: [],
+    compose: undefined,
+  },
+  exitMessageFile: {
+    form: optional(parsedText("a path", parseTarget)),
+    type: "absolute path",
+    meaning:
+      "A file that every user of the container may write. After an exit, the container's status has its first 1,024 bytes as `exitMessage`. Has no effect inside a mount.",
+    example: "/dev/termination-log",
+    absent: "none",
     flags: [],
     compose: undefined,
   },

@@ -39,6 +39,7 @@ export const replicaRows = {
     shown: "stopped because the other containers exited",
   },
   "stopped-while-idle": "stopped while idle",
+  "exit-message": "exit message: {output:output}",
   "time-limit": "reached its time limit of {seconds:number} s",
   "other-build": {
     stored: "the machine has another build",

@@ -16,6 +16,8 @@ import { badCommand } from "../../monitored/runtime-failure.ts";
 import { findInit, initPathOf } from "./init-program.ts";
 import type { KernelMounts } from "../mounts/kernel-mounts.ts";
 import { isInMachineNetwork, resolverFile } from "./resolv-conf.ts";
+import { exitMessagePath } from "../../monitored/bundle/exit-message.ts";
+import { isWithin } from "../../../../model/container/tree-path.ts";
 import { declaredFilePath } from "../../monitored/bundle/declared-file.ts";
 
 type Owner = Pick<ImageUser, "uid" | "gid">;
@@ -76,6 +78,9 @@ export function writeContainerFiles(
         { path: `/etc/${name}`, content, mode: 0o644 },
         { owner: root, isReadOnly: spec.readOnlyRoot ?? false, isOwn: true },
       );
+  const path = spec.exitMessageFile;
+  if (path !== undefined && !taken.values().some((one) => isWithin(path, one) || isWithin(one, path)))
+    write(exitMessagePath(paths), { path, content: "", mode: 0o666 }, { owner: root, isReadOnly: false });
   if (spec.init === true) files.push({ path: initPathOf(spec), source: findInit(spec.id), isReadOnly: true });
   if (declared.length > 0) mkdirSync(paths.files, { mode: 0o711 });
   if (declared.some(({ secret }) => secret === true)) {

@@ -1,6 +1,7 @@
 /** The status of a Pod and of its containers. */
 import type { Container, PodSpec } from "kubernetes-types/core/v1";
 import { formatExitReason, formatReason, formatSchedulingReasons } from "../../../../format/event-cause.ts";
+import { findCause, isCause } from "../../../../model/causes/parse.ts";
 import { failedContainer } from "../../../../model/cohort/promise.ts";
 import type { ContainerView, ReplicaView } from "../../../../model/views.ts";
 import { condition, timestampOf, uidOf, type Cause } from "./metadata.ts";
@@ -39,9 +40,12 @@ export function pendingStatus({ view, blocked, current }: Workload, spec: PodSpe
 
 export function podStatus(instance: Instance, spec: PodSpec, uid: string | undefined): object {
   const { ready, sinceMs, containers, ipv4 } = instance;
-  const phase = phaseOf(instance);
+  const isLate =
+    instance.phase === "completed" && containers.some((one) => isCause(one.lastEnd, "time-limit"));
+  const main = containers.filter((one) => spec.containers.some(({ name }) => name === one.name));
+  const phase = isLate ? "Failed" : phaseOf(instance, main);
   const isInitialized =
-    containers.length === 0
+    containers.length === 0 || main.every((one) => one.phase === "waiting")
       ? !spec.initContainers?.length
       : containers.every((one) => !one.isInit || (one.phase === "completed" && one.exitCode === 0));
   const message = instance.message && formatReason(instance.message);
@@ -51,6 +55,7 @@ export function podStatus(instance: Instance, spec: PodSpec, uid: string | undef
   const statusOf = (container: Container): object => containerStatus(container, instance, isInitialized, uid);
   return {
     phase,
+    ...(isLate && { reason: "DeadlineExceeded", message }),
     ...(phase === "Unknown" && { reason: "NodeLost", message }),
     conditions: [
       condition("Initialized", isInitialized, sinceMs),
@@ -65,12 +70,10 @@ export function podStatus(instance: Instance, spec: PodSpec, uid: string | undef
   };
 }
 
-function phaseOf({ phase, containers }: Instance): string {
+function phaseOf({ phase, containers }: Instance, main: readonly ContainerView[]): string {
   if (phase === "broken") return "Unknown";
   if (phase === "completed") return failedContainer(containers) === undefined ? "Succeeded" : "Failed";
-  const hasStarted = containers.some(
-    (one) => !one.isInit && (one.phase === "running" || one.exitCode !== undefined),
-  );
+  const hasStarted = main.some((one) => one.phase === "running" || one.exitCode !== undefined);
   return hasStarted || ["running", "stopping", "releasing"].includes(phase) ? "Running" : "Pending";
 }
 
@@ -108,9 +111,10 @@ function containerStatus(
   };
 }
 
-function exitOf({ exitCode = unknownExitCode, oomKilled, lastEnd }: ContainerView): object {
+function exitOf({ exitCode = unknownExitCode, oomKilled, lastEnd, exitMessage }: ContainerView): object {
   const reason = oomKilled ? "OOMKilled" : exitCode === 0 ? "Completed" : "Error";
-  return { exitCode, reason, message: lastEnd && formatExitReason(lastEnd) };
+  const written = findCause(exitMessage, "exit-message")?.fields.output;
+  return { exitCode, reason, message: written ?? (lastEnd && formatExitReason(lastEnd)) };
 }
 
 function waitingCause(report: ContainerView | undefined, instance: Instance): Cause | undefined {

@@ -60,3 +60,24 @@ for (const program of ociPrograms().filter((name) => name !== "runsc"))
     },
     120_000,
   );
+
+test.if(canRun("users and exit messages", containerPrograms))(
+  "nonRoot refuses root, and another user writes an exit message despite a read-only root",
+  async () => {
+    const rig = makeOciRig();
+    const runtime = rig.open();
+    const script = "busybox id -G >/message; busybox yes | busybox head -n 9000 >>/message";
+    const spec = { ...rig.spec("app", ["sh", "-c", script]), nonRoot: true, readOnlyRoot: true } as const;
+    try {
+      await expect(runtime.create(spec)).rejects.toThrow("must not run as root");
+      await runtime.create({ ...spec, user: "7", group: "8", exitMessageFile: "/message" });
+      await runtime.start("app");
+      await until(async () => (await runtime.list())[0]?.phase === "exited");
+      expect((await runtime.list())[0]?.exitMessage).toBe(`8\n${"y\n".repeat(511)}`);
+    } finally {
+      await runtime.close();
+      await rig.dispose();
+    }
+  },
+  120_000,
+);
