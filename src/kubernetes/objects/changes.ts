@@ -19,7 +19,7 @@ import { compatibilityOf } from "./compatibility.ts";
 import { isLeftAlone, sourceFields } from "./operator-workloads.ts";
 import { withJobSettings } from "./job-settings.ts";
 import { allPortsOf } from "../../model/network/published-aliases.ts";
-import { divertedNameErrors, documentAliasOf } from "./service-names.ts";
+import { divertedNameErrors, documentAliasOf, movedPortWarnings } from "./service-names.ts";
 
 export interface Put extends ObjectRecord {
   /** Defaults to the object's current application. */
@@ -92,7 +92,12 @@ export function planChanges(
       ...escalationErrors(change, workload, surroundings),
       ...divertedNameErrors(change, translation.workloads, snapshot),
     ];
-    diagnostics.push(...errors, ...takeoverNotes(change), ...missingNotes(change));
+    diagnostics.push(
+      ...errors,
+      ...takeoverNotes(change),
+      ...missingNotes(change),
+      ...movedPortWarnings(change),
+    );
     return errors.length === 0 ? [change] : [];
   });
   const documents = [...written.values()]

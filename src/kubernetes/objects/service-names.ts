@@ -1,6 +1,7 @@
 /** The DNS names of Services. A Service's document holds the name, so that it resolves without a workload. */
 import type { MusterClient } from "../../client/muster-client.ts";
-import { aliasNamesOf } from "../../model/network/reach.ts";
+import { portsOf } from "../../model/deployment/template.ts";
+import { aliasNamesOf, targetOf } from "../../model/network/reach.ts";
 import { specProblem } from "../../model/permissions/confinement.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import { formatKey, keyOf, type Diagnostic, type KubernetesObject } from "../object.ts";
@@ -53,5 +54,22 @@ export function divertedNameErrors(
     });
     const message = `${formatKey(key)} would get the connections to ${holder?.name}, which has host access; if you intend that, delete service/${alias} and apply it again`;
     return holder === undefined ? [] : [{ severity: "error", object: key, path: [], message }];
+  });
+}
+
+/** Warns that a new target port also applies to the old pods. Kubernetes resolves a port's name in each pod. */
+export function movedPortWarnings({ key, spec, before }: DeploymentChange): readonly Diagnostic[] {
+  if (before === undefined || before.running === 0) return [];
+  const [old, next] = [before.spec, spec].map(({ template }) =>
+    portsOf(template).map((one) => one.container),
+  );
+  return (before.spec.aliasMaps ?? []).flatMap(({ name, ports = [] }) => {
+    const alias = spec.aliasMaps?.find((one) => one.name === name);
+    const moved = ports.find(({ port, protocol, target }) => {
+      const wanted = (alias && targetOf(alias, port, protocol)) ?? target;
+      return wanted !== target && next?.includes(wanted) && !old?.includes(wanted);
+    });
+    const message = `service/${name} stops using port ${moved?.target} at once, so connections to the old pods fail during the update; to avoid that, first listen on both ports`;
+    return moved === undefined ? [] : [{ severity: "warning", object: key, path: ["spec"], message }];
   });
 }

@@ -5,6 +5,7 @@ import { deployment, fileOf, object, service } from "../../applying/testing/kube
 import { MusterClient } from "../../client/muster-client.ts";
 import { defined } from "../../model/assert.ts";
 import { reconcile } from "./reconcile.ts";
+import { waitFor } from "../../../test/wait-for.ts";
 
 let node: MemoryNode;
 let client: MusterClient;
@@ -92,4 +93,14 @@ test("an editor cannot publish a privileged port through an alias", async () => 
   );
   expect((await attempt(editor, deployment("web"), balancer)).errors).toContain("25/tcp");
   expect(await client.deployments("shop")).toEqual([]);
+});
+
+test("a new number for a named target port gets a warning", async () => {
+  const web = (port: number) => deployment("web", `ports: [{name: http, containerPort: ${port}}]`);
+  await apply(
+    web(81),
+    object("Service", "web", "spec: {selector: {app: web}, ports: [{port: 80, targetPort: http}]}"),
+  );
+  await waitFor("a replica runs", async () => (await client.inspect(key("web"))).running > 0);
+  expect((await attempt(node, web(82))).errors).toContain("stops using port 81");
 });

@@ -21,7 +21,7 @@ export function dependentsOf(root: Field, index: ObjectIndex): readonly Workload
   const { kind, name } = root.object;
   switch (kind) {
     case "Service":
-      return selectedByService(root.as(), index);
+      return [...selectedByService(root.as(), index), ...index.usersOf(kind, name)];
     case "Ingress":
       return selectedByRoutes(routesOfIngress(root.as(), index), index);
     case "HTTPRoute": {

@@ -4,6 +4,7 @@ import type { Container, PodSpec, PodTemplateSpec } from "kubernetes-types/core/
 import type { LabelSelector } from "kubernetes-types/meta/v1";
 import type { Field } from "./field.ts";
 import type { Compatibility } from "./translation.ts";
+import { linkedServicesOf } from "./pod/service-variables.ts";
 
 interface ControllerSpec {
   readonly replicas?: number;
@@ -121,6 +122,7 @@ export function referencesOf(workload: Workload): (readonly [kind: string, name:
       ...volumes.map(({ secret }) => secret?.secretName),
       ...projections.map(({ secret }) => secret?.name),
     ],
+    Service: containers.flatMap(linkedServicesOf),
     PersistentVolumeClaim: volumes.map(({ persistentVolumeClaim }) => persistentVolumeClaim?.claimName),
   };
   return Object.entries(names).flatMap(([kind, list]) =>

@@ -114,3 +114,17 @@ test("Service variables and names of other namespaces get a note", () => {
     "pod/web spec.containers[0].args[2]",
   ]);
 });
+
+test("a container gets the variables of a Service that it mentions, which replace no pod", () => {
+  const client = workload({ container: 'args: ["connect $MY_DB_SERVICE_HOST"]' });
+  const db = object("Service", "my-db", "spec: {ports: [{name: sql, port: 5432}]}");
+  const [changed] = translate({ objects: [client, db], changed: [db] }).workloads;
+  const { template } = changed?.spec ?? specOf(client);
+  expect(entriesOf(template, mainContainer(template).envFrom ?? "")).toEqual(
+    expect.arrayContaining([
+      { name: "MY_DB_SERVICE_HOST", text: "my-db" },
+      { name: "MY_DB_SERVICE_PORT_SQL", text: "5432" },
+    ]),
+  );
+  expect(templateHashOf(template)).toBe(templateHashOf(specOf(client).template));
+});

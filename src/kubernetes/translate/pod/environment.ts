@@ -3,7 +3,7 @@
  * `env`. Only secrets and the values of a single replica are left to `expand`. Variables that depend on other
  * objects go into a config set, so that a new value replaces no pod.
  */
-import type { Container, EnvFromSource, EnvVar } from "kubernetes-types/core/v1";
+import type { Container, EnvFromSource, EnvVar, Service } from "kubernetes-types/core/v1";
 import { apiVariablesOf } from "./service-account.ts";
 import { reservedKeys } from "../../../manifest/field-path.ts";
 import { envNamePattern, textLengthMax } from "../../../manifest/values/fields.ts";
@@ -22,6 +22,7 @@ import {
   expandableOf,
 } from "./downward-api.ts";
 import { dataReference, type DataEntry, type References, type SetEntryDraft } from "./references.ts";
+import { linkedServicesOf, serviceVariablesOf } from "./service-variables.ts";
 
 const referencePattern = /(\$\$|\$\([^)]*\))/;
 const serviceLinkPattern = /^\w+_(SERVICE_(HOST|PORT)|PORT_\d+_(TCP|UDP))/;
@@ -59,10 +60,17 @@ export class Environment {
     this.container = container;
     this.workload = workload;
     this.references = references;
-    this.hasImports = !workload.hasLegacyPods && container.get("envFrom").items().length > 0;
+    const hasLinks = workload.pod.get("enableServiceLinks").value !== false && !workload.hasLegacyPods;
+    const linked = hasLinks && container.value !== undefined ? linkedServicesOf(container.value) : [];
+    this.hasImports = !workload.hasLegacyPods && container.get("envFrom").items().length + linked.length > 0;
     if (this.hasImports) this.identity.push(container.get("envFrom").value ?? []);
     for (const [name, value] of Object.entries(apiVariablesOf(workload)))
       this.define(name, container.with([value]), this.hasImports);
+    for (const service of linked)
+      for (const [name, value] of serviceVariablesOf(
+        references.index.get<Service>("Service", service)?.value,
+      ))
+        this.define(name, container.with([value]), true);
     for (const source of container.get("envFrom").items()) this.importAll(source);
     for (const variable of container.get("env").items()) {
       const name = variable.get("name").value ?? "";
@@ -142,7 +150,7 @@ export class Environment {
     const text = this.variables.get(name)?.value;
     if (text === undefined && serviceLinkPattern.test(name))
       origin.note(
-        "refers to a Service variable such as NAME_SERVICE_HOST, which Muster does not set: use the Service's name and port",
+        "refers to a Service variable such as NAME_SERVICE_HOST, which is not set: create the Service first, or use its name and port",
       );
     // The node would replace one of Muster's own names even if the container has no such variable.
     if (defers && this.isChangeable(name) && !name.startsWith("MUSTER_")) return [{ variable: name }];

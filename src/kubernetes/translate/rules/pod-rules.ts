@@ -188,7 +188,7 @@ export const podSpec: Rules = {
   hostAliases: supported("ip hostnames"),
   dnsConfig: { ...supported("nameservers searches"), options: supported("name value") },
   // A reference to one of these variables gets its own note.
-  enableServiceLinks: "informational",
+  enableServiceLinks: "supported",
   imagePullSecrets: supported("name"),
   ...each(
     "priorityClassName priority preemptionPolicy",
