@@ -52,7 +52,11 @@ export interface HistoryQuery {
 
 export type RolloutChange =
   /** Rolls back to version `to`, or by default to the last version that ran. */
-  { readonly kind: "undo"; readonly to?: number } | { readonly kind: "pause" } | { readonly kind: "resume" };
+  | { readonly kind: "undo"; readonly to?: number }
+  | { readonly kind: "pause" }
+  | { readonly kind: "resume" }
+  /** Ends one instance, so that its replica gets a new one. A disruption budget refuses with `conflict`. */
+  | { readonly kind: "replace-replica"; readonly promise: string; readonly respectsBudget?: boolean };
 
 /** Creates, changes and inspects deployments. */
 export interface DeploymentsApi {

@@ -368,6 +368,7 @@ const containerSpec: fc.Arbitrary<DeploymentSpec> = fc
       update: fc.constantFrom<UpdatePolicy[]>(
         { parallel: 3, watchMs: 90_000, order: "stop-first" },
         { readyWithinMs: 500, onFailure: "pause" },
+        { strategy: "manual", maxUnavailable: "25%" },
       ),
       place: fc.constantFrom<Place[]>(
         { on: ["runs!=a/b"] },

@@ -147,6 +147,10 @@ export interface ReplicaView {
   readonly misfit?: string;
   /** With `misfit`: the node that the placement requires by name. */
   readonly wantedOn?: string;
+  /** The update policy leaves the replica on an earlier version. */
+  readonly keepsVersion?: true;
+  /** A `StopReservation`. */
+  readonly stop?: string;
   /** The automatic host ports that the replica's node chose. */
   readonly chosenPorts?: readonly PortSpec[];
   /**

@@ -72,6 +72,7 @@ import { ResourceMonitor } from "./containers/resource-monitor.ts";
 import { warningMetric } from "./metrics/usage-metrics.ts";
 import type { MetricFamily } from "../model/usage/metric.ts";
 import { imagesOfPrunedDeployments } from "./documents/release-images.ts";
+import { reserveForLeader } from "./cohorts/reserve-stop.ts";
 
 /** Callbacks from the modules to the agent. */
 export interface ModuleEvents {
@@ -373,6 +374,7 @@ export class Modules {
         ...ports,
         peers: this.peers,
         search: (member, effect) => void this.#subscriptions.search(member, effect),
+        reserveStop: (record, promise) => reserveForLeader(ports, this.requests.deployments, record, promise),
         publishRecord: (record) => this.directory.announce(record),
       },
       { self: this.#options.id, log: this.#options.log },

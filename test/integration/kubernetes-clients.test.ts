@@ -69,13 +69,14 @@ describe.skipIf(missing.length > 0)("kubectl", () => {
     },
   );
 
-  test.skipIf(!isLong)("deleting a Pod that cannot start returns with a warning", async () => {
+  test.skipIf(!isLong)("deleting a Pod that cannot start gives a new Pod", async () => {
     await api.kubectl("create deployment broken --image=absent");
     await api.kubectl(`wait pod/broken-0 --for=create ${timeout}`);
-    expect(await api.run("kubectl delete pod broken-0")).toMatchObject({
-      code: 0,
-      errors: expect.stringContaining("is not running"),
-    });
+    const uid = () => api.kubectl("get pod broken-0 -o jsonpath={.metadata.uid}");
+    await api.kubectl(`wait pod/broken-0 --for=condition=PodScheduled ${timeout}`);
+    const before = await uid();
+    await api.kubectl("delete pod broken-0");
+    expect(await uid()).not.toBe(before);
     await api.kubectl("delete deployment broken");
   });
 
@@ -98,10 +99,10 @@ describe.skipIf(missing.length > 0)("kubectl", () => {
     await api.kubectl("delete pod/once job/batch");
   });
 
-  test.skipIf(!isLong)("deleting a replica's Pod restarts it in place", async () => {
+  test.skipIf(!isLong)("deleting a replica's Pod gives a new instance", async () => {
     const [before] = (await inspect("web")).replicas;
     await api.kubectl("delete pod web-0");
-    expect((await inspect("web")).replicas).toMatchObject([{ promise: before?.promise, restarts: 1 }]);
+    expect((await inspect("web")).replicas.map(({ promise }) => promise)).not.toContain(before?.promise);
     await api.kubectl(`wait pod/web-0 --for=condition=Ready ${timeout}`);
   });
 
@@ -135,11 +136,15 @@ describe.skipIf(missing.length > 0)("kubectl", () => {
   );
 
   test.skipIf(!isLong)(
-    "drain cordons the node and names Muster's command, and uncordon opens it",
+    "drain evicts the Pods once their budget allows it, and uncordon opens the node",
     async () => {
       const { node: name } = await client.self();
-      const { code, errors } = await api.run(`kubectl drain ${name}`);
-      expect([code, errors]).toEqual([1, expect.stringContaining("muster node drain")]);
+      await api.kubectl("create pdb web --selector=app=web --min-available=100%");
+      await api.kubectl(`rollout status deployment/web ${timeout}`);
+      const { code, errors } = await api.run(`kubectl drain ${name} --timeout=2s`);
+      expect([code, errors]).toEqual([1, expect.stringContaining("disruption budget")]);
+      await api.kubectl("delete pdb web");
+      expect(await api.kubectl(`drain ${name} ${timeout}`)).toContain("evicted");
       const isCordoned = async () => (await node.muster("nodes")).out.includes("cordoned");
       await waitFor("the node is cordoned", isCordoned);
       await api.kubectl(`uncordon ${name}`);

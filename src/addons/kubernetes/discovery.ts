@@ -60,7 +60,6 @@ export function subresourcesOf({ kind }: Resource): readonly Subresource[] {
     { name: "exec", kind: "PodExecOptions", verbs: ["create", "get"] },
     { name: "attach", kind: "PodAttachOptions", verbs: ["create", "get"] },
     { name: "portforward", kind: "PodPortForwardOptions", verbs: ["create", "get"] },
-    // Without evictions to refuse, `kubectl drain` would restart the replicas in place and report success.
     { name: "eviction", group: "policy", version: "v1", kind: "Eviction", verbs: ["create"] },
   ];
 }

@@ -14,6 +14,8 @@ export interface Target {
 export interface PodLocation {
   readonly deployment: DeploymentKey;
   readonly replica: number;
+  /** Undefined if the Pod has no instance on a live node. */
+  readonly promise?: string | undefined;
   /** For a job's Pod: the number of its run. */
   readonly run?: number | undefined;
 }

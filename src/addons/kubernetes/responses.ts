@@ -51,7 +51,8 @@ export function errorResponse(error: unknown, { method, url }: Request): Respons
   const status = statusOf(error);
   // With Retry-After, client-go repeats a request up to ten times. A failed write may have taken effect.
   const isTransient =
-    status.code === 429 || (status.code === 503 && method === "GET" && error instanceof ProblemError);
+    (status.code === 429 && !URL.parse(url)?.pathname.endsWith("/eviction")) ||
+    (status.code === 503 && method === "GET" && error instanceof ProblemError);
   const headers = new Headers(isTransient ? { "retry-after": "1" } : {});
   // kubectl discards the body of a failed discovery request, but prints its warnings.
   if (["/api", "/version", "/openapi/v3"].includes(URL.parse(url)?.pathname ?? ""))

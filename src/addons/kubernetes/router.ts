@@ -11,7 +11,7 @@ import { StatusError } from "./status-error.ts";
 import type { SocketUpgrade } from "./streams/message-socket.ts";
 import { servePodStream } from "./streams/pod-streams.ts";
 import { refusalOf } from "./writing/computed-objects.ts";
-import { deleteCollection, deleteObject } from "./writing/delete.ts";
+import { deleteCollection, deleteObject, evictPod } from "./writing/delete.ts";
 import { readEdit } from "./writing/edits.ts";
 import { serveScale } from "./writing/scale.ts";
 import { create, update } from "./writing/write.ts";
@@ -55,11 +55,7 @@ export async function route(
     const denial = denialOf(session.caller, false, target);
     if (denial !== undefined) throw new StatusError("Forbidden", denial);
   }
-  if (subresource === "eviction")
-    throw new StatusError(
-      "MethodNotAllowed",
-      "Muster does not evict single Pods; use muster node drain NODE",
-    );
+  if (subresource === "eviction") return evictPod(writeRequestOf(session, target, request));
   if (subresource === "scale") return serveScale(writeRequestOf(session, target, request));
   const abortable = new Request(url, { headers, signal });
   if (subresource === "status" && method !== "GET")

@@ -14,6 +14,7 @@ import { asDeclared, changeOf, existing, isOtherVersion, isReverted } from "./pl
 import { hasFailed } from "./sequence.ts";
 import { formatReason } from "../../format/event-cause.ts";
 import { changesOwnConfigs } from "../../model/storage/own-config.ts";
+import { awaitsUpdate } from "../../model/problems/diagnosis.ts";
 
 export interface SyncStatus {
   /** The hash of the declared template. */
@@ -53,7 +54,7 @@ export function isRunning(view: DeploymentView, sinceMs: number, nowMs: number):
       : one.ready && (one.sinceMs < sinceMs || Math.abs(nowMs - one.sinceMs) >= settleMs);
   return (
     view.awaits === undefined &&
-    replicas.filter((one) => one.templateHash === templateHash && isGood(one)).length >= view.desired
+    replicas.filter((one) => !awaitsUpdate(view, one) && isGood(one)).length >= view.desired
   );
 }
 

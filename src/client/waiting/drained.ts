@@ -9,6 +9,7 @@ import type { CopiesView } from "../../model/storage/replication.ts";
 import { formatSubject, isHolderName, withVolumeNames, wordedFor } from "../../format/volume-names.ts";
 import { isHolder, usesHolder } from "../../model/storage/held-volumes.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
+import { stopRefusal } from "../../model/deployment/disruption.ts";
 
 export interface Held {
   /** The replica, such as `shop/web/2`. */
@@ -49,13 +50,18 @@ export function heldOn(
           going.push({ replica: `${name}/${one.replica}`, reason: `no leader of ${name} responds` });
       continue;
     }
+    const refusalOf = (slot: number): string | undefined => {
+      const own = view.replicas.filter((one) => one.replica === slot && one.node === node);
+      const refusal = view.spec.disruption && stopRefusal(view, deployments.filter(isKnown), own);
+      return refusal && `${deploymentName(view)}: ${refusal}`;
+    };
     for (const slot of view.copies ?? []) {
       if (keepsCopies && !slot.copies.some((copy) => copy.node === node && copy.isPrimary)) continue;
       const found = heldCopy(node, view, slot);
       if (found !== undefined)
         (found.stays ? staying : going).push({
           replica: `${deploymentName(view)}/${slot.replica}`,
-          reason: found.reason,
+          reason: (found.stays ? undefined : refusalOf(slot.replica)) ?? found.reason,
         });
     }
     const holders = allHolders.filter((one) => usesHolder(view, one));
@@ -71,12 +77,21 @@ export function heldOn(
             : reasonToStay(view);
       const held = { replica: `${deploymentName(view)}/${replica}` };
       const [unplaced] = view.unplaced;
+      const reason =
+        [refusalOf(replica), unplaced && formatSchedulingReasons([unplaced])].filter(Boolean).join("; ") ||
+        awaitedReplica(view, node);
       if (why !== undefined) staying.push({ ...held, ...why });
-      else
-        going.push(unplaced === undefined ? held : { ...held, reason: formatSchedulingReasons([unplaced]) });
+      else going.push({ ...held, ...omitUndefined({ reason }) });
     }
   }
   return { going: going.map(reworded), staying: staying.map(reworded) };
+}
+
+function awaitedReplica(view: DeploymentView, drained: string): string | undefined {
+  const other = view.replicas.find(
+    ({ node, phase, ready }) => node !== drained && phase === "running" && !ready,
+  );
+  return other && `${deploymentName(view)}/${other.replica} is not ready yet`;
 }
 
 function reworded({ replica, reason, ...rest }: Held): Held {

@@ -3,7 +3,7 @@ import type { WriteResponse } from "../../api/writes.ts";
 import { hasDynamicReplicaCount } from "../../model/deployment/spec-version.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { formatImages } from "../../model/deployment/template.ts";
-import { problemsOf } from "../../model/problems/diagnosis.ts";
+import { problemsOf, awaitsUpdate } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
 import { CommandFailure } from "../failures.ts";
@@ -91,7 +91,7 @@ export class WriteProgress {
 
   /** Returns the time until the replica counts as settled, or undefined if it is outdated or not ready. */
   #restMs(view: DeploymentView, replica: ReplicaView, nowMs: number): number | undefined {
-    if (replica.templateHash !== view.templateHash) return undefined;
+    if (awaitsUpdate(view, replica)) return undefined;
     return replica.phase === "completed" ? 0 : this.#settling.remainingMs(replica, nowMs);
   }
 
@@ -100,7 +100,7 @@ export class WriteProgress {
       const restMs = this.#restMs(view, replica, nowMs);
       return restMs === undefined || (restMs > 0 && this.#settling.restartsOf(replica) > 0);
     });
-    const isUpdate = view.replicas.some(({ templateHash }) => templateHash !== view.templateHash);
+    const isUpdate = view.replicas.some((one) => awaitsUpdate(view, one));
     const surplus = heldBy(view).length - view.desired;
     const restarts = Math.max(0, ...waiting.map((replica) => this.#settling.restartsOf(replica)));
     const reasons = [

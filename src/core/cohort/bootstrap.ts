@@ -84,7 +84,9 @@ export function initialCohortState(params: BootstrapParams): CohortState {
     return closeDraft(draft);
   }
   if (places.length === 0) return state;
-  const awards = places.map((node, replica) => ({ replica, node }));
+  const awards = places
+    .slice(0, state.spec.ordinals === "ordered" ? 1 : undefined)
+    .map((node, replica) => ({ replica, node }));
   const reason = causeText("first-offer");
   const command = { kind: "award", templateHash, awards, reason, atMs, actor, proposal: 0 } as const;
   return applyCommand({ ...state, index: bootstrapIndex - 1 }, command, bootstrapIndex).state;

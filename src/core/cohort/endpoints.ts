@@ -21,6 +21,7 @@ import { volumeNodesOf } from "./shared-volumes/volume-nodes.ts";
 import { machineAccessOf } from "../../model/permissions/machine-access.ts";
 import { allPortsOf } from "../../model/network/published-aliases.ts";
 import { documentAliasFields } from "../../model/storage/document-cohort.ts";
+import { isOutdated } from "./versions/kept-versions.ts";
 
 /**
  * Returns the endpoint list. Replicas that are being released or deleted are omitted, so that clients stop
@@ -112,8 +113,7 @@ function standingOf(state: CohortState): ListedVersion["standing"] {
   const serving = [...state.promises.values()].filter(isServing);
   if (progress === "failed" && !serving.some((one) => one.templateHash === templateHash && isRunning(one)))
     return progress;
-  if (serving.some((one) => one.templateHash !== templateHash))
-    return rollout?.isPaused === true ? "paused" : "idle";
+  if (serving.some((one) => isOutdated(state, one))) return rollout?.isPaused === true ? "paused" : "idle";
   return serving.some(isRunning) ? "ready" : progress;
 }
 

@@ -339,6 +339,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         voters,
         asOf: state.index,
         ...omitUndefined({ place, sleep, private: state.spec.private }),
+        ...(state.spec.disruption && { hasBudget: true }),
         ...(before.length === 0 ? {} : { groupsBefore: before }),
       },
       config: this.#config,

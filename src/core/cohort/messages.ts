@@ -324,6 +324,8 @@ export type CohortEffect =
    * (`model/storage/unnamed-data.ts`).
    */
   | { readonly kind: "ask-unnamed-data"; readonly to: NodeId; readonly promise: PromiseId }
+  /** Has this node reserve the stop in a budget that other deployments share. Success appears in the log. */
+  | { readonly kind: "reserve-stop"; readonly promise: PromiseId }
   /** Asks a node for the CPU usage of the deployment's containers in the last `steps` samples. */
   | {
       readonly kind: "ask-load";

@@ -32,6 +32,7 @@ import type { SleepStatus } from "../../model/deployment/sleep.ts";
 import type { SlotCopies } from "../../model/storage/replication.ts";
 import type { HistoryOrigin } from "../../model/history/chain.ts";
 import type { ResourceWarning } from "../../model/usage/warnings.ts";
+import type { StopReservation } from "../../model/deployment/disruption.ts";
 
 /**
  * The stage of a promise:
@@ -73,6 +74,7 @@ export interface PromiseRecord {
   readonly leaseDuration?: LeaseDuration;
   /** `failover: fast` broke the promise while its lease lasted. */
   readonly isBrokenEarly?: true;
+  readonly stop?: StopReservation;
   /** Wall clock when this stage or phase began. */
   readonly sinceMs: number;
   /** Container status from the latest logged report. Empty before the first. */
@@ -165,6 +167,10 @@ export interface CohortState {
   readonly hadCopies?: true;
   /** The `longestLeaseMs` of a deleted deployment of this name, until this cohort has waited for that lease. */
   readonly priorLeaseMs?: number;
+  /** With `ordinals: ordered`: the slots that have had their turn to start. See `ordered-slots.ts`. */
+  readonly startedSlots?: readonly number[];
+  /** With `update.partition`: the version of the slots below the partition. `templates` has its template. */
+  readonly partitionHash?: string;
   /** Slots that stay empty although higher ones are filled. See `slots.ts`. */
   readonly closed: ReadonlySet<number>;
   /** Maps each slot that is being replaced to its successor's slot. See `replacements.ts`. */

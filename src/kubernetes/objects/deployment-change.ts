@@ -17,6 +17,7 @@ import { translationVersion } from "./compatibility.ts";
 import { withCurrentSets } from "../../model/storage/config-set.ts";
 import { withOwnConfigs } from "../../model/storage/own-config.ts";
 import { valueAt } from "../schema/json.ts";
+import { firstUpdatedSlot } from "../../model/deployment/update-policy.ts";
 
 export interface DeploymentChange {
   readonly key: ObjectKey;
@@ -138,7 +139,9 @@ function withTemplateOf(running: DeploymentSpec, wanted: DeploymentSpec): Deploy
     verifyEveryMs,
     failover: running.failover,
     scale,
-    update,
+    update: firstUpdatedSlot(wanted.update) > 0 ? wanted.update : update,
+    ordinals: wanted.ordinals,
+    disruption: wanted.disruption,
     programs,
     job,
   });

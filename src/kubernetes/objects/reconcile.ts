@@ -12,6 +12,7 @@ import { readChangeContext, readNamespace, type NamespaceSnapshot } from "./snap
 import { InvalidObject } from "./stored-object.ts";
 import { addBeforeRemoving, admittingIngress } from "./selector-switch.ts";
 import { addMissingAliases } from "./service-names.ts";
+import { firstUpdatedSlot } from "../../model/deployment/update-policy.ts";
 
 const passesMax = 8;
 const ingressReloadMs = 3_000;
@@ -91,7 +92,8 @@ export async function steerBeforeWrite(
   { before, isPaused, resumes }: DeploymentChange,
   sealed: DeploymentSpec,
 ): Promise<void> {
-  if (resumes) await client.steer(sealed, { kind: "resume" });
+  // A policy that keeps versions ends the pause with its own write. An earlier resume would replace replicas.
+  if (resumes && firstUpdatedSlot(sealed.update) === 0) await client.steer(sealed, { kind: "resume" });
   if (!isPaused || before === undefined) return;
   const isUpdate = !Bun.deepEquals(
     { ...sealed.template, document: "" },

@@ -15,6 +15,7 @@ import { ObjectIndex } from "./object-index.ts";
 import { podTermsOf } from "./pod/placement.ts";
 import type { Selector } from "./selectors.ts";
 import type { Workload } from "./workload.ts";
+import { selectedByBudget } from "./disruption-budgets.ts";
 
 /** Returns the workloads that an object selects, or that refer to it. */
 export function dependentsOf(root: Field, index: ObjectIndex): readonly Workload[] {
@@ -42,6 +43,8 @@ export function dependentsOf(root: Field, index: ObjectIndex): readonly Workload
     }
     case "NetworkPolicy":
       return selectedByPolicy(root.as(), index);
+    case "PodDisruptionBudget":
+      return selectedByBudget(root.as(), index);
     case "HorizontalPodAutoscaler":
       return selectedByAutoscaler(root.as(), index);
     case "ServiceAccount":
@@ -60,6 +63,7 @@ export function affectedBy(objects: readonly KubernetesObject[], index: ObjectIn
   const changesNamespace = changed.ofKind("Namespace").length > 0;
   const causes = [
     ...changed.roots,
+    ...index.ofKind("PodDisruptionBudget").filter((budget) => dependentsOf(budget, changed).length > 0),
     ...index
       .ofKind<NetworkPolicy>("NetworkPolicy")
       .filter((policy) => changesNamespace || peerSelectorsOf(policy).some(selectsChanged)),

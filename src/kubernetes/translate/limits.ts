@@ -6,6 +6,7 @@ import { selectedByService } from "./network/services.ts";
 import type { ObjectIndex } from "./object-index.ts";
 import type { TranslatedWorkload } from "./translation.ts";
 import type { Workload } from "./workload.ts";
+import { selectedByBudget } from "./disruption-budgets.ts";
 
 const selectionsMax = 20_000;
 const specLengthMax = 64 * 2 ** 20;
@@ -18,6 +19,7 @@ export function selectsTooMany(index: ObjectIndex): boolean {
     if (root.object.kind === "Service") count += selectedByService(root.as<Service>(), index).length;
     if (root.object.kind === "NetworkPolicy")
       count += selectedByPolicy(root.as<NetworkPolicy>(), index).length;
+    if (root.object.kind === "PodDisruptionBudget") count += selectedByBudget(root.as(), index).length;
     if (count <= selectionsMax) continue;
     root.error(
       `the Services and policies of this namespace select more than ${selectionsMax} workloads in total: narrow their selectors`,

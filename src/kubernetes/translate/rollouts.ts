@@ -1,14 +1,11 @@
 /** Translates the restart policy and the update strategy of a workload that is not a job. */
-import type {
-  DaemonSetSpec,
-  DeploymentSpec,
-  RollingUpdateDeployment,
-  StatefulSetSpec,
-} from "kubernetes-types/apps/v1";
+import type { DeploymentSpec, RollingUpdateDeployment, StatefulSetSpec } from "kubernetes-types/apps/v1";
 import { durationMsMax } from "../../manifest/values/fields.ts";
-import type { DraftMap } from "./draft.ts";
+import type { Draft, DraftMap } from "./draft.ts";
 import { atMost, choose, type Field } from "./field.ts";
 import type { Workload } from "./workload.ts";
+import { replicasIn } from "../../model/deployment/disruption.ts";
+import { replicasMax } from "../../model/deployment/spec.ts";
 
 export interface Rollout {
   readonly fields: DraftMap;
@@ -37,53 +34,80 @@ export function rolloutOf(workload: Workload): Rollout {
     readyWithin: atMost(spec.get("progressDeadlineSeconds"), secondsMax),
     ...strategy.fields,
   };
-  return { ...strategy, fields: { restart, update: spec.with(update) } };
+  return { ...strategy, fields: { restart, ordinals: ordinalsOf(workload), update: spec.with(update) } };
+}
+
+function ordinalsOf({ kind, spec, isFleetBehind }: Workload): Draft {
+  if (kind !== "StatefulSet" || isFleetBehind) return undefined;
+  return choose(spec.as<StatefulSetSpec>().get("podManagementPolicy"), {
+    OrderedReady: "ordered",
+    Parallel: "stable",
+  });
 }
 
 /** Returns a rollout whose fields are the members of `update`. */
-function strategyOf({ kind, name, spec }: Workload): Rollout {
-  const replicas = spec.get("replicas").value ?? 1;
+function strategyOf(workload: Workload): Rollout {
+  const { kind, spec, isFleetBehind, hasLegacyPods } = workload;
+  if (kind === "Pod") return { fields: { order: "stop-first" } };
   if (kind === "Deployment") {
     const strategy = spec.as<DeploymentSpec>().get("strategy");
     const isPaused = spec.as<DeploymentSpec>().get("paused").value === true;
-    const recreates = choose(strategy.get("type"), { RollingUpdate: false, Recreate: true });
-    if (recreates.value !== true)
-      return { ...rollingUpdateOf(strategy.get("rollingUpdate"), replicas), isPaused };
-    if (replicas > 1)
-      recreates.note("Recreate replaces one replica at a time, so both versions run during an update");
-    return { fields: oneAtATime, isPaused };
+    if (choose(strategy.get("type"), { RollingUpdate: false, Recreate: true }).value !== true)
+      return { ...rollingUpdateOf(workload, strategy.get("rollingUpdate")), isPaused };
+    return { fields: { ...oneAtATime, strategy: isFleetBehind ? undefined : "recreate" }, isPaused };
   }
+  // A ReplicaSet's new template applies only to new pods.
   if (kind !== "StatefulSet" && kind !== "DaemonSet")
-    return { fields: kind === "Pod" ? { order: "stop-first" } : {} };
+    return { fields: isFleetBehind ? {} : { strategy: "manual" } };
 
-  const set = spec.as<StatefulSetSpec>();
-  const onDelete = choose(set.get("updateStrategy").get("type"), { RollingUpdate: false, OnDelete: true });
-  const pause = [onDelete, set.get("updateStrategy").get("rollingUpdate").get("partition")].find(
-    ({ value }) => value,
-  );
-  pause?.note(`an update starts paused: muster rollout resume ${name} replaces all replicas`);
-  const isPaused = pause !== undefined;
-  if (kind === "DaemonSet" && !isPaused)
-    return rollingUpdateOf(spec.as<DaemonSetSpec>().get("updateStrategy").get("rollingUpdate"), 1);
-  const isOrdered = choose(set.get("podManagementPolicy"), { OrderedReady: true, Parallel: false });
-  if (isOrdered.value === true && replicas > 1)
-    isOrdered.note("OrderedReady is not followed: all replicas start at once");
-  return { fields: oneAtATime, isPaused };
+  const strategy = spec.as<StatefulSetSpec>().get("updateStrategy");
+  const update = strategy.get("rollingUpdate");
+  if (choose(strategy.get("type"), { RollingUpdate: false, OnDelete: true }).value === true)
+    return {
+      fields: { ...oneAtATime, strategy: isFleetBehind ? undefined : "manual" },
+      isPaused: isFleetBehind,
+    };
+  if (kind === "DaemonSet") return rollingUpdateOf(workload, update.as());
+  const partition = update.get("partition").map((value) => Math.min(value, replicasMax) || undefined);
+  // 0.3.0 paused such an update. Continuing it would restart pods because of an upgrade of Muster.
+  if (isFleetBehind || (hasLegacyPods && partition.isSet))
+    return { fields: oneAtATime, isPaused: partition.isSet };
+  return {
+    fields: {
+      order: "stop-first",
+      partition,
+      maxUnavailable: shareOf(update.get("maxUnavailable")).value ?? 1,
+    },
+  };
 }
 
-function rollingUpdateOf(update: Field<RollingUpdateDeployment>, replicas: number): Rollout {
-  const [surge, unavailable] = [update.get("maxSurge"), update.get("maxUnavailable")];
+/** Returns a count, or a percentage of at most 100. */
+export function shareOf(field: Field<number | string>): Field<number | string> {
+  return field.map((value) =>
+    typeof value === "number" ? value : `${Math.min(100, Number.parseInt(value, 10))}%`,
+  );
+}
+
+function rollingUpdateOf(
+  { kind, spec, isFleetBehind }: Workload,
+  update: Field<RollingUpdateDeployment>,
+): Rollout {
+  const replicas = spec.get("replicas").value ?? 1;
+  const [surge, unavailable] = [shareOf(update.get("maxSurge")), shareOf(update.get("maxUnavailable"))];
   const isZero = ({ value }: Field): boolean => value === 0 || value === "0%";
-  const parallel = (isZero(surge) ? unavailable : surge).map((step) => {
-    // Muster's default is also a quarter, and follows the current replica count.
-    if (step === "25%") return undefined;
-    const percent = /^(\d+)%$/.exec(String(step))?.[1];
-    return percent === undefined
-      ? step
-      : Math.max(1, Math.floor((replicas * Math.min(100, Number(percent))) / 100));
-  });
+  const maxUnavailable = isFleetBehind ? undefined : unavailable;
+  if (kind === "DaemonSet" && !isZero(surge))
+    surge.warning("is not enforced: a node's old pod stops before its new pod starts, one node at a time");
+  // If all pods may be unavailable, Kubernetes stops them at once, and a new pod may need what an old one holds.
+  const stopsFirst = isZero(surge) || replicasIn(unavailable.value ?? 0, replicas) >= Math.max(1, replicas);
+  if (stopsFirst && !isFleetBehind) return { fields: { order: "stop-first", maxUnavailable } };
+  // Muster's default is also a quarter, and follows the current replica count.
+  const round = isFleetBehind ? Math.floor : Math.ceil;
+  const parallel = (isZero(surge) ? unavailable : surge).map((step) =>
+    step === "25%" ? undefined : Math.max(1, round(replicasIn(step, replicas))),
+  );
   return {
-    fields: { parallel, order: isZero(surge) ? "stop-first" : undefined },
+    fields: { parallel, maxUnavailable, order: isZero(surge) ? "stop-first" : undefined },
     needsSurge: isZero(unavailable),
   };
 }

@@ -85,10 +85,20 @@ test.each<[Parts, object]>([
     { spec: "replicas: 3, minReadySeconds: 5" },
     { replicas: 3, update: { onFailure: "wait", watchMs: 5_000, readyWithinMs: 600_000 } },
   ],
-  [{ spec: "strategy: {type: Recreate}" }, { update: { order: "stop-first" } }],
+  [{ spec: "strategy: {type: Recreate}" }, { update: { strategy: "recreate" } }],
+  [{ spec: "strategy: {rollingUpdate: {maxUnavailable: 1}}" }, { update: { order: "stop-first" } }],
+  [{ kind: "ReplicaSet" }, { update: { strategy: "manual" } }],
+  [{ kind: "DaemonSet", spec: "updateStrategy: {type: OnDelete}" }, { update: { strategy: "manual" } }],
+  [
+    {
+      kind: "StatefulSet",
+      spec: "podManagementPolicy: Parallel, updateStrategy: {rollingUpdate: {partition: 1}}",
+    },
+    { ordinals: "stable", update: { partition: 1 } },
+  ],
   [
     { spec: "strategy: {rollingUpdate: {maxSurge: 0, maxUnavailable: 2}}" },
-    { update: { order: "stop-first", parallel: 2 } },
+    { update: { order: "stop-first", maxUnavailable: 2 } },
   ],
   [
     { spec: "replicas: 6, strategy: {rollingUpdate: {maxSurge: 50%, maxUnavailable: 0}}" },
@@ -96,7 +106,7 @@ test.each<[Parts, object]>([
   ],
   [
     { kind: "StatefulSet", spec: "serviceName: peers" },
-    { update: { order: "stop-first", parallel: 1 }, template: { subdomain: "peers" } },
+    { ordinals: "ordered", update: { maxUnavailable: 1 }, template: { subdomain: "peers" } },
   ],
   [{ kind: "DaemonSet" }, { place: { everywhere: true }, update: { order: "stop-first" } }],
   [
@@ -119,12 +129,10 @@ test.each<[Parts, object]>([
   expect(specOf(workload(parts))).toMatchObject(expected);
 });
 
-test.each<Parts>([
-  { spec: "paused: true" },
-  { kind: "DaemonSet", spec: "updateStrategy: {type: OnDelete}" },
-  { kind: "StatefulSet", spec: "updateStrategy: {rollingUpdate: {partition: 1}}" },
-])("an update of %j starts paused", (parts) => {
-  expect(translate({ objects: [workload(parts)] }).workloads).toMatchObject([{ isPaused: true }]);
+test("an update of a paused Deployment starts paused", () => {
+  expect(translate({ objects: [workload({ spec: "paused: true" })] }).workloads).toMatchObject([
+    { isPaused: true },
+  ]);
 });
 
 test("a pod annotation changes the template of a Deployment, but not of a Pod", () => {

@@ -8,7 +8,7 @@ import { checkAccount } from "./pod/service-account.ts";
 import { formatKey, idOf, keyOf, type Diagnostic, type KubernetesObject } from "../object.ts";
 import { scalingOf, translateAutoscalers, type Autoscaler } from "./autoscalers.ts";
 import { affectedBy, dependentsOf } from "./dependencies.ts";
-import { parseDraft } from "./draft.ts";
+import { parseDraft, type Draft } from "./draft.ts";
 import { jobFields } from "./jobs.ts";
 import { Budget, selectsTooMany } from "./limits.ts";
 import { translateHosts, type Host } from "./network/hosts.ts";
@@ -27,12 +27,14 @@ import type { TranslatedWorkload, Translation, TranslationInput } from "./transl
 import type { Workload } from "./workload.ts";
 import { checkDefaultResources, checkEgress } from "./unenforced.ts";
 import { addPullLogins } from "./pod/pull-secrets.ts";
+import { translateBudgets } from "./disruption-budgets.ts";
 
 interface Context extends Services {
   readonly index: ObjectIndex;
   readonly diagnostics: readonly Diagnostic[];
   readonly hosts: MultiMap<Workload, Host>;
   readonly policies: MultiMap<Workload, Policy>;
+  readonly budgets: ReadonlyMap<Workload, Draft>;
   readonly autoscalers: MultiMap<Workload, Autoscaler>;
 }
 
@@ -46,6 +48,7 @@ export function translate({ objects, changed, compatibility }: TranslationInput)
     hosts: translateHosts(index),
     ...translateServices(index, compatibility?.hasPartialViews === true),
     policies: translatePolicies(index),
+    budgets: translateBudgets(index),
     autoscalers: translateAutoscalers(index),
   };
   checkEgress(index);
@@ -139,6 +142,7 @@ function translateWorkload(
     ...replica,
     ...scaling.fields,
     ...rollout.fields,
+    disruption: context.budgets.get(workload),
     ...replicationOf(claims, workload, scaling.replicasMax),
     ...accessOf(workload, context.policies.get(workload), [...published, ...hostPorts], hosts),
     place: placeOf(workload, index),

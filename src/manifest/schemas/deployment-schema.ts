@@ -18,7 +18,7 @@ import { entriesOf, readFields } from "../tables/field.ts";
 import { replicaFields } from "../tables/replica-fields.ts";
 import { canonicalSpec, containerRows, deploymentRows, replicaRows } from "../tables/spec-fields.ts";
 import { expected, field, issuePath, parsedText } from "./text-schemas.ts";
-import { orderConflict } from "./update-schema.ts";
+import { orderConflict, rolloutConflict } from "./update-schema.ts";
 import { scaleConflict } from "../../model/deployment/autoscaling.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { hasReplicasWithScale } from "./scale-schema.ts";
@@ -298,6 +298,12 @@ export const deploymentSchema = (namespace: string, wording?: CopiesWording) =>
         const items = issuePath(dataset.value, path);
         addIssue({ message, ...omitUndefined({ path: items }) });
       }
+      const other = rolloutConflict(dataset.value);
+      if (other !== undefined)
+        addIssue({
+          message: other[1],
+          ...omitUndefined({ path: issuePath(dataset.value, other[0].split(".")) }),
+        });
       const conflict = orderConflict(dataset.value, dataset.value.template);
       if (conflict === undefined) return;
       const path = issuePath(dataset.value, ["update", "order"]);

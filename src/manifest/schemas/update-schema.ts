@@ -9,13 +9,15 @@ import {
   readyWithinMsDefault,
   updateOrders,
   type UpdatePolicy,
+  updateStrategies,
 } from "../../model/deployment/update-policy.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { closedObject } from "../validation/check.ts";
-import { durationMsMax } from "../values/fields.ts";
+import { durationMsMax, parseReplicas } from "../values/fields.ts";
 import { parseDuration } from "../values/quantity.ts";
 import type { Form } from "../tables/field.ts";
 import { choice, field, parsedText, type Written } from "./text-schemas.ts";
+import { shareField } from "./disruption-schema.ts";
 
 const duration = v.pipe(
   parsedText("a duration such as 30s", parseDuration),
@@ -76,6 +78,26 @@ const updateFields = closedObject({
     }),
     "rollback",
   ),
+  strategy: v.optional(
+    field(choice(updateStrategies), {
+      type: "recreate or manual",
+      meaning:
+        "With `recreate`, all old replicas end before a new one starts. With `manual`, an update replaces no replica, and only new instances get the new version.",
+      example: "recreate",
+      absent: "a rolling update",
+    }),
+  ),
+  partition: v.optional(
+    field(parsedText("a whole number", parseReplicas), {
+      type: "whole number",
+      meaning:
+        "Replicas with a lower number keep the earlier version, even after a failover. Requires `ordinals`.",
+      example: "2",
+    }),
+  ),
+  maxUnavailable: shareField(
+    "The update stops no ready replica while this many are down, for any reason. A percentage is rounded down. With 0, the update waits for spare capacity, unless the replicas cannot overlap. With `stop-first`, this is also the default of `parallel`.",
+  ),
 });
 
 export const updateForm: Form<UpdatePolicy | undefined> = {
@@ -95,21 +117,31 @@ export const updateForm: Form<UpdatePolicy | undefined> = {
 export function canonicalUpdate(update: {
   readonly [Key in keyof UpdatePolicy]?: (Key extends "onFailure" ? string : UpdatePolicy[Key]) | undefined;
 }): Pick<DeploymentSpec, "update"> {
-  const { parallel, watchMs, readyWithinMs, order, onFailure } = update;
+  const { onFailure, partition, ...rest } = update;
   const policy: UpdatePolicy = {
-    ...omitUndefined({ parallel, watchMs, readyWithinMs, order }),
+    ...omitUndefined({ ...rest, partition: partition || undefined }),
     ...(onFailure === "pause" || onFailure === "wait" ? { onFailure } : {}),
   };
   return Object.keys(policy).length === 0 ? {} : { update: policy };
 }
 
-function writtenUpdate({ parallel, watchMs, readyWithinMs, order, onFailure }: UpdatePolicy): Written {
+function writtenUpdate({
+  parallel,
+  watchMs,
+  readyWithinMs,
+  order,
+  onFailure,
+  ...rest
+}: UpdatePolicy): Written {
   return {
     parallel: parallel === undefined ? undefined : `${parallel}`,
     watch: watchMs === undefined ? undefined : formatDuration(watchMs),
     readyWithin: readyWithinMs === undefined ? undefined : formatDuration(readyWithinMs),
     order,
     onFailure,
+    strategy: rest.strategy,
+    partition: rest.partition?.toString(),
+    maxUnavailable: rest.maxUnavailable?.toString(),
   };
 }
 
@@ -125,4 +157,28 @@ export function orderConflict(
   return update?.order === "start-first" && !canStartFirst(template, update.order)
     ? "cannot be start-first: the old and new replica cannot overlap if they have their own volume, write to a host directory, need exclusive use of a device or host port, or run only once"
     : undefined;
+}
+
+/** Returns the field and the message for a conflict of `ordinals`, `disruption` or the update's strategy. */
+export function rolloutConflict(
+  spec: Pick<DeploymentSpec, "name" | "ordinals" | "disruption"> & {
+    readonly update?: Omit<UpdatePolicy, "onFailure">;
+    readonly place?: { readonly everywhere?: boolean | undefined };
+    readonly job?: unknown;
+  },
+): readonly [field: string, message: string] | undefined {
+  const { ordinals, disruption, update: { strategy, partition, order } = {} } = spec;
+  if ((ordinals ?? disruption) && (spec.job !== undefined || spec.place?.everywhere === true))
+    return [
+      ordinals ? "ordinals" : "disruption",
+      "cannot be combined with job or place.everywhere: leave it out",
+    ];
+  if (disruption && (disruption.minAvailable === undefined) === (disruption.maxUnavailable === undefined))
+    return ["disruption", "needs either minAvailable or maxUnavailable"];
+  if (disruption?.with?.includes(spec.name)) return ["disruption.with", "must list only other deployments"];
+  if (partition && (ordinals === undefined || strategy !== undefined))
+    return ["update.partition", "needs ordinals, and cannot be combined with strategy"];
+  if (order === "start-first" && (ordinals !== undefined || strategy === "recreate"))
+    return ["update.order", "cannot be start-first with ordinals or with the strategy recreate"];
+  return undefined;
 }

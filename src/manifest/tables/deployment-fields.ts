@@ -4,7 +4,7 @@ import * as v from "valibot";
 import { canonicalGuarantee, guarantees } from "../../model/cohort/lease.ts";
 import { dependenciesMax } from "../../model/deployment/start-order.ts";
 import { aliasesForm, allowForm, type MixedReach, type ReachMaps } from "../schemas/reach-schema.ts";
-import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { type DeploymentSpec, ordinalPolicies } from "../../model/deployment/spec.ts";
 import { parseName, parseReplicas } from "../values/fields.ts";
 import type { Json } from "../../model/deployment/programs.ts";
 import { checkHost, hostsForm } from "../schemas/hosts-schema.ts";
@@ -31,6 +31,7 @@ import { exactBytes } from "../../format/bytes.ts";
 import { storageBytesDefault } from "../../model/storage/replication.ts";
 import { formatSyncEvery, syncEveryMsDefault } from "../../model/storage/sync-interval.ts";
 import { formatVerifyEvery, verifyEveryMsDefault } from "../../model/storage/verification.ts";
+import { disruptionForm } from "../schemas/disruption-schema.ts";
 
 /**
  * Deployment fields as written in a manifest. Unlike in a spec, the namespace is optional, both for the
@@ -221,6 +222,24 @@ export const deploymentFields: Table<DeploymentFields> = {
     type: "map",
     meaning: "Rolling update policy. Changing this field does not replace replicas.",
     example: "{parallel: 3, watch: 30s}",
+    flags: [],
+    compose: undefined,
+  },
+  ordinals: {
+    form: optional(choice(ordinalPolicies)),
+    type: "stable or ordered",
+    meaning:
+      "Replicas keep their numbers: each stops before its replacement starts, and a scale-down removes the highest numbers. With `ordered`, a new replica also waits until all lower ones are ready, and a scale-down stops one replica at a time. Changing this field does not replace replicas.",
+    example: "ordered",
+    flags: [],
+    compose: undefined,
+  },
+  disruption: {
+    form: disruptionForm,
+    type: "map",
+    meaning:
+      "Disruption budget, which limits the stops for drains, volume moves and evictions. Updates and scaling ignore it. Changing this field does not replace replicas.",
+    example: "{maxUnavailable: 1}",
     flags: [],
     compose: undefined,
   },

@@ -212,6 +212,8 @@ export interface CohortRef {
   readonly place?: Place;
   /** The spec's sleep policy. The policy is not part of a promise's terms, so a change replaces no replica. */
   readonly sleep?: SleepPolicy;
+  /** The spec has a disruption budget. A node cannot evaluate it, and therefore does not preempt the replica. */
+  readonly hasBudget?: true;
   /** Lets a node with a partial view protect a replica before the deployment's endpoints arrive. */
   readonly private?: true;
   /** The earlier lineages whose promises the cohort has inherited. Undefined if there are none. */

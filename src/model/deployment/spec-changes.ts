@@ -11,6 +11,7 @@ import { formatSleep } from "./sleep.ts";
 import { changesOwnConfigs } from "../storage/own-config.ts";
 import { formatSyncEvery } from "../storage/sync-interval.ts";
 import { formatVerifyEvery } from "../storage/verification.ts";
+import { formatBudget } from "./disruption.ts";
 
 type Beside = Exclude<keyof DeploymentSpec, "namespace" | "name" | "replicas" | "template" | keyof Reach>;
 
@@ -28,6 +29,10 @@ export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec):
     after: !areSameDependencies(after, before.after) && `after ${formatDependencies(after) || "none"}`,
     programs: programsChange(before.programs, spec.programs),
     update: !areSameUpdates(update, before.update) && `update ${formatUpdatePolicy(update)}`,
+    ordinals: spec.ordinals !== before.ordinals && `ordinals ${spec.ordinals ?? "none"}`,
+    disruption:
+      formatBudget(spec.disruption) !== formatBudget(before.disruption) &&
+      `disruption ${formatBudget(spec.disruption)}`,
     place: placeText(place) !== placeText(before.place) && formatPlace(place),
     guarantee: guarantee !== before.guarantee && `guarantee ${guarantee ?? "available"}`,
     storageBytes:

@@ -24,6 +24,7 @@ import type {
   CsiSource,
   ConfigSet,
 } from "../storage/sources.ts";
+import type { DisruptionBudget } from "./disruption.ts";
 
 /** A port on which the container listens, and how it is published. */
 export interface PortSpec {
@@ -448,6 +449,8 @@ export interface HolderSettings {
   readonly userRuntime?: string;
 }
 
+export const ordinalPolicies = ["stable", "ordered"] as const;
+
 export interface DeploymentSpec extends Reach {
   readonly namespace: string;
   readonly name: string;
@@ -468,6 +471,9 @@ export interface DeploymentSpec extends Reach {
   readonly programs?: Programs;
   /** The defaults are in `update-policy.ts`. */
   readonly update?: UpdatePolicy;
+  /** Replicas keep their numbers. With `ordered`, they also start in that order, and stop in reverse. */
+  readonly ordinals?: (typeof ordinalPolicies)[number];
+  readonly disruption?: DisruptionBudget;
   /** By default, replicas run on any node with enough capacity. */
   readonly place?: Place;
   /**
@@ -584,6 +590,16 @@ export const replicaSince: Since<ReplicaTemplate> = {
   ownConfigs: 4,
   configSets: 5,
 };
+export const updateSince: Since<UpdatePolicy> = {
+  parallel: 2,
+  watchMs: 2,
+  readyWithinMs: 2,
+  order: 2,
+  onFailure: 2,
+  strategy: 5,
+  partition: 5,
+  maxUnavailable: 5,
+};
 export const deploymentSince: Since<DeploymentSpec> = {
   scale: 3,
   sleep: 4,
@@ -596,6 +612,8 @@ export const deploymentSince: Since<DeploymentSpec> = {
   application: 2,
   after: 2,
   update: 2,
+  ordinals: 5,
+  disruption: 5,
   place: 2,
   guarantee: 2,
   storageBytes: 4,

@@ -2,6 +2,7 @@
 import type { DeploymentSpec, ReplicaTemplate } from "./spec.ts";
 import { canStartFirst } from "./template.ts";
 import { workloadOf } from "./workload.ts";
+import { firstUpdatedSlot } from "./update-policy.ts";
 
 export const stopsFirstWarning =
   "the update stops the only replica first, so the service is down until the new replica is ready";
@@ -10,5 +11,9 @@ export const stopsFirstWarning =
 export function updateStopsFirst(old: ReplicaTemplate, spec: DeploymentSpec): boolean {
   const { replicas, template, guarantee, update } = spec;
   if (replicas !== 1 || workloadOf(spec).kind === "job" || template.restart === "never") return false;
-  return guarantee !== undefined || ![old, template].every((one) => canStartFirst(one, update?.order));
+  if (firstUpdatedSlot(update) > 0) return false;
+  return (
+    (guarantee ?? spec.ordinals ?? update?.strategy) !== undefined ||
+    ![old, template].every((one) => canStartFirst(one, update?.order))
+  );
 }

@@ -2,12 +2,16 @@
  * A deployment's rolling update policy. The policy is not part of the template, so changing the policy
  * replaces no replica.
  */
+import { replicasIn, type Share } from "./disruption.ts";
 
 /**
  * `start-first`: the new replica becomes ready before the old one stops. `stop-first`: the old replica stops
  * before the new one starts.
  */
 export const updateOrders = ["start-first", "stop-first"] as const;
+
+/** `recreate` stops all old replicas before a new one starts. With `manual`, only new instances get the new version. */
+export const updateStrategies = ["recreate", "manual"] as const;
 
 export const failureActions = ["rollback", "pause", "wait"] as const;
 
@@ -31,6 +35,12 @@ export interface UpdatePolicy {
    * `readyWithinMs`, and lets the update continue once its replicas are ready.
    */
   readonly onFailure?: "pause" | "wait";
+  /** Defaults to a rolling update. */
+  readonly strategy?: (typeof updateStrategies)[number];
+  /** Replicas with a lower number keep the earlier version, also in new instances. */
+  readonly partition?: number;
+  /** Counts the replicas that are down for any reason. See `unavailableMaxOf`. */
+  readonly maxUnavailable?: Share;
 }
 
 export const readyWithinMsDefault = 300_000;
@@ -40,10 +50,33 @@ export const readyWithinMsDefault = 300_000;
  * usually depend on each other.
  */
 export function parallelOf(
-  { parallel }: UpdatePolicy,
+  update: UpdatePolicy,
   { replicas, keepsData }: { readonly replicas: number; readonly keepsData: boolean },
 ): number {
-  return parallel ?? (keepsData ? 1 : Math.max(1, Math.floor(replicas / 4)));
+  const unavailable = update.order === "stop-first" ? unavailableMaxOf({ update, replicas }) : undefined;
+  return Math.max(1, update.parallel ?? unavailable ?? (keepsData ? 1 : Math.floor(replicas / 4)));
+}
+
+interface Updated {
+  readonly update?: UpdatePolicy;
+  readonly replicas: number;
+}
+
+/** Returns `maxUnavailable`, rounded down. An update of replicas that cannot overlap treats 0 as 1. */
+export function unavailableMaxOf({ update, replicas }: Updated): number | undefined {
+  return update?.maxUnavailable === undefined
+    ? undefined
+    : Math.floor(replicasIn(update.maxUnavailable, replicas));
+}
+
+/** Returns whether an update waits for spare capacity instead of stopping an old replica first. */
+export function waitsForCapacity(spec: Updated): boolean {
+  return spec.update?.order === "start-first" || unavailableMaxOf(spec) === 0;
+}
+
+/** Returns the lowest replica number that an update replaces. */
+export function firstUpdatedSlot(update: UpdatePolicy | undefined): number {
+  return update?.strategy === "manual" ? Infinity : (update?.partition ?? 0);
 }
 
 export function areSameUpdates(one: UpdatePolicy = {}, other: UpdatePolicy = {}): boolean {
@@ -60,6 +93,9 @@ export function formatUpdatePolicy({
   readyWithinMs,
   order,
   onFailure,
+  strategy,
+  partition,
+  maxUnavailable,
 }: UpdatePolicy): string {
   const parts = [
     ...(parallel === undefined ? [] : [`parallel ${parallel}`]),
@@ -67,6 +103,9 @@ export function formatUpdatePolicy({
     ...(readyWithinMs === undefined ? [] : [`readyWithin ${readyWithinMs / 1_000} s`]),
     ...(order === undefined ? [] : [order]),
     ...(onFailure === undefined ? [] : [`${onFailure} on failure`]),
+    ...(strategy === undefined ? [] : [strategy]),
+    ...(partition === undefined ? [] : [`partition ${partition}`]),
+    ...(maxUnavailable === undefined ? [] : [`maxUnavailable ${maxUnavailable}`]),
   ];
   return parts.join(", ") || "default";
 }

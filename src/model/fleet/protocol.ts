@@ -19,6 +19,7 @@ import {
   type DeploymentSpec,
   type ReplicaTemplate,
   ownConfigSince,
+  updateSince,
 } from "../deployment/spec.ts";
 import { isMap } from "../is-map.ts";
 import { runtimeOf } from "../runtimes/runtime-table.ts";
@@ -164,6 +165,7 @@ export function protocolOfSpec(spec: DeploymentSpec): number {
     protocolOfHosts(spec),
     protocolOfJob(spec.job),
     place,
+    newestIn(spec.update ?? {}, updateSince),
     held,
   );
 }

@@ -180,6 +180,14 @@ function problem(symptom: Symptom, need: Need, ...helps: readonly Help[]): Deplo
   return { ...symptom, needs: need, helps };
 }
 
+/** Returns whether an update has yet to replace the replica. */
+export function awaitsUpdate(
+  { templateHash }: Pick<DeploymentView, "templateHash">,
+  replica: ReplicaView,
+): boolean {
+  return replica.templateHash !== templateHash && replica.keepsVersion !== true;
+}
+
 /** Returns whether the replica is being removed, and so does not count towards its deployment. */
 export function isBeingRemoved({ phase }: ReplicaView): boolean {
   return phase === "releasing" || phase === "stopping" || phase === "stopped";
@@ -281,7 +289,7 @@ function rolloutProblems(view: Diagnosed): readonly DeploymentProblem[] {
   const deployment = deploymentName(view);
   const staying = replicas.filter((one) => !isBeingRemoved(one) && one.phase !== "broken");
   const fresh = staying.filter((one) => one.templateHash === templateHash);
-  const isMixed = fresh.length < staying.length;
+  const isMixed = staying.some((one) => awaitsUpdate(view, one));
   const updated = fresh.filter(isReadyOrDone).length;
   const found: DeploymentProblem[] = [];
   const failure = rollout?.failure;

@@ -59,6 +59,7 @@ export type SearchEffect = Extract<CohortEffect, { readonly kind: "search" | "en
 
 export interface CohortMemberPorts {
   readonly search?: (member: CohortMember, effect: SearchEffect) => void;
+  readonly reserveStop?: (record: CohortRecord, promise: string) => void;
   readonly turn: Turn;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -505,6 +506,8 @@ export class CohortMember {
       case "search":
       case "end-search":
         return this.#ports.search?.(this, effect);
+      case "reserve-stop":
+        return this.#ports.reserveStop?.(this.#cohortRecord, effect.promise);
       case "retire":
         return this.#ports.retire(this);
       default:

@@ -22,6 +22,7 @@ import { mounts, unfinished } from "./fence.ts";
 import { planMove, reasonToWait, type Plan, type PlanningPorts } from "./planning.ts";
 import { offerTimeoutMs, pullImages, offersOf, type TargetPorts } from "./targets.ts";
 import { notifyCohorts, type NotifyCohortsPorts } from "./notify-cohorts.ts";
+import { reserveStop } from "../cohorts/reserve-stop.ts";
 
 export interface DeparturesPorts extends PlanningPorts, TargetPorts, NotifyCohortsPorts {
   readonly copier: VolumeCopier;
@@ -133,12 +134,26 @@ export class Departures {
       const plan = await planMove(this.#ports, this.#contextOf(move).request, move.from);
       const unfit = await this.#unfit(move, plan, signal);
       if (unfit !== undefined) return unfit;
-      const reason = reasonToWait(this.#ports, plan);
+      const refusal = reasonToWait(this.#ports, plan) ?? (await this.#reserveStops(move, plan));
+      const reason = refusal ?? reasonToWait(this.#ports, plan);
       return reason === undefined ? { kind: "fit", cargo: plan.cargo } : { kind: "wait", reason };
     } catch (error) {
       if (!(error instanceof ProblemError) || error.problem.code !== "no-steward") throw error;
       return { kind: "wait", reason: error.message };
     }
+  }
+
+  /** Returns the reason to wait, if a disruption budget does not allow the replicas to stop. */
+  async #reserveStops({ id }: Move, { views, cargo }: Plan): Promise<string | undefined> {
+    const { deployments, change, clock } = this.#ports;
+    const ports = { change, inspect: deployments.inspect.bind(deployments) };
+    for (const view of views.filter(({ spec }) => spec.disruption !== undefined)) {
+      const { slots = [] } = cargo.parties.find(({ deployment }) => deployment === view.id) ?? {};
+      const options = { requestId: `${id}/${clock.now()}` };
+      const problem = await reserveStop(ports, view, ({ replica }) => slots.includes(replica), options);
+      if (problem !== undefined) return problem.message;
+    }
+    return undefined;
   }
 
   /**

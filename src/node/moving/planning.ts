@@ -23,6 +23,7 @@ import type { VolumeLocations } from "../fleet/directory/volume-locations.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { mounts, placesOf, unfinished } from "./fence.ts";
 import { usesCopies } from "../../model/storage/replication.ts";
+import { awaitsUpdate } from "../../model/problems/diagnosis.ts";
 
 export interface PlanningPorts {
   readonly deployments: Pick<DeploymentsApi, "inspect"> & {
@@ -167,7 +168,7 @@ export function reasonToWait(
   { cargo: moveSet, views }: Plan,
 ): string | undefined {
   const updated = views.find(({ replicas, templateHash }) =>
-    replicas.some((one) => one.phase !== "broken" && one.templateHash !== templateHash),
+    replicas.some((one) => one.phase !== "broken" && awaitsUpdate({ templateHash }, one)),
   );
   if (updated !== undefined) return `an update of ${deploymentName(updated)} is in progress`;
   const users = unfinished(promiseTable).filter((terms) => mounts(terms, moveSet));

@@ -206,7 +206,7 @@ export const deploymentEndpoints = [
     method: "POST",
     path: "/v1/deployments/:namespace/:name/rollout",
     needs: "change",
-    summary: "Roll back to an earlier version, or pause or resume an update",
+    summary: "Roll back to an earlier version, pause or resume an update, or replace one replica",
     takes: body(rolloutSchema),
     headers: [idempotent],
     response: json("write"),

@@ -18,8 +18,9 @@ import {
   replicasMax,
   type DeploymentSpec,
   volumeFollowersMax,
+  ordinalPolicies,
 } from "../../model/deployment/spec.ts";
-import { failureActions, updateOrders } from "../../model/deployment/update-policy.ts";
+import { failureActions, updateOrders, updateStrategies } from "../../model/deployment/update-policy.ts";
 import { inviteTtlMsMax, inviteTtlMsMin } from "../../node/identity/invite.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { checkDocument } from "../../manifest/validation/errors.ts";
@@ -31,7 +32,7 @@ import { parseConstraint, parseTaint } from "../../manifest/schemas/place-schema
 import { reachBodyEntries, reachValidationErrors } from "./reach-body.ts";
 import { formatPath, reservedKeys, type PathKey } from "../../manifest/field-path.ts";
 import { canonicalSpec } from "../../manifest/tables/spec-fields.ts";
-import { canonicalUpdate, orderConflict } from "../../manifest/schemas/update-schema.ts";
+import { canonicalUpdate, orderConflict, rolloutConflict } from "../../manifest/schemas/update-schema.ts";
 import { choice as choiceOf, expected, listOf } from "../../manifest/schemas/text-schemas.ts";
 import { isFreeLabel, labelValuePattern, taintPattern } from "../../manifest/values/labels-and-taints.ts";
 import { flag, text, texts, integerInRange } from "./body-values.ts";
@@ -65,6 +66,8 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import { runtimeKinds } from "../../model/runtimes/runtime-table.ts";
 import { parsePath } from "../../manifest/values/container.ts";
 import { snapshotMountConflict } from "../../model/storage/snapshot-mount.ts";
+import { disruptionSchema, shareSchema } from "../../wire/schemas/domain.ts";
+import { promiseIdSchema } from "../../wire/schemas/scalars.ts";
 
 /** Maximum body size, in bytes. */
 export const bodyBytesMax = 2 * specBytesMax;
@@ -103,6 +106,9 @@ const updateSchema = closedObject({
   readyWithinMs: v.exactOptional(integerInRange(0, durationMsMax)),
   order: v.exactOptional(choiceOf(updateOrders)),
   onFailure: v.exactOptional(choiceOf(failureActions)),
+  strategy: v.exactOptional(choiceOf(updateStrategies)),
+  partition: v.exactOptional(integerInRange(0, replicasMax)),
+  maxUnavailable: v.exactOptional(shareSchema),
 });
 
 /** A deployment spec in its stored JSON form, as `muster inspect` prints it, not in manifest syntax. */
@@ -126,6 +132,8 @@ export const storedSpecSchema = v.pipe(
     application: v.exactOptional(nameSchema),
     after: v.exactOptional(dependenciesSchema),
     update: v.exactOptional(updateSchema),
+    ordinals: v.exactOptional(choiceOf(ordinalPolicies)),
+    disruption: v.exactOptional(closedObject(disruptionSchema.entries)),
     place: v.exactOptional(placeSchema),
     job: v.exactOptional(jobSchema),
     holder: v.exactOptional(
@@ -174,6 +182,8 @@ export const storedSpecSchema = v.pipe(
   v.rawCheck(({ dataset, addIssue }) => {
     const conflict = dataset.typed ? orderConflict(dataset.value, dataset.value.template) : undefined;
     if (conflict !== undefined) addIssue({ message: `update.order ${conflict}` });
+    const other = dataset.typed ? rolloutConflict(dataset.value) : undefined;
+    if (other !== undefined) addIssue({ message: other.join(" ") });
     for (const message of dataset.typed ? jobValidationErrors(dataset.value) : []) addIssue({ message });
     for (const message of dataset.typed ? reachValidationErrors(dataset.value) : []) addIssue({ message });
   }),
@@ -217,8 +227,15 @@ export const rolloutSchema = v.union(
     }),
     closedObject({ kind: v.literal("pause") }),
     closedObject({ kind: v.literal("resume") }),
+    closedObject({
+      kind: v.literal("replace-replica"),
+      promise: promiseIdSchema,
+      respectsBudget: v.exactOptional(flag),
+    }),
   ],
-  expected('{"kind": "undo"} with an optional version in `to`, {"kind": "pause"} or {"kind": "resume"}'),
+  expected(
+    '{"kind": "undo"} with an optional version in `to`, {"kind": "pause"}, {"kind": "resume"}, or {"kind": "replace-replica"} with a `promise`',
+  ),
 );
 export const inviteSchema = closedObject({
   ttlMs: integerInRange(inviteTtlMsMin, inviteTtlMsMax),

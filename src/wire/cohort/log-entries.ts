@@ -46,6 +46,7 @@ import { hashSchema, specVersionSchema } from "./spec-version.ts";
 import { obstacleOf } from "../views/obstacles.ts";
 import { chainFields, checkpointSchema, historyOriginSchema } from "../schemas/history-chain.ts";
 import { warningsSchema } from "../schemas/warnings.ts";
+import { stopReservations } from "../../model/deployment/disruption.ts";
 
 export const requestIdLengthMax = 64;
 export const requestIdSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(requestIdLengthMax));
@@ -182,6 +183,14 @@ const restoreDataChange = {
   slots: slotsSchema,
   lost: v.array(idSchema),
 };
+const replaceReplicaChange = { kind: v.literal("replace-replica"), ...confinement, promise: promiseIdSchema };
+const stop = v.exactOptional(v.picklist(stopReservations));
+const reserveStopChange = {
+  kind: v.literal("reserve-stop"),
+  ...confinement,
+  promises: v.array(promiseIdSchema),
+  stop,
+};
 const holdChange = { kind: v.literal("hold"), epoch: countSchema };
 
 /** A user's change to an existing deployment, forwarded to the cohort's leader. */
@@ -195,6 +204,8 @@ export const userChangeSchema = v.variant("kind", [
   v.object(movePrimaryChange),
   v.object(verifyCopiesChange),
   v.object(keepCopyChange),
+  v.object(replaceReplicaChange),
+  v.object(reserveStopChange),
   v.object(storageChange),
   v.object(undoChange),
   v.object(configsChange),
@@ -218,6 +229,8 @@ export const cohortCommandSchema = v.variant("kind", [
   v.object({ ...movePrimaryChange, ...request }),
   v.object({ ...verifyCopiesChange, ...request }),
   v.object({ ...keepCopyChange, ...request }),
+  v.object({ ...replaceReplicaChange, ...request }),
+  v.object({ ...reserveStopChange, ...request }),
   v.object({ ...storageChange, ...request }),
   v.object({ ...undoChange, ...request }),
   v.object({ ...configsChange, ...request }),
@@ -347,6 +360,7 @@ const promiseRecordSchema = v.object({
   problems: v.exactOptional(reportedProblemsSchema),
   warnings: v.exactOptional(warningsSchema),
   sleep: v.exactOptional(sleepStatusSchema),
+  stop,
   isLeftBehind: v.exactOptional(v.literal(true)),
   leaseDuration: v.exactOptional(leaseDurationSchema),
   isBrokenEarly: v.exactOptional(v.literal(true)),
@@ -422,6 +436,8 @@ export const cohortStateSchema = v.object({
   templateHash: hashSchema,
   specVersion: countSchema,
   isOverloaded: v.exactOptional(v.literal(true)),
+  startedSlots: v.exactOptional(slotsSchema),
+  partitionHash: v.exactOptional(hashSchema),
   charterVersion: countSchema,
   voters: v.array(idSchema),
   steward: v.nullable(idSchema),

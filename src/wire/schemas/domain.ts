@@ -10,8 +10,8 @@ import { pinOrigins } from "../../model/images/pin.ts";
 import { refusalReasons } from "../../model/scheduling/offers.ts";
 import { problemCodes } from "../../model/problems/problem.ts";
 import { containerPhases, instancePhases } from "../../model/cohort/promise.ts";
-import { type DeploymentSpec, volumeFollowersMax } from "../../model/deployment/spec.ts";
-import { updateOrders } from "../../model/deployment/update-policy.ts";
+import { type DeploymentSpec, volumeFollowersMax, ordinalPolicies } from "../../model/deployment/spec.ts";
+import { updateOrders, updateStrategies } from "../../model/deployment/update-policy.ts";
 import { helpsSchema } from "./advice.ts";
 import { jobSchema, jobStateSchema, runTermsSchema, sealedOutputSchema } from "./job.ts";
 import {
@@ -36,6 +36,12 @@ import { accelerations } from "../../model/runtimes/vm.ts";
 import { csiNeedsSchema } from "./csi.ts";
 import { replicasMax } from "../../model/deployment/spec.ts";
 import { warningsSchema } from "./warnings.ts";
+import { budgetPeersMax, percentagePattern } from "../../model/deployment/disruption.ts";
+
+export const shareSchema = v.union(
+  [countSchema, v.pipe(v.string(), v.regex(percentagePattern, "expected a percentage from 0% to 100%"))],
+  "expected a whole number, or a percentage such as 25%",
+);
 
 const updateSchema = v.object({
   parallel: v.exactOptional(v.pipe(countSchema, v.minValue(1))),
@@ -43,6 +49,16 @@ const updateSchema = v.object({
   readyWithinMs: v.exactOptional(countSchema),
   order: v.exactOptional(v.picklist(updateOrders)),
   onFailure: v.exactOptional(v.picklist(["pause", "wait"])),
+  strategy: v.exactOptional(v.picklist(updateStrategies)),
+  partition: v.exactOptional(countSchema),
+  maxUnavailable: v.exactOptional(shareSchema),
+});
+
+export const disruptionSchema = v.object({
+  minAvailable: v.exactOptional(shareSchema),
+  maxUnavailable: v.exactOptional(shareSchema),
+  evictUnready: v.exactOptional(v.literal(true)),
+  with: v.exactOptional(v.pipe(v.array(nameSchema), v.minLength(1), v.maxLength(budgetPeersMax))),
 });
 
 const positiveSchema = v.pipe(countSchema, v.minValue(1));
@@ -76,6 +92,8 @@ export const specSchema = v.object({
   application: v.exactOptional(nameSchema),
   after: v.exactOptional(dependenciesSchema),
   update: v.exactOptional(updateSchema),
+  ordinals: v.exactOptional(v.picklist(ordinalPolicies)),
+  disruption: v.exactOptional(disruptionSchema),
   place: v.exactOptional(placeSchema),
   guarantee: v.exactOptional(v.literal("exclusive")),
   storageBytes: v.exactOptional(positiveSchema),
@@ -204,6 +222,7 @@ export const cohortRefSchema = v.object({
   asOf: v.exactOptional(countSchema),
   place: v.exactOptional(placeSchema),
   sleep: v.exactOptional(sleepSchema),
+  hasBudget: v.exactOptional(v.literal(true)),
   private: reachEntries.private,
   groupsBefore: v.exactOptional(v.pipe(v.array(groupIdSchema), v.maxLength(64))),
 });

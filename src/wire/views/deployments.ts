@@ -130,6 +130,12 @@ function replicaViewOf(is: ViewRules): Checked<ReplicaView> {
         "Why the replica's node no longer meets its placement constraints, such as `without disk=ssd`.",
       ),
     ),
+    keepsVersion: optional(
+      described(v.literal(true), "The update policy leaves the replica on an earlier version."),
+    ),
+    stop: optional(
+      described(v.string(), "`requested` or `granted`, while a stop is reserved in the disruption budget."),
+    ),
     wantedOn: optional(
       described(text, "With `misfit`: the node that the placement constraints require by name."),
     ),

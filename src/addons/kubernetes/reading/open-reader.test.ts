@@ -86,12 +86,14 @@ test("an unavailable document fails gets and lists, and its watch continues with
   expect(events).toEqual(["ADDED a", "MODIFIED a", "DELETED a"]);
 });
 
-test("watches share one watch of the fleet, and follow restarts and new namespaces", async () => {
+test("watches share one watch of the fleet, and follow replacements and new namespaces", async () => {
   await using one = await harness();
   await one.node.muster("run web --name web --wait");
   const watch = spyOn(one.client, "watch");
   const [pods, namespaces] = [await one.watch("Pod"), await one.watch("Namespace")];
-  await one.writer.restartReplica({ namespace, name: "web" }, 0);
+  const key = { namespace, name: "web" };
+  for (const { promise } of (await one.writer.inspect(key)).replicas)
+    await one.writer.steer(key, { kind: "replace-replica", promise });
   await waitFor("the Pod is replaced", () => pods.join().includes("DELETED web-0,ADDED web-0"));
   await one.node.muster("run web --name web -n shop");
   await waitFor("the namespace appears", () => namespaces.includes("ADDED shop"));

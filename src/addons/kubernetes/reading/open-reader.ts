@@ -92,7 +92,12 @@ class FleetReader implements Reader {
         ({ object: { metadata } }) => metadata.name === name && metadata.uid === served.metadata.uid,
       );
       if (pod !== undefined)
-        return { deployment: { namespace, name: state.view.name }, replica: pod.replica, run: pod.run };
+        return {
+          deployment: { namespace, name: state.view.name },
+          replica: pod.replica,
+          run: pod.run,
+          promise: pod.instance?.phase === "broken" ? undefined : pod.instance?.promise,
+        };
     }
     return undefined;
   }

@@ -1,14 +1,12 @@
 /** Writes to objects that are not stored: Nodes, replicas, and deployments that have no Kubernetes object. */
 import * as v from "valibot";
 import { keyOf, type Diagnostic, type KubernetesObject, type ObjectKey } from "../../../kubernetes/object.ts";
-import { valueAt } from "../../../kubernetes/schema/json.ts";
 import { StatusError } from "../status-error.ts";
-import { hasCode } from "../../../model/problems/problem.ts";
 import { applyEdit, difference, type Edit } from "./edits.ts";
 import { checkPreconditions, preconditionsIn, withRevision, type WriteRequest } from "./write-request.ts";
+import { hasCode } from "../../../model/problems/problem.ts";
 
-/** Longer than the default grace period of a Pod. */
-const restartWaitMs = 40_000;
+const quickStopMs = 2_000;
 
 const fromServices = "Muster computes endpoints from a Service's selector; change the Service";
 const refusals = new Map([
@@ -95,10 +93,11 @@ export interface Removal {
   readonly diagnostics: readonly Diagnostic[];
 }
 
-/** Deletes a deployment, or restarts a Pod's replica in place. */
+/** Deletes a deployment, or replaces a Pod's instance. */
 export async function deleteComputed(
   { session: { client, reader }, dryRun }: WriteRequest,
   live: KubernetesObject,
+  respectsBudget = false,
 ): Promise<Removal> {
   const { namespace = "", name, uid, deletionTimestamp } = live.metadata;
   const removal = { uid, diagnostics: [] };
@@ -113,16 +112,20 @@ export async function deleteComputed(
   if (pod === undefined && !isWholeDeployment(live)) throw refusalOf(keyOf(live));
   if (dryRun) return removal;
   if (pod === undefined) return client.delete({ namespace, name }).then(() => removal);
-  const isRunning = valueAt(live, "status", "phase") === "Running";
-  await client.restartReplica(pod.deployment, pod.replica).catch((error: unknown) => {
-    if (isRunning || !hasCode(error, "not-found")) throw error;
-  });
-  if (!isRunning) {
-    const message = "is not running, and stays until you change or delete its workload";
+  if (pod.promise === undefined) {
+    const message = "has no containers to stop, and stays until it is scheduled or its workload changes";
     return { diagnostics: [{ severity: "warning", object: keyOf(live), path: [], message }] };
   }
-  // kubectl gets the Pod and then lists it. If the uid changes in between, kubectl waits for ever.
-  for (const untilMs = performance.now() + restartWaitMs; performance.now() < untilMs; await Bun.sleep(200)) {
+  try {
+    await client.steer(pod.deployment, { kind: "replace-replica", promise: pod.promise, respectsBudget });
+  } catch (error) {
+    // A fleet with 0.3.0 can only restart a replica in place.
+    if (respectsBudget || !hasCode(error, "unsupported", "invalid-request")) throw error;
+    await client.restartReplica(pod.deployment, pod.replica);
+    return { diagnostics: [] };
+  }
+  // kubectl gets the Pod and then lists it, and waits for ever if the uid changes in between. A quick stop would often do that.
+  for (const untilMs = performance.now() + quickStopMs; performance.now() < untilMs; await Bun.sleep(200)) {
     const current = await reader.refresh(keyOf(live)).catch(() => undefined);
     if (current?.metadata.uid !== uid) break;
   }

@@ -15,9 +15,16 @@ import {
   type Preconditions,
   type WriteRequest,
 } from "./write-request.ts";
+import { valueAt } from "../../../kubernetes/schema/json.ts";
+import { isKnown } from "../../../model/deployment/listed-deployment.ts";
+import { stopRefusal } from "../../../model/deployment/disruption.ts";
+import { usesData } from "../../../model/deployment/template.ts";
+import { hasCode } from "../../../model/problems/problem.ts";
+import { errorMessage } from "../../../model/error-message.ts";
 
 interface Deletion extends WriteRequest {
   readonly preconditions: Preconditions;
+  readonly isEviction?: boolean;
 }
 
 const optionsSchema = v.object({
@@ -41,6 +48,47 @@ export async function deleteObject(write: WriteRequest): Promise<Response> {
   const details = { name, kind: resource.plural, uid: removed.uid };
   const body = live !== undefined && live.metadata.uid === removed.uid ? live : { ...success, details };
   return withWarnings(Response.json(body), removed.diagnostics);
+}
+
+/** Deletes a Pod, unless its disruption budget forbids that. kubectl repeats the request after a 429. */
+export async function evictPod(write: WriteRequest): Promise<Response> {
+  const {
+    session: { client, reader, store },
+    target: { resource, namespace = "", name = "" },
+    request,
+  } = write;
+  if (request.method !== "POST")
+    throw new StatusError("MethodNotAllowed", "an eviction is created with POST");
+  const options = parseAs(optionsSchema, valueAt(await readBody(request), "deleteOptions") ?? {});
+  // A budget that was just written must reach its workloads first.
+  await store.flush(namespace, { force: true });
+  const pod = await reader.locatePod(namespace, name);
+  if (pod === undefined) throw notFound(resource, name);
+  const view = await client.inspect(pod.deployment);
+  const own = view.replicas.filter(({ promise }) => promise === pod.promise);
+  const others = view.spec.disruption?.with ? (await client.deployments(namespace)).filter(isKnown) : [];
+  const violation = (reason: string) =>
+    new StatusError(
+      "TooManyRequests",
+      `Cannot evict pod as it would violate the pod's disruption budget: ${reason}`,
+    );
+  // The cohort checks again. This check also covers a dry run, and a Pod without a controller.
+  const refusal = stopRefusal(view, others, own);
+  if (refusal !== undefined) throw violation(refusal);
+  // The new Pod would start on the same node, and `kubectl drain` would report success.
+  for (const { node, nodeName } of usesData(view.spec.template) ? own : [])
+    if ((await client.nodes({ node })).some((one) => one.id === node && one.condition !== undefined))
+      throw new StatusError(
+        "BadRequest",
+        `the Pod's data is on ${nodeName}; use muster node drain ${nodeName} --move-data`,
+      );
+  const dryRun = write.dryRun || options.dryRun.length > 0;
+  await remove({ ...write, preconditions: options.preconditions, dryRun, isEviction: true }).catch(
+    (error: unknown) => {
+      throw hasCode(error, "conflict") ? violation(errorMessage(error)) : error;
+    },
+  );
+  return Response.json({ ...success, code: 201 }, { status: 201 });
 }
 
 export async function deleteCollection(write: WriteRequest): Promise<Response> {
@@ -92,7 +140,7 @@ async function remove(deletion: Deletion): Promise<Removal | undefined> {
     const live = await session.reader.refresh(key);
     if (live === undefined) return undefined;
     check(withRevision(live));
-    removal = await deleteComputed(deletion, live);
+    removal = await deleteComputed(deletion, live, deletion.isEviction);
   }
   // The deletion has succeeded, even if this read fails.
   if (!dryRun) await session.reader.refresh(key).catch(() => undefined);

@@ -49,6 +49,7 @@ import { groupByCause } from "../../../model/problems/health-groups.ts";
 import { causeKey, type Health, type RatedDeployment } from "../../../model/problems/health.ts";
 import { ignoreRefusal } from "../../../model/problems/problem.ts";
 import { allPortsOf } from "../../../model/network/published-aliases.ts";
+import { formatBudget } from "../../../model/deployment/disruption.ts";
 
 const withheldNote = `viewers see ${withheld} instead of commands, variables and file contents`;
 
@@ -163,7 +164,7 @@ function formatDeployment(
   for (const port of allPortsOf(view.spec))
     facts.push(["port", `${writtenPort(port)}${port.direct === true ? ", direct" : ""}`]);
   const { allow, aliases } = formatReach(view.spec);
-  const { application, after, update, place, guarantee } = view.spec;
+  const { application, after, update, place, guarantee, ordinals, disruption } = view.spec;
   if (template.runtime !== undefined) facts.push(["runtime", template.runtime]);
   if (template.vm !== undefined) facts.push(["boot", template.vm.boot]);
   if (template.warm === true) facts.push(["warm", "true"]);
@@ -178,6 +179,8 @@ function formatDeployment(
   if (application !== undefined) facts.push(["application", application]);
   if (after !== undefined) facts.push(["after", formatDependencies(after).replaceAll(",", ", ")]);
   if (update !== undefined) facts.push(["update", formatUpdatePolicy(update)]);
+  if (ordinals !== undefined) facts.push(["ordinals", ordinals]);
+  if (disruption !== undefined) facts.push(["disruption", formatBudget(disruption)]);
   if (place !== undefined) facts.push(["place", formatPlace(place)]);
   if (guarantee !== undefined && view.spec.failover === undefined) facts.push(["guarantee", guarantee]);
   facts.push(...copiesFacts(view));

@@ -46,6 +46,7 @@ import { chainBase, chainHead } from "../log/history-chain.ts";
 import { FleetSearch } from "../scheduling/fleet-search.ts";
 import { StandbyController } from "../shared-volumes/standby-controller.ts";
 import { deleteExportedHolder } from "../shared-volumes/exported-holder.ts";
+import { Disruptions } from "../scheduling/disruptions.ts";
 
 type Input<Kind extends CohortInput["kind"]> = Extract<CohortInput, { readonly kind: Kind }>;
 
@@ -97,7 +98,8 @@ export class CohortLeader {
     this.#unknown = new UnknownNodes(who.self);
     this.#group = new VoterController(who.self, ports.proposeChange);
     this.#scheduler = new Scheduler(ports.policy, options);
-    this.#copies = new CopiesController(ports.policy, this.#scheduler);
+    const disruptions = new Disruptions();
+    this.#copies = new CopiesController(ports.policy, this.#scheduler, disruptions);
     this.jobs = new JobController(ports.calendar);
     this.#controllers = [
       ...(ports.canHash ? [new ChainStarter(who.self)] : []),
@@ -114,8 +116,10 @@ export class CohortLeader {
         reinstatement: this.#reinstatement,
         balance: this.balance,
         preparation: this.#preparation,
+        disruptions,
       }),
       this.#copies,
+      disruptions,
       new StandbyController(),
       { advance: deleteExportedHolder },
       new ForgottenDataNodes(),
@@ -317,7 +321,8 @@ export class CohortLeader {
     if ((command.kind === "voters-changed" || isMoved) && this.#isSettled) this.#inquireAll(step);
     // A node that knows only the old epoch would give its promises to the losing lineage during an election.
     if (step.state.epoch !== before.epoch) this.#inquireAll(step);
-    // An inquiry also delivers the sleep policy.
+    // An inquiry also delivers `hasBudget` and the sleep policy.
+    if (!before.spec.disruption !== !step.state.spec.disruption) this.#inquireAll(step);
     if (formatSleep(before.spec.sleep) !== formatSleep(step.state.spec.sleep)) this.#inquireAll(step);
   }
 

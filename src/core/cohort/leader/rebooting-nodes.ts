@@ -8,6 +8,7 @@ import type { Instant } from "../../machine.ts";
 import { isWantedSlot } from "../slots.ts";
 import { isServing } from "../state.ts";
 import { earlier, type LeaderStep } from "./leader-step.ts";
+import { isOutdated } from "../versions/kept-versions.ts";
 
 export class RebootingNodes {
   #lostAt: ReadonlyMap<NodeId, Instant> = new Map();
@@ -27,11 +28,7 @@ export class RebootingNodes {
       if (node === undefined || !staysThroughShutdown(node, state.deployment)) continue;
       if (node.hasLeft === true || node.isForgotten === true || state.status !== "active") continue;
       // A user's update, restart or scale-down ends the wait.
-      if (
-        !isServing(promise) ||
-        promise.templateHash !== state.templateHash ||
-        !isWantedSlot(state, promise.replica)
-      )
+      if (!isServing(promise) || isOutdated(state, promise) || !isWantedSlot(state, promise.replica))
         continue;
       const at = this.#lostAt.get(node.id) ?? now + maintenanceGraceMs;
       lostAt.set(node.id, at);

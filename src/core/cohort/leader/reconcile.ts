@@ -8,6 +8,8 @@ import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isSpent } from "../run-once.ts";
 import { isWantedSlot, wantedSlots } from "../slots.ts";
 import { isAvailable, isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
+import { isOutdated } from "../versions/kept-versions.ts";
+import { nextSurplus } from "../scheduling/ordered-slots.ts";
 
 export interface Release {
   readonly promises: readonly PromiseId[];
@@ -42,16 +44,18 @@ export interface Pace {
    * omitted, no replica has a lease.
    */
   readonly isLeased?: (promise: PromiseId) => boolean;
+  /** The empty slots that wait for their turn to start. */
+  readonly waiting?: ReadonlySet<number>;
 }
 
 export function reconcile(state: CohortState, isLost: (node: NodeId) => boolean, pace: Pace): Wanted {
   const breaks = new Map<NodeId, PromiseId[]>();
   const bySlot = new Map<number, PromiseRecord>();
-  const surplus: PromiseId[] = [];
+  let surplus: PromiseId[] = [];
   const wanted = new Set(state.status === "active" ? wantedSlots(state) : []);
   for (const promise of state.promises.values()) {
     if (!isOccupying(promise)) continue;
-    const isWanted = wanted.has(promise.replica) && promise.templateHash === state.templateHash;
+    const isWanted = wanted.has(promise.replica) && !isOutdated(state, promise);
     const isHeld = pace.isLeased?.(promise.id) === true || (isWanted && isSpent(state, promise));
     if (isLost(promise.node) && !isHeld) {
       const ids = breaks.get(promise.node);
@@ -62,7 +66,12 @@ export function reconcile(state: CohortState, isLost: (node: NodeId) => boolean,
     bySlot.set(promise.replica, promise);
     if (!wanted.has(promise.replica) && isServing(promise)) surplus.push(promise.id);
   }
-  const missing = [...wanted].filter((slot) => !bySlot.has(slot));
+  const missing = [...wanted].filter((slot) => !bySlot.has(slot) && pace.waiting?.has(slot) !== true);
+  const isOrdered = state.spec.ordinals === "ordered" && state.status === "active";
+  if (isOrdered) surplus = nextSurplus(state, bySlot).map(({ id }) => id);
+  // Ordered replicas finish scaling before an update stops a ready one.
+  const isTried =
+    pace.isTried && !(isOrdered && (bySlot.size > wanted.size || (pace.waiting?.size ?? 0) > 0));
   const releases: Release[] = [];
   if (surplus.length > 0)
     releases.push({
@@ -74,7 +83,7 @@ export function reconcile(state: CohortState, isLost: (node: NodeId) => boolean,
             : causeText("scaled-down", { count: wanted.size })
           : causeText("deleted"),
     });
-  const outdated = nextOutdated(state, bySlot, { ...pace, missing });
+  const outdated = nextOutdated(state, bySlot, { ...pace, isTried, missing });
   return { breaks, releases, outdated, missing };
 }
 
@@ -105,11 +114,12 @@ function nextOutdated(
   for (const [slot, promise] of bySlot) {
     // Skip slots that are already being replaced.
     if (!isWantedSlot(state, slot) || state.replacements.has(slot)) continue;
-    const isOutdated = isServing(promise) && promise.templateHash !== state.templateHash;
-    if (!isOutdated) inFlight += isAvailable(promise) && isWatched(promise) ? 0 : 1;
+    if (!isServing(promise) || !isOutdated(state, promise))
+      inFlight += isAvailable(promise) && isWatched(promise) ? 0 : 1;
     else if (isAvailable(promise)) available = higher(available, promise);
     else idle = higher(idle, promise);
   }
+  if (state.spec.update?.strategy === "recreate") return available ?? idle;
   return inFlight >= parallel ? undefined : (idle ?? (isTried ? available : undefined));
 }
 

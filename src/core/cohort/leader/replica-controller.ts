@@ -1,7 +1,7 @@
 /** The leader's controller for replicas: it schedules, replaces and releases them to match the spec. */
 import { causeText } from "../../../model/causes/cause.ts";
 import { usesData } from "../../../model/deployment/template.ts";
-import { parallelOf } from "../../../model/deployment/update-policy.ts";
+import { parallelOf, unavailableMaxOf, waitsForCapacity } from "../../../model/deployment/update-policy.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import type { Instant } from "../../machine.ts";
 import type { Balance } from "../scheduling/balance.ts";
@@ -20,12 +20,16 @@ import { reconcile } from "./reconcile.ts";
 import { observationsOf, type Observations } from "../versions/observations.ts";
 import { ReplacementController } from "../versions/replacement-controller.ts";
 import { successorSlot } from "../versions/replacements.ts";
-import { isAvailable, isOccupying, type PromiseRecord } from "../state.ts";
+import { isAvailable, isOccupying, type PromiseRecord, isServing } from "../state.ts";
 import { Trial } from "../versions/trial.ts";
 import { earlier, type Controller, type LeaderStep } from "./leader-step.ts";
 import { watchVersion } from "../versions/version-watch.ts";
 import { RebootingNodes } from "./rebooting-nodes.ts";
 import { proposeEarlyBreaks, slotsUnderOldLease } from "../storage/early-break.ts";
+import { isStopInFlight, type Disruptions } from "../scheduling/disruptions.ts";
+import { OrderedStarts } from "../scheduling/ordered-slots.ts";
+import { isOutdated } from "../versions/kept-versions.ts";
+import type { NodeId } from "../../../model/ids.ts";
 
 /** The components that the controller advances, and to which the leader also passes inputs. */
 interface Parts {
@@ -36,6 +40,7 @@ interface Parts {
   readonly reinstatement: Reinstatement;
   readonly balance: Balance;
   readonly preparation: Preparation;
+  readonly disruptions: Disruptions;
 }
 
 export class ReplicaController implements Controller {
@@ -43,6 +48,7 @@ export class ReplicaController implements Controller {
   readonly #trial: Trial;
   readonly #succession = new ReplacementController();
   readonly #evictions = new Evictions();
+  readonly #starts = new OrderedStarts();
   readonly #rebooting = new RebootingNodes();
   #observations: Observations = new Map();
   #deadline: Instant | undefined;
@@ -95,7 +101,9 @@ export class ReplicaController implements Controller {
       parallel: trial.isProven ? parallelOf(spec.update ?? {}, about) : 1,
       isWatched: trial.isWatched,
       isLeased: step.isLeased,
+      waiting: this.#starts.waiting(step.state, step.isLost, step.now),
     };
+    this.#waitFor(this.#starts);
     const wanted = reconcile(step.state, step.isLost, pace);
     if (!step.isInFlight("break"))
       for (const [node, promises] of wanted.breaks)
@@ -111,7 +119,7 @@ export class ReplicaController implements Controller {
     if (move !== undefined && step.state.replacements.size === 0)
       scheduler.expect(successorSlot(step.state), move.to);
     const leaving = move === undefined ? toGo : new Map([...toGo, [move.promise, move.reason] as const]);
-    this.#succession.advance(step, pace, { isInVain, toGo: leaving });
+    this.#succession.advance(step, pace, { isInVain, toGo: leaving, disruptions: this.#parts.disruptions });
     if (!step.isInFlight("release")) {
       for (const { promises, reason } of wanted.releases) step.propose({ kind: "release", promises, reason });
       this.#update(step, rollout?.isPaused === true ? undefined : wanted.outdated);
@@ -122,6 +130,10 @@ export class ReplicaController implements Controller {
     const empty = wanted.missing.filter((slot) => !kept.has(slot) && !leased.has(slot));
     const filling = nextFilling(step.state, empty, {
       isDecided,
+      isBlocked: (slot) => {
+        const node = step.state.homes.get(slot);
+        return node !== undefined && step.isLost(node) && !step.state.copies.has(slot);
+      },
       isEmptied: (slot) => scheduler.isExpected(slot),
     });
     const { template, templateHash } = filling.version;
@@ -136,18 +148,29 @@ export class ReplicaController implements Controller {
   #update(step: LeaderStep, outdated: PromiseRecord | undefined): void {
     const { scheduler, preparation } = this.#parts;
     if (outdated === undefined || step.isInFlight("replace")) return preparation.cancel();
+    const { spec, promises, specVersion } = step.state;
+    const startsFirstOn = (node: NodeId): boolean =>
+      this.#succession.canBegin(step, outdated) &&
+      (node !== outdated.node ||
+        !isFull(step.state, node) ||
+        (waitsForCapacity(spec) && !isEverywhere(spec.place)));
+    if (isAvailable(outdated) && !startsFirstOn(outdated.node) && !maySpareReplica(step))
+      return preparation.cancel();
     // A replica that is still starting is also kept until the new image has been pulled.
     const isWorthKeeping = isAvailable(outdated) || !["backoff", "completed"].includes(outdated.phase);
     const node = isWorthKeeping ? preparation.check(step, outdated) : outdated.node;
+    const reason = causeText("outdated", { version: specVersion });
+    if (spec.update?.strategy === "recreate") {
+      const old = [...promises.values()].filter((one) => isServing(one) && isOutdated(step.state, one));
+      // A new replica may need the capacity of several old ones.
+      const lacksRoom = old.length > 1 && preparation.lacksRoom;
+      if (node === undefined && !lacksRoom) return;
+      preparation.cancel();
+      return step.propose({ kind: "release", promises: old.map(({ id }) => id), reason });
+    }
     if (node === undefined) return;
     preparation.cancel();
-    const reason = causeText("outdated", { version: step.state.specVersion });
-    const { update, place } = step.state.spec;
-    const hasPlace =
-      node !== outdated.node ||
-      !isFull(step.state, node) ||
-      (update?.order === "start-first" && !isEverywhere(place));
-    if (isAvailable(outdated) && hasPlace && this.#succession.canBegin(step, outdated)) {
+    if (isAvailable(outdated) && startsFirstOn(node)) {
       scheduler.expect(successorSlot(step.state), node);
       return step.propose({ kind: "replace", replicas: [outdated.replica], reason });
     }
@@ -162,4 +185,15 @@ export class ReplicaController implements Controller {
   #waitFor(part: { deadline(): Instant | undefined }): void {
     this.#deadline = earlier(this.#deadline, part.deadline());
   }
+}
+
+/** Returns whether `update.maxUnavailable` lets an update stop one more ready replica. */
+function maySpareReplica(step: LeaderStep): boolean {
+  const { spec, promises } = step.state;
+  const max = unavailableMaxOf(spec);
+  if (max === undefined || spec.update?.strategy === "recreate") return true;
+  const ready = [...promises.values()].filter(
+    (one) => isAvailable(one) && one.stop === undefined && !step.isLost(one.node),
+  );
+  return spec.replicas - ready.length < Math.max(1, max) && !isStopInFlight(step);
 }

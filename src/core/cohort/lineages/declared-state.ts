@@ -9,6 +9,7 @@ import { pinsField } from "../../../model/images/pin.ts";
 import type { UserChange } from "../log/commands.ts";
 import { initialCohortState } from "../bootstrap.ts";
 import type { CohortState } from "../state.ts";
+import { wantedSlots } from "../slots.ts";
 
 /** Returns the state that the cohort record preserves, or undefined if the record has no declaration. */
 export function declaredState(record: CohortRecord): CohortState | undefined {
@@ -31,6 +32,7 @@ export function declaredState(record: CohortRecord): CohortState | undefined {
   return {
     ...state,
     ...(declaration.fallback === undefined ? {} : onTrial(state, declaration.fallback)),
+    ...(spec.ordinals === "ordered" && { startedSlots: wantedSlots(state) }),
     specVersion,
     job: declaration.job ?? state.job,
     requests: new Map(),

@@ -10,6 +10,7 @@ import { isRunning, isServing, type CohortState, type PromiseRecord } from "../s
 import type { LeaderStep } from "../leader/leader-step.ts";
 import { decide, type Recommendations } from "./decide.ts";
 import type { Scale } from "../../../model/deployment/spec.ts";
+import { isOutdated } from "../versions/kept-versions.ts";
 
 /** Number of samples in one minute. */
 const steps = 6;
@@ -175,7 +176,8 @@ function usedBy(
  * Returns whether an update is progressing. A paused or unschedulable update does not count: it may last
  * forever, and scaling down may be what unblocks it.
  */
-function isUpdating({ promises, templateHash, rollout, unplaced }: CohortState): boolean {
-  const hasOutdated = promises.values().some((one) => isServing(one) && one.templateHash !== templateHash);
+function isUpdating(state: CohortState): boolean {
+  const { promises, rollout, unplaced } = state;
+  const hasOutdated = promises.values().some((one) => isServing(one) && isOutdated(state, one));
   return hasOutdated && rollout?.isPaused !== true && unplaced.key === "";
 }

@@ -35,10 +35,13 @@ export function applyAward(draft: Draft, change: Change<"award">): void {
     job === undefined
       ? isFilling(draft, change.templateHash)
       : activeRuns(job).some(({ templateHash }) => templateHash === change.templateHash);
-  if (!isWanted) return;
+  const isKept = change.templateHash === (draft.base.partitionHash ?? draft.templateHash);
+  const partition = draft.spec.update?.partition ?? 0;
+  if (!isWanted && partition === 0) return;
   const occupied = new Set<number>();
   for (const promise of draft.promises.values()) if (isOccupying(promise)) occupied.add(promise.replica);
   for (const { replica, node } of change.awards) {
+    if (!(replica < partition ? isKept : isWanted)) continue;
     if (!isWantedSlot(draft, replica) || occupied.has(replica)) continue;
     if (draft.copies.get(replica)?.current.includes(node) === false) continue;
     occupied.add(replica);

@@ -55,6 +55,8 @@ import { applyKeepCopy, applyVerifyCopies } from "../storage/apply-verification.
 import type { EmbeddedConfig } from "../../../model/storage/sources.ts";
 import { runningVersionFor } from "../shared-volumes/former-versions.ts";
 import { applyRestoreData } from "../storage/restore-data.ts";
+import { applyReplaceReplica } from "./release.ts";
+import { applyReserveStop } from "../scheduling/disruptions.ts";
 
 /** Applies the change idempotently: a request ID that already has a response is skipped. */
 export function applyRequest(draft: Draft, change: UserChange & RequestStamp): void {
@@ -112,6 +114,11 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
     return run.ok ? ok({ ...receiptOf(draft, true), run: run.value }) : run;
   }
   if (change.kind === "scale") return applyScale(draft, change);
+  if (change.kind === "replace-replica") return receipt(draft, applyReplaceReplica(draft, change.promise));
+  if (change.kind === "reserve-stop") {
+    const message = applyReserveStop(draft, change);
+    return message === undefined ? receipt(draft, true) : refused({ code: "conflict", message });
+  }
   if (change.kind === "forget-data") return forgetData(draft, change);
   if (change.kind === "verify-copies" || change.kind === "keep-copy") {
     const changed =

@@ -64,6 +64,8 @@ export function applyCommand(
     case "move-primary":
     case "verify-copies":
     case "keep-copy":
+    case "replace-replica":
+    case "reserve-stop":
     case "storage":
     case "configs":
     case "undo":

@@ -23,6 +23,7 @@ import {
   snapshotsSince,
   oldestProtocol,
   protocolOfSpec,
+  podLifecycleSince,
 } from "../../../model/fleet/protocol.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { SpecVersion } from "../../../model/deployment/spec-version.ts";
@@ -38,6 +39,7 @@ import type { KeepCopy, VerifyCopies } from "../storage/apply-verification.ts";
 import type { EmbeddedConfig } from "../../../model/storage/sources.ts";
 import type { JobState } from "../../../model/jobs/job-state.ts";
 import type { RestoreData } from "../storage/restore-data.ts";
+import type { ReserveStop } from "../../../model/deployment/disruption.ts";
 
 /** Fields that every command has. */
 export interface CommandStamp {
@@ -97,6 +99,9 @@ type RequestedChange =
   | PrimaryMove
   | VerifyCopies
   | KeepCopy
+  | ReserveStop
+  /** Releases a promise, so that its slot gets a new instance. */
+  | { readonly kind: "replace-replica"; readonly promise: PromiseId }
   | DataMove
   /** Sent by a promise's node, not by a user. */
   | StorageChange
@@ -143,6 +148,7 @@ type RequestedChange =
 export function protocolOfChange(change: UserChange): number {
   if (change.kind === "verify-copies" || change.kind === "keep-copy") return copyChecksSince;
   if (change.kind === "end-run" && change.expires === true) return jobSince.expireAfterMs;
+  if (change.kind === "replace-replica" || change.kind === "reserve-stop") return podLifecycleSince;
   if (change.kind === "restore-data") return snapshotsSince;
   return change.kind === "declare" ? protocolOfSpec(change.spec) : oldestProtocol;
 }
@@ -301,6 +307,6 @@ export interface RequestStamp {
 
 /** A change that the leader proposes without a user request. */
 export type OwnChange =
-  LeaderChange | (Extract<UserChange, { kind: "forget-data" | "delete" }> & RequestStamp);
+  LeaderChange | (Extract<UserChange, { kind: "forget-data" | "delete" | "reserve-stop" }> & RequestStamp);
 
 export type CohortCommand = (UserChange & RequestStamp & CommandStamp) | (LeaderChange & CommandStamp);

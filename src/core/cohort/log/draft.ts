@@ -22,6 +22,8 @@ import {
 } from "../state.ts";
 import { withoutDocument } from "../../../model/deployment/template-document.ts";
 import { activeRuns, activeTasks } from "../../../model/jobs/job-state.ts";
+import { startedSlotsAfter } from "../scheduling/ordered-slots.ts";
+import { partitionHashAfter } from "../versions/kept-versions.ts";
 
 /** Maximum length of a history event's `cause`, in characters. This also bounds text that nodes report. */
 const causeMax = 1_000;
@@ -55,6 +57,7 @@ export interface Draft {
   homes: CohortState["homes"];
   copies: CohortState["copies"];
   closed: CohortState["closed"];
+  startedSlots: CohortState["startedSlots"];
   replacements: CohortState["replacements"];
   rollout: CohortState["rollout"];
   pins: CohortState["pins"];
@@ -107,6 +110,7 @@ export function openDraft(
     homes: base.homes,
     copies: base.copies,
     closed: base.closed,
+    startedSlots: base.startedSlots,
     replacements: base.replacements,
     rollout: base.rollout,
     pins: base.pins,
@@ -157,7 +161,8 @@ export function closeDraft(draft: Draft): CohortState {
     draft.promises.delete(promise.id);
   if (draft.status === "deleting" && !hasOccupied(draft)) draft.status = "deleted";
   const { base, history } = draft;
-  const templates = neededTemplates(draft);
+  const partitionHash = partitionHashAfter(base, draft);
+  const templates = neededTemplates(draft, partitionHash);
   // The tombstone has the longest lease, for which a new deployment of this name must wait.
   if (base.status === "deleting" && longestLeaseMs({ promises: base.promises }) !== longestLeaseMs(draft))
     draft.charterVersion += 1;
@@ -193,6 +198,7 @@ export function closeDraft(draft: Draft): CohortState {
     ...(base.hadCopies === true || base.spec.template.copies !== undefined ? { hadCopies: true } : {}),
     ...(base.priorLeaseMs === undefined || hasGrantedLease(draft) ? {} : { priorLeaseMs: base.priorLeaseMs }),
     closed: draft.closed,
+    ...omitUndefined({ partitionHash, startedSlots: startedSlotsAfter(draft.startedSlots, draft) }),
     replacements: draft.replacements,
     rollout: draft.rollout,
     relations: draft.relations,
@@ -243,10 +249,12 @@ function dropOldest(map: Map<string, unknown>, count: number): void {
   }
 }
 
-function neededTemplates(draft: Draft): CohortState["templates"] {
+function neededTemplates(draft: Draft, partitionHash: string | undefined): CohortState["templates"] {
   const templates = new Map([[draft.templateHash, withoutDocument(draft.spec.template)]]);
   for (const { templateHash: ofRun } of activeRuns(draft.job))
     if (!templates.has(ofRun)) templates.set(ofRun, draft.base.templates.get(ofRun) ?? draft.spec.template);
+  if (partitionHash !== undefined && !templates.has(partitionHash))
+    templates.set(partitionHash, draft.base.templates.get(partitionHash) ?? draft.spec.template);
   const former = new Map(draft.rollout?.former.map((one) => [one.templateHash, one.template]));
   for (const promise of draft.promises.values()) {
     const awarded = awardedHash(promise.templateHash);

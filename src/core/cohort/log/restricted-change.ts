@@ -18,6 +18,7 @@ import { isOccupying } from "../state.ts";
 import { formerVersion } from "../versions/apply-rollout.ts";
 import { lastThatRan, type FormerVersion } from "../versions/versions.ts";
 import { waitingUpdate } from "../versions/held-update.ts";
+import { firstUpdatedSlot } from "../../../model/deployment/update-policy.ts";
 
 export function restrictedChangeProblem(draft: Draft, change: UserChange): Problem | undefined {
   const { spec } = draft;
@@ -57,6 +58,10 @@ export function restrictFallback(draft: Draft): void {
 function lingeringProblem(draft: Draft): Problem | undefined {
   const held = [...draft.promises.values()].filter(isOccupying);
   const hashes = new Set(held.map(({ templateHash }) => baseHash(templateHash)));
+  // A kept version may have left the version history, or have no replica at the moment.
+  const kept = firstUpdatedSlot(draft.spec.update) > 0 ? [...draft.base.templates.values()] : [];
+  const access = kept.flatMap((template) => machineAccessOf(template));
+  if (access.length > 0) return machineProblem(`an earlier version of ${deploymentName(draft.spec)}`, access);
   return draft.rollout?.former
     .filter(({ templateHash }) => hashes.has(baseHash(templateHash)))
     .map((one) => versionProblem(draft, one))

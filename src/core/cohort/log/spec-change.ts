@@ -15,6 +15,8 @@ import {
   type VersionFailure,
 } from "../versions/versions.ts";
 import { aroundCopies, bindSlots, unbindSlots } from "../storage/spec-rules.ts";
+import { firstUpdatedSlot } from "../../../model/deployment/update-policy.ts";
+import { isOutdated } from "../versions/kept-versions.ts";
 
 /**
  * Time that a restarted replica must run before it counts as healthy when choosing which replicas to remove.
@@ -46,7 +48,10 @@ export function changeSpec(
   const hasMoved = draft.closed.size > 0 || draft.replacements.size > 0;
   if (!isSameRun && (change.keepsRunning === true || hasMoved)) {
     // Peers in a subdomain know each other by number, so the highest numbers go first, ready or not.
-    const rankOf = spec.template.subdomain === undefined ? preference(draft, spec, templateHash) : () => 0;
+    const rankOf =
+      (spec.template.subdomain ?? spec.ordinals) === undefined
+        ? preference(draft, spec, templateHash)
+        : () => 0;
     draft.closed = closedFor(draft, spec.replicas, rankOf);
     draft.replacements = new Map();
   }
@@ -56,6 +61,7 @@ export function changeSpec(
       ...rolloutOf(draft, templateHash, change),
       ...omitUndefined({ aroundCopies: aroundCopies(draft, spec) }),
     };
+  followPartition(draft, spec, templateHash);
   bindSlots(draft, spec);
   unbindSlots(draft, spec);
   applyDependencies(draft, spec);
@@ -65,6 +71,16 @@ export function changeSpec(
   const empty = slotsWithout(draft, isOccupying);
   const more = Math.max(0, spec.replicas - before);
   draft.emptyOtherwise = isSameTemplate ? Math.min(empty, draft.emptyOtherwise + more) : empty;
+}
+
+/** A policy that keeps versions takes the place of a pause. Lowering a partition continues the rollout. */
+function followPartition(draft: Draft, spec: DeploymentSpec, templateHash: string): void {
+  const before = firstUpdatedSlot(draft.spec.update);
+  if (draft.rollout === undefined || before === firstUpdatedSlot(spec.update)) return;
+  const { isPaused: _isPaused, ...resumed } = draft.rollout;
+  if (before === 0) draft.rollout = resumed;
+  else if (draft.promises.values().some((one) => isOutdated({ spec, templateHash }, one)))
+    draft.rollout = { ...draft.rollout, isUnderWay: true };
 }
 
 /**

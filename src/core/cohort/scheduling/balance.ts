@@ -26,6 +26,7 @@ import type { LeaderStep } from "../leader/leader-step.ts";
 import { lacksRuntime, neededRuntime } from "../../../model/runtimes/advertised.ts";
 import { shortageOf } from "../../../model/scheduling/resources.ts";
 import { withinHolderLimit } from "./fleet-search.ts";
+import { forbidsMoves } from "../../../model/deployment/disruption.ts";
 
 export interface Move {
   readonly promise: PromiseId;
@@ -137,6 +138,7 @@ function isSteady(state: CohortState): boolean {
   // because the leader does not know where that deployment runs.
   const isBound = isEverywhere(spec.place) || (spec.place?.on ?? []).some((one) => one.startsWith("runs"));
   if (isBound || spec.guarantee === "exclusive" || !canOverlap(spec.template)) return false;
+  if (spec.ordinals !== undefined || forbidsMoves(spec.disruption)) return false;
   if (stopsBeforeMoving(spec.template, spec.update?.order)) return false;
   // Moving a floating IP breaks every connection to it.
   if (spec.template.floatingIp !== undefined) return false;

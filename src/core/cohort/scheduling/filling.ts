@@ -3,16 +3,15 @@
  * version has passed its trial period, the replica of a dead node restarts in its old version. A bad update
  * therefore costs no capacity, even if nodes die during the update.
  */
-import type { CohortState } from "../state.ts";
+import { type CohortState, isOccupying, isServing } from "../state.ts";
 import { lastThatRan, mayFail, type FormerVersion } from "../versions/versions.ts";
 import { heldVolumesOf } from "../../../model/storage/guest.ts";
+import { awardedHash } from "../../../model/deployment/spec-version.ts";
 
 type Filled = Pick<FormerVersion, "template" | "templateHash">;
-type Wanted = Pick<CohortState, "rollout" | "templateHash"> & {
-  readonly spec: Pick<CohortState["spec"], "template">;
-};
+type Wanted = Pick<CohortState, "rollout" | "templateHash" | "spec">;
 
-/** Returns whether an award may use this template hash. */
+/** Returns whether an award may use this template hash, for a slot that is not below a partition. */
 export function isFilling(state: Wanted, templateHash: string): boolean {
   const isBack = mayFail(state.rollout) && lastThatRan(state.rollout)?.templateHash === templateHash;
   return isBack || templateHash === versionToFill(state).templateHash;
@@ -22,13 +21,49 @@ export function isFilling(state: Wanted, templateHash: string): boolean {
  * Returns the slots to fill next and their common version.
  * - `isDecided`: the desired version has passed its trial period, or the old version cannot be scheduled.
  * - `isEmptied`: the update itself emptied the slot.
+ * - `isBlocked`: the slot's data is on a lost node.
  */
 export function nextFilling(
   state: CohortState,
   missing: readonly number[],
-  { isDecided, isEmptied }: { readonly isDecided: boolean; readonly isEmptied: (slot: number) => boolean },
+  {
+    isDecided,
+    isEmptied,
+    isBlocked,
+  }: {
+    readonly isBlocked: (slot: number) => boolean;
+    readonly isDecided: boolean;
+    readonly isEmptied: (slot: number) => boolean;
+  },
 ): { readonly slots: readonly number[]; readonly version: Filled } {
-  const back = mayFail(state.rollout) && !isDecided ? lastThatRan(state.rollout) : undefined;
+  const { strategy, partition = 0 } = state.spec.update ?? {};
+  const { partitionHash: templateHash = state.templateHash } = state;
+  const [below, template] = [missing.filter((slot) => slot < partition), state.templates.get(templateHash)];
+  const isSplit = templateHash !== versionToFill(state).templateHash;
+  if (isSplit && below.length > 0 && template !== undefined) {
+    // A slot that waits for its data must not hold up the slots with the other version.
+    const above = missing.filter((slot) => slot >= partition);
+    if (above.length === 0 || below.some((slot) => !isBlocked(slot)))
+      return { slots: below, version: { template, templateHash } };
+    return { slots: above, version: versionToFill(state) };
+  }
+  if (strategy === "recreate") {
+    const version = versionToFill(state);
+    const waits = state.promises
+      .values()
+      .some((one) => isOccupying(one) && awardedHash(one.templateHash) !== version.templateHash);
+    if (!waits || state.rollout?.isPaused === true) return { slots: missing, version };
+    // The old version keeps running until a node has the new images, and fails over until then.
+    const old = lastThatRan(state.rollout);
+    const isRunning = state.promises
+      .values()
+      .some((one) => isServing(one) && one.templateHash === old?.templateHash);
+    if (!isRunning) return { slots: [], version };
+  }
+  const back =
+    mayFail(state.rollout) && !isDecided && strategy !== "manual" && partition === 0
+      ? lastThatRan(state.rollout)
+      : undefined;
   // A failover must not convert the volumes between plain and replicated.
   if (
     back !== undefined &&
@@ -49,7 +84,7 @@ export function nextFilling(
     );
     if (slots.length > 0) return { slots, version: back };
   }
-  return { slots: missing, version: versionToFill(state) };
+  return { slots: strategy === "recreate" ? [] : missing, version: versionToFill(state) };
 }
 
 /** Returns the desired version or, while an update is paused, the last version that ran. */

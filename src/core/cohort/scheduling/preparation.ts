@@ -32,6 +32,7 @@ import { withinHolderLimit } from "./fleet-search.ts";
 import { followedPrimary } from "../shared-volumes/volume-nodes.ts";
 import { findCause } from "../../../model/causes/parse.ts";
 import { heldVolumesOf } from "../../../model/storage/guest.ts";
+import { isResourceName } from "../../../model/scheduling/resources.ts";
 
 interface PrepareRequest {
   readonly promise: PromiseId;
@@ -130,6 +131,11 @@ export class Preparation {
     }
     this.#request = request;
     return undefined;
+  }
+
+  /** Whether every node has refused, and at least one for a lack of resources. */
+  get lacksRoom(): boolean {
+    return this.#request?.lastRound?.values().some(({ reason }) => isResourceName(reason)) === true;
   }
 
   /** Returns the reasons why the update is blocked. */

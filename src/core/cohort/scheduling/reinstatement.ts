@@ -12,6 +12,7 @@ import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
 import { isFilling } from "./filling.ts";
 import { slotsByDataNode } from "./data-nodes.ts";
+import { isOutdated } from "../versions/kept-versions.ts";
 
 type State = Pick<
   CohortState,
@@ -29,8 +30,11 @@ export function mayReinstate(state: State, promise: PromiseRecord): boolean {
   // An exclusive replica stopped when its lease expired, and its successor needs a higher fencing token.
   if (isOccupying(promise) || state.status !== "active" || state.spec.guarantee !== undefined) return false;
   if (state.copies.has(replica)) return false;
+  const isKept =
+    !isOutdated(state, promise) &&
+    state.rollout?.former.some((one) => one.templateHash === templateHash) === true;
   return (
-    (templateHash === state.templateHash || isFilling(state, templateHash)) &&
+    (templateHash === state.templateHash || isKept || isFilling(state, templateHash)) &&
     slotsByDataNode(state, [replica]).bound.every((slot) => slot.node === node) &&
     !state.promises.values().some((other) => other.replica === replica && isOccupying(other))
   );

@@ -12,10 +12,12 @@ import type { PlacementPolicy } from "../scheduling/placement-policy.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
 import { SecondaryWatch, type WatchedSlot } from "./secondary-watch.ts";
 import { groupMoveReason } from "../shared-volumes/volume-group.ts";
+import type { Disruptions } from "../scheduling/disruptions.ts";
 
 export class CopiesController implements Controller {
   readonly #policy: PlacementPolicy;
   readonly #scheduler: Scheduler;
+  readonly #disruptions: Disruptions;
   readonly #evictions = new Evictions();
   #watches = new Map<string, SecondaryWatch>();
   /** By slot, the last swap. If the replica comes back to the same node, a drain does not stop it again at once. */
@@ -25,7 +27,8 @@ export class CopiesController implements Controller {
   >();
   #deadline: Instant | undefined;
 
-  constructor(policy: PlacementPolicy, scheduler: Scheduler) {
+  constructor(policy: PlacementPolicy, scheduler: Scheduler, disruptions: Disruptions) {
+    this.#disruptions = disruptions;
     this.#policy = policy;
     this.#scheduler = scheduler;
   }
@@ -64,6 +67,9 @@ export class CopiesController implements Controller {
       this.#deadline = earlier(this.#deadline, watch.deadline());
       if (next === undefined) continue;
       if (next.kind === "swap" && secondary !== undefined) {
+        // Only a budget delays a move that a user has requested.
+        const isPaced = slot.record.moveTo === undefined || step.state.spec.disruption !== undefined;
+        if (isPaced && !this.#disruptions.mayStop(step, slot.holder)) continue;
         this.#swaps.set(replica, { from: node, promise: id, at: step.now });
         // The secondary has just agreed to run the replica, so its earlier refusals no longer count.
         this.#scheduler.awardAccepted(secondary);

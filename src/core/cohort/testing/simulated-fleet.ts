@@ -191,6 +191,7 @@ export class World {
       case "lock-answered":
       case "search":
       case "end-search":
+      case "reserve-stop":
       case "leases-granted":
       case "publish-record":
         return;

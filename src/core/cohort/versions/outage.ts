@@ -10,6 +10,7 @@ import type { LeaderStep } from "../leader/leader-step.ts";
 import { haveSameContents } from "./embedded-configs.ts";
 import { slowestStartMs } from "./past-runs.ts";
 import { lastThatRan } from "./versions.ts";
+import { isOutdated } from "./kept-versions.ts";
 
 const outageMsMin = 30_000;
 /** A new replica may take this many times as long as the slowest earlier start. */
@@ -29,7 +30,7 @@ export function outageWarning({
   const next =
     heldUpdate?.failure === undefined && heldUpdate !== undefined ? heldUpdate : { spec, templateHash };
   const old = templates.get(only.templateHash);
-  const isUpdate = old !== undefined && only.templateHash !== next.templateHash;
+  const isUpdate = old !== undefined && isOutdated(next, only);
   return isUpdate && updateStopsFirst(old, next.spec) ? stopsFirstWarning : undefined;
 }
 

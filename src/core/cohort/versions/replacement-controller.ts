@@ -7,6 +7,8 @@ import { canStartFirst } from "../../../model/deployment/template.ts";
 import { replacementSteps } from "./replacements.ts";
 import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
+import { waitsForCapacity } from "../../../model/deployment/update-policy.ts";
+import type { Disruptions } from "../scheduling/disruptions.ts";
 
 export class ReplacementController {
   /** The template hash for which no node had capacity for an extra replica. */
@@ -18,6 +20,7 @@ export class ReplacementController {
     const order = state.spec.update?.order;
     return (
       state.spec.guarantee === undefined &&
+      state.spec.ordinals === undefined &&
       this.#noCapacityHash !== state.templateHash &&
       old !== undefined &&
       canStartFirst(old, order) &&
@@ -32,7 +35,15 @@ export class ReplacementController {
   advance(
     step: LeaderStep,
     pace: Pick<Pace, "isTried" | "isWatched">,
-    { isInVain, toGo }: { readonly isInVain: boolean; readonly toGo: ReadonlyMap<PromiseId, Cause> },
+    {
+      isInVain,
+      toGo,
+      disruptions,
+    }: {
+      readonly disruptions: Disruptions;
+      readonly isInVain: boolean;
+      readonly toGo: ReadonlyMap<PromiseId, Cause>;
+    },
   ): void {
     const { state, isLost } = step;
     const reasonOf = ({ id }: PromiseRecord): Cause =>
@@ -42,9 +53,10 @@ export class ReplacementController {
     if (begin.length > 0 && !step.isInFlight("replace"))
       for (const [reason, promises] of Map.groupBy(begin, reasonOf))
         step.propose({ kind: "replace", replicas: promises.map(({ replica }) => replica), reason });
-    if (idle.length > 0 && !step.isInFlight("release"))
-      for (const [reason, promises] of Map.groupBy(idle, reasonOf))
-        step.propose({ kind: "release", promises: promises.map(({ id }) => id), reason });
+    if (!step.isInFlight("release"))
+      for (const promise of idle.toSorted((a, b) => b.replica - a.replica))
+        if (disruptions.mayStop(step, promise))
+          step.propose({ kind: "release", promises: [promise.id], reason: reasonOf(promise) });
     if (done.length > 0 && !step.isInFlight("replaced"))
       step.propose({ kind: "replaced", replicas: done, reason: causeText("replacement-ready") });
     const blocked = isInVain ? updatesWithoutCapacity(state, isGoing) : [];
@@ -74,7 +86,7 @@ function updatesWithoutCapacity(
     [...promises.values()].filter(isOccupying).map((promise) => [promise.replica, promise] as const),
   );
   const isMoving = [...replacements.values()].some((successor) => held.has(successor));
-  if (isMoving || spec.update?.order === "start-first") return [];
+  if (isMoving || waitsForCapacity(spec)) return [];
   return [...replacements]
     .filter(([slot, successor]) => {
       const old = held.get(slot);

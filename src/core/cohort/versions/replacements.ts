@@ -10,6 +10,8 @@ import { note, slotsWithout, type Draft } from "../log/draft.ts";
 import type { Pace } from "../leader/reconcile.ts";
 import { closedAfter, isOwnSlot, isWantedSlot, type Slots } from "../slots.ts";
 import { isAvailable, isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
+import { isOutdated } from "./kept-versions.ts";
+import { forbidsMoves } from "../../../model/deployment/disruption.ts";
 
 type Change<Kind extends LeaderChange["kind"]> = Extract<LeaderChange, { readonly kind: Kind }>;
 
@@ -64,7 +66,7 @@ export function replacementSteps(
       isAvailable(next) &&
       (next.templateHash !== state.templateHash || (isTried && isWatched(next)));
     if (old === undefined || !isServing(old) || isServed) steps.done.push(slot);
-    else if (old.templateHash === state.templateHash && !isGoing(old)) steps.kept.push(slot);
+    else if (!isOutdated(state, old) && !isGoing(old)) steps.kept.push(slot);
   }
   return steps;
 }
@@ -72,6 +74,8 @@ export function replacementSteps(
 function stopsFirst({ templates, spec }: CohortState, { templateHash }: PromiseRecord): boolean {
   return (
     spec.guarantee === "exclusive" ||
+    spec.ordinals !== undefined ||
+    forbidsMoves(spec.disruption) ||
     stopsBeforeMoving(templates.get(templateHash) ?? spec.template, spec.update?.order)
   );
 }

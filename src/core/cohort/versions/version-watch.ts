@@ -20,6 +20,7 @@ import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { outageLimitMs } from "./outage.ts";
 import type { Observations } from "./observations.ts";
 import { mayFail } from "./versions.ts";
+import { isOutdated } from "./kept-versions.ts";
 
 /** A replica that exits again after this many restarts has failed. A single exit may be a transient error. */
 const restartsMax = 3;
@@ -36,8 +37,8 @@ export function watchVersion(step: LeaderStep, observations: Observations): Inst
     if (!step.isInFlight("failed")) step.propose({ kind: "failed", templateHash, cause: failure.cause });
     return undefined;
   }
-  const hasAll = fresh.length === serving.length && (fresh.length > 0 || isStopped(spec));
-  const isFull = fresh.filter(({ replica }) => isOwnSlot(state, replica)).length === spec.replicas;
+  const hasAll = !serving.some((one) => isOutdated(state, one)) && (fresh.length > 0 || isStopped(spec));
+  const isFull = serving.filter(({ replica }) => isOwnSlot(state, replica)).length === spec.replicas;
   if (!hasAll || !fresh.every(isAvailable) || (!isFull && state.unplaced.key === "")) return failure.dueAt;
   const watchMs = Math.max(options.trialMs, spec.update?.watchMs ?? 0);
   const settledAt = Math.max(now, ...fresh.map(({ id }) => (observations.get(id)?.since ?? now) + watchMs));

@@ -407,7 +407,7 @@ function heldPromise({ terms, cohort, desired }: PromiseEntry): HeldPromise {
     holder: `${terms.namespace}/${terms.name}`,
     resources: requestOf(terms.template),
     ...omitUndefined({ place: cohort.place }),
-    ...(canOverlap(terms.template) ? {} : { isBound: true }),
+    ...(canOverlap(terms.template) && cohort.hasBudget !== true ? {} : { isBound: true }),
     ...(desired === "released" ? { isGoing: true } : {}),
     ...portNeedsOf(terms.template),
   };

@@ -65,10 +65,7 @@ export const kindRules: Rules = {
     revisionHistoryLimit,
     updateStrategy: {
       type: "supported",
-      rollingUpdate: {
-        partition: "supported",
-        maxUnavailable: ignored("one replica is replaced at a time", 1),
-      },
+      rollingUpdate: supported("partition maxUnavailable"),
     },
     volumeClaimTemplates: withSpec(claimSpec),
     persistentVolumeClaimRetentionPolicy: each(
@@ -156,7 +153,10 @@ export const kindRules: Rules = {
   ClusterRole: { ...header, rules: "informational", aggregationRule: ignored("list the rules in this role") },
   ...each("RoleBinding ClusterRoleBinding", { ...header, ...each("roleRef subjects", "informational") }),
   Lease: { ...header, spec: "informational" },
-  PodDisruptionBudget: withoutEffect("a drain does not consult it"),
+  PodDisruptionBudget: withSpec({
+    ...supported("minAvailable maxUnavailable unhealthyPodEvictionPolicy"),
+    selector: labelSelector,
+  }),
   PriorityClass: withoutEffect("pods have Muster's normal priority"),
   StorageClass: withoutEffect("only the built-in class replicated changes how a claim is stored"),
   PersistentVolume: withoutEffect("each claim gets a new, empty volume"),

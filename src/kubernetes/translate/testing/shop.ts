@@ -74,6 +74,7 @@ export const shop: readonly KubernetesObject[] = [
     `spec: {podSelector: {matchLabels: {app: db}}, egress: [{}],
     ingress: [{from: [{podSelector: {matchLabels: {app: web}}}], ports: [{port: 5432}]}]}`,
   ),
+  object("PodDisruptionBudget", "web", "spec: {minAvailable: 1, selector: {matchLabels: {app: web}}}"),
   object(
     "HorizontalPodAutoscaler",
     "web",

@@ -136,6 +136,7 @@ export const cohortRows = {
   awake: "the replica is ready for clients",
   // Replaced, released and lost replicas.
   "scaled-to-one": { stored: "1 replica is wanted", shown: "scaled to 1 replica" },
+  "replacement-requested": "a new instance was requested",
   "scaled-down": { stored: "{count:number} replicas are wanted", shown: "scaled to {count} replicas" },
   deleted: "the deployment is deleted",
   "lineage-deleted": "the deployment was deleted",

@@ -53,6 +53,7 @@ import { staysThroughShutdown } from "../../../model/fleet/maintenance.ts";
 import { rolledBack } from "../../../core/cohort/storage/spec-rules.ts";
 import { pausesRun } from "../../../model/jobs/job.ts";
 import { activeTasks } from "../../../model/jobs/job-state.ts";
+import { isOutdated } from "../../../core/cohort/versions/kept-versions.ts";
 
 /** This node's view of the fleet's membership, used to look up the names and statuses of nodes. */
 export interface FleetView {
@@ -194,6 +195,8 @@ function replicaView(state: CohortState, promise: PromiseRecord, fleet: FleetVie
     ...omitUndefined({ chosenPorts: promise.chosenPorts }),
     ...(promise.network === undefined ? {} : { ipv4: promise.network.ipv4 }),
     ...(unfit === undefined ? {} : { misfit: unfit, ...wantedOnField(state) }),
+    ...(promise.templateHash !== state.templateHash && !isOutdated(state, promise) && { keepsVersion: true }),
+    ...omitUndefined({ stop: promise.stop }),
     ...omitUndefined({ problems: promise.problems, warnings: promise.warnings }),
     containers: promise.containers,
     address: replicaAddress(fleet.fleetPrefix, state.deployment, promise.replica),
@@ -336,10 +339,17 @@ function rolloutView(state: CohortState): RolloutView {
     failure,
     ...rest
   } = rollout;
+  // The update policy may leave every replica on an earlier version.
+  const isIdle =
+    state.promises.size > 0 &&
+    state.promises.size >= state.spec.replicas &&
+    state.promises
+      .values()
+      .every((one) => one.templateHash !== state.templateHash && !isOutdated(state, one));
   return {
     ...rest,
     ...(failure === undefined || failure.isOver === true ? {} : { failure }),
-    status: isPaused === true ? "paused" : isUnderWay ? "under-way" : "done",
+    status: isPaused === true ? "paused" : isUnderWay && !isIdle ? "under-way" : "done",
     former: former.map(({ template, ...one }) => ({
       ...one,
       images: formatImages(template),

@@ -79,6 +79,7 @@ import type { StorageSurveyPorts } from "../quotas/storage-survey.ts";
 import type { VolumeLocations } from "../../fleet/directory/volume-locations.ts";
 import type { VolumeStore } from "../../../ports/volume-store.ts";
 import { pullAccessOf } from "../../promises/spec/pinned-images.ts";
+import { reserveStop } from "../../cohorts/reserve-stop.ts";
 
 interface OwnPorts
   extends
@@ -354,7 +355,13 @@ export class DeploymentRequests implements DeploymentsApi {
     return this.change(key, options, change, change);
   }
 
-  steer(key: DeploymentKey, change: RolloutChange, options: WriteOptions): Promise<Written> {
+  async steer(key: DeploymentKey, change: RolloutChange, options: WriteOptions): Promise<Written> {
+    if (change.kind === "replace-replica") {
+      const { kind, promise, respectsBudget } = change;
+      const problem =
+        respectsBudget && (await reserveStop(this, key, (one) => one.promise === promise, options));
+      return problem ? refused(problem) : this.change(key, options, { kind, promise });
+    }
     return this.change(key, options, change, change.kind === "undo" ? change : undefined);
   }
 

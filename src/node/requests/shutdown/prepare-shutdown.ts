@@ -1,7 +1,7 @@
 /** Preparation for the agent's exit, when the machine shuts down or leaves the fleet. */
 import { causeText } from "../../../model/causes/cause.ts";
 import type { FleetApi } from "../../../api/fleet.ts";
-import { ProblemError } from "../../../model/problems/problem.ts";
+import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
 import type { OwnCondition } from "../../fleet/node-settings/own-condition.ts";
 import type { EndpointsDriver } from "../../endpoints/endpoints-driver.ts";
@@ -14,6 +14,7 @@ import { handOver, neededProblem, type HandoverPorts } from "../../cohorts/hando
 import { handOverCopies, type CopyHandoverPorts } from "./hand-over-copies.ts";
 import type { ImageHolders } from "../../images/loaded/image-holders.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
+import { checkBudget } from "../../cohorts/reserve-stop.ts";
 
 export interface LeavingPorts extends Omit<HandoverPorts, "fleet">, Omit<CopyHandoverPorts, "peers"> {
   readonly membership: Membership;
@@ -82,7 +83,9 @@ async function handWorkOver(ports: LeavingPorts, { name, isForced, forget }: Dep
   condition.leaving(true);
   if (!isOther) return;
   if (!isForced) await waitForDrain(ports);
-  const problem = isForced ? undefined : await handOverCopies(ports, name, "moved");
+  const problem = isForced
+    ? undefined
+    : ((await handOverCopies(ports, name, "moved")) ?? (await budgetProblem(ports, name)));
   if (problem !== undefined) {
     condition.leaving(false);
     throw new ProblemError(problem);
@@ -94,4 +97,21 @@ async function handWorkOver(ports: LeavingPorts, { name, isForced, forget }: Dep
   }
   if (!isForced) await ports.imageHolders.handOver();
   await withdrawAllReplicas(ports, peers.self, causeText("withdrawn-for-leave"));
+}
+
+/** Returns a problem if a disruption budget needs replicas that are still on this node. */
+async function budgetProblem(
+  { promiseTable, deployments, peers }: LeavingPorts,
+  name: string,
+): Promise<Problem | undefined> {
+  for (const { terms } of promiseTable.entries().filter(({ cohort }) => cohort.hasBudget)) {
+    const checked = await checkBudget(deployments, terms, ({ node }) => node === peers.self);
+    if (!checked.ok && checked.error.code === "conflict")
+      return {
+        code: "conflict",
+        message: `${name} has not left: ${checked.error.message}`,
+        next: "drain the node first, or use --force to leave anyway",
+      };
+  }
+  return undefined;
 }

@@ -49,6 +49,7 @@ export function budgetStatus(budget: KubernetesObject, deployments: readonly Dep
   const requirements = isMap(selector) ? requirementsOf(selector) : undefined;
   const workloads = deployments
     .map((state) => deploymentObjectsOf(state).workload)
+    .filter(({ view }) => view.spec.job === undefined)
     .filter(({ current }) => requirements && matchesLabels(requirements, current.template.metadata?.labels));
   const expectedPods = workloads.reduce((sum, { desired }) => sum + desired, 0);
   const currentHealthy = workloads.reduce((sum, { view }) => sum + view.running, 0);
@@ -61,5 +62,10 @@ export function budgetStatus(budget: KubernetesObject, deployments: readonly Dep
     currentHealthy,
     desiredHealthy,
     disruptionsAllowed,
+    conditions: [
+      condition("DisruptionAllowed", disruptionsAllowed > 0, undefined, {
+        reason: disruptionsAllowed > 0 ? "SufficientPods" : "InsufficientPods",
+      }),
+    ],
   };
 }

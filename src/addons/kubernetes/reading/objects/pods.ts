@@ -77,8 +77,11 @@ export function podsOf(workload: Workload): readonly ReplicaPod[] {
     workload.object.kind === "Deployment" &&
     desired > 0 &&
     activeReplicas(view).length === desired;
-  for (let replica = 0; slots.size < desired + Number(hasSurge); replica++)
+  for (let replica = 0; slots.size < desired + Number(hasSurge); replica++) {
     if (!slots.has(replica)) slots.set(replica, []);
+    // An ordered StatefulSet's next Pod exists only once this one is ready.
+    if (view.spec.ordinals === "ordered" && !slots.get(replica)?.some(({ ready }) => ready)) break;
+  }
   return [...slots].flatMap(([replica, instances]) => {
     const [first, ...others] = instances.toSorted(byPrecedence);
     return [
@@ -100,8 +103,7 @@ function replicaPod(
   const isStateful = owner.kind === "StatefulSet";
   const object = podObject(workload, version, instance, {
     name,
-    // `kubectl delete pod` restarts the replica in place, and waits for another uid.
-    uid: uidOf(view.namespace, name, instance?.promise, instance?.restarts),
+    uid: uidOf(view.namespace, name, instance?.promise),
     labels: {
       ...versionLabels(workload, version),
       ...(isStateful && { [podNameLabel]: name, [podIndexLabel]: String(replica) }),

@@ -1,0 +1,157 @@
+/** Ordered replicas and the update strategies, with leader changes and lost machines. */
+import { afterEach, describe, expect, test } from "bun:test";
+import { problemsOf } from "../../src/model/problems/diagnosis.ts";
+import { isLong, seeds } from "../../test/rounds.ts";
+import { closeWorld, world } from "../storage/harness.ts";
+import { Members } from "./members-harness.ts";
+
+afterEach(closeWorld);
+
+const long = test.skipIf(!isLong);
+const ordered = { ordinals: "ordered", update: { maxUnavailable: "1", onFailure: "wait" } };
+const inTurn = (slots: readonly number[], ...steps: readonly string[]): string[] =>
+  slots.flatMap((slot) => steps.map((step) => `db-${slot} ${step}`));
+
+describe.each(seeds(1, 3))("seed %d", (seed) => {
+  test("ordered replicas start upwards, and update and stop downwards, across leader changes", async () => {
+    const fleet = await Members.boot(seed);
+    for (const [replicas, version, expected] of [
+      [3, "a", inTurn([0, 1, 2], "starts", "ready")],
+      [3, "b", inTurn([2, 1, 0], "stops", "ended", "starts", "ready")],
+      [0, "b", inTurn([2, 1, 0], "stops", "ended")],
+      [2, "b", inTurn([0, 1], "starts", "ready")],
+    ] as const) {
+      await fleet.apply(replicas, ordered, version);
+      await fleet.run(1_100 * seed);
+      await fleet.restartLeader();
+      await fleet.until(() => fleet.events.length >= expected.length);
+      expect(fleet.events.splice(0)).toEqual(expected);
+      await fleet.run(2_000);
+    }
+  });
+
+  long("an ordered replica waits for the watch time of its predecessor", async () => {
+    const fleet = await Members.boot(seed);
+    await fleet.start(2, { ...ordered, update: { watch: "10s" } });
+    const [first = 0, second = 0] = fleet.all.map(({ since }) => since);
+    expect(second - first).toBeGreaterThan(13_000);
+  });
+
+  long("replicas that are replaced together start in order", async () => {
+    const fleet = await Members.boot(seed);
+    await fleet.start(3, ordered);
+    await fleet.replace(0, 1, 2);
+    await fleet.until(() => fleet.events.includes("db-2 ready"));
+    expect(fleet.events.filter((line) => /starts|ready/.test(line))).toEqual(
+      inTurn([0, 1, 2], "starts", "ready"),
+    );
+  });
+
+  long.each(["available", "exclusive"])(
+    "%s members that need each other return after a power loss",
+    async (guarantee) => {
+      const fleet = await Members.boot(seed);
+      await fleet.start(3, { ...ordered, guarantee });
+      fleet.isHealthy = () => fleet.all.length === 3;
+      const lost = fleet.nodeOf("db-2");
+      for (const node of world.nodes) world.powerOff(node);
+      await fleet.run(1_000);
+      for (const node of world.nodes) if (node !== lost) void world.startAgent(node);
+      await fleet.until(() => fleet.ready.length === 3);
+    },
+  );
+
+  long("a scale-down waits while a lower replica is not ready", async () => {
+    const fleet = await Members.boot(seed);
+    await fleet.start(3, ordered);
+    fleet.isHealthy = (name) => name !== "db-0";
+    await fleet.run(3_000);
+    await fleet.apply(1, ordered);
+    await fleet.run(10_000);
+    expect(fleet.events).toEqual([]);
+    fleet.isHealthy = () => true;
+    await fleet.until(() => fleet.all.length === 1);
+  });
+
+  long("a new version replaces a first replica that never became ready", async () => {
+    const fleet = await Members.boot(seed);
+    fleet.isHealthy = () => fleet.all[0]?.version === "b";
+    await fleet.apply(3, ordered);
+    await fleet.run(8_000);
+    await fleet.apply(3, ordered, "b");
+    await fleet.until(() => fleet.versions === "bbb");
+  });
+
+  long("an update stops no member while another waits for its data", async () => {
+    const fleet = await Members.boot(seed);
+    const fields = { ...ordered, mounts: ["data:/data"] };
+    await fleet.start(3, fields);
+    const lost = fleet.nodeOf("db-0");
+    world.powerOff(lost);
+    await fleet.run(15_000);
+    await fleet.apply(3, fields, "b");
+    await fleet.run(15_000);
+    expect(fleet.events).toEqual(["db-0 ended"]);
+    void world.startAgent(lost);
+    await fleet.until(() => fleet.versions === "bbb");
+  });
+
+  test("recreate ends all old replicas first, also with a scale-up and a leader change", async () => {
+    const fleet = await Members.boot(seed);
+    const fields = { update: { strategy: "recreate" } };
+    await fleet.start(2, fields);
+    await fleet.apply(3, fields, "b");
+    await fleet.run(500);
+    await fleet.restartLeader();
+    await fleet.until(() => fleet.versions === "bbb");
+    expect(fleet.events.join()).not.toMatch(/starts.*ended/);
+  });
+
+  long("recreate proceeds if a new replica needs the capacity of two old ones", async () => {
+    const fleet = await Members.boot(seed, 1);
+    const update = { strategy: "recreate" };
+    await fleet.start(3, { update, resources: { cpu: "1.2" } });
+    await fleet.apply(2, { update, resources: { cpu: "3" } }, "b");
+    await fleet.until(() => fleet.versions === "b");
+  });
+
+  long(
+    "the manual strategy updates only new instances, and not a replica that returns after a reboot",
+    async () => {
+      const fleet = await Members.boot(seed);
+      const fields = { ...ordered, update: { strategy: "manual" }, mounts: ["data:/data"] };
+      await fleet.start(2, fields);
+      await fleet.apply(2, fields, "b");
+      await fleet.run(5_000);
+      expect([fleet.events, problemsOf(await fleet.view(), { nowMs: 0 })]).toEqual([[], []]);
+      await fleet.replace(1);
+      await fleet.apply(3, fields, "b");
+      await fleet.until(() => fleet.versions === "abb");
+      const node = fleet.nodeOf("db-0");
+      world.powerOff(node);
+      await fleet.run(30_000);
+      void world.startAgent(node);
+      await fleet.until(() => fleet.versions === "abb");
+    },
+  );
+
+  test("replicas below the partition get the earlier version after a scale-up, a replacement and a failover", async () => {
+    const fleet = await Members.boot(seed);
+    const from = (partition: string) => ({ ...ordered, update: { partition } });
+    await fleet.start(1, ordered);
+    await fleet.apply(3, from("2"), "b");
+    await fleet.until(() => fleet.versions === "aab");
+    await fleet.run(13_000);
+    expect((await fleet.view()).rollout?.status).toBe("done");
+    await fleet.apply(3, from("2"), "c");
+    await fleet.replace(0, 1);
+    await fleet.restartLeader();
+    await fleet.until(() => fleet.versions === "aac");
+    world.powerOff(fleet.nodeOf("db-0"));
+    await fleet.until(() => fleet.versions === "aac");
+    await fleet.apply(3, from("1"), "c");
+    await fleet.until(() => fleet.versions === "acc");
+    await fleet.apply(3, from("0"), "c");
+    await fleet.until(() => fleet.versions === "ccc");
+  });
+});
