@@ -56,6 +56,7 @@ function manifestWith(field: FieldManual): string {
     for (const { below, text: beside } of companions)
       if (depth === keys.length - 1 && below.test(field.path))
         for (const [name, value] of Object.entries(beside)) members.set(name, value);
+    if (depth === 0 && /\.(envFrom|configSet)$/.test(field.path)) members.set("configSets", "{settings: []}");
     if (keys[depth] === "remote") members.set("volume", "data");
     if (/mounts\.(from|snapshot)$/.test(field.path) && depth === 0) members.set("job", "{}");
     if (field.path.endsWith("mounts.from") && keys[depth] === "from") members.set("volume", "data");

@@ -20,7 +20,7 @@ const path = process.env["PATH"] ?? "";
 let directory: string;
 let server: ImageServer;
 /** The Authorization header that the registry expects, and the challenge that it sends. */
-let wanted: string;
+let wanted: string | null;
 let challenge: string;
 /** The token requests received. */
 let tokenRequests: {
@@ -140,3 +140,39 @@ test.skipIf(isSkipped)("the file is the fallback when a helper has no credential
   expect(await pull({ credsStore: "absent", auths })).toBeUndefined();
   expect(await pull({ credsStore: "empty" })).toContain("docker login");
 });
+
+test.skipIf(isSkipped)(
+  "a deployment's login and the image that it pulled serve only its namespace",
+  async () => {
+    const { store, reopen, dispose } = await openOciStore({ attemptsMax: 1 });
+    const reference = `${server.host}/app:1`;
+    const as = (namespace: string, ...passwords: readonly string[]) => ({
+      signal,
+      access: {
+        namespace,
+        logins: passwords.map((password) => ({ registry: server.host, user: "joe", password })),
+      },
+    });
+    const denied = { info: { code: "unauthorized" } };
+    try {
+      const [own, concurrent] = await Promise.all([
+        store.ensure(reference, as("shop", "expired", "pass:word")),
+        store.ensure(reference, as("blog")).catch((error: unknown) => error),
+      ]);
+      expect([own, concurrent]).toMatchObject([{ namespaces: ["shop"] }, denied]);
+      for (const options of [as("blog"), as("blog", "wrong"), { ...as("blog"), digest: own.digest }])
+        await expect(store.ensure(reference, options)).rejects.toMatchObject(denied);
+      expect(await store.digestOf(reference, signal, as("shop", "pass:word").access)).toBe(own.digest);
+      await expect(store.digestOf(reference, signal)).rejects.toMatchObject(denied);
+      await expect(reopen().ensure(reference, { ...as("blog"), pull: "never" })).rejects.toMatchObject({
+        info: { code: "not-here" },
+      });
+      await store.ensure(reference, as("blog", "pass:word"));
+      expect((await store.ensure(reference, as("shop"))).namespaces).toEqual(["shop", "blog"]);
+      wanted = null;
+      expect((await store.ensure(reference, as("wiki"))).namespaces).toBeUndefined();
+    } finally {
+      await dispose();
+    }
+  },
+);

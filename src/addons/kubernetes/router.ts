@@ -55,6 +55,9 @@ export async function route(
     const denial = denialOf(session.caller, false, target);
     if (denial !== undefined) throw new StatusError("Forbidden", denial);
   }
+  // The successor of a deleted pod reads its variables once, so it must get the writes before the deletion.
+  if (resource.kind === "Pod" && (method === "DELETE" || subresource === "eviction") && target.namespace)
+    await session.store.flush(target.namespace, { force: headers.has("x-forwarded-proto") });
   if (subresource === "eviction") return evictPod(writeRequestOf(session, target, request));
   if (subresource === "scale") return serveScale(writeRequestOf(session, target, request));
   const abortable = new Request(url, { headers, signal });

@@ -6,7 +6,7 @@ import { reconcile } from "./reconcile.ts";
 import type { NamespaceSnapshot } from "./snapshot.ts";
 import { InvalidObject } from "./stored-object.ts";
 
-/** A reconciliation between a ConfigMap's write and its workload's write would cause two updates. */
+/** A reconciliation between a Service's write and its workload's write could cause two updates. */
 const quietMs = 1_000;
 const quietDuringReleaseMs = 5_000;
 /** A steady stream of writes delays a reconciliation by at most this long. */

@@ -2,7 +2,7 @@
 import * as v from "valibot";
 import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import { setEntriesMax } from "../../model/storage/config-set.ts";
+import { setEntriesMax, setVariablePattern } from "../../model/storage/config-set.ts";
 import { containersOf, fixedConfigNames } from "../../model/storage/config.ts";
 import { byName } from "../../model/storage/own-config.ts";
 import type { ConfigSet, SetEntry } from "../../model/storage/sources.ts";
@@ -11,7 +11,7 @@ import type { Form } from "../tables/field.ts";
 import { closedObject } from "../validation/check.ts";
 import type { Conflict } from "../validation/conflict.ts";
 import { parseMode, parseSubpath } from "../values/container.ts";
-import { envNamePattern, listLengthMax } from "../values/fields.ts";
+import { listLengthMax } from "../values/fields.ts";
 import { configContent, mapSchema } from "./config-schema.ts";
 import { writtenMode } from "./mount-schema.ts";
 import { listOf, parsedText } from "./text-schemas.ts";
@@ -64,7 +64,7 @@ export function configSetConflicts(template: ReplicaTemplate): readonly Conflict
         return "from must name one of the manifest's configs that neither env nor a file without reload uses";
       if (mode > 0o777) return "the mode must be at most 0777";
       if (name.startsWith("..")) return "a name that starts with .. is reserved: choose another";
-      if (ofVariables.includes(set.name) && !envNamePattern.test(name))
+      if (ofVariables.includes(set.name) && !setVariablePattern.test(name))
         return `${name} is not a valid variable name`;
       const isInFile = name.matchAll(/\//g).some(({ index }) => positions.has(name.slice(0, index)));
       return isInFile || positions.get(name) !== at

@@ -7,6 +7,7 @@ import { containersOf, namesIn } from "./config.ts";
 import { type ConfigSet, type OwnConfig, type SetEntry, ownConfigsMax } from "./sources.ts";
 
 export const setEntriesMax = 16_384;
+export const setVariablePattern = /^[\w.-]+$/;
 
 export interface SetValues {
   readonly ownConfigs?: readonly OwnConfig[] | undefined;

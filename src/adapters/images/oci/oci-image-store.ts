@@ -240,7 +240,8 @@ export class OciImageStore implements ImageStore, ImageExchange {
       this.#pulls.set(key, started);
     }
     const record = await pull.join(options.signal, () => abandoned(reference), options.onProgress);
-    return this.#image(record, reference);
+    const { namespaces } = this.#index.get(record.canonical) ?? record;
+    return this.#image({ ...record, namespaces }, reference);
   }
 
   share(peers: BlobPeers): LocalBlobs {

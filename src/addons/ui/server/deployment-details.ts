@@ -118,6 +118,7 @@ function secretsOf({
   document,
   configs = [],
   ownConfigs = [],
+  configSets = [],
 }: ReplicaTemplate): DeploymentDetails["secrets"] {
   const all = [...initContainers, ...containers];
   const files = all.flatMap((container) => container.files);
@@ -127,6 +128,8 @@ function secretsOf({
       typeof value !== "string" && value.from === name ? `$${variable}` : [],
     ),
     ...files.flatMap(({ from, path }) => (from === name ? path : [])),
+    ...configSets.flatMap(({ entries }) => entries.flatMap((one) => (one.from === name ? one.name : []))),
+    ...ownConfigs.flatMap((one) => (one.name === name && one.registry ? `pulls from ${one.registry}` : [])),
   ];
   const named = [...configs, ...ownConfigs].filter(({ secret }) => secret === true);
   const paths = new Set(files.flatMap(({ secret, path }) => (secret === true ? path : [])));

@@ -368,3 +368,20 @@ test("applying a Muster manifest loads neither src/kubernetes nor the agent", as
   expect(await loads("{name: own, image: web}")).toEndWith("replica\nfalse\n");
   expect(await loads(secret("x"))).toEndWith("\ntrue\n");
 });
+
+test("a changed variable gets a warning and reaches the next container, also after an undo", async () => {
+  const passwords = () =>
+    node.world.live
+      .flatMap(({ machine }) => machine.all())
+      .flatMap(({ spec, status }) => (status.phase === "running" ? spec.env : []))
+      .filter((line) => line.startsWith("PASSWORD="));
+  await run("apply --wait", deployment("web", usesSecret), secret("one"));
+  await run("apply --wait", deployment("web", `${usesSecret}\n          workingDir: /srv`));
+  for (const command of ["plan", "apply --wait"])
+    expect((await attempt(command, secret("two"))).errors).toContain(
+      "change of PASSWORD only when they restart",
+    );
+  expect(new Set(passwords())).toEqual(new Set(["PASSWORD=one"]));
+  expect(await node.muster("rollout undo shop/web --wait")).toMatchObject({ code: 0 });
+  expect(passwords()).toContain("PASSWORD=two");
+});

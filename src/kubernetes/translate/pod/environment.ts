@@ -23,6 +23,7 @@ import {
 } from "./downward-api.ts";
 import { dataReference, type DataEntry, type References, type SetEntryDraft } from "./references.ts";
 import { linkedServicesOf, serviceVariablesOf } from "./service-variables.ts";
+import { setVariablePattern } from "../../../model/storage/config-set.ts";
 
 const referencePattern = /(\$\$|\$\([^)]*\))/;
 const serviceLinkPattern = /^\w+_(SERVICE_(HOST|PORT)|PORT_\d+_(TCP|UDP))/;
@@ -167,7 +168,7 @@ export class Environment {
   }
 
   private isChangeable(name: string): boolean {
-    return this.changeable.get(name) ?? (this.hasImports && envNamePattern.test(name));
+    return this.changeable.get(name) ?? (this.hasImports && setVariablePattern.test(name));
   }
 
   private fixedVariables(): readonly (readonly [string, Field<Text>])[] {
@@ -214,9 +215,13 @@ export class Environment {
     )) {
       const name = `${prefix}${entry.key}`;
       if (entry.origin.path[0] === "binaryData") continue;
-      if (!envNamePattern.test(name) || reservedKeys.has(name))
-        source.note(`skips ${name}, which is not a valid variable name`);
-      else if (entry.binary === true) source.note(`skips ${name}, whose value is not text`);
+      if (
+        this.hasImports
+          ? !setVariablePattern.test(name)
+          : !envNamePattern.test(name) || reservedKeys.has(name)
+      )
+        source.warning(`skips ${name}, which is not a valid variable name`);
+      else if (entry.binary === true) source.warning(`skips ${name}, whose value is not text`);
       else this.define(name, entry.origin.with(this.textOf(name, entry)), this.hasImports);
     }
   }

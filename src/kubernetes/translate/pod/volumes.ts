@@ -82,6 +82,12 @@ export class Volumes {
         mounts.push(mount.with({ target, subpath, ...this.setOf(volume?.value, subpath.value, selected) }));
         continue;
       }
+      if (!this.workload.hasLegacyPods)
+        this.workload.pod
+          .get("hostUsers")
+          .warning(
+            "mounted ConfigMaps and Secrets have no ..data link, and a new key or a changed subPath file replaces the pods",
+          );
       // The tmpfs hides the image's own files in the directory.
       if (!selected.some(({ path }) => path === subpath.value)) mounts.push(mount.with({ target, tmpfs: 0 }));
       const nested = targets.filter((other) => other !== target && isWithin(other, target));
