@@ -515,8 +515,12 @@ export class MusterClient {
     return this.#json("DELETE /v1/volumes/moves", { query: { from, id } }, { signal });
   }
 
-  async removeVolume({ namespace, name }: VolumeKey, volume: string, { isOld = false } = {}): Promise<void> {
-    const query = { namespace, ...omitUndefined({ name }), volume };
+  async removeVolume(
+    { namespace, name }: VolumeKey,
+    volume: string,
+    { isOld = false, node }: { readonly isOld?: boolean; readonly node?: string } = {},
+  ): Promise<void> {
+    const query = { namespace, ...omitUndefined({ name, node }), volume };
     await this.#text(isOld ? "DELETE /v1/volumes/old" : "DELETE /v1/volumes", { query });
   }
 

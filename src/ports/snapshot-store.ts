@@ -39,6 +39,8 @@ export interface SnapshotStore {
 
   /** Creates an empty draft. `scratch` is a directory for temporary files, which ends with the draft. */
   createDraft(id: string): Promise<{ readonly directory: string; readonly scratch: string }>;
+  /** Adds an empty volume with mode 0777 to a draft. */
+  addEmpty(draft: string, volume: string): Promise<void>;
   /** Starts to copy plain volumes into a draft, each under its key. */
   copyVolumes(
     draft: string,

@@ -39,6 +39,8 @@ import { refusalDiagnostics, editorRefusals } from "./refusals.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { oldValueWarnings } from "./old-values.ts";
 import { hasFailed } from "../deployments/sequence.ts";
+import { Binder } from "../../kubernetes/claims/bind.ts";
+import { holdersFor } from "../../kubernetes/claims/holders.ts";
 
 type Report = (severity: Diagnostic["severity"], object: ObjectKey, message: string) => void;
 
@@ -64,6 +66,7 @@ export async function withObjects(
   for (const key of [...skipped].map(keyOf))
     report("note", key, `${formatKey(key)} is skipped: only an operator can store it`);
 
+  const binder = new Binder(client, context);
   let refusal: Problem | undefined;
   const declarations = [...declared.declarations];
   const [documents, workloads] = [new Map<string, ResolvedDocument>(), new Map<string, ResolvedWorkload>()];
@@ -93,7 +96,17 @@ export async function withObjects(
       if (isReplaced && spec.template.document === undefined)
         for (const { port, protocol } of publishedBy(spec)) context.takenPorts.delete(`${port}/${protocol}`);
     }
-    const planned = planNamespace(snapshot, { objects, application: files.application, leaving }, context);
+    const bindings = await binder.bind(
+      snapshot,
+      objects.map(({ object }) => object),
+    );
+    const planned = planNamespace(
+      snapshot,
+      { objects, application: files.application, leaving },
+      { ...context, bindings },
+    );
+    for (const spec of holdersFor(snapshot, planned))
+      if (!others.has(deploymentName(spec))) declarations.push({ kind: "deployment", spec });
     for (const diagnostic of planned.diagnostics) diagnostics.push(diagnostic);
     for (const change of planned.documents) {
       declarations.push({ kind: "document", spec: change.spec });

@@ -3,7 +3,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import type { FileMessage, FileObject } from "../../kubernetes/files/file-object.ts";
 import { formatKey, keyOf, type Diagnostic, type ObjectKey } from "../../kubernetes/object.ts";
 import { removalNotes } from "../../kubernetes/objects/changes.ts";
-import { documentKeyOf, objectInDeployment } from "../../kubernetes/objects/records.ts";
+import { documentKeyOf, objectInDeployment, objectInDocument } from "../../kubernetes/objects/records.ts";
 import { findDeployment, readChangeContext, readNamespace } from "../../kubernetes/objects/snapshot.ts";
 import { isWorkload } from "../../kubernetes/resources.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -11,6 +11,9 @@ import type { DocumentView } from "../../model/storage/document.ts";
 import { namespaceOfObject, type Key } from "../declared.ts";
 import { messagesOf, storageKeyOf } from "./messages.ts";
 import { checkRemoval } from "../../kubernetes/objects/dry-run.ts";
+import { bindingOf, claimKind, heldNameOf, volumeOf } from "../../kubernetes/claims/binding.ts";
+import { holderNameOf } from "../../model/storage/guest-volume.ts";
+import { isHolder, usersOf } from "../../model/storage/held-volumes.ts";
 
 export interface Stored {
   readonly deployments: readonly Key[];
@@ -45,6 +48,17 @@ export async function findStored(
   for (const [namespace, own] of Map.groupBy(inDocuments, (key) => documentKeyOf(key).namespace)) {
     const listed = new Map((await client.documents.list(namespace)).map((view) => [view.name, view]));
     const active = (await client.deployments(namespace)).filter(({ status }) => status === "active");
+    for (const key of own.filter(({ kind }) => kind === claimKind)) {
+      const document = await client.documents.get(documentKeyOf(key));
+      const volume = heldNameOf(
+        volumeOf(key.name, bindingOf(document && objectInDocument(document)?.object)),
+      );
+      const holder = active.find((one) => isHolder(one) && one.name === holderNameOf(volume));
+      if (holder === undefined || usersOf(holder, active).some((user) => !deleted.has(deploymentName(user))))
+        continue;
+      deployments.push(holder);
+      deleted.add(deploymentName(holder));
+    }
     const staying = [...active, ...listed.values()].find((one) => !deleted.has(deploymentName(one)));
     for (const key of own) {
       const view = listed.get(documentKeyOf(key).name);

@@ -7,6 +7,7 @@ import { ProblemError } from "../../model/problems/problem.ts";
 import { messagesOf } from "./messages.ts";
 import type { Resolved } from "../declared.ts";
 import { addBeforeRemoving } from "../../kubernetes/objects/selector-switch.ts";
+import { deleteScaledClaims } from "../../kubernetes/claims/deletion.ts";
 
 /**
  * Returns a replacement for `client.declare` that pauses or resumes updates, and fails if the deployment has
@@ -30,6 +31,7 @@ export function conditionalDeclare(client: MusterClient, { workloads }: Resolved
     if (sealed !== undefined) await steerBeforeWrite(client, change, sealed);
     const condition = change.before === undefined ? { createOnly: true } : { basis: change.before };
     const response = await client.declare(spec, { ...options, ...condition });
+    await deleteScaledClaims(client, change);
     return change === workloads.get(deploymentName(spec)) ? response : { ...response, changed: true };
   };
 }

@@ -17,7 +17,7 @@ import type { VolumesView } from "../../model/views.ts";
 import type { FileMessage } from "../../kubernetes/files/file-object.ts";
 import { declaredNamespaces, type Declared } from "../declared.ts";
 import type { ApplyOptions } from "../kind.ts";
-import { connectedVolumes, placedHolders } from "./groups.ts";
+import { connectedVolumes, placedHolders } from "../../manifest/volume-groups.ts";
 import {
   conflict,
   refuseEmptyStart,

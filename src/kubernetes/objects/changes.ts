@@ -20,6 +20,7 @@ import { isLeftAlone, sourceFields } from "./operator-workloads.ts";
 import { withJobSettings } from "./job-settings.ts";
 import { allPortsOf } from "../../model/network/published-aliases.ts";
 import { divertedNameErrors, documentAliasOf, movedPortWarnings } from "./service-names.ts";
+import { bindingOf, claimKind, withBinding } from "../claims/binding.ts";
 
 export interface Put extends ObjectRecord {
   /** Defaults to the object's current application. */
@@ -64,7 +65,10 @@ export function planChanges(
         context.takenPorts.delete(`${published}/${protocol}`);
   for (const { object } of records.values()) reservePorts(object, context);
   const written = new Map<string, Put>();
-  for (const sent of put) {
+  const bindings = put.length === 0 ? undefined : context.bindings;
+  diagnostics.push(...(bindings?.diagnostics ?? []));
+  const bound = snapshot.objects.filter(({ object }) => bindings?.changed.has(idOf(keyOf(object))));
+  for (const sent of [...bound, ...put]) {
     const record = completed(sent, snapshot.get(keyOf(sent.object)), context, diagnostics);
     for (const map of [records, written]) map.set(idOf(keyOf(sent.object)), record);
   }
@@ -131,6 +135,18 @@ function completed(
     diagnostics.push(...assigned.diagnostics);
     reservePorts(object, context);
   }
+  if (object.kind === claimKind || object.kind === "StatefulSet")
+    object = withBinding(
+      object,
+      context.bindings?.changed.get(idOf(keyOf(object))) ?? bindingOf(current?.object),
+    );
+  if (bindingOf(object).deletedAt !== undefined)
+    diagnostics.push({
+      severity: "warning",
+      object: keyOf(object),
+      path: [],
+      message: "is being deleted, and loses its data as soon as no pod uses it",
+    });
   const { resourceVersion: _version, managedFields: _fields, ...metadata } = object.metadata;
   const {
     uid = context.newUid(),

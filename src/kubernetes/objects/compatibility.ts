@@ -32,11 +32,12 @@ export function compatibilityOf(
     const [before, after] = [snapshot.get(key)?.object, byId.get(idOf(key))];
     return before !== undefined && Bun.deepEquals(fieldAt(before, path), fieldAt(after, path));
   };
+  const running = new Map(snapshot.deployments.values().map(({ spec }) => [spec.name, spec]));
   return {
     isFleetBehind,
     hasPartialViews: context.hasPartialViews,
     podApi: podApiOf(snapshot, objects),
-    isStored,
+    isStored, running,
     legacyPods: new Set(legacy.map(({ metadata }) => metadata.name)),
   };
 }

@@ -40,7 +40,9 @@ export function deploymentChangeOf(
 ): DeploymentChange {
   const { key, isPaused } = workload;
   const [before, current] = [snapshot.deployments.get(key.name), snapshot.get(key)];
-  const started = current?.isHeld === true ? undefined : before?.spec;
+  // A stopped workload gives up a deleted claim, and waits for a new one.
+  const losesClaim = workload.hasDeletedClaim && before?.spec.replicas === 0;
+  const started = current?.isHeld === true || losesClaim ? undefined : before?.spec;
   const isFinal =
     started !== undefined &&
     current !== undefined &&

@@ -80,13 +80,15 @@ function needsOperator(spec: DeploymentSpec, before: DeploymentSpec | undefined)
 /** Checks that a workload's stored object asks for no more than the agent has allowed its deployment. */
 function workloadError(
   { key, before, missing }: DeploymentChange,
-  { spec }: TranslatedWorkload,
+  { spec, hasHostVolume }: TranslatedWorkload,
   snapshot: NamespaceSnapshot,
 ): string | undefined {
   const current = snapshot.get(key);
   if (before === undefined || current === undefined) return undefined;
   // Only an operator can have written a deployment with host access.
   if (specProblem(before.spec) !== undefined || !needsOperator(spec, before.spec)) return undefined;
+  if (hasHostVolume)
+    return `${formatKey(key)} would gain host access through a PersistentVolume, but an editor may have written it; delete it, and apply it after its claim or together with muster apply`;
   const [stored] = translate({ objects: [current.object] }).workloads;
   if (stored === undefined || needsOperator(stored.spec, before.spec))
     return `the stored ${formatKey(key)} asks for privileges that its deployment lacks, so an editor may have altered it; delete it and apply it again`;

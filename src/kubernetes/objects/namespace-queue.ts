@@ -12,14 +12,17 @@ const quietDuringReleaseMs = 5_000;
 /** A steady stream of writes delays a reconciliation by at most this long. */
 const delayMsMax = 30_000;
 const retryMs = 5_000;
+const claimRetryMs = 15_000;
 
 export class NamespaceQueue {
   /** The namespace as of the last write. Dropped at each reconciliation. */
   snapshot: NamespaceSnapshot | undefined;
   /** Whether Helm is in the middle of an installation or upgrade. */
   isReleasePending = false;
+  /** The reasons why the last reconciliation could not delete some claims. */
+  claimObstacles: readonly string[] = [];
   readonly #namespace: string;
-  readonly #reconcile: () => Promise<void>;
+  readonly #reconcile: () => Promise<readonly string[]>;
   readonly #log: (line: string) => void;
   #last: Promise<unknown> = Promise.resolve();
   #timer: Timer | undefined;
@@ -83,8 +86,11 @@ export class NamespaceQueue {
     if (this.#dirtySinceMs === undefined) return;
     this.#dirtySinceMs = undefined;
     try {
-      await this.#reconcile();
+      this.claimObstacles = await this.#reconcile();
       this.#hasWrites = false;
+      if (this.claimObstacles.length === 0) return;
+      this.requestRepair();
+      this.#schedule(claimRetryMs);
     } catch (error) {
       const isDenied = hasCode(error, "unauthorized", "forbidden");
       if (isDenied && !this.#hasWrites) return;

@@ -30,6 +30,12 @@ import { demandOf } from "../../model/quota/quota.ts";
 import { dryRunChanges, checkRemoval } from "./dry-run.ts";
 import { isOperatorOnly } from "./operator-workloads.ts";
 import { ownedJobs } from "./job-settings.ts";
+import { Binder } from "../claims/bind.ts";
+import { claimKind } from "../claims/binding.ts";
+import { ClaimDeletion, deleteScaledClaims, deletesClaims, isDeleted } from "../claims/deletion.ts";
+import { changedHolders, writeHolders } from "../claims/holders.ts";
+import { objectsOf } from "../claims/stored-claims.ts";
+import { storeTemplateClaims } from "../claims/template-claims.ts";
 
 /** A write is retried for this long, which outlasts a recovery after quorum loss with default settings. */
 const retryMsMax = 20_000;
@@ -66,20 +72,24 @@ class FleetObjectStore implements ObjectStore {
   ): Promise<ObjectWrite> {
     if (key.kind === "Lease") return this.#leases.write(key, update, { dryRun });
     if (isWorkload(key) && !dryRun) await this.#awaitDeletion(key);
-    return this.#attempt(key, async (snapshot, queue) => {
+    return this.#attempt(key, async (read, queue) => {
+      const snapshot = dryRun ? read : await this.#updateClaims(key, read, queue);
       const current = snapshot.get(key);
       const record = update(current);
       const context = await readChangeContext(this.#client, [record.object]);
-      const planned = planChanges(snapshot, { put: [record], remove: [] }, context);
+      const bindings = await new Binder(this.#client, context).bind(snapshot, [record.object]);
+      const planned = planChanges(snapshot, { put: [record], remove: [] }, { ...context, bindings });
       await this.#check(planned, snapshot, context);
-      const [document] = planned.documents;
+      const [document] = isWorkload(key) ? [] : planned.documents;
       const workload = planned.deployments.find((one) => isWorkload(key) && one.key.name === key.name);
       if (!dryRun) {
         if (isHelmRelease(key))
           queue.isReleasePending = record.object.metadata.labels?.["status"]?.startsWith("pending") === true;
         else queue.markDirty();
-        if (document !== undefined) await this.#put(document, snapshot);
+        for (const one of planned.documents) await this.#put(one, snapshot);
+        if (workload !== undefined) await writeHolders(this.#client, snapshot, planned);
         if (workload !== undefined) await writeDeployment(this.#client, workload);
+        if (workload !== undefined) await deleteScaledClaims(this.#client, workload);
         if (workload !== undefined) snapshot.isOutdated = true;
         if (context.isOperator) await this.#updateOperatorOnly(planned, snapshot);
       }
@@ -96,22 +106,40 @@ class FleetObjectStore implements ObjectStore {
     return this.#attempt(key, async (read, queue) => {
       const isNamespace = key.kind === "Namespace";
       const snapshot = isNamespace ? await readNamespace(this.#client, key.name) : read;
+      const context = await readChangeContext(this.#client, []);
+      if (options.dryRun !== true && (isNamespace || hasClaims(key)))
+        await storeTemplateClaims(this.#client, snapshot, context);
       const stored = snapshot.get(key) ?? (isNamespace ? implicitNamespace(snapshot) : undefined);
       if (stored === undefined) return undefined;
       options.check?.(stored);
       const remove = isNamespace ? contentsOf(snapshot) : [...ownedJobs(stored.object, snapshot), key];
-      const context = await readChangeContext(this.#client, []);
       const planned = planChanges(snapshot, { put: [], remove }, context);
       await checkRemoval(this.#client, remove, { snapshot, context });
       if (options.dryRun !== true) {
         if (!isHelmRelease(key)) queue.markDirty();
         if (isNamespace) queue.snapshot = undefined;
-        for (const one of remove) await this.#remove(one, snapshot);
+        for (const one of remove) await this.#remove(one, snapshot, context);
         for (const lease of isNamespace ? await this.#leases.list(key.name) : [])
           await this.#leases.deleteDeclared(lease);
         if (context.isOperator) await this.#updateOperatorOnly(planned, snapshot);
       }
-      const warnings = planned.diagnostics.filter(({ severity }) => severity !== "note");
+      const finishes =
+        options.dryRun !== true &&
+        (isNamespace || key.kind === claimKind) &&
+        objectsOf(snapshot).some(isDeleted);
+      if (finishes) await queue.reconcilePending();
+      const warnings: readonly Diagnostic[] = [
+        ...planned.diagnostics.filter(
+          ({ severity, object }) =>
+            severity !== "note" && (object.kind !== claimKind || context.isFleetBehind),
+        ),
+        ...(finishes ? queue.claimObstacles : []).map((message) => ({
+          severity: "warning" as const,
+          object: key,
+          path: [],
+          message,
+        })),
+      ];
       return {
         stored,
         isCreated: false,
@@ -181,6 +209,20 @@ class FleetObjectStore implements ObjectStore {
     return this.#readOne(key, queue.snapshot);
   }
 
+  /** Stores the claims that a write may change, and finishes the deletions that it may depend on. */
+  async #updateClaims(
+    key: ObjectKey,
+    snapshot: NamespaceSnapshot,
+    queue: NamespaceQueue,
+  ): Promise<NamespaceSnapshot> {
+    if (!hasClaims(key)) return snapshot;
+    await storeTemplateClaims(this.#client, snapshot, await readChangeContext(this.#client, []));
+    if (!objectsOf(snapshot).some(isDeleted)) return snapshot;
+    queue.requestRepair();
+    await queue.reconcilePending();
+    return this.#readFor(key, queue);
+  }
+
   async #readOne(
     key: ObjectKey,
     snapshot = new NamespaceSnapshot(documentKeyOf(key).namespace),
@@ -191,16 +233,15 @@ class FleetObjectStore implements ObjectStore {
     return snapshot;
   }
 
-  async #check(
-    { diagnostics, deployments }: PlannedChanges,
-    snapshot: NamespaceSnapshot,
-    context: ChangeContext,
-  ): Promise<void> {
+  async #check(planned: PlannedChanges, snapshot: NamespaceSnapshot, context: ChangeContext): Promise<void> {
+    const { diagnostics, deployments } = planned;
     const errors = diagnostics.filter(({ severity }) => severity === "error");
     if (errors.length > 0) throw new InvalidObject(errors);
     const checked = await dryRunChanges(this.#client, deployments, { snapshot, context });
     for (const { refusal } of checked) if (refusal !== undefined) throw refusal;
-    const declared = checked.map(({ spec }) => demandOf(spec));
+    const holders = changedHolders(snapshot, planned);
+    for (const spec of holders) await this.#client.dryRun(spec);
+    const declared = [...holders, ...checked.map(({ spec }) => spec)].map((spec) => demandOf(spec));
     if (declared.length > 0) await this.#client.planQuota(snapshot.namespace, { declared, deleted: [] });
   }
 
@@ -228,11 +269,14 @@ class FleetObjectStore implements ObjectStore {
     snapshot.setDocument(spec.name, { ...spec, etag });
   }
 
-  async #remove(key: ObjectKey, snapshot: NamespaceSnapshot): Promise<void> {
+  async #remove(key: ObjectKey, snapshot: NamespaceSnapshot, context: ChangeContext): Promise<void> {
+    const [claims, object] = [new ClaimDeletion(this.#client, snapshot, context), snapshot.get(key)?.object];
+    if (object?.kind === claimKind && !context.isFleetBehind) return claims.mark(object);
     const { namespace, name } = documentKeyOf(key);
     if (isWorkload(key)) {
       await this.#client.delete({ namespace, name: key.name });
       snapshot.setDeployment(key.name, undefined);
+      if (deletesClaims(object, "whenDeleted")) await claims.markMembers(key.name);
     } else {
       const ifMatch = defined(snapshot.documents.get(name), "the object's document").etag;
       await this.#client.documents.delete({ namespace, name }, { ifMatch });
@@ -253,6 +297,10 @@ class FleetObjectStore implements ObjectStore {
   }
 }
 
+function hasClaims({ kind }: ObjectKey): boolean {
+  return kind === claimKind || kind === "StatefulSet";
+}
+
 /** Returns the object of a namespace that exists only through its contents. */
 function implicitNamespace({ namespace, objects }: NamespaceSnapshot): StoredObject | undefined {
   const object = { apiVersion: "v1", kind: "Namespace", metadata: { name: namespace } };
@@ -270,7 +318,7 @@ function contentsOf({ namespace, objects, unknown }: NamespaceSnapshot): readonl
 
 function leftoverNotes({ namespace, deployments }: NamespaceSnapshot): readonly Diagnostic[] {
   const names = [...deployments.values()]
-    .filter(({ spec }) => !objectInDeployment(spec))
+    .filter(({ spec }) => !objectInDeployment(spec) && spec.holder === undefined)
     .map(({ name }) => name);
   const message = `the deployments without a Kubernetes object stay (${names.join(", ")}); muster delete removes them`;
   const object = { kind: "Namespace", name: namespace };

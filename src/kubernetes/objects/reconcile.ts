@@ -13,6 +13,11 @@ import { InvalidObject } from "./stored-object.ts";
 import { addBeforeRemoving, admittingIngress } from "./selector-switch.ts";
 import { addMissingAliases } from "./service-names.ts";
 import { firstUpdatedSlot } from "../../model/deployment/update-policy.ts";
+import { ClaimDeletion } from "../claims/deletion.ts";
+import { writeHolders } from "../claims/holders.ts";
+import { reserveVolumes } from "../claims/persistent-volumes.ts";
+import { objectsOf } from "../claims/stored-claims.ts";
+import { storeTemplateClaims } from "../claims/template-claims.ts";
 
 const passesMax = 8;
 const ingressReloadMs = 3_000;
@@ -20,23 +25,33 @@ const ingressReloadMs = 3_000;
 /**
  * Repeats until a pass finds nothing to write. Of several concurrent writers, the last one therefore checks
  * the final state. A workload that fails does not block the others; the first failure is thrown at the end.
+ * Returns the reasons why deleted claims without a user still exist.
  */
 export async function reconcile(
   client: MusterClient,
   namespace: string,
   clusterObjects: readonly KubernetesObject[] = [],
-): Promise<void> {
+): Promise<readonly string[]> {
   const context = await readChangeContext(client, clusterObjects);
   let snapshot: NamespaceSnapshot | undefined;
   for (let pass = 0; pass < passesMax; pass++) {
     snapshot = await readNamespace(client, namespace, { skipsHelmReleases: true, previous: snapshot });
-    if (snapshot.objects.length === 0) return;
-    const { deployments, diagnostics } = planChanges(snapshot, { put: [], remove: [] }, context);
+    if (snapshot.objects.length === 0) return [];
+    const failures: unknown[] = [];
+    let isSettled = true;
+    const onError = (error: unknown): void => {
+      if (isConcurrentWrite(error)) isSettled = false;
+      else failures.push(error);
+    };
+    await storeTemplateClaims(client, snapshot, context).catch(onError);
+    if (context.isOperator) await reserveVolumes(client, snapshot, objectsOf(snapshot)).catch(onError);
+    const planned = planChanges(snapshot, { put: [], remove: [] }, context);
+    const { deployments, diagnostics } = planned;
     const errors = diagnostics.filter(({ severity }) => severity === "error");
-    const failures: unknown[] = errors.length === 0 ? [] : [new InvalidObject(errors)];
+    if (errors.length > 0) failures.push(new InvalidObject(errors));
     for (const name of snapshot.unknown)
       failures.push(new ProblemError(unknownProblem({ namespace, name }, "it may lack recent changes")));
-    let isSettled = true;
+    await writeHolders(client, snapshot, planned).catch(onError);
     if (pass === 0) await addMissingAliases(client, snapshot, context);
     const rebased = await addBeforeRemoving(client, deployments);
     const changes = rebased.map((change) => admittingIngress(change, deployments));
@@ -44,13 +59,14 @@ export async function reconcile(
       try {
         if (await writeDeployment(client, change)) isSettled = false;
       } catch (error) {
-        if (isConcurrentWrite(error)) isSettled = false;
-        else failures.push(error);
+        onError(error);
       }
     }
-    if (isSettled && failures.length > 0) throw failures[0];
-    if (isSettled) return;
-    if (changes.some((change, index) => change !== rebased[index])) await Bun.sleep(ingressReloadMs);
+    if (!isSettled && changes.some((change, index) => change !== rebased[index])) await Bun.sleep(ingressReloadMs);
+    if (!isSettled) continue;
+    const reasons = await new ClaimDeletion(client, snapshot, context).finish();
+    if (failures.length > 0) throw failures[0];
+    return reasons;
   }
   const message = `other writers keep changing the namespace ${namespace}`;
   throw new ProblemError({ code: "changed", message, next: "apply again when they have finished" });

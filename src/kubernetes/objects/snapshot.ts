@@ -15,6 +15,7 @@ import type { StoredObject } from "./stored-object.ts";
 import { isBehind, oldestProtocol, podLifecycleSince } from "../../model/fleet/protocol.ts";
 import { addHiddenPorts } from "./hidden-ports.ts";
 import { allPortsOf } from "../../model/network/published-aliases.ts";
+import type { Bindings } from "../claims/binding.ts";
 
 const parallelReads = 8;
 export const helmReleasePrefix = "sh.helm.release.v1.";
@@ -161,6 +162,7 @@ export async function findDeployment(
 
 /** The facts from outside the namespace that a change depends on. */
 export interface ChangeContext {
+  readonly bindings?: Bindings;
   readonly isOperator: boolean;
   /** Whether a machine still runs 0.3.0. */
   readonly isFleetBehind: boolean;

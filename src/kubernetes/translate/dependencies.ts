@@ -16,6 +16,7 @@ import { podTermsOf } from "./pod/placement.ts";
 import type { Selector } from "./selectors.ts";
 import type { Workload } from "./workload.ts";
 import { selectedByBudget } from "./disruption-budgets.ts";
+import { bindingOf, claimKind } from "../claims/binding.ts";
 
 /** Returns the workloads that an object selects, or that refer to it. */
 export function dependentsOf(root: Field, index: ObjectIndex): readonly Workload[] {
@@ -51,6 +52,8 @@ export function dependentsOf(root: Field, index: ObjectIndex): readonly Workload
     case "Role":
     case "RoleBinding":
       return [...index.usersOf(kind, name), ...accessUsersOf(root, index)];
+    case claimKind:
+      return [...index.usersOf(kind, name), ...index.workloadsNamed(bindingOf(root.value).member?.set)];
     default:
       return isWorkload(root.object) ? index.workloadsNamed(name) : index.usersOf(kind, name);
   }

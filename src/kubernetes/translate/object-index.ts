@@ -41,6 +41,7 @@ export class ObjectIndex {
   readonly isFleetBehind: boolean;
   readonly podApi: PodApi;
   readonly rbacObjects: readonly KubernetesObject[];
+  readonly running: NonNullable<Compatibility["running"]>;
   /** The number of keys that workloads have imported from whole ConfigMaps and Secrets so far. */
   importedKeys = 0;
   private readonly byName = new Map<string, Field>();
@@ -56,6 +57,7 @@ export class ObjectIndex {
     compatibility?: Compatibility,
   ) {
     this.isFleetBehind = compatibility?.isFleetBehind === true;
+    this.running = compatibility?.running ?? new Map();
     this.roots = objects
       .map((object) => rootOf(object, diagnostics))
       .sort((a, b) => order(idOf(a.object), idOf(b.object)));

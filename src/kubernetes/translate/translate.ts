@@ -15,7 +15,7 @@ import { translateHosts, type Host } from "./network/hosts.ts";
 import { accessOf, translatePolicies, type Policy } from "./network/policies.ts";
 import { translateServices, type Services } from "./network/services.ts";
 import { ObjectIndex, type MultiMap } from "./object-index.ts";
-import { allowsManyPods, checkClaim, checkClaimName, claimTemplatesOf, replicationOf } from "./pod/claims.ts";
+import { allowsManyPods, MountedClaims } from "./pod/claims.ts";
 import { placeOf } from "./pod/placement.ts";
 import { podFields } from "./pod/pod.ts";
 import { declaredPortsOf } from "./pod/ports.ts";
@@ -124,17 +124,14 @@ function translateWorkload(
       `${formatKey(other)} has the same name, and each workload becomes a deployment of its name: rename one`,
     );
   checkAccount(workload, index);
-  for (const claim of claimTemplatesOf(workload)) checkClaim(claim, [workload]);
-  for (const volume of pod.get("volumes").items())
-    checkClaimName(volume.get("persistentVolumeClaim").get("claimName"), index);
 
   const references = new References(index, isOperatorOnly);
   addPullLogins(workload, index, references);
-  const volumes = new Volumes(workload, references);
+  const claims = new MountedClaims(workload, index);
+const volumes = new Volumes(workload, references, claims);
   const [published, hosts] = [context.published.get(workload), context.hosts.get(workload)];
   const hostPorts = declaredPortsOf(workload).filter((port) => port.published !== undefined);
   const replica = podFields(workload, references, volumes, context.templatePorts.get(workload));
-  const claims = [...volumes.claims.values()];
   const scaling = scalingOf(workload, context.autoscalers.get(workload));
   const rollout: Rollout = workload.isJob ? { fields: jobFields(workload) } : rolloutOf(workload);
   const draft = root.with({
@@ -143,9 +140,9 @@ function translateWorkload(
     ...scaling.fields,
     ...rollout.fields,
     disruption: context.budgets.get(workload),
-    ...replicationOf(claims, workload, scaling.replicasMax),
+    ...claims.fields(scaling.replicasMax),
     ...accessOf(workload, context.policies.get(workload), [...published, ...hostPorts], hosts),
-    place: placeOf(workload, index),
+    place: placeOf(workload, index, claims.nodeTerms()),
     aliases: context.aliases.get(workload),
     hosts: hosts.at(-1)?.item.with(hosts.map(({ item }) => item)),
     configSets: references.sets.size === 0 ? undefined : pod.with(Object.fromEntries(references.sets)),
@@ -158,7 +155,7 @@ function translateWorkload(
     return translateWorkload(workload, context, true);
 
   // Two versions share a claim only if its access mode says that the program expects other pods.
-  const wantsOverlap = claims.length > 0 ? claims.every(allowsManyPods) : rollout.needsSurge === true;
+  const wantsOverlap = claims.all.length > 0 ? claims.all.every(allowsManyPods) : rollout.needsSurge === true;
   const overlaps =
     wantsOverlap &&
     !workload.isJob &&
@@ -169,6 +166,8 @@ function translateWorkload(
     spec: overlaps ? { ...spec, update: { ...spec.update, order: "start-first" } } : spec,
     missing: [...references.missing].sort(),
     isPaused: rollout.isPaused === true,
+    hasDeletedClaim: claims.all.some((claim) => claims.isGone(claim)),
+    hasHostVolume: claims.hasHostVolume,
     hasLegacyPods: workload.hasLegacyPods,
   };
 }

@@ -12,6 +12,8 @@ export interface Compatibility {
   readonly hasPartialViews?: boolean | undefined;
   /** The workloads, by name, whose replicas would be replaced if their unchanged pods were translated anew. */
   readonly legacyPods: ReadonlySet<string>;
+  /** The present specs by name, which show where the data of claims is. */
+  readonly running?: ReadonlyMap<string, DeploymentSpec>;
   /** Returns whether the field of a diagnostic had its value before this write. */
   readonly isStored: (diagnostic: Diagnostic) => boolean;
 }
@@ -43,6 +45,10 @@ export interface TranslatedWorkload {
   /** Whether an update to this spec starts paused. */
   readonly isPaused: boolean;
   readonly hasLegacyPods: boolean;
+  /** Whether one of the missing objects is a claim that is being deleted. */
+  readonly hasDeletedClaim: boolean;
+  /** Whether a claim is bound to a PersistentVolume, which is a path on the host. */
+  readonly hasHostVolume: boolean;
 }
 
 export interface Translation {

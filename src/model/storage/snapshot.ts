@@ -63,6 +63,8 @@ export interface SnapshotRequest {
   readonly withinMs?: number;
   /** For operators: passes a full storage quota, as the temporary snapshot of a backup must. */
   readonly ignoreQuota?: boolean;
+  /** Copies nothing, and gives the snapshot these empty volumes. Restoring it resets them. */
+  readonly empty?: readonly string[];
 }
 
 /** Asks for an empty directory that a job fills, for example from a backup. */

@@ -30,7 +30,7 @@ import type { Transfers } from "./transfers.ts";
 
 export type PlansPorts = SnapshotRequestsPorts & {
   readonly clock: Clock;
-  readonly snapshots: Pick<SnapshotStore, "finish">;
+  readonly snapshots: Pick<SnapshotStore, "finish" | "addEmpty">;
   readonly requests: SnapshotRequests;
   readonly transfers: Transfers;
   readonly imports: Imports;
@@ -53,6 +53,7 @@ export class Plans {
   async take(request: SnapshotRequest & SnapshotRequester): Promise<Plan> {
     const { view, steps, snapshots, quota } = this.#ports;
     const whole = await findData(this.#ports, request.of);
+    if (request.empty !== undefined) return this.#takeEmpty(whole, request.empty, request);
     nodeOf(view, whole);
     // The caller's access is checked before any other refusal.
     this.#authorize(whole, request);
@@ -78,6 +79,29 @@ export class Plans {
         const { bytes } = await snapshots.finish({ ...record, id: work.id, name, atMs });
         // The volumes can grow during the copy, and a measurement can time out.
         if (!isExempt && bytes > (size.bytes ?? 0)) await quota.checkExcess(data.ref.namespace, bytes);
+        return true;
+      },
+    };
+  }
+
+  async #takeEmpty(
+    data: Data,
+    volumes: readonly string[],
+    request: SnapshotRequest & SnapshotRequester,
+  ): Promise<Plan> {
+    const { snapshots, clock } = this.#ports;
+    const record = this.#authorize(data, request);
+    const name = await this.#newName(data.ref, { wanted: request.name, prefix: "empty-" });
+    return {
+      ...this.#planOf(data, request),
+      kind: "snapshot",
+      name,
+      bytes: 0,
+      neededBytes: 0,
+      quota: { bytes: 0, isExempt: true },
+      async run({ id }) {
+        for (const volume of volumes) await snapshots.addEmpty(id, volume);
+        await snapshots.finish({ ...record, volumes, id, name, atMs: clock.wallMs() });
         return true;
       },
     };

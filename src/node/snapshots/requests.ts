@@ -70,7 +70,8 @@ export class SnapshotRequests implements SnapshotsApi {
   async take(request: SnapshotRequest, requester: SnapshotRequester): Promise<SnapshotOperation> {
     const { peers, view } = this.#ports;
     this.#checkVersions();
-    const node = nodeOf(view, await findData(this.#ports, request.of));
+    const data = await findData(this.#ports, request.of);
+    const node = request.empty === undefined ? nodeOf(view, data) : (data.node ?? peers.self);
     return this.#ask(
       node,
       peers.call(node, methods.takeSnapshot, { ...request, ...requester }, beginTimeoutMs),

@@ -70,6 +70,7 @@ export const snapshotEndpoints = [
         of: data,
         name: v.exactOptional(snapshotName),
         withinMs: v.exactOptional(integerInRange(1, pauseLimitMaxMs)),
+        empty: v.exactOptional(volumes),
         ignoreQuota: v.exactOptional(v.boolean()),
       }),
     ),

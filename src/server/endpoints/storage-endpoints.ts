@@ -12,6 +12,7 @@ import {
   saveSchema,
   tagsSchema,
   uploadQuery,
+  volumeFields,
   volumeQuery,
   replicatedVolumeQuery,
 } from "../requests/request-schemas.ts";
@@ -20,6 +21,9 @@ import { valueOf } from "../http/requests.ts";
 import { decompressed, spool } from "../http/spooled-archive.ts";
 import { selectionQuery } from "../requests/listing-queries.ts";
 import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
+import { nodeId } from "./move-endpoints.ts";
+import * as v from "valibot";
+import { closedObject } from "../../manifest/validation/check.ts";
 
 export const storageEndpoints = [
   endpoint({
@@ -174,10 +178,10 @@ export const storageEndpoints = [
     path: "/v1/volumes",
     needs: "change",
     summary: "Delete a volume and its data",
-    takes: query(volumeQuery),
+    takes: query(closedObject({ ...volumeFields, node: v.exactOptional(nodeId) })),
     response: json("empty"),
-    async handle({ api, given: { volume, ...key } }) {
-      await api.volumes.remove(key, volume);
+    async handle({ api, given: { volume, node, ...key } }) {
+      await api.volumes.remove(key, volume, node);
       return {};
     },
   }),

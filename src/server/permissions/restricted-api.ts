@@ -436,12 +436,12 @@ function volumesFor(
 ): NodeApi["volumes"] {
   const removal =
     (method: "remove" | "removeOld"): NodeApi["volumes"]["remove"] =>
-    async (key, volume) => {
+    async (key, volume, node) => {
       const { namespace, name } = key;
       requirePermission(caller, "change", namespace);
       const problem = name === undefined ? undefined : await ownerProblem(deployments, { namespace, name });
       if (problem !== undefined) throw new ProblemError(refusalFor(caller, problem));
-      return api[method](key, volume);
+      return api[method](key, volume, node);
     };
   return {
     list: async () => inCallerNamespaces(caller, await api.list()),

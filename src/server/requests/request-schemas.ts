@@ -465,11 +465,8 @@ export const pushSchema = closedObject({ reference: text, destination: v.exactOp
 export const pruneSchema = closedObject({ all: v.optional(flag, false), loaded: v.exactOptional(flag) });
 export const replicatedVolumeQuery = closedObject({ namespace: nameSchema, volume: nameSchema });
 
-export const volumeQuery = closedObject({
-  namespace: nameSchema,
-  name: v.exactOptional(nameSchema),
-  volume: text,
-});
+export const volumeFields = { namespace: nameSchema, name: v.exactOptional(nameSchema), volume: text };
+export const volumeQuery = closedObject(volumeFields);
 
 /**
  * If a body has more than this many JSON values, validation stops at the first error. Each value can have a

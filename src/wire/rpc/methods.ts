@@ -53,6 +53,7 @@ import {
   promiseIdSchema,
   textSchema,
   causeSchema,
+  nameSchema,
 } from "../schemas/scalars.ts";
 import {
   embeddedConfigsSchema,
@@ -402,9 +403,9 @@ export const methods = {
     response: v.object({ deployments: v.array(idSchema) }),
   },
   /** Removes the node's copy of a shared replicated volume. */
-  removeHeldCopy: {
-    name: "node.remove-held-copy",
-    request: v.object({ volume: sharedVolumeSchema }),
+  removeVolume: {
+    name: "node.remove-volume",
+    request: v.object({ namespace: nameSchema, name: v.exactOptional(nameSchema), volume: v.string() }),
     response: v.object({ refusal: v.exactOptional(v.string()) }),
   },
   ...movingMethods,

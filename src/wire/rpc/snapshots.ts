@@ -96,6 +96,7 @@ export const snapshotMethods = {
       of,
       name: optional(name),
       withinMs: optional(countSchema),
+      empty: optional(v.array(nameSchema)),
       ignoreQuota: optional(v.boolean()),
       ...requester,
     }),

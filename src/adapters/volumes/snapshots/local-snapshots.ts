@@ -1,5 +1,5 @@
 /** Stores snapshots beside the plain volumes (layout.ts). */
-import { lstat, mkdir, mkdtemp, readFile, rename, rm, statfs } from "node:fs/promises";
+import { lstat, chmod, mkdir, mkdtemp, readFile, rename, rm, statfs } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import * as v from "valibot";
 import { diskUsage } from "../../../linux/disk-usage.ts";
@@ -80,6 +80,14 @@ export class LocalSnapshots implements SnapshotStore {
       for (const path of [top, data, scratch]) await mkdir(path);
       this.#drafts.add(id);
       return { directory: data, scratch };
+    });
+  }
+
+  addEmpty(draft: string, volume: string): Promise<void> {
+    return wrapErrors(`volume ${volume} cannot be created`, volume, async () => {
+      const path = volumePath(this.#root, draft, volume);
+      await mkdir(path);
+      await chmod(path, 0o777);
     });
   }
 

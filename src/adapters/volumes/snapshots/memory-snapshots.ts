@@ -44,6 +44,10 @@ export class MemorySnapshots implements SnapshotStore {
     return { directory: `/snapshots/${id}`, scratch: `/snapshots/${id}/scratch` };
   }
 
+  addEmpty(draft: string, volume: string): Promise<void> {
+    return this.#fill(draft, new Map([[volume, new Map()]]));
+  }
+
   async copyVolumes(
     draft: string,
     volumes: ReadonlyMap<string, OwnedVolume>,

@@ -1,14 +1,19 @@
 /** Translates PersistentVolumeClaims and claim templates into volumes. */
 import type { StatefulSetSpec } from "kubernetes-types/apps/v1";
-import type { PersistentVolumeClaim } from "kubernetes-types/core/v1";
+import type { NodeSelectorTerm, PersistentVolumeClaim } from "kubernetes-types/core/v1";
 import { storageBytesMin } from "../../../model/storage/replication.ts";
-import { formatKey } from "../../object.ts";
+import { formatKey, type KubernetesObject } from "../../object.ts";
 import type { DraftMap } from "../draft.ts";
 import { choose, type Field } from "../field.ts";
-import { volumeNameOf } from "../names.ts";
 import type { ObjectIndex } from "../object-index.ts";
-import type { Workload } from "../workload.ts";
+import { allContainers, type Workload } from "../workload.ts";
 import { quantityOf } from "./downward-api.ts";
+import { bindingOf, claimKind, heldNameOf, volumeOf, type HostVolume } from "../../claims/binding.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { allVolumeMountsOf, sharedVolumesOf } from "../../../model/deployment/template.ts";
+import { holderNameOf } from "../../../model/storage/guest-volume.ts";
+import { defined } from "../../../model/assert.ts";
+import { mountsClaim } from "../../claims/stored-claims.ts";
 
 export type Claim = Field<PersistentVolumeClaim>;
 
@@ -28,7 +33,7 @@ function isTemplate({ object }: Claim): boolean {
   return object.kind !== "PersistentVolumeClaim";
 }
 
-function sizeOf(claim: Claim): Field<number> {
+export function sizeOf(claim: Claim): Field<number> {
   return quantityOf(claim.get("spec").get("resources").get("requests").get("storage"));
 }
 
@@ -45,75 +50,285 @@ export function claimTemplatesOf({ spec }: Workload): readonly Claim[] {
   return spec.as<StatefulSetSpec>().get("volumeClaimTemplates").items();
 }
 
-export function checkClaim(claim: Claim, users: readonly Workload[]): void {
-  const modes = claim.get("spec").get("accessModes");
-  const [size, storageClass] = [sizeOf(claim), classOf(claim)];
-  if (isReplicated(claim)) {
-    if (allowsManyPods(claim))
-      modes.error("a replicated claim is mounted by one pod: use ReadWriteOnce, or another storage class");
-    if (users.length > 1)
-      storageClass.error(
-        `a replicated claim belongs to one workload, but ${users.slice(0, 2).map(formatKey).join(" and ")} use it: give each its own claim`,
+/** The values of `create` for the types of a `hostPath`. */
+export const createdKinds = new Map<string | undefined, string>([
+  ["DirectoryOrCreate", "directory"],
+  ["FileOrCreate", "file"],
+]);
+
+export function checkClaim(claim: Claim, owner: Field = claim): void {
+  if (!isReplicated(claim) && bindingOf(owner.value).hostVolumes === undefined)
+    classOf(claim)
+      .or(sizeOf(claim))
+      .note(
+        "the volume is a directory on one node, without a size limit; the storage class replicated keeps it on two nodes",
       );
-    return;
-  }
-  storageClass
-    .or(size)
-    .note(
-      "the volume is a directory on one node, without a size limit; the storage class replicated keeps it on two nodes",
-    );
-  if (isTemplate(claim)) return;
-  if (allowsManyPods(claim)) modes.note("all pods that mount this claim run on the node that stores it");
-  if (modes.value?.includes("ReadWriteOncePod"))
-    modes.warning("ReadWriteOncePod is not enforced: several pods on the volume's node can mount it");
+  if (!isTemplate(claim) && allowsManyPods(claim))
+    claim
+      .get("spec")
+      .get("accessModes")
+      .note("all pods that mount this claim run on the node that stores it");
 }
 
-/** Warns of a name `TEMPLATE-STATEFULSET-NUMBER`, which in Kubernetes is the claim of one of the set's pods. */
+/** Refuses a name `TEMPLATE-STATEFULSET-NUMBER`, which in Kubernetes is the claim of one of the set's pods. */
 export function checkClaimName(name: Field<string>, index: ObjectIndex): void {
   const stem = /^(.{3,253})-\d+$/.exec(name.value ?? "")?.[1] ?? "";
   for (const { index: at } of stem.matchAll(/-/g))
     for (const owner of index.workloadsNamed(stem.slice(at + 1)))
-      if (claimTemplatesOf(owner).some(({ value }) => value?.metadata?.name === stem.slice(0, at)))
-        name.warning(
-          `does not refer to the data of ${formatKey(owner)}, whose volumes only its own pods can mount: use a sidecar there, or a claim of another name in both workloads`,
+      if (claimTemplatesOf(owner).some((template) => nameOf(template) === stem.slice(0, at)))
+        name.harmful(memberMessage(owner.name));
+}
+
+function memberMessage(set: string): string {
+  return `is a claim of statefulset/${set}, which creates its own claims, and whose volumes only its pods can mount: use a sidecar there, or a claim of another name in both workloads`;
+}
+
+function nameOf(claim: Claim): string {
+  return claim.value?.metadata?.name ?? "";
+}
+
+/** The claims and claim templates that one workload mounts. */
+export class MountedClaims {
+  readonly all: readonly Claim[];
+  readonly #workload: Workload;
+  readonly #index: ObjectIndex;
+  readonly #running: DeploymentSpec | undefined;
+  /** The claims whose data Muster stores. */
+  readonly #stored: readonly Claim[];
+  /** Whether the deployment has `copies`. Otherwise its replicated claims are shared replicated volumes. */
+  readonly #hasCopies: boolean;
+
+  constructor(workload: Workload, index: ObjectIndex) {
+    this.#workload = workload;
+    this.#index = index;
+    this.#running = index.running.get(workload.name);
+    const mounts = allContainers(workload).flatMap(({ value }) => value?.volumeMounts ?? []);
+    const templates = new Map(claimTemplatesOf(workload).map((claim) => [nameOf(claim), claim]));
+    const names = new Map(
+      workload.pod.value?.volumes?.map((one) => [one.name, one.persistentVolumeClaim?.claimName]),
+    );
+    const claims = mounts.flatMap(
+      ({ name }) => templates.get(name) ?? index.get<PersistentVolumeClaim>(claimKind, names.get(name)) ?? [],
+    );
+    this.all = [...new Map(claims.map((claim) => [claim.value, claim])).values()];
+    this.#stored = this.all.filter((claim) => this.#hostOf(claim) === undefined && !this.isGone(claim));
+    this.#hasCopies = this.#stored
+      .filter(isReplicated)
+      .some((claim) => workload.isFleetBehind || isTemplate(claim) || this.#ownersOf(claim).length > 0);
+  }
+
+  /** Returns whether the claim is being deleted, and the workload has no pods that keep it. */
+  isGone(claim: Claim): boolean {
+    if (isTemplate(claim) || bindingOf(claim.value).deletedAt === undefined) return false;
+    return (
+      !this.#running?.replicas ||
+      !mountsClaim(this.#running, defined(claim.as<KubernetesObject>().value, "a claim"))
+    );
+  }
+
+  /** Returns the fields of a mount that select the claim's data. */
+  sourceOf(claim: Claim): DraftMap {
+    const [host, name] = [this.#hostOf(claim), claim.get("metadata").get("name")];
+    const ownership = host === undefined || host.type === "local" ? ownershipOf(this.#workload) : {};
+    if (host !== undefined)
+      return { bind: name.with(host.path), create: createdKinds.get(host.type), ...ownership };
+    const volume = this.#volumeOf(claim);
+    const place = this.#isHeld(claim)
+      ? { volume: name.with(heldNameOf(volume)), from: holderNameOf(heldNameOf(volume)) }
+      : {
+          volume: name.with(volume),
+          perReplica: isTemplate(claim),
+          shared: !isTemplate(claim) && !isReplicated(claim),
+        };
+    return { ...place, bare: true, ...ownership };
+  }
+
+  get hasHostVolume(): boolean {
+    return this.all.some((claim) => this.#hostOf(claim) !== undefined && !this.isGone(claim));
+  }
+
+  /** Returns the node affinity of each PersistentVolume. */
+  nodeTerms(): readonly Field<NodeSelectorTerm[]>[] {
+    return this.all.map((claim) => claim.with(this.#hostOf(claim)?.terms));
+  }
+
+  /** Checks the claims, and returns the deployment's fields for its own replicated volumes. */
+  fields(replicasMax: number): DraftMap {
+    const workload = this.#workload;
+    for (const volume of workload.pod.get("volumes").items()) {
+      const name = volume.get("persistentVolumeClaim").get("claimName");
+      const { member } = bindingOf(this.#index.get(claimKind, name.value)?.value);
+      if (member !== undefined) name.error(memberMessage(member.set));
+      else checkClaimName(name, this.#index);
+    }
+    for (const claim of this.all)
+      if (isTemplate(claim)) this.#checkTemplate(claim, replicasMax);
+      else this.#checkSinglePod(claim, replicasMax);
+    const first = this.#stored.find(isReplicated);
+    if (first === undefined) return {};
+    for (const claim of this.#stored) {
+      const conflict = this.#hasCopies
+        ? this.#copiesConflict(claim, replicasMax)
+        : this.#holderConflict(claim);
+      if (conflict !== undefined)
+        classOf(first).error(`${formatKey(workload)} cannot mount the claim ${nameOf(claim)}${conflict}`);
+      else if (!isReplicated(claim))
+        workload.pod
+          .get("volumes")
+          .note(
+            `the claim ${nameOf(claim)} is replicated too, and limited to its size, so that it can follow ${nameOf(first)} to another node`,
+          );
+    }
+    if (!this.#hasCopies) return {};
+    const sizes = this.#stored.map((claim) =>
+      Math.max(
+        ...[claim, ...this.#membersOf(claim).filter(({ value }) => bindingOf(value).member)].map(
+          (one) => sizeOf(one).value ?? 0,
+        ),
+      ),
+    );
+    // The copies cannot shrink when an enlarged claim is deleted.
+    const least = (isTemplate(first) ? this.#running?.storageBytes : undefined) ?? storageBytesMin;
+    return {
+      copies: classOf(first).with(2),
+      guarantee: classOf(first).with("exclusive"),
+      storage: sizeOf(first).with(
+        Math.max(
+          sizes.reduce((sum, size) => sum + size),
+          least,
+        ),
+      ),
+    };
+  }
+
+  #checkTemplate(template: Claim, replicasMax: number): void {
+    const { root, spec } = this.#workload;
+    checkClaim(template, root);
+    const host = this.#hostOf(template);
+    if (host !== undefined && replicasMax > 1)
+      spec
+        .get("replicas")
+        .error(
+          `the claim template ${nameOf(template)} matches the PersistentVolume ${host.name}, which is supported only with one replica: use a storage class without PersistentVolumes, and Muster creates the volumes`,
         );
+    for (const claim of this.#membersOf(template)) {
+      const { member, deletedAt } = bindingOf(claim.value);
+      if (member?.set !== this.#workload.name)
+        template
+          .get("metadata")
+          .get("name")
+          .harmful(
+            `the pods cannot use the existing claim ${nameOf(claim)}: name that claim in the pod's volumes instead of a claim template, or delete it`,
+          );
+      else if (
+        deletedAt !== undefined &&
+        member.replica >= (this.#running?.replicas ?? 0) &&
+        member.replica < (spec.get("replicas").value ?? 1)
+      )
+        spec
+          .get("replicas")
+          .error(
+            `the claim ${nameOf(claim)} is still being deleted: run kubectl delete pvc ${nameOf(claim)} to see why`,
+          );
+    }
+  }
+
+  #checkSinglePod(claim: Claim, replicasMax: number): void {
+    const { kind, spec, pod } = this.#workload;
+    if (replicasMax === 0 || claim.value?.spec?.accessModes?.includes("ReadWriteOncePod") !== true) return;
+    const users = this.#index
+      .usersOf(claimKind, nameOf(claim))
+      .filter((user) => user.spec.get("replicas").value !== 0);
+    const parallelism = spec.as<{ parallelism: number }>().get("parallelism");
+    if (users.length > 1 || kind === "DaemonSet" || (parallelism.value ?? replicasMax) > 1)
+      for (const field of [
+        parallelism.or(spec.get("replicas")).or(pod.get("volumes")),
+        claim.get("spec").get("accessModes"),
+      ])
+        field.harmful(
+          `several pods would mount the claim ${nameOf(claim)}, which is ReadWriteOncePod: run one pod, or use ReadWriteOnce`,
+        );
+  }
+
+  #copiesConflict(claim: Claim, replicasMax: number): string | undefined {
+    const { name, kind, isJob } = this.#workload;
+    if (!isReplicated(claim))
+      return " beside replicated volumes of its own: give all its claims the class replicated";
+    if (isTemplate(claim)) return undefined;
+    if (this.#hasHolder(claim))
+      return ", which is shared, beside replicated volumes of its own: mount it in another workload";
+    const owners = this.#ownersOf(claim);
+    const others = this.#index
+      .usersOf(claimKind, nameOf(claim))
+      .flatMap((user) => (user.name === name ? [] : user.name));
+    const [owner] = owners.includes(name) ? [] : [...owners, ...others];
+    if (owner !== undefined)
+      return `, whose data belongs to the workload ${owner}: keep that name, or restore a snapshot of ${owner} into a claim of another name`;
+    return isJob || kind === "DaemonSet" || replicasMax > 1
+      ? ", which only one pod of a Deployment or StatefulSet can use: run one replica, or use volumeClaimTemplates"
+      : undefined;
+  }
+
+  #holderConflict(claim: Claim): string | undefined {
+    if (this.#workload.kind === "DaemonSet")
+      return ", because a replicated claim is mounted on one node: use a Deployment";
+    if (isReplicated(claim) || (!isTemplate(claim) && this.#hasHolder(claim))) return undefined;
+    const volume = this.#volumeOf(claim);
+    const isAlone =
+      this.#index.usersOf(claimKind, nameOf(claim)).length === 1 &&
+      this.#index.running.values().every((spec) => spec === this.#running || !mountsPlain(spec, volume));
+    return isAlone && !isTemplate(claim) && heldNameOf(volume) === volume
+      ? undefined
+      : " beside a replicated claim, because it would stay behind at a failover: give it the class replicated";
+  }
+
+  #isHeld(claim: Claim): boolean {
+    if (this.#hasCopies || isTemplate(claim)) return false;
+    return (
+      this.#stored.some(isReplicated) ||
+      (this.#hasHolder(claim) && !mountsPlain(this.#running, this.#volumeOf(claim)))
+    );
+  }
+
+  #hasHolder(claim: Claim): boolean {
+    const spec = this.#index.running.get(holderNameOf(heldNameOf(this.#volumeOf(claim))));
+    return (
+      spec?.holder !== undefined && spec.template.copies !== undefined && this.#ownersOf(claim).length === 0
+    );
+  }
+
+  /** Returns the workloads that have the claim's data in their own copies. */
+  #ownersOf(claim: Claim): readonly string[] {
+    const volume = this.#volumeOf(claim);
+    const running = [...this.#index.running.values()].filter(
+      ({ template }) =>
+        template.copies &&
+        template.document &&
+        allVolumeMountsOf(template).some((one) => one.volume === volume && !one.perReplica),
+    );
+    return running.length > 0 ? running.map(({ name }) => name) : (bindingOf(claim.value).owners ?? []);
+  }
+
+  #membersOf(template: Claim): readonly Claim[] {
+    const stem = `${nameOf(template)}-${this.#workload.name}`;
+    return this.#index
+      .ofKind<PersistentVolumeClaim>(claimKind)
+      .filter((claim) => isTemplate(template) && /^(.*)-\d+$/.exec(nameOf(claim))?.[1] === stem);
+  }
+
+  #volumeOf(claim: Claim): string {
+    return volumeOf(nameOf(claim), bindingOf((isTemplate(claim) ? this.#workload.root : claim).value));
+  }
+
+  #hostOf(claim: Claim): HostVolume | undefined {
+    const { root, name } = this.#workload;
+    if (!isTemplate(claim)) return bindingOf(claim.value).hostVolumes?.[0];
+    return bindingOf(root.value).hostVolumes?.find((one) => one.claim === `${nameOf(claim)}-${name}-0`);
+  }
 }
 
-/** Returns the fields of a mount that select the claim's volume. */
-export function claimSource(claim: Claim): DraftMap {
-  return {
-    volume: claim.get("metadata").get("name").map(volumeNameOf),
-    bare: true,
-    perReplica: isTemplate(claim),
-    shared: !isTemplate(claim) && !isReplicated(claim),
-  };
-}
-
-/** Returns the deployment's fields for the replicated claims among those that it mounts. */
-export function replicationOf(claims: readonly Claim[], workload: Workload, replicasMax: number): DraftMap {
-  const first = claims.find(isReplicated);
-  if (first === undefined) return {};
-  const origin = classOf(first);
-  const plain = claims.find((claim) => !isReplicated(claim));
-  const single = claims.find((claim) => !isTemplate(claim));
-  if (workload.isJob || workload.kind === "DaemonSet")
-    origin.error(
-      `${formatKey(workload)} cannot own a replicated claim: use a Deployment or StatefulSet, or another storage class`,
-    );
-  else if (plain !== undefined)
-    origin.error(
-      `${formatKey(workload)} also mounts the claim ${plain.value?.metadata?.name}, which is not replicated: give all its claims the class replicated`,
-    );
-  else if (single !== undefined && replicasMax > 1)
-    classOf(single).error(
-      `a replicated claim has one writer, but ${formatKey(workload)} has several replicas: run one, or use a StatefulSet's volumeClaimTemplates`,
-    );
-  const bytes = claims.reduce((sum, claim) => sum + (sizeOf(claim).value ?? 0), 0);
-  return {
-    copies: origin.with(2),
-    guarantee: origin.with("exclusive"),
-    storage: sizeOf(first).with(Math.max(bytes, storageBytesMin)),
-  };
+function mountsPlain(spec: DeploymentSpec | undefined, volume: string): boolean {
+  return spec !== undefined && sharedVolumesOf(spec).includes(`${spec.namespace}/${volume}`);
 }
 
 /** Returns the fields of a mount that give its files to the pod's `fsGroup`. */

@@ -8,6 +8,7 @@ import type { ObjectIndex } from "../object-index.ts";
 import { matches, selectorOf, type Selector } from "../selectors.ts";
 import type { Workload } from "../workload.ts";
 import { anyTaint } from "../../../model/scheduling/place.ts";
+import { bindingOf } from "../../claims/binding.ts";
 
 const required = "requiredDuringSchedulingIgnoredDuringExecution";
 const preferred = "preferredDuringSchedulingIgnoredDuringExecution";
@@ -80,9 +81,7 @@ function termConstraints(term: Field<NodeSelectorTerm>, isRequired: boolean): Co
   );
 }
 
-function nodeRulesOf({ pod }: Workload): Rules {
-  const affinity = pod.get("affinity").get("nodeAffinity");
-  const terms = affinity.get(required).get("nodeSelectorTerms");
+function requiredConstraints(terms: Field<NodeSelectorTerm[]>): Constraint[] {
   const alternatives = terms
     .items()
     .filter(({ value }) => !isEmpty(value))
@@ -99,6 +98,11 @@ function nodeRulesOf({ pod }: Workload): Rules {
     )
   )
     terms.error("alternative terms are not supported: give the nodes a common label, and require that");
+  return weakest;
+}
+
+function nodeRulesOf({ pod }: Workload): Rules {
+  const affinity = pod.get("affinity").get("nodeAffinity");
   return {
     on: [
       pod.get("nodeName").map((name) => `node=${name}`),
@@ -106,7 +110,7 @@ function nodeRulesOf({ pod }: Workload): Rules {
         .get("nodeSelector")
         .entries()
         .flatMap(([key, field]) => constraintsOf(field, key, "In", [field.value ?? ""], true)),
-      ...weakest,
+      ...requiredConstraints(affinity.get(required).get("nodeSelectorTerms")),
     ],
     prefer: affinity
       .get(preferred)
@@ -204,10 +208,15 @@ function checkSpread({ pod }: Workload): void {
   }
 }
 
-export function placeOf(workload: Workload, index: ObjectIndex): Draft {
+export function placeOf(
+  workload: Workload,
+  index: ObjectIndex,
+  volumeTerms: readonly Field<NodeSelectorTerm[]>[],
+): Draft {
   const { pod } = workload;
   checkSpread(workload);
   const rules = nodeRulesOf(workload);
+  rules.on.push(...volumeTerms.flatMap(requiredConstraints));
   for (const term of podTermsOf(workload)) addPodTerm(rules, term, workload, index);
   const prefer = rules.prefer
     .toSorted((a, b) => b.weight - a.weight)
@@ -232,7 +241,8 @@ export function placeOf(workload: Workload, index: ObjectIndex): Draft {
     on: pod.get("affinity").or(pod.get("nodeSelector")).with(rules.on),
     prefer: prefer.slice(0, constraintsMax),
     tolerate: pod.get("tolerations").with(tolerate),
-    perNode: rules.perNode,
+    // After `muster scale`, a second replica must not open the same PersistentVolume.
+    perNode: bindingOf(workload.root.value).hostVolumes === undefined ? rules.perNode : 1,
     everywhere: workload.kind === "DaemonSet",
   });
 }

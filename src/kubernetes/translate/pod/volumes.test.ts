@@ -108,9 +108,8 @@ test("two versions overlap on a claim only with ReadWriteMany", () => {
   expect(specOf(workload(claimed), claim("accessModes: [ReadWriteMany]")).update?.order).toBe("start-first");
 });
 
-test("a replicated claim or claim template gives two copies of its size", () => {
+test("a replicated claim template gives two copies of its size", () => {
   const expected = { guarantee: "exclusive", storageBytes: 2 ** 30, template: { copies: 2 } };
-  expect(specOf(workload(claimed), replicated)).toMatchObject(expected);
   const spec = `replicas: 3, volumeClaimTemplates: [${JSON.stringify(claim("storageClassName: replicated", "v"))}]`;
   const set = specOf(workload({ ...mounting("emptyDir: {}"), kind: "StatefulSet", spec }));
   expect(set).toMatchObject(expected);
@@ -120,22 +119,42 @@ test("a replicated claim or claim template gives two copies of its size", () => 
 test.each<[string, Parts[]]>([
   ["two workloads", [{}, { name: "other" }]],
   ["two replicas", [{ spec: "replicas: 2" }]],
-  ["a Job", [{ kind: "Job" }]],
-  ["a DaemonSet", [{ kind: "DaemonSet" }]],
-])("a replicated claim of %s is refused at its class", (_name, users) => {
-  expect(placesOf("error", replicated, ...users.map((parts) => workload({ ...claimed, ...parts })))).toEqual([
+  ["a parallel Job", [{ kind: "Job", spec: "parallelism: 2, completions: 2" }]],
+])("%s can mount a replicated claim, and not a ReadWriteOncePod claim", (_name, parts) => {
+  const users = parts.map((one) => workload({ ...claimed, ...one }));
+  const { workloads } = translate({ objects: [replicated, ...users] });
+  expect(workloads.map(({ spec }) => spec.template.containers[0]?.mounts)).toMatchObject(
+    users.map(() => [{ from: "volume--data" }]),
+  );
+  expect(placesOf("error", claim("accessModes: [ReadWriteOncePod]"), ...users)).toContain(
+    "persistentvolumeclaim/data spec.accessModes",
+  );
+});
+
+test("a DaemonSet cannot mount a replicated claim", () => {
+  expect(placesOf("error", replicated, workload({ ...claimed, kind: "DaemonSet" }))).toEqual([
     "persistentvolumeclaim/data spec.storageClassName",
   ]);
 });
 
-test("a claim with the name of a StatefulSet's claim gets a warning, because it has other data", () => {
+test.each([
+  ["emptyDir: {sizeLimit: 1Mi}", { group: 7, groupChange: "on-root-mismatch", sizeBytes: 2 ** 20 }],
+  ["persistentVolumeClaim: {claimName: data}", { group: 7 }],
+  ["hostPath: {path: /srv, type: DirectoryOrCreate}", { group: undefined, create: "directory" }],
+])("with fsGroup, the volume %s gets %j", (volume, expected) => {
+  const parts = mounting(volume);
+  const pod = `${parts.pod}, securityContext: {fsGroup: 7, fsGroupChangePolicy: OnRootMismatch}`;
+  expect({ group: undefined, ...containerOf({ ...parts, pod }, claim()).mounts[0] }).toMatchObject(expected);
+});
+
+test("a claim with the name of a StatefulSet's claim is refused, because it has other data", () => {
   const db = workload({
     kind: "StatefulSet",
     name: "my-db",
     spec: `volumeClaimTemplates: [${JSON.stringify(claim())}]`,
   });
   const backup = workload(mounting("persistentVolumeClaim: {claimName: data-my-db-0}"));
-  expect(placesOf("warning", db, backup, claim("", "data-my-db-1"), claim("", "logs-my-db-0"))).toEqual([
+  expect(placesOf("error", db, backup, claim("", "data-my-db-1"), claim("", "logs-my-db-0"))).toEqual([
     "persistentvolumeclaim/data-my-db-1 metadata.name",
     "deployment/web spec.template.spec.volumes[0].persistentVolumeClaim.claimName",
   ]);

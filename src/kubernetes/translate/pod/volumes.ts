@@ -8,18 +8,15 @@ import type { Draft, DraftMap } from "../draft.ts";
 import { choose, type Field } from "../field.ts";
 import { volumeNameOf } from "../names.ts";
 import { serviceAccountOf, allContainers, type Workload } from "../workload.ts";
-import { claimSource, claimTemplatesOf, ownershipOf, type Claim } from "./claims.ts";
+import { claimTemplatesOf, createdKinds, type MountedClaims, ownershipOf, type Claim } from "./claims.ts";
 import { literalOf, quantityOf, expandableOf } from "./downward-api.ts";
 import type { Environment } from "./environment.ts";
 import { projectedFilesOf, relativePathOf, type ProjectedFile, mountsSets } from "./projected-files.ts";
 import type { References } from "./references.ts";
+import { formatKey } from "../../object.ts";
 
 /** The size of an `emptyDir` at /dev/shm without `sizeLimit`. A tmpfs uses memory only for its contents. */
 const unlimitedSharedMemory = "64Gi";
-const createdKinds = new Map<string | undefined, string>([
-  ["DirectoryOrCreate", "directory"],
-  ["FileOrCreate", "file"],
-]);
 const cgroups = "/sys/fs/cgroup";
 
 function targetOf(mount: Field<VolumeMount>): string {
@@ -38,15 +35,15 @@ function subpathOf(mount: Field<VolumeMount>, environment: Environment): Field<s
 }
 
 export class Volumes {
-  /** The mounted claims by volume name. */
-  readonly claims = new Map<string | undefined, Claim>();
+  private readonly claims: MountedClaims;
   sharedMemory: Draft;
   private readonly volumes = new Map<string | undefined, Field<Volume>>();
   private readonly templates: ReadonlyMap<string | undefined, Claim>;
   private readonly workload: Workload;
   private readonly references: References;
 
-  constructor(workload: Workload, references: References) {
+  constructor(workload: Workload, references: References, claims: MountedClaims) {
+    this.claims = claims;
     this.workload = workload;
     this.references = references;
     this.templates = new Map(claimTemplatesOf(workload).map((claim) => [claim.value?.metadata?.name, claim]));
@@ -182,6 +179,8 @@ export class Volumes {
         "PersistentVolumeClaim",
         reference.get("claimName"),
       );
+      if (claim !== undefined && this.claims.isGone(claim))
+        return void this.references.missing.add(formatKey(claim.object));
       return (
         claim && {
           ...this.mountClaim(claim, mount),
@@ -206,10 +205,9 @@ export class Volumes {
 
   private mountClaim(claim: Claim, mount: Field<VolumeMount>): DraftMap {
     const name = claim.value?.metadata?.name;
-    if ((this.claims.get(name) ?? claim).value !== claim.value)
+    if (this.claims.all.some(({ value }) => value?.metadata?.name === name && value !== claim.value))
       mount.error(`a claim and a claim template are both named ${name}: rename one`);
-    this.claims.set(name, claim);
-    return { ...claimSource(claim), ...ownershipOf(this.workload) };
+    return this.claims.sourceOf(claim);
   }
 
   /** Returns whether the replica's own /dev/shm can replace the volume. */

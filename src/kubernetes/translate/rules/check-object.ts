@@ -7,13 +7,15 @@ import type { ObjectIndex } from "../object-index.ts";
 import { checkClaim, checkClaimName } from "../pod/claims.ts";
 import { kindRules, otherKinds } from "./kind-rules.ts";
 import { applyRule } from "./rule.ts";
+import { bindingOf } from "../../claims/binding.ts";
 
 export function checkObject(root: Field, index: ObjectIndex): void {
-  const { kind, name } = root.object;
+  const { kind } = root.object;
   applyRule(kindRules[kind] ?? otherKinds, root);
   if (kind === "PersistentVolumeClaim") {
-    checkClaim(root.as(), index.usersOf(kind, name));
-    checkClaimName(root.as<PersistentVolumeClaim>().get("metadata").get("name"), index);
+    checkClaim(root.as());
+    if (bindingOf(root.value).member === undefined)
+      checkClaimName(root.as<PersistentVolumeClaim>().get("metadata").get("name"), index);
   }
   if (kind === "Role" || kind === "ClusterRole") checkRole(root.as());
   if (kind === "RoleBinding" || kind === "ClusterRoleBinding") checkBinding(root.as(), index);

@@ -68,10 +68,8 @@ export const kindRules: Rules = {
       rollingUpdate: supported("partition maxUnavailable"),
     },
     volumeClaimTemplates: withSpec(claimSpec),
-    persistentVolumeClaimRetentionPolicy: each(
-      "whenDeleted whenScaled",
-      ignored("the data stays until you run muster volume rm", "Retain"),
-    ),
+    // The writer applies the policy, in claims/deletion.ts.
+    persistentVolumeClaimRetentionPolicy: "informational",
     ordinals: { start: refused("replicas are numbered from 0; remove the field", 0) },
   }),
   Job: withSpec(job),
@@ -158,8 +156,12 @@ export const kindRules: Rules = {
     selector: labelSelector,
   }),
   PriorityClass: withoutEffect("pods have Muster's normal priority"),
-  StorageClass: withoutEffect("only the built-in class replicated changes how a claim is stored"),
-  PersistentVolume: withoutEffect("each claim gets a new, empty volume"),
+  StorageClass: (root) =>
+    root.note("only its reclaimPolicy has an effect: Muster creates the volumes itself"),
+  PersistentVolume: (root) =>
+    root.note(
+      "is bound only to an operator's claim that no workload has used yet: apply it before the workload",
+    ),
   IngressClass: withSpec({ controller: classController, parameters: classParameters }),
   GatewayClass: withSpec({
     controllerName: classController,

@@ -88,10 +88,8 @@ export const claimSpec: Rules = {
   },
   volumeMode: refused("use Filesystem", "Filesystem"),
   ...each("dataSource dataSourceRef", refused("a volume starts empty; fill it in an init container")),
-  ...each(
-    "volumeName selector",
-    ignored("the claim gets a new, empty volume, not the data of a PersistentVolume"),
-  ),
+  // The writer reads these fields, in claims/bind.ts.
+  ...each("volumeName selector", "informational"),
   volumeAttributesClassName: ignored("volumes have no attribute classes"),
 };
 
@@ -109,6 +107,10 @@ const volume: Rules = {
       spec: {
         ...claimSpec,
         accessModes: "informational",
+        ...each(
+          "volumeName selector",
+          harmful("an ephemeral volume starts empty; use a PersistentVolumeClaim"),
+        ),
         ...each(
           "resources storageClassName",
           ignored("an ephemeral volume is a directory on the node, like an emptyDir"),

@@ -44,17 +44,6 @@ export class HeldRemoval {
           heldVolumesOf(template).some((one) => `${namespace}/${one}` === volume) ? deployment : [],
       ),
     }));
-    ports.peers.handle(methods.removeHeldCopy, async (_from, request) => {
-      const [namespace = "", volume = ""] = request.volume.split("/");
-      try {
-        await volumes.remove({ namespace, name: holderNameOf(volume) }, volume);
-        return {};
-      } catch (error) {
-        if (!(error instanceof ProblemError)) throw error;
-        const { code, message, next = [] } = error.problem;
-        return code === "not-found" ? {} : { refusal: [message, next].flat().join("; ") };
-      }
-    });
   }
 
   /** Rejects with ProblemError. A repeated request finishes an interrupted removal. */
@@ -113,11 +102,12 @@ export class HeldRemoval {
   /** Retries, because a node refuses while its copy is open, and while another node has an older copy. */
   async #removeCopies(volume: SharedVolume, remaining: Map<NodeId, string>): Promise<void> {
     const { clock, peers } = this.#ports;
+    const [namespace = "", name = ""] = volume.split("/");
     for (const end = clock.now() + removalMs; ; await pause(clock, retryMs)) {
       const refusals: string[] = [];
       for (const [node, nodeName] of remaining) {
         const { refusal } = await peers
-          .call(node, methods.removeHeldCopy, { volume }, removalMs)
+          .call(node, methods.removeVolume, { namespace, name: holderNameOf(name), volume: name }, removalMs)
           .catch((error: unknown) => ({ refusal: errorMessage(error) }));
         if (refusal === undefined) remaining.delete(node);
         else refusals.push(`on ${nodeName}, ${refusal}`);

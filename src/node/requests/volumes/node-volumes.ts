@@ -2,7 +2,7 @@
 import type { VolumesApi, VolumeKey } from "../../../api/volumes.ts";
 import { advise, commandName } from "../../../model/problems/advice-text.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
-import type { DeploymentId } from "../../../model/ids.ts";
+import type { DeploymentId, NodeId } from "../../../model/ids.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { localVolumeMountsOf, type VolumeMount } from "../../../model/deployment/template.ts";
@@ -55,6 +55,16 @@ export class NodeVolumes implements VolumesApi {
     ports.discovery.serve(methods.oldCopies);
     ports.peers.handle(methods.volumes, async () => ({ json: JSON.stringify(await this.list()) }));
     ports.peers.handle(methods.oldCopies, async () => ({ copies: await this.#oldCopies() }));
+    ports.peers.handle(methods.removeVolume, async (_from, { volume, ...key }) => {
+      try {
+        await this.remove(key, volume);
+        return {};
+      } catch (error) {
+        if (!(error instanceof ProblemError)) throw error;
+        const { code, message, next = [] } = error.problem;
+        return code === "not-found" ? {} : { refusal: [message, next].flat().join("; ") };
+      }
+    });
     ports.peers.handle(methods.keepsVolume, async (_from, { volume }) => ({
       isKept: await this.#keeps(volume),
     }));
@@ -151,7 +161,23 @@ export class NodeVolumes implements VolumesApi {
     });
   }
 
-  async remove(key: VolumeKey, volume: string): Promise<void> {
+  async remove(key: VolumeKey, volume: string, node?: NodeId): Promise<void> {
+    if (node !== undefined) {
+      const { refusal } = await this.#ports.peers
+        .call(node, methods.removeVolume, { ...key, volume }, listTimeoutMs)
+        .catch((error: unknown) => {
+          throw new ProblemError(
+            {
+              code: "unreachable",
+              message: `the node of volume ${volume} has not confirmed its removal`,
+              next: "try again",
+            },
+            { cause: error },
+          );
+        });
+      if (refusal === undefined) return;
+      throw new ProblemError({ code: "conflict", message: refusal });
+    }
     const { owner, of } = ownerOf(key, volume);
     const volumes = volume.split(",");
     for (const one of volumes) this.#refuseUsed(key, one);

@@ -46,9 +46,9 @@ export function withCsiVolumes(
       };
     },
     // A CSI volume is named `VOLUME@DRIVER`, because after a migration a local volume has the same name.
-    async remove(key, text) {
+    async remove(key, text, node) {
       const { namespace, name } = key;
-      if (name === undefined) return local.remove(key, text);
+      if (name === undefined || node !== undefined) return local.remove(key, text, node);
       const [volume = "", driver] = text.split(/@(.*)/);
       if (driver !== undefined) {
         // For a deployment with replicas, the volume's attachments give a more precise refusal.

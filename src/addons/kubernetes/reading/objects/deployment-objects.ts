@@ -71,7 +71,7 @@ function workloadObjectsOf(workload: Workload): WorkloadObjects {
   if (kind === "CronJob") return cronJobObjectsOf(workload);
   const pods = podsOf(workload);
   return {
-    objects: [controllerOf(workload), ...versionObjectsOf(workload), ...claimsOf(workload, pods)],
+    objects: [controllerOf(workload), ...versionObjectsOf(workload), ...claimsOf(workload)],
     pods,
   };
 }

@@ -7,12 +7,39 @@ import { shareOf } from "./controllers.ts";
 import { deploymentObjectsOf, type DeploymentState } from "./deployment-objects.ts";
 import { condition } from "./metadata.ts";
 import { activeReplicas } from "./workload.ts";
+import { bindingOf, heldNameOf, volumeOf } from "../../../../kubernetes/claims/binding.ts";
+import { mountsClaim } from "../../../../kubernetes/claims/stored-claims.ts";
+import { isEmpty } from "../../../../kubernetes/translate/field.ts";
 
-export function claimStatus(claim: KubernetesObject): object {
+/** Omits the computed claims that stand for the volume of a stored one. */
+export function servedClaims(
+  stored: readonly KubernetesObject[],
+  computed: readonly KubernetesObject[],
+  deployments: readonly DeploymentState[],
+): readonly KubernetesObject[] {
+  const names = new Set(
+    stored.flatMap((one) => [one.metadata.name, heldNameOf(volumeOf(one.metadata.name, bindingOf(one)))]),
+  );
+  return [...stored, ...computed.filter(({ metadata }) => !names.has(metadata.name))].map((claim) =>
+    servedClaim(claim, deployments),
+  );
+}
+
+/** Returns a claim with its status, and with the fields that follow from its binding. */
+function servedClaim(claim: KubernetesObject, deployments: readonly DeploymentState[]): KubernetesObject {
+  const { hostVolumes: [host] = [], deletedAt, member } = bindingOf(claim);
+  const { volumeName, selector, accessModes, resources } = mapAt(claim, "spec");
+  const isPending =
+    (host ?? member) === undefined &&
+    !isEmpty({ volumeName, selector }) &&
+    !deployments.some(({ view }) => mountsClaim(view.spec, claim));
   return {
-    phase: "Bound",
-    accessModes: valueAt(claim, "spec", "accessModes"),
-    capacity: valueAt(claim, "spec", "resources", "requests"),
+    ...claim,
+    metadata: { ...claim.metadata, ...(deletedAt !== undefined && { deletionTimestamp: deletedAt }) },
+    spec: { ...mapAt(claim, "spec"), ...(host && { volumeName: host.name }) },
+    status: isPending
+      ? { phase: "Pending" }
+      : { phase: "Bound", accessModes, capacity: valueAt(resources, "requests") },
   };
 }
 

@@ -5,7 +5,7 @@ import type { Resource } from "../../../../kubernetes/resources.ts";
 import { withDefaults } from "../../../../kubernetes/schema/defaults.ts";
 import type { NodeView } from "../../../../model/views.ts";
 import { deploymentObjectsOf, type DeploymentState } from "./deployment-objects.ts";
-import { autoscalerStatus, budgetStatus, claimStatus } from "./document-status.ts";
+import { autoscalerStatus, budgetStatus, servedClaims } from "./document-status.ts";
 import { eventsOf, inEventsGroup } from "./events.ts";
 import { autoscalersFromSpec, servicesFromSpec } from "./from-spec.ts";
 import { gatewayClassStatus, gatewayStatus, httpRouteStatus } from "./gateway-status.ts";
@@ -13,6 +13,7 @@ import { uidOf } from "./metadata.ts";
 import { loadBalancerStatus, nodeOf } from "./nodes.ts";
 import { backendNodes, endpointsOf, serviceOf } from "./services.ts";
 import { servedFormOf } from "./workload.ts";
+import { valueAt } from "../../../../kubernetes/schema/json.ts";
 
 export interface Needs {
   /** The kind whose documents are needed. */
@@ -118,19 +119,15 @@ export function recipeOf({ kind, apiVersion, storage }: Resource): Recipe {
         () => ({ phase: "Active" }),
       );
     case "PersistentVolume":
-      return withStatus({}, stored, () => ({ phase: "Available" }));
+      return withStatus({}, stored, (volume) => ({
+        phase: valueAt(volume, "spec", "claimRef", "uid") ? "Bound" : "Available",
+      }));
     case "PersistentVolumeClaim":
-      return withStatus(
-        { deployments: true },
-        (inputs) => {
-          if (!inputs.stored) return [];
-          const claims = stored(inputs);
-          const isStored = ({ metadata: { namespace, name } }: KubernetesObject): boolean =>
-            claims.some(({ metadata }) => metadata.namespace === namespace && metadata.name === name);
-          return [...claims, ...computed(inputs).filter((claim) => !isStored(claim))];
-        },
-        claimStatus,
-      );
+      return {
+        needs: { documents: kind, deployments: true },
+        objects: (inputs) =>
+          inputs.stored ? servedClaims(stored(inputs), computed(inputs), inputs.deployments) : [],
+      };
     case "ResourceQuota":
       return withStatus({}, stored, () => ({}));
     case "PodDisruptionBudget":

@@ -9,6 +9,7 @@ import { versionHeader, versionLabels } from "./controllers.ts";
 import { ownedBy, timestampOf, uidOf } from "./metadata.ts";
 import { pendingStatus, podStatus, type Instance } from "./pod-status.ts";
 import { activeReplicas, findVersion, type Version, type Workload } from "./workload.ts";
+import { claimsOfPod } from "../../../../kubernetes/claims/template-claims.ts";
 
 export interface ReplicaPod {
   readonly object: KubernetesObject;
@@ -134,21 +135,13 @@ function claimName({ view }: Workload, template: unknown, replica: number): stri
   return `${valueAt(template, "metadata", "name")}-${view.name}-${replica}`;
 }
 
-/** Returns a StatefulSet's claims, including those whose data remains after scaling down. */
-export function claimsOf(workload: Workload, pods: readonly ReplicaPod[]): readonly KubernetesObject[] {
-  const { object, view } = workload;
-  const { namespace, homes = [] } = view;
+/** Returns the claims of a StatefulSet's pods, which are served until a reconciliation stores them. */
+export function claimsOf({ object, view }: Workload): readonly KubernetesObject[] {
   const { creationTimestamp = timestampOf(0) } = object.metadata;
-  const replicas = [...new Set([...pods, ...homes].map(({ replica }) => replica))];
-  return listAt(object, "spec", "volumeClaimTemplates").flatMap((template) =>
-    replicas.map((replica) => {
-      const name = claimName(workload, template, replica);
-      const labels = {
-        ...mapAt(template, "metadata", "labels"),
-        ...mapAt(object, "spec", "selector", "matchLabels"),
-      } as Record<string, string>;
-      const metadata = { namespace, name, labels, uid: uidOf(namespace, name), creationTimestamp };
-      return { apiVersion: "v1", kind: "PersistentVolumeClaim", metadata, spec: mapAt(template, "spec") };
-    }),
-  );
+  return Array.from({ length: view.spec.replicas }, (_, replica) => claimsOfPod(object, replica))
+    .flat()
+    .map((claim) => ({
+      ...claim,
+      metadata: { ...claim.metadata, uid: uidOf(view.namespace, claim.metadata.name), creationTimestamp },
+    }));
 }

@@ -153,7 +153,9 @@ const columns: Readonly<Record<string, readonly Column[]>> = {
   RoleBinding: binding,
   ClusterRoleBinding: binding,
   PersistentVolumeClaim: [
-    phase,
+    text<PersistentVolumeClaim>("Status", ({ metadata, status }) =>
+      metadata?.deletionTimestamp ? "Terminating" : status?.phase,
+    ),
     text("Volume", "spec.volumeName"),
     text("Capacity", "status.capacity.storage"),
     accessModes,

@@ -2,19 +2,19 @@
  * Derives the placement of shared replicated volumes from their users. Volumes that are connected by common users
  * form a group, which stays on the same two machines.
  */
-import { canonicalPlace } from "../../manifest/schemas/place-schema.ts";
-import { deploymentName, type DeploymentSpec, type HolderSettings } from "../../model/deployment/spec.ts";
-import { requestOf, boundPathsOf } from "../../model/deployment/template.ts";
-import { omitUndefined } from "../../model/omit-undefined.ts";
-import { constraintParts, tolerates } from "../../model/scheduling/constraints.ts";
-import type { Place } from "../../model/scheduling/place.ts";
-import { heldVolumesOf } from "../../model/storage/guest.ts";
-import { sharedVolumeNamesOf } from "../../model/storage/held-mounts.ts";
-import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
-import { conflict } from "./refusals.ts";
-import { isSameName } from "../../model/fleet/member.ts";
-import { uniqueSorted } from "../../manifest/canonical.ts";
-import { neededRuntime } from "../../model/runtimes/advertised.ts";
+import { canonicalPlace } from "./schemas/place-schema.ts";
+import { deploymentName, type DeploymentSpec, type HolderSettings } from "../model/deployment/spec.ts";
+import { requestOf, boundPathsOf } from "../model/deployment/template.ts";
+import { omitUndefined } from "../model/omit-undefined.ts";
+import { constraintParts, tolerates } from "../model/scheduling/constraints.ts";
+import type { Place } from "../model/scheduling/place.ts";
+import { heldVolumesOf } from "../model/storage/guest.ts";
+import { sharedVolumeNamesOf } from "../model/storage/held-mounts.ts";
+import { heldVolumeOf } from "../model/storage/volume-holder.ts";
+import { ProblemError } from "../model/problems/problem.ts";
+import { isSameName } from "../model/fleet/member.ts";
+import { uniqueSorted } from "./canonical.ts";
+import { neededRuntime } from "../model/runtimes/advertised.ts";
 
 /** Returns the volumes that can be reached from `start`. Each link connects all of its volumes. */
 export function connectedVolumes(
@@ -93,10 +93,11 @@ function refuseContradiction(volume: string, { on = [] }: Place, users: readonly
   for (const one of on) {
     const other = on.find((each) => excludes(one, each));
     if (other !== undefined)
-      throw conflict(
-        `the volume ${volume} and its users run on one machine, but no machine meets both ${withSource(one)} and ${withSource(other)}`,
-        "remove one of the two constraints",
-      );
+      throw new ProblemError({
+        code: "conflict",
+        message: `the volume ${volume} and its users run on one machine, but no machine meets both ${withSource(one)} and ${withSource(other)}`,
+        next: "remove one of the two constraints",
+      });
   }
 }
 

@@ -1,0 +1,197 @@
+import { describe, expect, spyOn, test } from "bun:test";
+import { ClaimDeletion } from "../../src/kubernetes/claims/deletion.ts";
+import { claim, object, workload, type Parts } from "../../src/kubernetes/translate/testing/objects.ts";
+import { waitFor } from "../../test/wait-for.ts";
+import type { SimulatedNode } from "../world/world.ts";
+import { claimNames, client, muster, namespace, pod, send, startFleet } from "./claims-harness.ts";
+import { world } from "./harness.ts";
+
+const pvc = "PersistentVolumeClaim";
+const replicated = claim("storageClassName: replicated");
+const user = (name: string, parts: Parts = {}, claims = ["data"]) =>
+  workload({
+    name,
+    pod: `volumes: [${claims.map((one) => `{name: ${one}, persistentVolumeClaim: {claimName: ${one}}}`).join()}]`,
+    container: `image: web, volumeMounts: [${claims.map((one) => `{name: ${one}, mountPath: /${one}}`).join()}]`,
+    ...parts,
+  });
+const set = (template: object, replicas: number, policy = "") =>
+  user("db", {
+    kind: "StatefulSet",
+    pod: "",
+    spec: `replicas: ${replicas}, volumeClaimTemplates: [${JSON.stringify(template)}], persistentVolumeClaimRetentionPolicy: {${policy}}`,
+  });
+const files = async (...args: Parameters<typeof pod>) => (await pod(...args)).files;
+const write = async (...args: Parameters<typeof pod>) => (await pod(...args)).write("rows");
+const volumes = async () => (await client.allVolumes()).nodes.flatMap((node) => node.volumes);
+const refusal = (request: Promise<void>) => request.then(() => "accepted", String);
+const deletePod = async (replica: number) =>
+  (await ClaimDeletion.open(client, namespace)).resetMember("db", replica);
+
+async function powerOff(node: SimulatedNode): Promise<void> {
+  world.powerOff(node);
+  const untilMs = world.clock.now() + 30_000;
+  await waitFor("the elections", () => world.clock.now() > untilMs);
+}
+
+describe.each([
+  ["plain", claim()],
+  ["replicated", replicated],
+])("a %s claim", (_class, data) => {
+  test("keeps its data for any workload until it is deleted and unused", async () => {
+    await using _ = await startFleet();
+    await send(user("old"), data);
+    await write("old");
+    await send("Deployment/old", user("new"), user("job", { kind: "Job" }));
+    expect([await files("new"), await files("job")]).toEqual([["rows"], ["rows"]]);
+    await muster("volume snapshot new");
+    await send("Job/job", `${pvc}/data`);
+    expect([await claimNames(), await files("new")]).toEqual([["data Terminating"], ["rows"]]);
+    await send(user("new", { spec: "replicas: 0" }));
+    expect([await claimNames(), await volumes()]).toEqual([[], []]);
+    await send(data, user("new"));
+    expect(await files("new")).toEqual([]);
+  });
+
+  test("keeps its data through muster delete -f and pruning", async () => {
+    await using _ = await startFleet();
+    const apply = "apply -f - --application shop --prune";
+    await muster(apply, data, user("first"));
+    await write("first");
+    await muster("delete -f - --wait", data, user("first"));
+    await muster(apply, data, user("second"));
+    expect(await files("second")).toEqual(["rows"]);
+    await muster(apply, user("web", {}, []));
+    expect((await client.deployments(namespace)).filter(({ status }) => status === "active")).toHaveLength(1);
+    await send(data, user("third"));
+    expect(await files("third")).toEqual(["rows"]);
+  });
+
+  test.each(["Deployment", "StatefulSet"])(
+    "of a %s starts empty after a deletion that its machine missed",
+    async (kind) => {
+      await using _ = await startFleet();
+      const objects = kind === "Deployment" ? [data, user("db")] : [set(data, 1)];
+      await send(...objects);
+      await write("db");
+      const { node } = await pod("db");
+      await powerOff(node);
+      await send(`${kind}/db`, `${pvc}/data`, `${pvc}/data-db-0`);
+      expect(await claimNames()).toEqual([]);
+      await world.startAgent(node);
+      await send(...objects);
+      expect(await files("db")).toEqual([]);
+    },
+  );
+
+  test("of a template outlives its pod and its StatefulSet, and loses its data when it is deleted", async () => {
+    await using _ = await startFleet();
+    await send(set(data, 3));
+    for (const replica of [0, 1, 2]) await write("db", replica);
+    await send(set(data, 1), `${pvc}/data-db-2`);
+    expect(await claimNames()).toEqual(["data-db-0", "data-db-1"]);
+    await send("StatefulSet/db", `${pvc}/data-db-0`);
+    expect(await claimNames()).toEqual(["data-db-1"]);
+    expect(await refusal(send(user("thief", {}, ["data-db-1"])))).toContain("only its pods can mount");
+    await send(set(data, 3));
+    expect([await files("db", 0), await files("db", 1), await files("db", 2)]).toEqual([[], ["rows"], []]);
+  });
+
+  test.each(["up", "down"])("of one member is reset with its pod while its machine is %s", async (state) => {
+    await using _ = await startFleet();
+    await send(set(data, 4));
+    for (const replica of [0, 1, 2, 3]) await write("db", replica);
+    const others = () => Promise.all([0, 1, 2].map((replica) => pod("db", replica)));
+    const [{ node, id }, before] = [await pod("db", 3), await others()];
+    await send(`${pvc}/data-db-3`);
+    expect(await files("db", 3)).toEqual(["rows"]);
+    if (state === "down") await powerOff(node);
+    expect([await deletePod(0), await deletePod(3)]).toEqual([false, true]);
+    expect(await files("db", 3)).toEqual([]);
+    console.log(id, (await pod("db", 3)).id);
+    if (state === "down") await world.startAgent(node);
+    expect(await others()).toMatchObject(
+      before.map((one) => ({ files: ["rows"], ...(state === "up" && { id: one.id }) })),
+    );
+    expect(await claimNames()).toContain("data-db-3");
+  });
+
+  test("of a template follows the retention policy, except at muster stop", async () => {
+    await using _ = await startFleet();
+    const policy = "whenScaled: Delete, whenDeleted: Delete";
+    await send(set(data, 2, policy));
+    for (const replica of [0, 1]) await write("db", replica);
+    await muster("stop db --wait");
+    await send(object("ConfigMap", "other", ""));
+    await send(set(data, 2, policy));
+    expect(await files("db", 1)).toEqual(["rows"]);
+    await send(set(data, 1, policy), set(data, 2, policy));
+    expect([await files("db", 0), await files("db", 1)]).toEqual([["rows"], []]);
+    await send("StatefulSet/db");
+    expect([await claimNames(), await volumes()]).toEqual([[], []]);
+  });
+});
+
+test("a replicated claim from 0.3.0 keeps its data, and another workload is refused", async () => {
+  await using _ = await startFleet();
+  const old = (await client.nodes({})).map((node) => ({ ...node, protocol: 4 }));
+  const nodes = spyOn(client, "nodes").mockResolvedValue(old);
+  await send(replicated, user("db"));
+  nodes.mockRestore();
+  await write("db");
+  const { id } = await pod("db");
+  await send(replicated, user("db"));
+  expect(await pod("db")).toMatchObject({ id });
+  await send(user("db", { annotations: "restarted: now" }));
+  expect(await files("db")).toEqual(["rows"]);
+  expect(await refusal(send(user("new")))).toContain("belongs to the workload db");
+  await send(user("db", {}, []));
+  await pod("db");
+  await send(user("db"));
+  expect(await files("db")).toEqual(["rows"]);
+  await muster("delete -f - --wait", replicated, user("db"));
+  expect(await refusal(muster("apply -f -", replicated, user("new")))).toContain(
+    "belongs to the workload db",
+  );
+  await muster("apply -f -", replicated, user("db"));
+  expect(await files("db")).toEqual(["rows"]);
+  await send("Deployment/db", `${pvc}/data`, replicated, user("db"));
+  expect(await files("db")).toEqual([]);
+});
+
+test("a plain claim beside a replicated one keeps its data, and follows it at a failover", async () => {
+  await using _ = await startFleet();
+  await send(claim("", "logs"), user("db", {}, ["logs"]));
+  await write("db", 0, "/logs");
+  await send(replicated, user("db", {}, ["data", "logs"]));
+  await write("db");
+  await waitFor(
+    "the second copies",
+    async () => (await volumes()).filter(({ copy }) => copy?.isConsistent).length === 4,
+  );
+  await powerOff((await pod("db")).node);
+  expect([await files("db"), await files("db", 0, "/logs")]).toEqual([["rows"], ["rows"]]);
+});
+
+test("a replicated claim grows within the storage quota, and cannot shrink", async () => {
+  await using _ = await startFleet();
+  const sized = (size: string) =>
+    claim(`storageClassName: replicated, resources: {requests: {storage: ${size}}}`);
+  await muster("namespace quota shop --storage 5Gi");
+  await send(replicated, user("db"));
+  await write("db");
+  await send(sized("2Gi"));
+  expect((await client.inspect({ namespace, name: "volume--data" })).spec.storageBytes).toBe(2 ** 31);
+  expect(await refusal(send(sized("6Gi")))).toContain("quota");
+  expect(await refusal(send(sized("1Gi")))).toContain("cannot shrink");
+});
+
+test("a class with Retain keeps the data of a deleted claim, and a new claim still starts empty", async () => {
+  await using _ = await startFleet();
+  const data = claim("storageClassName: kept");
+  await send(object("StorageClass", "kept", "provisioner: any, reclaimPolicy: Retain"), data, user("db"));
+  await write("db");
+  await send("Deployment/db", `${pvc}/data`, data, user("db"));
+  expect(await files("db")).toEqual([]);
+  expect(await volumes()).toHaveLength(2);
+});

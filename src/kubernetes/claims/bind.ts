@@ -1,0 +1,141 @@
+/** Finds the data of the claims that a write creates or starts to use. Nothing is written. */
+import type { MusterClient } from "../../client/muster-client.ts";
+import { volumeOfHolderName } from "../../model/storage/guest-volume.ts";
+import type { VolumeView } from "../../model/views.ts";
+import { formatKey, idOf, keyOf, type Diagnostic, type KubernetesObject } from "../object.ts";
+import { documentKeyOf, specOf } from "../objects/records.ts";
+import type { ChangeContext, NamespaceSnapshot } from "../objects/snapshot.ts";
+import { isWorkload } from "../resources.ts";
+import { Field, isEmpty } from "../translate/field.ts";
+import { referencesOf, workloadOf } from "../translate/workload.ts";
+import {
+  bindingOf,
+  claimKind,
+  storageClassOf,
+  volumeOf,
+  withBinding,
+  type Binding,
+  type Bindings,
+  type HostVolume,
+} from "./binding.ts";
+import { hostVolumeOf, matchingVolume, readClusterObjects, volumeKind } from "./persistent-volumes.ts";
+import { isVolumeOf, mountsClaim, objectsOf, readGenerations } from "./stored-claims.ts";
+import { claimsOfPod } from "./template-claims.ts";
+
+/** Serves one command, which may write to several namespaces. Without a client, the fleet counts as empty. */
+export class Binder {
+  readonly #client: MusterClient | undefined;
+  readonly #context: ChangeContext;
+  /** The claim's ID for each bound PersistentVolume, whose `claimRef` follows only with the reconciliation. */
+  readonly #taken = new Map<string, string>();
+  #volumes: readonly VolumeView[] | undefined;
+  #cluster: NamespaceSnapshot | undefined;
+
+  constructor(client: MusterClient | undefined, context: ChangeContext) {
+    this.#client = client;
+    this.#context = context;
+  }
+
+  async bind(snapshot: NamespaceSnapshot, sent: readonly KubernetesObject[]): Promise<Bindings> {
+    const [changed, diagnostics] = [new Map<string, Binding>(), new Array<Diagnostic>()];
+    const { namespace } = snapshot;
+    const stored = snapshot.objects.map(({ object }) => object);
+    for (const { name, claim } of stored.flatMap((one) => bindingOf(one).hostVolumes ?? []))
+      this.#taken.set(name, idOf({ kind: claimKind, namespace, name: claim }));
+    const named = claimNamesOf(sent);
+    const touched = [...objectsOf(snapshot).filter(({ metadata }) => named.has(metadata.name)), ...sent];
+    for (const [id, object] of new Map(touched.map((one) => [idOf(keyOf(one)), one]))) {
+      const key = keyOf(object);
+      const isSet = !isEmpty(specOf(object)["volumeClaimTemplates"]);
+      if (!isSet && key.kind !== claimKind) continue;
+      const current = snapshot.get(key)?.object;
+      let binding = bindingOf(current);
+      if (isSet ? current : (binding.member ?? binding.hostVolumes ?? binding.deletedAt)) continue;
+      if (current === undefined && this.#client !== undefined)
+        binding = { generation: (await readGenerations(this.#client, namespace))[documentKeyOf(key).name] };
+      const users = [...snapshot.deployments.values()].filter(
+        ({ spec }) => !isSet && mountsClaim(spec, withBinding(object, binding)),
+      );
+      if (!this.#context.isFleetBehind && users.every(({ running }) => running === 0)) {
+        if (storageClassOf(object) === "replicated")
+          binding = { ...binding, owners: ownersOf(withBinding(object, binding), await this.#listVolumes()) };
+        const bound = withBinding(object, binding);
+        const severity = isSet || claimNamesOf([...stored, ...sent]).has(key.name) ? "error" : "note";
+        for (const claim of isSet ? claimsOfPod(bound, 0) : users.length === 0 ? [bound] : []) {
+          const found = await this.#hostVolume(snapshot, claim);
+          if (typeof found === "string")
+            diagnostics.push({ severity, object: key, path: ["spec"], message: found });
+          else if (found !== undefined)
+            binding = { ...binding, hostVolumes: [...(binding.hostVolumes ?? []), found] };
+        }
+      }
+      if (!Bun.deepEquals(binding, bindingOf(current))) changed.set(id, binding);
+    }
+    return { changed, diagnostics };
+  }
+
+  /** Returns the claim's PersistentVolume, or the reason why the claim cannot get the one that it needs. */
+  async #hostVolume(
+    snapshot: NamespaceSnapshot,
+    claim: KubernetesObject,
+  ): Promise<HostVolume | string | undefined> {
+    const key = keyOf(claim);
+    const isTrusted =
+      this.#context.isOperator && snapshot.documents.get(documentKeyOf(key).name)?.byEditor !== true;
+    const free = (isTrusted ? await this.#listPersistent() : []).filter(
+      ({ metadata }) => (this.#taken.get(metadata.name) ?? idOf(key)) === idOf(key),
+    );
+    const volume = matchingVolume(claim, free);
+    const { volumeName, selector } = specOf(claim);
+    if (
+      volume === undefined &&
+      isEmpty({ volumeName, selector, bound: bindingOf(snapshot.get(key)?.object).hostVolumes })
+    )
+      return undefined;
+    // 0.3.0 gave every claim a volume of its own, whose data the claim keeps.
+    if ((await this.#listVolumes()).some((one) => isVolumeOf(claim, one))) return undefined;
+    if (!isTrusted)
+      return `${formatKey(key)} asks for a PersistentVolume, which gives access to the host: an operator must create the claim and its workloads`;
+    if (volume === undefined)
+      return `no free PersistentVolume has the name, labels, class, size and access modes that ${formatKey(key)} asks for: apply one before the workload, or remove volumeName and selector to get an empty volume`;
+    this.#taken.set(volume.metadata.name, idOf(key));
+    return (
+      hostVolumeOf(volume, key.name) ??
+      `${formatKey(key)} matches ${formatKey(keyOf(volume))}, but only hostPath and local volumes are supported: mount the storage on the nodes and use hostPath, or use a network or CSI volume in a Muster manifest`
+    );
+  }
+
+  async #listVolumes(): Promise<readonly VolumeView[]> {
+    return (this.#volumes ??=
+      (await this.#client?.allVolumes())?.nodes.flatMap(({ volumes }) => volumes) ?? []);
+  }
+
+  async #listPersistent(): Promise<readonly KubernetesObject[]> {
+    const cluster = (this.#cluster ??= this.#client && (await readClusterObjects(this.#client, volumeKind)));
+    const all = new Map(cluster?.objects.map(({ object }) => [object.metadata.name, object]));
+    for (const sent of this.#context.clusterObjects.filter(({ kind }) => kind === volumeKind)) {
+      const { claimRef } = specOf(all.get(sent.metadata.name) ?? sent);
+      all.set(sent.metadata.name, { ...sent, spec: { claimRef, ...specOf(sent) } });
+    }
+    return [...all.values()];
+  }
+}
+
+/** Returns the deployments that have a replicated claim's volume among their own, or undefined if none has. */
+export function ownersOf(claim: KubernetesObject, volumes: readonly VolumeView[]): string[] | undefined {
+  const binding = bindingOf(claim);
+  const found = volumes.filter(
+    ({ namespace, volume, copy }) =>
+      copy && namespace === claim.metadata.namespace && volume === volumeOf(claim.metadata.name, binding),
+  );
+  const names = found.flatMap(({ name }) => name ?? []);
+  if (names.some((name) => volumeOfHolderName(name) !== undefined)) return undefined;
+  return names.length === 0 ? binding.owners : [...new Set(names)].toSorted();
+}
+
+function claimNamesOf(objects: readonly KubernetesObject[]): ReadonlySet<string | undefined> {
+  const references = objects
+    .filter(isWorkload)
+    .flatMap((one) => referencesOf(workloadOf(new Field(one, keyOf(one), []))));
+  return new Set(references.filter(([kind]) => kind === claimKind).map(([, name]) => name));
+}

@@ -1,0 +1,278 @@
+/**
+ * Deletes claims with their data. A claim is first marked, and its document goes last, so any later
+ * reconciliation finishes an interrupted deletion. See docs/internals/protocols/kubernetes.md.
+ */
+import type { MusterClient } from "../../client/muster-client.ts";
+import { snapshotKeyOf } from "../../client/snapshots-client.ts";
+import { waitForOperation } from "../../client/waiting/snapshot-operation.ts";
+import { defined } from "../../model/assert.ts";
+import { dataVolumesOf } from "../../model/deployment/template.ts";
+import { viewProblem } from "../../model/permissions/confinement.ts";
+import { hasCode, ProblemError } from "../../model/problems/problem.ts";
+import { holderNameOf } from "../../model/storage/guest-volume.ts";
+import type { DeploymentView, VolumeView } from "../../model/views.ts";
+import { formatKey, keyOf, type KubernetesObject } from "../object.ts";
+import type { DeploymentChange } from "../objects/deployment-change.ts";
+import { documentKeyOf, objectInDeployment } from "../objects/records.ts";
+import {
+  readChangeContext,
+  readNamespace,
+  type ChangeContext,
+  type NamespaceSnapshot,
+} from "../objects/snapshot.ts";
+import { valueAt } from "../schema/json.ts";
+import { ownersOf } from "./bind.ts";
+import { bindingOf, heldNameOf, storageClassOf, volumeOf, withBinding } from "./binding.ts";
+import { readClusterObjects } from "./persistent-volumes.ts";
+import { addGeneration, isVolumeOf, mountsClaim, objectsOf, putObject } from "./stored-claims.ts";
+import { claimsOfSet, storeTemplateClaims } from "./template-claims.ts";
+
+/** The wait for the replicas of a deleted workload, which outlasts the default grace period. */
+const stopWaitMs = 45_000;
+
+type FoundVolume = VolumeView & { readonly node: string };
+
+export function isDeleted(claim: KubernetesObject): boolean {
+  return bindingOf(claim).deletedAt !== undefined;
+}
+
+export function deletesClaims(
+  set: KubernetesObject | undefined,
+  event: "whenDeleted" | "whenScaled",
+): boolean {
+  return valueAt(set, "spec", "persistentVolumeClaimRetentionPolicy", event) === "Delete";
+}
+
+/** Applies `whenScaled` after a write of the StatefulSet, so that `muster stop` deletes no data. */
+export async function deleteScaledClaims(
+  client: MusterClient,
+  { key, spec, before, isWritten }: DeploymentChange,
+): Promise<void> {
+  const end = before?.spec.replicas ?? 0;
+  if (!isWritten || spec.replicas >= end || !deletesClaims(objectInDeployment(spec)?.object, "whenScaled"))
+    return;
+  const deletion = await ClaimDeletion.open(client, spec.namespace);
+  await deletion.markMembers(key.name, spec.replicas, end);
+}
+
+export class ClaimDeletion {
+  readonly #client: MusterClient;
+  readonly #snapshot: NamespaceSnapshot;
+  readonly #context: ChangeContext;
+
+  constructor(client: MusterClient, snapshot: NamespaceSnapshot, context: ChangeContext) {
+    this.#client = client;
+    this.#snapshot = snapshot;
+    this.#context = context;
+  }
+
+  static async open(client: MusterClient, namespace: string): Promise<ClaimDeletion> {
+    const snapshot = await readNamespace(client, namespace, { skipsHelmReleases: true });
+    return new ClaimDeletion(client, snapshot, await readChangeContext(client, []));
+  }
+
+  async mark(claim: KubernetesObject): Promise<void> {
+    const deletedAt = new Date(this.#context.nowMs).toISOString().replace(/\.\d+/, "");
+    await putObject(this.#client, this.#snapshot, withBinding(claim, { deletedAt, ...bindingOf(claim) }));
+  }
+
+  async markMembers(set: string, first?: number, end?: number): Promise<void> {
+    await storeTemplateClaims(this.#client, this.#snapshot, this.#context);
+    for (const claim of claimsOfSet(this.#snapshot, set, first, end)) await this.mark(claim);
+  }
+
+  /** Deletes the marked claims that no deployment mounts. Returns the reasons why some of those stay. */
+  async finish(): Promise<readonly string[]> {
+    const { deployments, unknown } = this.#snapshot;
+    const reasons: string[] = [];
+    const untilMs = performance.now() + stopWaitMs;
+    for (const claim of objectsOf(this.#snapshot).filter((one) => this.#mayDelete(one))) {
+      const { member } = bindingOf(claim);
+      const set = deployments.get(member?.set ?? "");
+      const isUsed = member
+        ? set !== undefined &&
+          member.replica < set.spec.replicas &&
+          (dataVolumesOf(set.spec.template).includes(member.volume) || mountsClaim(set.spec, claim))
+        : deployments.values().some(({ spec }) => mountsClaim(spec, claim));
+      if (isUsed) continue;
+      try {
+        if (unknown.size > 0) throw obstacle(`${[...unknown].join(", ")} may use it, and does not respond`);
+        if (bindingOf(claim).hostVolumes === undefined) await this.#deleteData(claim, set, untilMs);
+        // The cohort may still list the replica's node, from which the claim would be stored again.
+        if (set !== undefined) await addGeneration(this.#client, keyOf(claim));
+        await this.#removeDocument(claim);
+      } catch (error) {
+        if (!(error instanceof ProblemError)) throw error;
+        reasons.push(`${formatKey(keyOf(claim))} stays Terminating: ${error.message}`);
+      }
+    }
+    return reasons;
+  }
+
+  /** Gives a pod new, empty claims in place of its marked ones. Returns whether it had any. */
+  async resetMember(name: string, replica: number): Promise<boolean> {
+    const set = this.#snapshot.deployments.get(name);
+    const claims = claimsOfSet(this.#snapshot, name, replica, replica + 1).filter((one) =>
+      this.#mayDelete(one),
+    );
+    if (set === undefined || claims.length === 0) return false;
+    const isReplaced = await this.#restoreEmpty(set, replica, claims);
+    for (const claim of claims) await this.#removeDocument(claim);
+    await storeTemplateClaims(this.#client, this.#snapshot, this.#context);
+    return isReplaced;
+  }
+
+  /** An editor can store any mark, which an operator must not apply to an operator-only workload. */
+  #mayDelete(claim: KubernetesObject): boolean {
+    const { documents, deployments } = this.#snapshot;
+    const set = deployments.get(bindingOf(claim).member?.set ?? "");
+    const isByEditor = documents.get(documentKeyOf(keyOf(claim)).name)?.byEditor === true;
+    return (
+      isDeleted(claim) &&
+      ((this.#context.isOperator && !isByEditor) || (set && viewProblem(set)) === undefined)
+    );
+  }
+
+  /** Only an operator can read a StorageClass, so an editor's deletion must assume `Retain`. */
+  async #isRetained(claim: KubernetesObject): Promise<boolean> {
+    const name = storageClassOf(claim);
+    if (!this.#context.isOperator) return name !== "" && name !== "replicated";
+    return objectsOf(await readClusterObjects(this.#client, "StorageClass"), "StorageClass").some(
+      ({ metadata, reclaimPolicy }) =>
+        reclaimPolicy === "Retain" &&
+        (name === ""
+          ? metadata.annotations?.["storageclass.kubernetes.io/is-default-class"] === "true"
+          : metadata.name === name),
+    );
+  }
+
+  /** Makes sure that a new claim of this name starts empty. Data that must stay is left under the old name. */
+  async #deleteData(
+    claim: KubernetesObject,
+    set: DeploymentView | undefined,
+    untilMs: number,
+  ): Promise<void> {
+    const { namespace, deployments } = this.#snapshot;
+    const { member, ...binding } = bindingOf(claim);
+    const holder = deployments.get(holderNameOf(heldNameOf(volumeOf(claim.metadata.name, binding))));
+    if (member === undefined && holder?.spec.holder !== undefined) await this.#client.delete(holder);
+    const { found, all, down } = await this.#findUnused(claim, untilMs);
+    const isRetained = found.length > 0 && (await this.#isRetained(claim));
+    const isAway = down.length > 0 && found.length < (storageClassOf(claim) === "replicated" ? 2 : 1);
+    const members = member ? claimsOfSet(this.#snapshot, member.set) : [];
+    // A cohort that knows a replica's copies, or its lost node, must learn of the change.
+    if (
+      member &&
+      set?.homes?.some(({ replica }) => replica === member.replica) &&
+      (isRetained || isAway || set.spec.template.copies)
+    ) {
+      const own = members.filter(
+        (one) => bindingOf(one).member?.replica === member.replica && this.#mayDelete(one),
+      );
+      if (await this.#restoreEmpty(set, member.replica, own)) return;
+    }
+    const isRemoved =
+      !isRetained &&
+      (await this.#removeVolumes(found, all, [claim, ...members.filter((one) => this.#mayDelete(one))]));
+    if (isRemoved && down.length === 0) return;
+    if (member === undefined) return addGeneration(this.#client, keyOf(claim));
+    if (set === undefined && members.every(isDeleted)) {
+      await addGeneration(this.#client, { kind: "StatefulSet", namespace, name: member.set });
+      for (const node of down)
+        await this.#client.forgetData({ namespace, name: member.set }, node).catch((error: unknown) => {
+          if (!hasCode(error, "not-found")) throw error;
+        });
+    } else if (!isRemoved || isAway)
+      throw obstacle(
+        `its data ${isAway ? `may be on ${down.join(", ")}, which does not respond` : "is retained, or shares a copy with another claim"}; delete all claims of ${member.set}, or use muster volume rm`,
+      );
+  }
+
+  /** Returns the claim's volumes, once their last user has stopped. */
+  async #findUnused(claim: KubernetesObject, untilMs: number) {
+    for (; ; await Bun.sleep(250)) {
+      const { nodes, unreachable } = await this.#client.allVolumes();
+      const all = nodes
+        .flatMap(({ node, volumes }) => volumes.map((one) => ({ ...one, node })))
+        .filter(({ namespace }) => namespace === this.#snapshot.namespace);
+      // An existing deployment's own volume may only happen to have the claim's name.
+      const owners = storageClassOf(claim) === "replicated" ? ownersOf(claim, all) : undefined;
+      const found = all.filter((one) => isVolumeOf(withBinding(claim, { ...bindingOf(claim), owners }), one));
+      if (found.some(({ name = "", isInUse }) => isInUse && !owners?.includes(name))) {
+        if (performance.now() < untilMs) continue;
+        throw obstacle("a pod still uses it");
+      }
+      const key = documentKeyOf(keyOf(claim));
+      if ((await this.#client.documents.get(key))?.etag !== this.#snapshot.documents.get(key.name)?.etag)
+        throw obstacle("another writer has changed it");
+      return { found, all, down: unreachable };
+    }
+  }
+
+  /** Removes only volumes that certainly belong to `claims`. Returns whether all of `found` are gone. */
+  async #removeVolumes(
+    found: readonly FoundVolume[],
+    all: readonly FoundVolume[],
+    claims: readonly KubernetesObject[],
+  ): Promise<boolean> {
+    const left = new Set(found);
+    const certain = claims.map((claim) => withBinding(claim, { ...bindingOf(claim), owners: undefined }));
+    // A node keeps the latest copy while an older one exists, so each copy gets a second attempt.
+    for (const one of [...found, ...found]) {
+      const together = one.copy
+        ? all.filter(
+            ({ node, name, copy }) =>
+              node === one.node && name === one.name && copy?.replica === one.copy?.replica,
+          )
+        : [one];
+      if (!left.has(one) || !together.every((volume) => certain.some((claim) => isVolumeOf(claim, volume))))
+        continue;
+      try {
+        await this.#client.removeVolume(one, together.map(({ volume }) => volume).join(), { node: one.node });
+        left.delete(one);
+      } catch (error) {
+        if (!hasCode(error, "conflict")) throw error;
+      }
+    }
+    return left.size === 0;
+  }
+
+  /** Restores an empty snapshot, which stops the replica first. Returns false if the claims are not mounted. */
+  async #restoreEmpty(
+    { namespace, name, spec }: DeploymentView,
+    replica: number,
+    claims: readonly KubernetesObject[],
+  ): Promise<boolean> {
+    const [client, of, mounted] = [this.#client, { namespace, name, replica }, dataVolumesOf(spec.template)];
+    const empty = mounted.filter((volume) =>
+      claims.some((claim) => bindingOf(claim).member?.volume === volume),
+    );
+    if (empty.length === 0) return false;
+    const isRetained = (await Promise.all(claims.map((claim) => this.#isRetained(claim)))).includes(true);
+    const watch = { signal: new AbortController().signal };
+    const snapshot = snapshotKeyOf(
+      await waitForOperation(client, await client.snapshots.take({ of, empty }), watch),
+    );
+    const forgetLost = empty.length === mounted.length;
+    const begun = await client.snapshots
+      .restore({ snapshot, into: of, replace: true, consume: true, forgetLost })
+      .catch(async (error: unknown) => {
+        await client.snapshots.remove(snapshot);
+        throw error;
+      });
+    const replaced = await waitForOperation(client, begun, watch);
+    if (replaced.name !== undefined && !isRetained) await client.snapshots.remove(replaced);
+    return true;
+  }
+
+  async #removeDocument(claim: KubernetesObject): Promise<void> {
+    const key = documentKeyOf(keyOf(claim));
+    const { etag } = defined(this.#snapshot.documents.get(key.name), "the claim's document");
+    await this.#client.documents.delete(key, { ifMatch: etag });
+    this.#snapshot.setDocument(key.name, undefined);
+  }
+}
+
+function obstacle(message: string): ProblemError {
+  return new ProblemError({ code: "conflict", message });
+}
