@@ -84,10 +84,11 @@ export async function pod(name: string, replica = 0, target = "/data") {
         ({ spec, status }) =>
           status.phase === "running" && Object.values(spec.labels).includes(found?.promise ?? ""),
       );
-    return node && container && { node, container };
+    return node && container && { node, container, promise: found?.promise };
   };
-  const { node, container } = await waitFor(`${name}/${replica}`, async () => {
-    if (world.clock.now() > untilMs) throw new Error((await runAgainst(socketPath, ["ps", "-n", namespace])).out);
+  const { node, container, promise } = await waitFor(`${name}/${replica}`, async () => {
+    if (world.clock.now() > untilMs)
+      throw new Error((await runAgainst(socketPath, ["ps", "-n", namespace])).out);
     return find().catch(() => undefined);
   });
   const bound = container.spec.mounts?.find((one) => one.target === target);
@@ -96,7 +97,7 @@ export async function pod(name: string, replica = 0, target = "/data") {
   const plain = node.volumes.filesAt(source);
   return {
     node,
-    source,
+    promise,
     id: container.spec.id,
     files: [...((mount?.image.filesOf(volume) ?? plain)?.keys() ?? ["unmounted"])],
     async write(file: string): Promise<void> {

@@ -1,11 +1,13 @@
-import { describe, expect, spyOn, test } from "bun:test";
+import { describe, expect, spyOn, test as always } from "bun:test";
 import { ClaimDeletion } from "../../src/kubernetes/claims/deletion.ts";
 import { claim, object, workload, type Parts } from "../../src/kubernetes/translate/testing/objects.ts";
 import { waitFor } from "../../test/wait-for.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import { claimNames, client, muster, namespace, pod, send, startFleet } from "./claims-harness.ts";
 import { world } from "./harness.ts";
+import { isLong } from "../../test/rounds.ts";
 
+const test = always.skipIf(!isLong);
 const pvc = "PersistentVolumeClaim";
 const replicated = claim("storageClassName: replicated");
 const user = (name: string, parts: Parts = {}, claims = ["data"]) =>
@@ -102,13 +104,13 @@ describe.each([
     await send(set(data, 4));
     for (const replica of [0, 1, 2, 3]) await write("db", replica);
     const others = () => Promise.all([0, 1, 2].map((replica) => pod("db", replica)));
-    const [{ node, id }, before] = [await pod("db", 3), await others()];
+    const [{ node, promise }, before] = [await pod("db", 3), await others()];
     await send(`${pvc}/data-db-3`);
     expect(await files("db", 3)).toEqual(["rows"]);
     if (state === "down") await powerOff(node);
     expect([await deletePod(0), await deletePod(3)]).toEqual([false, true]);
     expect(await files("db", 3)).toEqual([]);
-    console.log(id, (await pod("db", 3)).id);
+    expect((await pod("db", 3)).promise).not.toBe(promise);
     if (state === "down") await world.startAgent(node);
     expect(await others()).toMatchObject(
       before.map((one) => ({ files: ["rows"], ...(state === "up" && { id: one.id }) })),
@@ -132,7 +134,7 @@ describe.each([
   });
 });
 
-test("a replicated claim from 0.3.0 keeps its data, and another workload is refused", async () => {
+always("a replicated claim from 0.3.0 keeps its data, and another workload is refused", async () => {
   await using _ = await startFleet();
   const old = (await client.nodes({})).map((node) => ({ ...node, protocol: 4 }));
   const nodes = spyOn(client, "nodes").mockResolvedValue(old);

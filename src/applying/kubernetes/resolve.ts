@@ -96,15 +96,9 @@ export async function withObjects(
       if (isReplaced && spec.template.document === undefined)
         for (const { port, protocol } of publishedBy(spec)) context.takenPorts.delete(`${port}/${protocol}`);
     }
-    const bindings = await binder.bind(
-      snapshot,
-      objects.map(({ object }) => object),
-    );
-    const planned = planNamespace(
-      snapshot,
-      { objects, application: files.application, leaving },
-      { ...context, bindings },
-    );
+    const sent = objects.map(({ object }) => object);
+    const bound = { ...context, bindings: await binder.bind(snapshot, sent) };
+    const planned = planNamespace(snapshot, { objects, application: files.application, leaving }, bound);
     for (const spec of holdersFor(snapshot, planned))
       if (!others.has(deploymentName(spec))) declarations.push({ kind: "deployment", spec });
     for (const diagnostic of planned.diagnostics) diagnostics.push(diagnostic);

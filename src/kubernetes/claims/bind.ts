@@ -50,6 +50,14 @@ export class Binder {
       if (!isSet && key.kind !== claimKind) continue;
       const current = snapshot.get(key)?.object;
       let binding = bindingOf(current);
+      const { volumeName } = specOf(object);
+      if (volumeName && binding.hostVolumes?.some(({ name }) => name !== volumeName))
+        diagnostics.push({
+          severity: "error",
+          object: key,
+          path: ["spec", "volumeName"],
+          message: "is immutable once the claim is bound; delete the claim and create it again",
+        });
       if (isSet ? current : (binding.member ?? binding.hostVolumes ?? binding.deletedAt)) continue;
       if (current === undefined && this.#client !== undefined)
         binding = { generation: (await readGenerations(this.#client, namespace))[documentKeyOf(key).name] };

@@ -109,7 +109,7 @@ export class ClaimDeletion {
     return reasons;
   }
 
-  /** Gives a pod new, empty claims in place of its marked ones. Returns whether it had any. */
+  /** Gives a pod new, empty claims in place of its marked ones. Returns whether that has replaced the pod. */
   async resetMember(name: string, replica: number): Promise<boolean> {
     const set = this.#snapshot.deployments.get(name);
     const claims = claimsOfSet(this.#snapshot, name, replica, replica + 1).filter((one) =>
@@ -160,11 +160,12 @@ export class ClaimDeletion {
     const isRetained = found.length > 0 && (await this.#isRetained(claim));
     const isAway = down.length > 0 && found.length < (storageClassOf(claim) === "replicated" ? 2 : 1);
     const members = member ? claimsOfSet(this.#snapshot, member.set) : [];
-    // A cohort that knows a replica's copies, or its lost node, must learn of the change.
+    // A restore keeps retained data as a snapshot, and frees the replica from a lost node.
     if (
       member &&
       set?.homes?.some(({ replica }) => replica === member.replica) &&
-      (isRetained || isAway || set.spec.template.copies)
+      (isRetained || isAway) &&
+      set.spec.template.copies === undefined
     ) {
       const own = members.filter(
         (one) => bindingOf(one).member?.replica === member.replica && this.#mayDelete(one),
@@ -255,7 +256,7 @@ export class ClaimDeletion {
     );
     const forgetLost = empty.length === mounted.length;
     const begun = await client.snapshots
-      .restore({ snapshot, into: of, replace: true, consume: true, forgetLost })
+      .restore({ snapshot, into: of, replace: true, consume: true, newInstance: true, forgetLost })
       .catch(async (error: unknown) => {
         await client.snapshots.remove(snapshot);
         throw error;

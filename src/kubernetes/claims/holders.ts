@@ -63,7 +63,7 @@ export function changedHolders(
   return holdersFor(snapshot, planned).filter((spec) => {
     const before = snapshot.deployments.get(spec.name);
     const problem = before && resizeProblem(before.spec, spec, before.copies ?? [], exactBytes);
- if (problem !== undefined) throw new ProblemError(problem);
+    if (problem !== undefined) throw new ProblemError(problem);
     return before === undefined || otherFieldChanges(before.spec, spec).length > 0;
   });
 }

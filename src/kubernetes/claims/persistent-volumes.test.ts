@@ -24,11 +24,25 @@ afterEach(async () => {
 
 const onHost = "hostPath: {path: /srv/photos, type: DirectoryOrCreate}";
 const volume = (spec = onHost, name = "photos", size = "1Gi") =>
-  object("PersistentVolume", name, `metadata: {name: ${name}, labels: {disk: ${name}}}, spec: {capacity: {storage: ${size}}, accessModes: [ReadWriteOnce], storageClassName: manual, ${spec}}`);
+  object(
+    "PersistentVolume",
+    name,
+    `metadata: {name: ${name}, labels: {disk: ${name}}}, spec: {capacity: {storage: ${size}}, accessModes: [ReadWriteOnce], storageClassName: manual, ${spec}}`,
+  );
 const byClass = claim("storageClassName: manual");
 const byName = claim("storageClassName: manual, volumeName: photos");
-const web = (parts: Parts = {}) => workload({ pod: "volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]", container: "image: web, volumeMounts: [{name: data, mountPath: /data}]", ...parts });
-const set = (template: object, replicas = 1) => web({ kind: "StatefulSet", pod: "", spec: `replicas: ${replicas}, volumeClaimTemplates: [${JSON.stringify(template)}]` });
+const web = (parts: Parts = {}) =>
+  workload({
+    pod: "volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]",
+    container: "image: web, volumeMounts: [{name: data, mountPath: /data}]",
+    ...parts,
+  });
+const set = (template: object, replicas = 1) =>
+  web({
+    kind: "StatefulSet",
+    pod: "",
+    spec: `replicas: ${replicas}, volumeClaimTemplates: [${JSON.stringify(template)}]`,
+  });
 const spec = async () => (await client.inspect({ namespace: "shop", name: "web" })).spec;
 const mount = async () => (await spec()).template.containers[0]?.mounts[0];
 
@@ -42,22 +56,45 @@ async function send(as: MusterClient, ...objects: readonly KubernetesObject[]): 
 }
 
 test("a claim matches the volume that is reserved for it, or else the smallest that fits", () => {
-  const volumes = [volume(onHost, "big", "9Gi"), volume(onHost, "tiny", "1Mi"), volume(), volume(`${onHost}, claimRef: {namespace: shop, name: own}`, "kept")];
-  const claims = [byClass, claim("storageClassName: manual, selector: {matchLabels: {disk: big}}"), claim("", "own"), claim(), claim("storageClassName: manual, accessModes: [ReadWriteMany]")];
-  expect(claims.map((one) => matchingVolume(one, volumes)?.metadata.name)).toEqual(["photos", "big", "kept", undefined, undefined]);
+  const volumes = [
+    volume(onHost, "big", "9Gi"),
+    volume(onHost, "tiny", "1Mi"),
+    volume(),
+    volume(`${onHost}, claimRef: {namespace: shop, name: own}`, "kept"),
+  ];
+  const claims = [
+    byClass,
+    claim("storageClassName: manual, selector: {matchLabels: {disk: big}}"),
+    claim("", "own"),
+    claim(),
+    claim("storageClassName: manual, accessModes: [ReadWriteMany]"),
+  ];
+  expect(claims.map((one) => matchingVolume(one, volumes)?.metadata.name)).toEqual([
+    "photos",
+    "big",
+    "kept",
+    undefined,
+    undefined,
+  ]);
 });
 
 test("a workload gets the path and the nodes of its volume, which no other namespace can claim", async () => {
-  const affinity = "nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: slow, operator: DoesNotExist}]}]}}";
+  const affinity =
+    "nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: slow, operator: DoesNotExist}]}]}}";
   await send(client, byName, volume(`${onHost}, ${affinity}`), web());
   await reconcile(editor.client, "shop");
   expect([await mount(), (await spec()).place]).toMatchObject([{ source: "/srv/photos" }, { on: ["!slow"] }]);
-  const elsewhere = [byName, web()].map((one) => ({ ...one, metadata: { ...one.metadata, namespace: "blog" } }));
+  const elsewhere = [byName, web()].map((one) => ({
+    ...one,
+    metadata: { ...one.metadata, namespace: "blog" },
+  }));
   await expect(send(client, ...elsewhere)).rejects.toThrow("no free PersistentVolume");
 });
 
 test("a claim template binds a volume for one replica only, and an NFS volume is refused", async () => {
-  await expect(send(client, volume("nfs: {server: files, path: /a}"), set(byClass))).rejects.toThrow("only hostPath and local");
+  await expect(send(client, volume("nfs: {server: files, path: /a}"), set(byClass))).rejects.toThrow(
+    "only hostPath and local",
+  );
   await send(client, volume(), set(byClass));
   expect(await mount()).toMatchObject({ source: "/srv/photos" });
   await expect(send(client, set(byClass, 2))).rejects.toThrow("only with one replica");
@@ -72,7 +109,9 @@ test("a claim that has data keeps it when a matching volume appears", async () =
 });
 
 test("a StatefulSet is refused if a claim with other data has the name of its pod's claim", async () => {
-  await expect(send(client, claim("", "data-web-0"), set(claim()))).rejects.toThrow("cannot use the existing claim");
+  await expect(send(client, claim("", "data-web-0"), set(claim()))).rejects.toThrow(
+    "cannot use the existing claim",
+  );
 });
 
 test("an editor's workload gets no volume, whether it comes before or after the claim", async () => {
@@ -85,9 +124,21 @@ test("an editor's workload gets no volume, whether it comes before or after the 
 });
 
 test("an editor cannot delete a claim of an operator-only workload", async () => {
-  await send(client, volume(), set(byClass), claim(), web({ name: "admin", container: "image: web, securityContext: {privileged: true}, volumeMounts: [{name: data, mountPath: /data}]" }));
+  await send(
+    client,
+    volume(),
+    set(byClass),
+    claim(),
+    web({
+      name: "admin",
+      container:
+        "image: web, securityContext: {privileged: true}, volumeMounts: [{name: data, mountPath: /data}]",
+    }),
+  );
   const store = openObjectStore(editor.client, console.error);
   for (const name of ["data", "data-web-0"])
-    await expect(store.delete(keyOf(claim("", name)))).rejects.toMatchObject({ problem: { code: "forbidden" } });
+    await expect(store.delete(keyOf(claim("", name)))).rejects.toMatchObject({
+      problem: { code: "forbidden" },
+    });
   await store.close();
 });

@@ -37,7 +37,8 @@ export function compatibilityOf(
     isFleetBehind,
     hasPartialViews: context.hasPartialViews,
     podApi: podApiOf(snapshot, objects),
-    isStored, running,
+    isStored,
+    running,
     legacyPods: new Set(legacy.map(({ metadata }) => metadata.name)),
   };
 }

@@ -62,7 +62,8 @@ export async function reconcile(
         onError(error);
       }
     }
-    if (!isSettled && changes.some((change, index) => change !== rebased[index])) await Bun.sleep(ingressReloadMs);
+    if (!isSettled && changes.some((change, index) => change !== rebased[index]))
+      await Bun.sleep(ingressReloadMs);
     if (!isSettled) continue;
     const reasons = await new ClaimDeletion(client, snapshot, context).finish();
     if (failures.length > 0) throw failures[0];

@@ -128,7 +128,7 @@ function translateWorkload(
   const references = new References(index, isOperatorOnly);
   addPullLogins(workload, index, references);
   const claims = new MountedClaims(workload, index);
-const volumes = new Volumes(workload, references, claims);
+  const volumes = new Volumes(workload, references, claims);
   const [published, hosts] = [context.published.get(workload), context.hosts.get(workload)];
   const hostPorts = declaredPortsOf(workload).filter((port) => port.published !== undefined);
   const replica = podFields(workload, references, volumes, context.templatePorts.get(workload));

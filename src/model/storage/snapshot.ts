@@ -83,6 +83,8 @@ export interface RestoreRequest {
   readonly forgetLost?: boolean;
   /** Uses up the snapshot, which saves a copy. The snapshot may be gone even if the restore fails. */
   readonly consume?: boolean;
+  /** Replaces the replica instead of restarting its containers, so its init containers see the restored data. */
+  readonly newInstance?: boolean;
 }
 
 /**

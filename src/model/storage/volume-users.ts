@@ -42,7 +42,7 @@ function declares(view: DeploymentView, { namespace, name, volume, node }: Locat
 }
 
 /** Returns the replica of a `perReplica` volume, such as 1 for `data.1`. */
-function replicaOf(volume: string): number | undefined {
+export function replicaOf(volume: string): number | undefined {
   const [, index] = volume.split(".");
   return index === undefined ? undefined : Number(index);
 }

@@ -154,7 +154,11 @@ export class Plans {
         work.signal.throwIfAborted();
         if (name === undefined) await steps.install(data, work, requester);
         else
-          await steps.replace(data, { ...access, ...record, id: work.id, name, atMs: clock.wallMs() }, work);
+          await steps.replace(
+            { ...data, newInstance: request.newInstance === true },
+            { ...access, ...record, id: work.id, name, atMs: clock.wallMs() },
+            work,
+          );
         if (consume && !isLocal) await requests.remove(request.snapshot, requester).catch(ignoreRefusal);
         return name !== undefined;
       },

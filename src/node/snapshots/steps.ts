@@ -9,6 +9,8 @@ import type { SnapshotRequester } from "../../api/snapshots.ts";
 
 /** The volumes that a request names. */
 export interface Data {
+  /** For a restore: see `RestoreRequest`. */
+  readonly newInstance?: boolean;
   readonly ref: DataRef;
   /** By the name in the snapshot. For replicated volumes, the plain volumes that a first start would import. */
   readonly volumes: ReadonlyMap<string, VolumePlace>;

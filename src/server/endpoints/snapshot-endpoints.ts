@@ -101,6 +101,7 @@ export const snapshotEndpoints = [
         replace: v.exactOptional(flag),
         forgetLost: v.exactOptional(flag),
         consume: v.exactOptional(flag),
+        newInstance: v.exactOptional(flag),
       }),
     ),
     response: json("snapshotOperation"),

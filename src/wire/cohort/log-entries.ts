@@ -97,6 +97,7 @@ const forgetDataChange = {
   kind: v.literal("forget-data"),
   ...confinement,
   node: idSchema,
+  onlyReplica: v.exactOptional(countSchema),
   fallbacks: v.exactOptional(
     v.pipe(v.array(v.object({ replica: countSchema, node: v.exactOptional(idSchema) })), v.readonly()),
   ),

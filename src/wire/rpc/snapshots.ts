@@ -110,6 +110,7 @@ export const snapshotMethods = {
       replace: flag,
       forgetLost: flag,
       consume: flag,
+      newInstance: flag,
       ...requester,
     }),
     response,

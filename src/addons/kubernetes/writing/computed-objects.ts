@@ -5,6 +5,7 @@ import { StatusError } from "../status-error.ts";
 import { applyEdit, difference, type Edit } from "./edits.ts";
 import { checkPreconditions, preconditionsIn, withRevision, type WriteRequest } from "./write-request.ts";
 import { hasCode } from "../../../model/problems/problem.ts";
+import { ClaimDeletion } from "../../../kubernetes/claims/deletion.ts";
 
 const quickStopMs = 2_000;
 
@@ -25,7 +26,7 @@ const refusals = new Map([
   ["EndpointSlice", fromServices],
   [
     "PersistentVolumeClaim",
-    "the claim is a replica's volume or a replicated volume; change the StatefulSet or the volume's file, or use muster volume rm",
+    "the claim is a replicated volume, or needs an operator or an upgrade of all machines; change the volume's file, or use muster volume rm",
   ],
   ["Namespace", "the namespace has no Kubernetes objects; use muster delete for its deployments"],
   [
@@ -112,6 +113,10 @@ export async function deleteComputed(
   if (pod === undefined && !isWholeDeployment(live)) throw refusalOf(keyOf(live));
   if (dryRun) return removal;
   if (pod === undefined) return client.delete({ namespace, name }).then(() => removal);
+  if (!respectsBudget && live.metadata.ownerReferences?.[0]?.kind === "StatefulSet") {
+    const claims = await ClaimDeletion.open(client, namespace);
+    if (await claims.resetMember(pod.deployment.name, pod.replica)) return removal;
+  }
   if (pod.promise === undefined) {
     const message = "has no containers to stop, and stays until it is scheduled or its workload changes";
     return { diagnostics: [{ severity: "warning", object: keyOf(live), path: [], message }] };

@@ -448,9 +448,10 @@ function undo(
  */
 function forgetData(
   draft: Draft,
-  { node, fallbacks = [] }: Extract<UserChange, { readonly kind: "forget-data" }>,
+  { node, fallbacks = [], onlyReplica }: Extract<UserChange, { readonly kind: "forget-data" }>,
 ): RequestOutcome {
-  const hadCopies = forgetCopies(draft, node, fallbacks);
+  const hadCopies = forgetCopies(draft, node, fallbacks, onlyReplica);
+  if (onlyReplica !== undefined) return receipt(draft, hadCopies);
   const held = new Set([...draft.promises.values()].filter(isOccupying).map(({ replica }) => replica));
   const abandoned = [...draft.homes].filter(
     ([replica, dataNode]) => dataNode === node && !held.has(replica) && !isReplicatedSlot(draft, replica),

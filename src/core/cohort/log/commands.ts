@@ -94,7 +94,13 @@ type RequestedChange =
    * Abandons the volume data on `node`. The affected slots may then start on other nodes, with whatever data
    * those nodes have. A slot with replicated volumes follows its entry in `fallbacks`.
    */
-  | { readonly kind: "forget-data"; readonly node: NodeId; readonly fallbacks?: readonly CopyFallback[] }
+  | {
+      readonly kind: "forget-data";
+      readonly node: NodeId;
+      readonly fallbacks?: readonly CopyFallback[];
+      /** Limits the change to the copies of one slot. */
+      readonly onlyReplica?: number;
+    }
   | RestoreData
   | PrimaryMove
   | VerifyCopies

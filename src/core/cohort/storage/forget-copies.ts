@@ -39,10 +39,15 @@ export function dispensableNodes(
  * Removes `lost` from all records, and returns whether anything changed. A slot's last current copy is
  * forgotten only with a fallback, so the leader never discards data by itself.
  */
-export function forgetCopies(draft: Draft, lost: NodeId, fallbacks: readonly CopyFallback[]): boolean {
+export function forgetCopies(
+  draft: Draft,
+  lost: NodeId,
+  fallbacks: readonly CopyFallback[],
+  onlySlot?: number,
+): boolean {
   const eventCount = draft.history.length;
   for (const [slot, record] of draft.copies) {
-    if (!dispensableNodes(draft, slot, record).includes(lost)) continue;
+    if (slot !== (onlySlot ?? slot) || !dispensableNodes(draft, slot, record).includes(lost)) continue;
     const differs = record.difference?.nodes.includes(lost) === true;
     setCopies(draft, slot, {
       ...record,

@@ -27,6 +27,9 @@ import type { ForgottenView } from "../../../api/fleet.ts";
 import { forgetAttachments, type CsiVolumesApi } from "./with-csi.ts";
 import { unknownReachProblem, viewProblem } from "../../../model/permissions/confinement.ts";
 import { formatPlainLoss } from "../../../format/volume-loss.ts";
+import { podLifecycleSince } from "../../../model/fleet/protocol.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { replicaOf } from "../../../model/storage/volume-users.ts";
 
 export interface DataAbandonmentPorts extends LostCopiesPorts {
   readonly csiVolumes: { readonly requests: CsiVolumesApi };
@@ -142,26 +145,34 @@ export class DataAbandonment {
 
   /**
    * Called after a volume was removed from this node. Each deployment that used the volume stops waiting for
-   * this node, unless the deployment still has data in the node's remaining volumes (`left`).
+   * this node, unless the deployment still has data in the node's remaining volumes (`left`). In that case,
+   * only the replica whose copy was removed stops waiting.
    */
   async volumeRemoved(removed: NamedVolume, left: readonly NamedVolume[]): Promise<void> {
     const { namespace, name } = removed;
-    const { peers, clock, logger } = this.#ports;
+    const { peers, clock, logger, discovery } = this.#ports;
     const records =
       name === undefined
         ? await this.#ports.records(namespace)
         : [await this.#ports.liveRecordOf({ namespace, name })];
     for (const record of records.filter((one) => one !== undefined)) {
       const spec = await this.#ports.specOf(record);
-      if (spec === undefined || !hasDataAmong(spec, [removed]) || hasDataAmong(spec, left)) continue;
+      if (spec === undefined || !hasDataAmong(spec, [removed])) continue;
       const requestId = `removed/${shortId(peers.self)}/${clock.wallMs()}`;
       const replicated = await this.#replicatedView(record);
+      const hasOtherData = hasDataAmong(spec, left);
+      const onlyReplica =
+        hasOtherData && replicated !== undefined && discovery.behind(podLifecycleSince).length === 0
+          ? replicaOf(removed.volume.split(",")[0] ?? "")
+          : undefined;
+      if (hasOtherData && onlyReplica === undefined) continue;
       const outcome = await (replicated === undefined
         ? this.#ports.change(record, { requestId }, { kind: "forget-data", node: peers.self })
         : this.#forgetCopies(record, replicated, {
             node: peers.self,
             options: { requestId },
             mayUseOutdated: false,
+            onlyReplica,
           }));
       if (!outcome.ok)
         logger.warn(
@@ -218,9 +229,15 @@ export class DataAbandonment {
       node,
       options,
       mayUseOutdated = true,
-    }: { readonly node: NodeId; readonly options: ForgetDataOptions; readonly mayUseOutdated?: boolean },
+      onlyReplica,
+    }: {
+      readonly node: NodeId;
+      readonly options: ForgetDataOptions;
+      readonly mayUseOutdated?: boolean;
+      readonly onlyReplica?: number | undefined;
+    },
   ): Promise<Outcome<readonly string[], Problem>> {
-    const found = await lostCopies(this.#ports, view, node);
+    const found = await lostCopies(this.#ports, view, node, onlyReplica);
     if (!found.ok) return found;
     const losses = found.value.filter(({ fallback }) => mayUseOutdated || fallback?.node === undefined);
     const notes = losses.map(({ note }) => note);
@@ -229,6 +246,7 @@ export class DataAbandonment {
       kind: "forget-data",
       node,
       fallbacks: losses.flatMap(({ fallback }) => fallback ?? []),
+      ...omitUndefined({ onlyReplica }),
     });
     if (!outcome.ok) return outcome;
     const obsolete = losses.flatMap((loss) => loss.obsolete);

@@ -66,6 +66,7 @@ export async function lostCopies(
   given: LostCopiesPorts,
   deployment: DeploymentView,
   lost: NodeId,
+  onlyReplica?: number,
 ): Promise<Outcome<readonly SlotLoss[], Problem>> {
   if (deployment.freshness.source !== "steward")
     return refused(unknownProblem(deployment, "no data was abandoned"));
@@ -78,6 +79,7 @@ export async function lostCopies(
   const { copies = [], homes = [] } = deployment;
   const losses: SlotLoss[] = [];
   for (const replica of new Set([...copies, ...homes, ...survey.value].map((one) => one.replica))) {
+    if (replica !== (onlyReplica ?? replica)) continue;
     if (mayRespond(ports.view, lost) && (await isIntact(ports, situation, replica))) continue;
     const loss = lossOf(ports, situation, replica);
     if (loss !== undefined) losses.push(loss);

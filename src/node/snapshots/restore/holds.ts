@@ -8,6 +8,8 @@ import { pause, type Clock } from "../../../ports/clock.ts";
 import { unfinished } from "../../moving/fence.ts";
 import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
 import type { Work } from "../steps.ts";
+import { causeText } from "../../../model/causes/cause.ts";
+import type { DataRef } from "../../../model/storage/snapshot.ts";
 
 export interface HoldsPorts {
   readonly promiseTable: PromiseTableDriver;
@@ -62,6 +64,19 @@ export class Holds {
         ...advise`try again when the run has ended, or end it with ${{ kind, deployment }}`,
       });
     }
+  }
+
+  /** Keeps a replica's present instance stopped. The returned function has the instance replaced. */
+  retire({ namespace, name, replica = 0 }: DataRef): () => void {
+    const { promiseTable } = this.#ports;
+    const ids = unfinished(promiseTable)
+      .filter((terms) => terms.namespace === namespace && terms.name === name && terms.replica === replica)
+      .map(({ id }) => id);
+    const release = this.add(({ id }) => ids.includes(id));
+    return () => {
+      promiseTable.giveBack(ids, causeText("data-restored", { replica }));
+      release();
+    };
   }
 
   /** Resolves when no container of these held replicas has a bind mount. */

@@ -52,9 +52,12 @@ export class Restores {
     const image = this.#imageOf(data);
     const site = image ?? recovery.plainSite;
     const signal = AbortSignal.any([work.signal, site.signal]);
+    using atEnd = new DisposableStack();
     let replaced;
     try {
       const targets = await unlessAborted(site.signal, this.#stage(data, image, record, { ...work, signal }));
+      // The instance keeps its image mounted until the replaced data is saved.
+      if (data.newInstance === true) atEnd.defer(this.holds.retire(data.ref));
       replaced = await this.#stopAndSwap(site, targets, record, { ...work, signal });
     } catch (error) {
       if (error instanceof InterruptedSwap) throw error;
