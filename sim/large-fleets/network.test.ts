@@ -133,6 +133,24 @@ test("a stranger resolves aliases, and follows a new member of an alias map with
   expect(await resolve(client, "old.name")).toMatchObject({ error: { code: "not-found" } });
 });
 
+test.skipIf(!isLong)(
+  "a stranger resolves a document's alias, and follows its first deployment without another query",
+  async () => {
+    const holder = world.node(2);
+    const client = strangerOf(holder);
+    await runOn(client, "early");
+    const document = { namespace: "default", name: "later", content: "", alias: "later" };
+    await settled(agentOf(holder).documents.put(document, { requestId: "later" }));
+    await world.run(2_500);
+    expect(await resolve(client, "later")).toMatchObject({
+      error: { message: expect.stringContaining("resolves to 10.") },
+    });
+    await runOn(holder, "late", { aliasMaps: [{ name: "later" }] });
+    const alias = () => client.routes.aliases.values().find(({ name }) => name === "default/later");
+    expect(await world.until(() => alias()?.replicas.length === 1, 3_000)).toBe(true);
+  },
+);
+
 test("a program receives a stranger's replica only once the tunnel is open, and loses a removed route", async () => {
   const [proxy, program, ending] = [world.node(3), "muster/proxy", new AbortController()];
   const { watch } = agentOf(proxy);

@@ -64,7 +64,7 @@ export function ingressProblems(
     ...storeProblems(reading),
     ...invalidItems(declarers, reading),
     ...names.flatMap((row) => [
-      ...targetProblems(row),
+      ...targetProblems(row, names),
       ...backendProblems(row),
       ...certificateProblems(row, nowMs),
     ]),
@@ -145,7 +145,7 @@ function invalidItems(
   });
 }
 
-function targetProblems(row: NameRow): readonly IngressProblem[] {
+function targetProblems(row: NameRow, all: readonly NameRow[]): readonly IngressProblem[] {
   const { name, host, deployment, takenBy, replicas } = row;
   if (takenBy !== undefined) {
     const { cause, ...help } = formatBlock(host, { ...row, takenBy });
@@ -153,6 +153,17 @@ function targetProblems(row: NameRow): readonly IngressProblem[] {
     return [{ kind: "taken", deployment, host, what, ...help }];
   }
   if (replicas === undefined || replicas.ready > 0) return [];
+  // Another deployment may serve a shared path.
+  if (
+    all.some(
+      (one) =>
+        one.name === name &&
+        one.takenBy === undefined &&
+        one.machines.some(({ ready }) => ready > 0) &&
+        one !== row,
+    )
+  )
+    return [];
   const help =
     replicas.desired === 0
       ? hint(`muster scale ${deployment} 1`, "% starts one")

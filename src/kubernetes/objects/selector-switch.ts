@@ -8,8 +8,8 @@ import { aliasNamesOf } from "../../model/network/reach.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import type { DeploymentChange } from "./deployment-change.ts";
 
-/** Time for all nodes to learn of a new backend, before the old one is removed. */
-const overlapMs = 1_000;
+/** Time for all nodes to learn of a new backend, before the old one is removed. With partial views, nodes poll. */
+const overlapMs = { full: 1_000, partial: 4_000 };
 
 /** Returns a spec's aliases, and the host and path of each of its routes. */
 function namesOf(spec: DeploymentSpec): ReadonlySet<string> {
@@ -48,7 +48,8 @@ export async function addBeforeRemoving<Change extends DeploymentChange>(
     const written = await client.declare(interim, { createOnly: false, basis: before }).catch(ignoreRefusal);
     if (written !== undefined) rebased[index] = { ...change, before: { ...before, spec: interim } };
   }
-  if (rebased.some((change, index) => change !== changes[index])) await Bun.sleep(overlapMs);
+  if (rebased.some((change, index) => change !== changes[index]))
+    await Bun.sleep(overlapMs[(await client.status()).view === undefined ? "full" : "partial"]);
   return rebased;
 }
 

@@ -137,7 +137,7 @@ test("a time limit ends a replica that restarts always, or that still waits for 
     expect(harness.report.phase).not.toBe("completed");
     expect([steps(harness.ended(name, 0)), harness.report.phase]).toEqual(["", "completed"]);
     expect(harness.report.containers[0]?.lastEnd).toBe(causeText("time-limit", { seconds: 5 }));
-expect(harness.report.exitCode).toBe(137);
+    expect(harness.report.exitCode).toBe(137);
     expect(steps(harness.restart([], false))).toBe("");
   }
 });

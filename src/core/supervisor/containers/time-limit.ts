@@ -36,9 +36,10 @@ export function enforceTimeLimit(instance: Instance, now: Instant, wallMs: numbe
   for (const part of instance.parts) {
     const { isDone, exitCode, lastEnd } = entryOf(instance, part);
     if (part.state.kind === "running") beginStop(part, cause, now);
-// Outside a job, only the exit code shows that the replica has failed.
-const seemsSuccessful = terms.run === undefined && exitCode === 0 && lastEnd === cause;
-if ((isDone && !seemsSuccessful) || mayRun(part) || part.inFlight !== undefined || isSidecar(part)) continue;
+    // Outside a job, only the exit code shows that the replica has failed.
+    const seemsSuccessful = terms.run === undefined && exitCode === 0 && lastEnd === cause;
+    if ((isDone && !seemsSuccessful) || mayRun(part) || part.inFlight !== undefined || isSidecar(part))
+      continue;
     // An unknown exit code would make a job's attempt count as lost.
     setExit(instance, part, { exitCode: exitCode || killedExitCode, oomKilled: false, cause });
     setPartMessage(instance, part, cause);

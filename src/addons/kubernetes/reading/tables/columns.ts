@@ -22,7 +22,8 @@ function abbreviated(items: readonly string[]): string {
   return items.length > 3 ? `${items.slice(0, 3).join()} + ${items.length - 3} more...` : items.join();
 }
 
-function externalAddresses({ status }: Service): string {
+function externalAddresses({ spec, status }: Service): string {
+  if (spec?.type === "ExternalName") return spec.externalName ?? "";
   return abbreviated(status?.loadBalancer?.ingress?.map(({ ip, hostname = "" }) => ip ?? hostname) ?? []);
 }
 
