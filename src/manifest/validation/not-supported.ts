@@ -41,7 +41,7 @@ export const refusedKeys: Readonly<Record<string, string>> = {
   mac_address: "Muster assigns replica addresses",
   models: "run the model as a separate service",
   oom_kill_disable: "a container that exceeds its memory limit is always killed",
-  post_start: "run the command from the container's entrypoint",
+  post_start: "run the command from the container's entrypoint, or use postStart in a Muster manifest",
   pre_start: "write a Muster manifest with initContainers",
   provider: "only services with an image are supported",
   pull_refresh_after: "write pull_policy: always",
