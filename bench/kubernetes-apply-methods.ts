@@ -12,9 +12,8 @@ import { compareApplyMethods } from "../test/kubernetes/apply-methods.ts";
 const [folder, ...chosen] = process.argv.slice(2);
 if (folder === undefined) throw new Error("usage: bun bench/kubernetes-apply-methods.ts FOLDER [CHART...]");
 
-// The reloader in nats.yaml needs shareProcessNamespace, so nats-without-reloader.yaml stands for that chart.
 const all = readdirSync(join(folder, "charts"))
-  .filter((file) => file.endsWith(".yaml") && file !== "nats.yaml")
+  .filter((file) => file.endsWith(".yaml"))
   .map((file) => basename(file, ".yaml"));
 
 for (const chart of chosen.length > 0 ? chosen : all.toSorted()) {
