@@ -144,7 +144,8 @@ function addHosts(fields: Map<string, FieldText>, hosts: readonly Written[]): vo
     if (typeof item === "string" || isList(item))
       return { name: typeof item === "string" ? item : "", others: {} };
     const { host, path, listen, ...others } = item;
-    const texts = [host, path, listen && ":", listen].filter((text) => typeof text === "string");
+    const end = item["exact"] === "true" && "$";
+    const texts = [host, path, end, listen && ":", listen].filter((text) => typeof text === "string");
     return { name: texts.join(""), others };
   });
   add(fields, ["hosts"], parts.map(({ name }) => name).join(", "));

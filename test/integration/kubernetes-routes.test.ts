@@ -1,7 +1,8 @@
 /** Tests the translation of Ingresses, HTTPRoutes and TLS Secrets, and their objects in kubectl. */
 import { describe, expect, test } from "bun:test";
 import { selfSigned } from "../../src/addons/tokens/self-signed.ts";
-import type { KubernetesObject } from "../../src/kubernetes/object.ts";
+import { formatKey, keyOf, type KubernetesObject } from "../../src/kubernetes/object.ts";
+import { sourcesOf } from "../../src/kubernetes/translate/dependencies.ts";
 import { placesOf, service, specOf, workload } from "../../src/kubernetes/translate/testing/objects.ts";
 import { gateway, httpRoute, ingress, tlsSecret } from "../../src/kubernetes/translate/testing/routes.ts";
 import { translate } from "../../src/kubernetes/translate/translate.ts";
@@ -100,6 +101,18 @@ describe("an Ingress", () => {
     });
     expect([diagnostics.filter(({ isHarmful }) => isHarmful).length, workloads.length]).toEqual([1, 2]);
   });
+});
+
+test.each([
+  [
+    "canary",
+    [ingress({ secret: "tls" }), ingress({ name: "next" }, 'canary: "true"')],
+    "ingress/next ingress/web",
+  ],
+  ["weighted backend", [gateway(https), weighted({ web: 1, next: 1 })], "gateway/edge httproute/web"],
+])("the sources of a %s include all objects of its route", (_name, objects, routes) => {
+  const sources = sourcesOf(keyOf(next), [...base, secret, ...objects]);
+  expect(sources.map(formatKey).join(" ")).toBe(`${routes} secret/tls service/next service/web`);
 });
 
 describe("an HTTPRoute", () => {

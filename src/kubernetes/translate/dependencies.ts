@@ -88,12 +88,31 @@ export function sourcesOf({ name }: ObjectKey, objects: readonly KubernetesObjec
     objects.filter((one) => !isWorkload(one) || one.metadata.name === name),
     [],
   );
+  const routing = routingSourcesOf(index);
   const sources = index.roots.filter(
-    (root) => !isWorkload(root.object) && dependentsOf(root, index).length > 0,
+    (root) => routing.has(root.object) || (!isWorkload(root.object) && dependentsOf(root, index).length > 0),
   );
   // A policy may select its own namespace by a label.
   const hasPolicy = sources.some(({ object }) => object.kind === "NetworkPolicy");
   return [...sources, ...(hasPolicy ? index.ofKind("Namespace") : [])].map(({ object }) => object);
+}
+
+/** Returns the objects that share a path with the indexed workloads, or that redirect one of their hosts. */
+function routingSourcesOf(index: ObjectIndex): ReadonlySet<ObjectKey | undefined> {
+  const routes = allRoutesOf(index);
+  const own = routes.filter((route) => selectedByRoutes([route], index).length > 0);
+  const related = routes.filter(({ host, path, role }) =>
+    own.some(
+      (one) => one.host.value === host.value && (one.path.value === path.value || role === "redirect"),
+    ),
+  );
+  return new Set(
+    related.flatMap(({ origin, targets, secrets }) => [
+      origin.object,
+      ...targets.map(({ name }) => index.get("Service", name.value)?.object),
+      ...secrets.map(({ name }) => index.get("Secret", name.value)?.object),
+    ]),
+  );
 }
 
 /** The routes of a host share its paths, weights and certificate, so a change of one affects them all. */
