@@ -10,7 +10,7 @@ export interface Compatibility {
   readonly isFleetBehind: boolean;
   /** With partial views, only a template can publish a port. */
   readonly hasPartialViews?: boolean | undefined;
-  /** The workloads, by name, whose replicas would be replaced if their unchanged pods were translated anew. */
+  /** The workloads, by name, whose replicas would be replaced if their unchanged pods were translated again. */
   readonly legacyPods: ReadonlySet<string>;
   /** The present specs by name, which show where the data of claims is. */
   readonly running?: ReadonlyMap<string, DeploymentSpec>;
