@@ -281,3 +281,18 @@ test("a new token replaces an idle session, but none that has a watch", async ()
   watches.abort();
   await waitFor("a session is idle", async () => (await get(deployments)).code === 200);
 });
+
+test("a key without a value is empty after a create, and a patch deletes it", async () => {
+  const body = { metadata: { name: "blank" }, data: { A: null, B: null } };
+  expect((await send("POST", maps, body)).object["data"]).toEqual({ A: "", B: "" });
+  expect((await send("PATCH", `${maps}/blank`, { data: { A: null } })).object["data"]).toEqual({ B: "" });
+});
+
+test("the default ServiceAccount takes pull secrets without being created", async () => {
+  await send("POST", maps, { metadata: { name: "any" } });
+  const [path, patch] = [`${core}/serviceaccounts/default`, { imagePullSecrets: [{ name: "login" }] }];
+  expect((await send("GET", path)).code).toBe(200);
+  expect((await send("PATCH", path, patch)).object).toMatchObject(patch);
+  expect((await send("GET", `${core}/serviceaccounts`)).object["items"]).toMatchObject([patch]);
+  expect((await send("DELETE", path)).code).toBe(200);
+});

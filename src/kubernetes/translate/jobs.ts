@@ -78,6 +78,7 @@ export function jobFields({ kind, root, spec, pod, isFleetBehind, hasLegacyPods 
       expireAfter: job
         .get("ttlSecondsAfterFinished")
         .map((seconds) => (seconds > secondsMax ? undefined : Math.max(seconds, ttlSecondsMin))),
+      waitForImage: true,
       updateRun: kind === "Job",
     }),
   };

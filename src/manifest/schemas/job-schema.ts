@@ -208,6 +208,9 @@ const jobFields = closedObject({
       absent: "never",
     }),
   ),
+  waitForImage: flag(
+    "Keeps pulling an image that the registry lacks or denies. If false, the run fails at once.",
+  ),
   updateRun: flag(
     "Applies changes of `parallel`, `tries`, `failureLimit` and `deadline` to the active run. Only for a job without a schedule.",
   ),
@@ -249,6 +252,7 @@ function writtenJob(job: JobSpec): Written {
     failedCompletions: own("failedCompletions"),
     deadline: time(job.deadlineMs),
     expireAfter: time(job.expireAfterMs),
+    waitForImage: own("waitForImage"),
     updateRun: own("updateRun"),
   };
 }

@@ -46,6 +46,7 @@ export interface JobSpec {
   readonly completionMode?: (typeof completionModes)[number];
   readonly deadlineMs?: number;
   readonly expireAfterMs?: number;
+  readonly waitForImage?: true;
   readonly updateRun?: true;
 }
 
@@ -62,6 +63,7 @@ export const jobSince = {
   completionMode: 5,
   deadlineMs: 5,
   expireAfterMs: 5,
+  waitForImage: 5,
   updateRun: 5,
 } satisfies Partial<Record<keyof JobSpec, number>>;
 
@@ -142,6 +144,7 @@ export function formatJob(job: JobSpec | undefined): string {
     job.completionMode ?? false,
     job.deadlineMs !== undefined && `deadline ${job.deadlineMs / 1_000} s`,
     job.expireAfterMs !== undefined && `expire after ${job.expireAfterMs / 1_000} s`,
+    job.waitForImage === true && "wait for image",
     job.updateRun === true && "update run",
   ].filter((text) => text !== false);
   const when = schedule === undefined ? "job once" : `job at "${schedule}"`;

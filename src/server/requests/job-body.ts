@@ -46,6 +46,7 @@ export const jobSchema = closedObject({
   completionMode: v.exactOptional(choice(completionModes)),
   deadlineMs: duration,
   expireAfterMs: duration,
+  waitForImage: flag,
   updateRun: flag,
 } satisfies FieldsOf<JobSpec>);
 

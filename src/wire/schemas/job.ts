@@ -47,6 +47,7 @@ export const jobFields = {
   completionMode: optional(v.picklist(completionModes)),
   deadlineMs: optional(countSchema),
   expireAfterMs: optional(countSchema),
+  waitForImage: flag,
   updateRun: flag,
 } satisfies FieldsOf<JobSpec>;
 

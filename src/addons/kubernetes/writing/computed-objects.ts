@@ -103,6 +103,8 @@ export async function deleteComputed(
   const { namespace = "", name, uid, deletionTimestamp } = live.metadata;
   const removal = { uid, diagnostics: [] };
   if (deletionTimestamp !== undefined) return removal;
+  // Kubernetes creates the default account again at once.
+  if (live.kind === "ServiceAccount") return { diagnostics: [] };
   const cronJob = live.kind === "Job" ? live.metadata.ownerReferences?.[0]?.name : undefined;
   if (cronJob !== undefined) {
     const run = Number(name.slice(cronJob.length + 1));

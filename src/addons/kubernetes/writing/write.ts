@@ -101,8 +101,8 @@ export async function update(write: WriteRequest, edit: Edit): Promise<Response>
     isComputed ? undefined : session.store.get(key),
   ]);
   if (live === undefined) throw notFound(target.resource, key.name);
-  // A namespace exists through its contents, and gets its object at the first write.
-  const implicit = key.kind === "Namespace" ? withRevision(live) : undefined;
+  // A namespace and its default account exist without being stored, and get their objects at the first write.
+  const implicit = key.kind === "Namespace" || key.kind === "ServiceAccount" ? withRevision(live) : undefined;
   if ((stored ?? implicit) === undefined) return editComputed(write, live, edit);
   return save(write, (current = implicit) => {
     if (current === undefined) throw notFound(target.resource, key.name);

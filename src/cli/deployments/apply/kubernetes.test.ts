@@ -17,6 +17,7 @@ import {
 import { MusterClient } from "../../../client/muster-client.ts";
 import { bytesOfContent } from "../../../model/container/file-content.ts";
 import { isReleaseHistory } from "../../../model/deployment/release.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 
 let node: MemoryNode;
 let client: MusterClient;
@@ -384,4 +385,20 @@ test("a changed variable gets a warning and reaches the next container, also aft
   expect(new Set(passwords())).toEqual(new Set(["PASSWORD=one"]));
   expect(await node.muster("rollout undo shop/web --wait")).toMatchObject({ code: 0 });
   expect(passwords()).toContain("PASSWORD=two");
+});
+
+test("a Job waits for its image until its deadline, and a changed Secret does not run it again", async () => {
+  const pod = `{restartPolicy: Never, containers: [{name: main, image: absent, ${usesSecret}}]}`;
+  await run(
+    "apply",
+    secret("one"),
+    object("Job", "once", `spec: {activeDeadlineSeconds: 3, template: {spec: ${pod}}}`, "batch/v1"),
+  );
+  await waitFor("the Job has ended", async () => (await view("once")).job?.last !== undefined);
+  const before = await view("once");
+  expect(before.job?.last?.reason).toContain("deadline");
+  await run("apply", secret("two"));
+  const after = await view("once");
+  expect(after.spec.template.ownConfigs).not.toEqual(before.spec.template.ownConfigs);
+  expect(after.templateHash).toBe(before.templateHash);
 });

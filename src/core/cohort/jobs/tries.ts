@@ -82,7 +82,7 @@ function follow(draft: Draft, work: ActiveRun, before: Task, reports: readonly I
   const id = before.promise ?? awardedTo(draft, work, before)?.id;
   if (id === undefined) return;
   const promise = draft.promises.get(id);
-  const end = endOf(draft, id);
+  const end = endOf(draft, id, work);
   const { slot, completion, failed } = before;
   if (end?.result === "refused") return putTask(draft, slot, { slot, completion, failed });
   const hasBegun = end !== undefined || promise?.phase === "running";
@@ -131,7 +131,7 @@ function awardedTo({ promises, base }: Draft, work: ActiveRun, { slot }: Task): 
  * Returns how the attempt ended, or undefined while it is active. An award that the node never acknowledged
  * counts as a lost attempt, because its replica may have started.
  */
-function endOf({ promises, history }: Draft, id: string): TryEnd | undefined {
+function endOf({ promises, history }: Draft, id: string, { settings }: ActiveRun): TryEnd | undefined {
   const promise = promises.get(id);
   if (promise === undefined || !isServing(promise)) {
     const line = history.findLast((one) => one.promise === id);
@@ -139,7 +139,9 @@ function endOf({ promises, history }: Draft, id: string): TryEnd | undefined {
     return { result: "lost", reason: causeText("partly-run", { cause: line && asCause(line.cause) }) };
   }
   const { phase, containers, message } = promise;
-  const wrong = containers.find(({ needsChange }) => needsChange === true);
+  const wrong = containers.find(
+    (one) => one.needsChange === true && !(settings.waitForImage && one.imageDigest === undefined),
+  );
   if (wrong !== undefined)
     return { result: "failed", reason: wrong.message ?? causeText("attempt-cannot-start"), isFinal: true };
   if (phase !== "completed") return undefined;

@@ -112,6 +112,12 @@ export function recipeOf({ kind, apiVersion, storage }: Resource): Recipe {
         objects: (inputs) =>
           endpointsOf(services(inputs), inputs.deployments).filter((one) => one.kind === kind),
       };
+    case "ServiceAccount":
+      return {
+        needs: { documents: kind, namespaces: true },
+        objects: (inputs) =>
+          inputs.stored ? [...stored(inputs), ...inputs.namespaces.map(defaultAccount)] : [],
+      };
     case "Namespace":
       return withStatus(
         { namespaces: true },
@@ -155,6 +161,11 @@ export function recipeOf({ kind, apiVersion, storage }: Resource): Recipe {
 function ownedLast(objects: readonly KubernetesObject[]): readonly KubernetesObject[] {
   const rank = ({ metadata }: KubernetesObject): number => metadata.ownerReferences?.length ?? 0;
   return objects.toSorted((a, b) => rank(a) - rank(b));
+}
+
+function defaultAccount(namespace: string): KubernetesObject {
+  const metadata = { namespace, name: "default", uid: uidOf("ServiceAccount", namespace) };
+  return { apiVersion: "v1", kind: "ServiceAccount", metadata };
 }
 
 function implicitNamespace(name: string): KubernetesObject {
