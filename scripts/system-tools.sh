@@ -115,7 +115,7 @@ unpack_cloud_init() {
 }
 
 # Installs programs from conda-forge. Without them their tests are skipped, or fail in CI.
-# The arguments are a name for the set, its programs as one word, and its packages.
+# The arguments are a name for the set, its programs as one word, and its packages. OLD:NEW renames a program.
 install_from_conda() {
   local stamp=$tools/$1-versions programs=$2 work=$tools/conda.new
   shift 2
@@ -131,7 +131,7 @@ install_from_conda() {
     rm -rf "$work" && mkdir -p "$work" "$tools/bin" &&
       HOME=$work micromamba create --yes --quiet --no-deps --root-prefix "$work/root" --prefix "$work/env" \
         --override-channels --channel conda-forge "$@" >/dev/null &&
-      for program in $programs; do mv -f "$work/env/bin/$program" "$tools/bin/" || exit; done &&
+      for program in $programs; do mv -f "$work/env/bin/${program%:*}" "$tools/bin/${program#*:}" || exit; done &&
       echo "$*" >"$stamp"
   ) || say "micromamba could not install them, so the tests that need them cannot run"
 }
@@ -151,6 +151,8 @@ install_kubernetes_libraries() {
   [ -d /usr/lib/python3/dist-packages/kubernetes ] || install_packages python3-kubernetes
   install_from_conda stern stern stern=1.34.0
   install_from_conda leader-election kube-controller-manager kubernetes-server=1.34.3
+  # Debian builds Prometheus without Kubernetes service discovery.
+  install_from_conda prometheus prometheus:prometheus-upstream prometheus=2.34.0
   has micromamba && [ "$(cat "$prefix/versions" 2>/dev/null)" != "${packages[*]} $library" ] || return 0
   say "installing into .tools: ${packages[*]} $library"
   (

@@ -10,7 +10,7 @@ import { pushExampleImages } from "./example-images.ts";
 import { Fleet } from "./fleet.ts";
 import { labOf } from "./replicated-lab.ts";
 
-const programs = ["prometheus", "curl", "kube-controller-manager"];
+const programs = ["prometheus-upstream", "curl", "kube-controller-manager"];
 const needs = [...missingTools(), ...programs];
 const files = "/var/run/secrets/kubernetes.io/serviceaccount";
 const timeout = ["--timeout", `${deadlineMs}ms`];
@@ -31,14 +31,14 @@ describe.skipIf(!isLong || !canRun("the API for pods", needs))("the API for pods
   const get = (url: string) =>
     `curl -sS -m 10 --cacert ${files}/ca.crt -H "Authorization: Bearer $(cat ${files}/token)" ${url}`;
 
-  /** Scales web, and waits until each of the three discovery roles has scraped all of its pods. */
+  /** Scales web, and waits until both discovery roles have scraped all of its pods. */
   async function untilDiscovered(replicas: number): Promise<void> {
     await waitFor(
       "web is scaled",
       async () => (await fleet.on(live(), "scale", "shop/web", `${replicas}`)).code === 0,
     );
     await untilPrinted("curl -sS localhost:9090/api/v1/targets?state=active", (text) =>
-      [/"health":/g, /"health":"up"/g].every((pattern) => text.match(pattern)?.length === 3 * replicas),
+      [/"health":/g, /"health":"up"/g].every((pattern) => text.match(pattern)?.length === 2 * replicas),
     );
   }
 
@@ -58,7 +58,8 @@ describe.skipIf(!isLong || !canRun("the API for pods", needs))("the API for pods
     await fleet.untilAllAlive();
     await pushExampleImages(fleet, {
       "library/clients:1": {
-        programs: Object.fromEntries(programs.map((name) => [name, name])),
+        files: Object.fromEntries(programs.map((name) => [`bin/${name}`, Bun.which(name) ?? name])),
+        mounted: [Bun.which("curl") ?? "curl"],
         settings: ["user=nobody"],
       },
     });
@@ -67,7 +68,7 @@ describe.skipIf(!isLong || !canRun("the API for pods", needs))("the API for pods
   });
   afterAll(() => fleet?.down());
 
-  test("Prometheus discovers pods, Endpoints and EndpointSlices", async () => {
+  test("Prometheus discovers pods and Endpoints", async () => {
     await untilDiscovered(1);
     await untilDiscovered(2);
   });

@@ -208,6 +208,14 @@ test("of the candidates on two servers, exactly one acquires each version of a L
   );
 });
 
+test("a Lease's times get the six decimals that Go clients require", async () => {
+  const spec = { acquireTime: "2030-01-31T12:00:00+01:00", renewTime: "2030-01-31T12:00:00.278Z" };
+  expect((await web.send("POST", leases, { metadata: { name: "times" }, spec })).spec).toEqual({
+    acquireTime: "2030-01-31T12:00:00.000000+01:00",
+    renewTime: "2030-01-31T12:00:00.278000Z",
+  });
+});
+
 describe.skipIf(!isLong)("in the long run", () => {
   test("the pod's automountServiceAccountToken overrides the account's, and a projected token needs neither", async () => {
     const projecting = (audience: string) => ({
@@ -234,6 +242,18 @@ describe.skipIf(!isLong)("in the long run", () => {
       undefined,
     ]);
     await run("delete", ...workloads);
+  });
+
+  test("old pods share no token directory with a version that has another account or host access", async () => {
+    const directories = new Set<string>();
+    for (const pod of [{}, { serviceAccountName: "web" }, { serviceAccountName: "web", hostPID: true }]) {
+      await run("apply", workload("changing", pod));
+      const { spec } = await operator.inspect({ namespace: "shop", name: "changing" });
+      directories.add(JSON.stringify(spec.template.containers[0]?.mounts));
+      expect(JSON.stringify(spec)).not.toContain(defined(await tokenOf("changing"), "a token"));
+    }
+    expect(directories.size).toBe(3);
+    await run("delete", workload("changing"));
   });
 
   test("a ClusterRoleBinding gives a running workload a token for its own namespace", async () => {
@@ -344,5 +364,12 @@ describe.skipIf(!isLong)("in the long run", () => {
       undefined,
       enabled,
     ]);
+  });
+
+  test("with full disks, no Lease is acquired, and the server ends", async () => {
+    const ended = server.ended.catch(String);
+    for (const { disk } of node.world.nodes) disk.isFull = true;
+    expect(await kubectl.code("POST", leases, lease("full", "a"))).toBeGreaterThanOrEqual(500);
+    expect(await ended).toContain("no space left");
   });
 });

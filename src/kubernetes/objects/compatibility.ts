@@ -43,7 +43,7 @@ export function compatibilityOf(
   };
 }
 
-function podApiOf(snapshot: NamespaceSnapshot, objects: readonly KubernetesObject[]): PodApi {
+export function podApiOf(snapshot: NamespaceSnapshot, objects: readonly KubernetesObject[]): PodApi {
   const running = objects.filter(isWorkload).flatMap((object) => {
     const [stored, view] = [snapshot.get(keyOf(object)), snapshot.deployments.get(object.metadata.name)];
     if (stored === undefined || view === undefined || stored.isHeld === true) return [];

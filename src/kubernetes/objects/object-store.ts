@@ -3,7 +3,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { Leases } from "./leases.ts";
 import { defined } from "../../model/assert.ts";
 import { unknownProblem } from "../../model/deployment/listed-deployment.ts";
-import { hasCode, ProblemError, ignoreRefusal } from "../../model/problems/problem.ts";
+import { ignoreRefusal, hasCode, ProblemError } from "../../model/problems/problem.ts";
 import { keyOf, type Diagnostic, type ObjectKey } from "../object.ts";
 import { isWorkload } from "../resources.ts";
 import { planChanges, type DocumentChange, type PlannedChanges } from "./changes.ts";
@@ -119,8 +119,9 @@ class FleetObjectStore implements ObjectStore {
         if (!isHelmRelease(key)) queue.markDirty();
         if (isNamespace) queue.snapshot = undefined;
         for (const one of remove) await this.#remove(one, snapshot, context);
-        for (const lease of isNamespace ? await this.#leases.list(key.name) : [])
-          await this.#leases.deleteDeclared(lease);
+        // A namespace can be deleted without a majority. Its Leases then stay.
+        const leases = isNamespace ? await this.#leases.list(key.name).catch(ignoreRefusal) : undefined;
+        for (const lease of leases ?? []) await this.#leases.deleteDeclared(lease);
         if (context.isOperator) await this.#updateOperatorOnly(planned, snapshot);
       }
       const finishes =

@@ -52,7 +52,16 @@ const scalars: Readonly<Record<string, Scalar>> = {
   Quantity: { expected: "a quantity such as 2, 500m or 128Mi", parse: parseQuantity },
   object: scalar("a map", isMap),
   Time: time,
-  MicroTime: time,
+  // Go clients can parse only six decimals, and JavaScript writes three.
+  MicroTime: {
+    ...time,
+    parse: (value) =>
+      time.parse(value) &&
+      String(value).replace(
+        /(?<=^.{19})\.?(\d*)/,
+        (_all, digits: string) => `.${digits.padEnd(6, "0").slice(0, 6)}`,
+      ),
+  },
 };
 
 function describeType(value: unknown): string {

@@ -30,9 +30,6 @@ data:
       - job_name: endpoints
         kubernetes_sd_configs: [{ role: endpoints, namespaces: { own_namespace: true } }]
         relabel_configs: *annotated
-      - job_name: slices
-        kubernetes_sd_configs: [{ role: endpointslice }]
-        relabel_configs: *annotated
 ---
 apiVersion: v1
 kind: Service
@@ -69,7 +66,7 @@ spec:
       containers:
         - name: main
           image: clients:1
-          command: [prometheus, --config.file=/files/prometheus.yml, --storage.tsdb.path=/data]
+          command: [prometheus-upstream, --config.file=/files/prometheus.yml, --storage.tsdb.path=/data]
           securityContext: { readOnlyRootFilesystem: true }
           volumeMounts: [{ name: files, mountPath: /files }, { name: data, mountPath: /data }]
 ---

@@ -44,7 +44,6 @@ export const podApi: Addon = {
     const { servePods } = await import("./pod-server.ts");
     const server = await servePods(client, { namespace, aliases, listen: { hostname: "::", port }, log });
     log(`serving the pods of ${namespace}`);
-    if (!signal.aborted) await once(signal, "abort");
-    await server.stop();
+    await Promise.race([signal.aborted || once(signal, "abort"), server.ended]).finally(() => server.stop());
   },
 };

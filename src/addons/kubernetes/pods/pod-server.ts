@@ -1,5 +1,11 @@
 /** The API server for the pods of one namespace. The server also gives running workloads their tokens. */
 import { randomBytes, X509Certificate } from "node:crypto";
+import { hasCode } from "../../../model/problems/problem.ts";
+import type { PodCredentials } from "../../../kubernetes/pod-api/tokens.ts";
+import { podApiOf } from "../../../kubernetes/objects/compatibility.ts";
+import { ObjectIndex } from "../../../kubernetes/translate/object-index.ts";
+import type { NamespaceSnapshot } from "../../../kubernetes/objects/snapshot.ts";
+import type { KubernetesObject } from "../../../kubernetes/object.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { ProblemReporter } from "../../../client/problem-reporter.ts";
 import { sleep } from "../../../client/sleep.ts";
@@ -20,10 +26,11 @@ interface PodServerOptions extends Pick<ApiServerOptions, "listen" | "log"> {
   readonly aliases: readonly string[];
 }
 
+/** `ended` rejects if the server can no longer work. */
 export async function servePods(
   client: MusterClient,
   { namespace, aliases, listen, log }: PodServerOptions,
-): Promise<ApiServer> {
+): Promise<ApiServer & { readonly ended: Promise<void> }> {
   const tlsKey = selfSigned("kubernetes", apiHostOf(namespace), ...aliases);
   const credentials = await ensureCredentials(client, namespace, {
     tlsKey,
@@ -45,20 +52,22 @@ export async function servePods(
     log,
   });
 
-  /** Reconciles at the start and after a change of the roles, because other writers do not read ClusterRoles. */
+  /** Reconciles at the start and when a workload gains a role, because other writers do not read ClusterRoles. */
   async function distributeTokens(signal: AbortSignal): Promise<void> {
     const reporter = new ProblemReporter(client, { signal, log });
-    for (let done: unknown; !signal.aborted; await sleep(pollMs, signal)) {
+    for (let done: ReadonlySet<unknown> | undefined; !signal.aborted; await sleep(pollMs, signal)) {
       try {
         const { own, clusterObjects } = await permissions.read();
-        const inputs = [clusterObjects, own.documents, [...own.deployments.keys()]];
-        if (!Bun.deepEquals(inputs, done)) {
+        const waiting = awaitingTokens(own, clusterObjects, credentials);
+        if (done === undefined || !waiting.isSubsetOf(done)) {
           await publishCredentials(client, namespace, credentials);
           await reconcile(client, namespace, clusterObjects);
         }
-        done = inputs;
+        done = waiting;
         reporter.report([]);
       } catch (error) {
+        // An agent whose disk has failed refuses all requests. Pods must then connect to the other replica.
+        if (hasCode(error, "internal")) await client.deployments(namespace);
         reporter.report([
           { id: "tokens", message: `some pods may lack their token: ${errorMessage(error)}` },
         ]);
@@ -69,9 +78,24 @@ export async function servePods(
   const distributing = distributeTokens(stopped.signal);
   return {
     port: server.port,
+    ended: distributing,
     stop() {
       stopped.abort();
-      return server.stop().finally(() => distributing);
+      return server.stop().finally(() => Promise.allSettled([distributing]));
     },
   };
+}
+
+/** Returns the names of the running workloads that a reconciliation would give a token. */
+function awaitingTokens(
+  snapshot: NamespaceSnapshot,
+  clusterObjects: readonly KubernetesObject[],
+  credentials: PodCredentials,
+): ReadonlySet<string> {
+  const objects = [...snapshot.objects.map(({ object }) => object), ...clusterObjects];
+  const podApi = { ...podApiOf(snapshot, objects), credentials };
+  const { workloads } = new ObjectIndex(objects, [], { podApi, isFleetBehind: false, legacyPods: new Set() });
+  return new Set(
+    workloads.flatMap(({ name, hasToken }) => (hasToken && podApi.running.get(name) === false ? name : [])),
+  );
 }
