@@ -197,3 +197,26 @@ test("a class with Retain keeps the data of a deleted claim, and a new claim sti
   expect(await files("db")).toEqual([]);
   expect(await volumes()).toHaveLength(2);
 });
+
+test("a stopped replicated claim is mounted again for its next pod", async () => {
+  await using _ = await startFleet();
+  await send(replicated, user("db"));
+  await write("db");
+  for (const name of ["db", "volume:data"]) await muster(`stop ${name} --wait`);
+  await send(user("db"));
+  expect(await files("db")).toEqual(["rows"]);
+});
+
+test("a member keeps its other claim at a reset, and its enlarged claim enlarges the copies", async () => {
+  await using _ = await startFleet();
+  const spec = `volumeClaimTemplates: ${JSON.stringify([replicated, claim("storageClassName: replicated", "logs")])}`;
+  await send(user("db", { kind: "StatefulSet", pod: "", spec }, ["data", "logs"]));
+  for (const target of ["/data", "/logs"]) await write("db", 0, target);
+  await send(
+    `${pvc}/logs-db-0`,
+    claim("storageClassName: replicated, resources: {requests: {storage: 2Gi}}", "logs-db-0"),
+  );
+  await deletePod(0);
+  expect([await files("db"), await files("db", 0, "/logs")]).toEqual([["rows"], []]);
+  expect((await client.inspect({ namespace, name: "db" })).spec.storageBytes).toBe(3 * 2 ** 30);
+});

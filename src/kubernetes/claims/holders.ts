@@ -45,7 +45,14 @@ export function holdersFor(
     const least =
       (storageClassOf(object) === "replicated" ? undefined : spec.storageBytes) ?? storageBytesMin;
     const { value: bytes = 0 } = sizeOf(new Field(object, keyOf(object), []).as<PersistentVolumeClaim>());
-    holders.set(volume, { ...spec, storageBytes: Math.max(least, Math.ceil(bytes / 2 ** 20) * 2 ** 20) });
+    const isNeeded = deployments.some(
+      (user) => user.spec.replicas > 0 && heldVolumesOf(user.spec.template).includes(volume),
+    );
+    holders.set(volume, {
+      ...spec,
+      replicas: isNeeded ? 1 : spec.replicas,
+      storageBytes: Math.max(least, Math.ceil(bytes / 2 ** 20) * 2 ** 20),
+    });
   }
   const after = new Map([...before, ...deployments.map(({ spec }) => spec)].map((spec) => [spec.name, spec]));
   const users = [...after.values()].filter(({ template }) => template.oneOff === undefined);
@@ -64,7 +71,7 @@ export function changedHolders(
     const before = snapshot.deployments.get(spec.name);
     const problem = before && resizeProblem(before.spec, spec, before.copies ?? [], exactBytes);
     if (problem !== undefined) throw new ProblemError(problem);
-    return before === undefined || otherFieldChanges(before.spec, spec).length > 0;
+    return before?.spec.replicas !== spec.replicas || otherFieldChanges(before.spec, spec).length > 0;
   });
 }
 

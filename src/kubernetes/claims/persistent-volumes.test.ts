@@ -8,6 +8,7 @@ import { openObjectStore } from "../objects/object-store.ts";
 import { reconcile } from "../objects/reconcile.ts";
 import { claim, object, workload, type Parts } from "../translate/testing/objects.ts";
 import { matchingVolume } from "./persistent-volumes.ts";
+import { holderSpec } from "../../model/storage/volume-holder.ts";
 
 let node: MemoryNode;
 let client: MusterClient;
@@ -141,4 +142,20 @@ test("an editor cannot delete a claim of an operator-only workload", async () =>
       problem: { code: "forbidden" },
     });
   await store.close();
+});
+
+test("an editor can neither overwrite, remove nor convert the volume of a stopped operator-only workload", async () => {
+  const container =
+    "image: web, securityContext: {privileged: true}, volumeMounts: [{name: data, mountPath: /data}]";
+  await send(client, claim(), web({ name: "admin", container, spec: "replicas: 0" }));
+  for (const request of [
+    () => send(editor.client, web()),
+    () => editor.client.removeVolume({ namespace: "shop" }, "data"),
+    () => editor.client.declare(holderSpec("data", { namespace: "shop" }), { createOnly: true }),
+  ])
+    await expect(request()).rejects.toThrow("only an operator can change that volume");
+  await send(
+    editor.client,
+    web({ container: "image: web, volumeMounts: [{name: data, mountPath: /data, readOnly: true}]" }),
+  );
 });

@@ -45,6 +45,7 @@ import { sourceProblem } from "../../model/permissions/source-documents.ts";
 import type { DocumentKey } from "../../model/storage/document.ts";
 import type { Image } from "../../model/images/image.ts";
 import { refuseOperatorAliases } from "./aliases.ts";
+import { refuseOperatorHolder, refuseOperatorVolumes, refuseVolumeChange } from "./operator-volumes.ts";
 
 const confined: Confinement = { isConfined: true };
 
@@ -160,29 +161,33 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
     );
     if (added !== undefined) requirePermission(caller, "change", namespaceOf(added.name));
   };
+  const checkSpec = async (spec: DeploymentSpec): Promise<void> => {
+    await checkForeignReferences(spec);
+    await refuseNewWildcards({ deployments: api, quotas }, spec);
+    await refuseOperatorAliases(api, spec);
+    await refuseVolumeChange(api, spec);
+  };
+  /** Runs a request unless it concerns the replicated volume of an operator-only deployment. */
+  const guarded = <T extends object>(key: DeploymentKey, request: () => Promise<Outcome<T, Problem>>) =>
+    written(refuseOperatorHolder(api, key).then(request));
   return {
     async declare(spec, options) {
-      await checkForeignReferences(spec);
-      await refuseNewWildcards({ deployments: api, quotas }, spec);
-      await refuseOperatorAliases(api, spec);
+      await checkSpec(spec);
       return written(api.declare(spec, { ...options, ...confined }));
     },
     async dryRun(spec) {
-      await checkForeignReferences(spec);
-      await refuseNewWildcards({ deployments: api, quotas }, spec);
-      await refuseOperatorAliases(api, spec);
+      await checkSpec(spec);
       return withCallerErrors(caller, api.dryRun(spec, confined));
     },
     async sealed(spec) {
-      await checkForeignReferences(spec);
-      await refuseNewWildcards({ deployments: api, quotas }, spec);
-      await refuseOperatorAliases(api, spec);
+      await checkSpec(spec);
       return withCallerErrors(caller, api.sealed(spec, confined));
     },
     // Only operators may change a program's deployment. A program may still scale and restart itself, because
     // neither action changes the code that it runs.
     async scale(key, replicas, options) {
-      if (!isOwn(caller, key)) return written(api.scale(key, replicas, { ...options, ...confined }));
+      if (!isOwn(caller, key))
+        return guarded(key, () => api.scale(key, replicas, { ...options, ...confined }));
       if (!isBounding((await quotas.of(key.namespace)) ?? {})) refuseScaleWithoutQuota(caller, key.namespace);
       return written(api.scale(key, replicas, options));
     },
@@ -190,19 +195,21 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
       // Ignore pins (image digests) when a program restarts itself, because the program could use them to
       // choose another image.
       const { pins: _pins, ...unpinned } = options;
-      return written(api.restart(key, isOwn(caller, key) ? unpinned : { ...options, ...confined }));
+      return guarded(key, () =>
+        api.restart(key, isOwn(caller, key) ? unpinned : { ...options, ...confined }),
+      );
     },
-    steer: (key, change, options) => written(api.steer(key, change, { ...options, ...confined })),
+    steer: (key, change, options) => guarded(key, () => api.steer(key, change, { ...options, ...confined })),
     runs: (key) => withCallerErrors(caller, api.runs(key)),
     steerRun: (key, change, options) => written(api.steerRun(key, change, { ...options, ...confined })),
-    recover: (key, mayRunTwice) => written(api.recover(key, mayRunTwice, confined)),
+    recover: (key, mayRunTwice) => guarded(key, () => api.recover(key, mayRunTwice, confined)),
     delete: (key, options) => written(api.delete(key, { ...options, ...confined })),
     forgetData: (key, node, options) =>
-      withCallerErrors(caller, api.forgetData(key, node, { ...options, ...confined })),
+      guarded(key, () => api.forgetData(key, node, { ...options, ...confined })),
     verifyCopies: (key, replica, options) =>
       withCallerErrors(caller, api.verifyCopies(key, replica, { ...options, ...confined })),
     keepCopy: (key, request, options) =>
-      withCallerErrors(caller, api.keepCopy(key, request, { ...options, ...confined })),
+      guarded(key, () => api.keepCopy(key, request, { ...options, ...confined })),
     async tags(references, loginsOf) {
       if (loginsOf !== undefined) requirePermission(caller, "change", loginsOf.namespace);
       return api.tags(references, loginsOf);
@@ -441,6 +448,9 @@ function volumesFor(
       requirePermission(caller, "change", namespace);
       const problem = name === undefined ? undefined : await ownerProblem(deployments, { namespace, name });
       if (problem !== undefined) throw new ProblemError(refusalFor(caller, problem));
+      await (name === undefined
+        ? refuseOperatorVolumes(deployments, namespace, volume.split(","))
+        : refuseOperatorHolder(deployments, { namespace, name }));
       return api[method](key, volume, node);
     };
   return {
