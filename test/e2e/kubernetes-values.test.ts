@@ -37,10 +37,10 @@ describe.skipIf(!isLong || !canRun("values in pods", needs))("values in pods", (
     initContainers: [{name: init, image: "${fleet.image}", command: [cat, /v/A], volumeMounts: [{name: v, mountPath: /v}]}],
     containers: [{
       name: main, image: "${fleet.image}",
-      command: [sh, -c, "echo '$(A)' >>/v/pod/work/starts; until busybox rm /v/pod/work/exit; do sleep 1; done"],
+      command: [sh, -c, "echo '$(A)' >>/v/pod/state/starts; until busybox rm /v/pod/state/exit; do sleep 1; done"],
       envFrom: [{configMapRef: {name: ${name}}}],
       env: [{name: CPUS, valueFrom: {resourceFieldRef: {resource: limits.cpu, divisor: 1M}}}],
-      volumeMounts: [{name: v, mountPath: /v}, {name: v, mountPath: /v/fixed, subPath: A}, {name: work, mountPath: /v/pod/work}]}],
+      volumeMounts: [{name: v, mountPath: /v}, {name: v, mountPath: /v/fixed, subPath: A}, {name: work, mountPath: /v/pod/state}]}],
     volumes: [{name: work, emptyDir: {}}, {name: v, projected: {defaultMode: 0400, sources: [
       {configMap: {name: ${name}}}, {secret: {name: ${name}, optional: true}},
       {downwardAPI: {items: [{path: pod/name, fieldRef: {fieldPath: metadata.name}}]}}]}}], ${more} }`;
@@ -51,7 +51,7 @@ describe.skipIf(!isLong || !canRun("values in pods", needs))("values in pods", (
       `spec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}, spec: ${podOf(name, more)}}}`,
       "apps/v1",
     );
-  const state = "$(busybox ls /v) / $(cat /v/A) $(cat /v/fixed) $A $B / $(cat /v/pod/work/starts)";
+  const state = "$(busybox ls /v) / $(cat /v/A) $(cat /v/fixed) $A $B / $(cat /v/pod/state/starts)";
 
   // kubernetes/kubernetes#68211: a container must restart after its subPath file has changed.
   test.each(["runc", "crun", "runsc", "docker", "containerd", "vm"])(
@@ -63,7 +63,7 @@ describe.skipIf(!isLong || !canRun("values in pods", needs))("values in pods", (
       await until(name, "$(cat /v/pod/name) $CPUS $(busybox stat -Lc %a:%u:%g /v/A)", `${name}-0 1 440:0:7`);
       await apply(values(name, "A: two, B: new"), object("Secret", name, "stringData: {key: x}"));
       await until(name, state, "A B fixed key pod / two one one / one");
-      await fleet.on("n1", "exec", name, "--", "sh", "-c", "echo >/v/pod/work/exit");
+      await fleet.on("n1", "exec", name, "--", "sh", "-c", "echo >/v/pod/state/exit");
       await until(name, state, "A B fixed key pod / two two two new / one two");
       await fleet.text("n1", "delete", name);
     },
