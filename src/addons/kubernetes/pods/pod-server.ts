@@ -94,7 +94,12 @@ function awaitingTokens(
 ): ReadonlySet<string> {
   const objects = [...snapshot.objects.map(({ object }) => object), ...clusterObjects];
   const podApi = { ...podApiOf(snapshot, objects), credentials };
-  const { workloads } = new ObjectIndex(objects, [], { podApi, isFleetBehind: false, legacyPods: new Set() });
+  const { workloads } = new ObjectIndex(objects, [], {
+    podApi,
+    isFleetBehind: false,
+    legacyPods: new Set(),
+    isStored: () => true,
+  });
   return new Set(
     workloads.flatMap(({ name, hasToken }) => (hasToken && podApi.running.get(name) === false ? name : [])),
   );

@@ -4,6 +4,7 @@ import type {
   ServiceAccount,
   ServiceAccountTokenProjection,
   Volume,
+  VolumeMount,
 } from "kubernetes-types/core/v1";
 import type { KubernetesObject } from "../../object.ts";
 import { allowsAnything, grantsOf, type Account } from "../../pod-api/rbac.ts";
@@ -41,6 +42,16 @@ export function isForApi(token: Field<ServiceAccountTokenProjection>): boolean {
   );
 }
 
+/** In most images, /var/run is a link to /run. A read-only volume at /run/secrets then needs the mount point. */
+function mountsBeside(others: readonly VolumeMount[], name: string): readonly VolumeMount[] {
+  const isCovered = others.some((one) => /^\/run\/secrets\/?$/.test(one.mountPath));
+  return [...(isCovered ? [mountPath.replace("/var", "")] : []), mountPath].map((path) => ({
+    name,
+    mountPath: path,
+    readOnly: true,
+  }));
+}
+
 /** Returns the workload with the volume that Kubernetes adds to pods. Running pods get it only if they have a use for it. */
 export function withToken(workload: Workload, index: Objects): Workload {
   const { credentials, running } = index.podApi;
@@ -72,7 +83,7 @@ export function withToken(workload: Workload, index: Objects): Workload {
     ...container,
     volumeMounts: volumeMounts.some((one) => `${one.mountPath}/`.startsWith(`${mountPath}/`))
       ? volumeMounts
-      : [...volumeMounts, { name, mountPath, readOnly: true }],
+      : [...volumeMounts, ...mountsBeside(volumeMounts, name)],
   });
   const [containers, initContainers] = [
     pod.containers.map(mounting),
