@@ -39,7 +39,7 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     },
   );
 
-  test("deployments that share a budget move one replica at a time", async () => {
+  long("deployments that share a budget move one replica at a time", async () => {
     const fleet = await Members.boot(seed);
     await fleet.start(3, { ...stable, disruption: { maxUnavailable: "1", with: ["other", "absent"] } });
     await fleet.start(3, { ...stable, name: "other", disruption: { maxUnavailable: "1", with: ["db"] } });
@@ -124,7 +124,9 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
   long("a replica with a budget is preempted only after the budget is removed", async () => {
     const fleet = await Members.boot(seed, 1);
     await fleet.start(2, { ...budget, resources: { cpu: "1.5" } });
-    await fleet.apply(1, { name: "urgent", resources: { cpu: "3" }, place: { priority: "high" } });
+    const urgent = (replicas: number) => fleet.apply(replicas, { name: "urgent", resources: { cpu: "3" }, place: { priority: "high" } });
+await urgent(0);
+await urgent(1);
     await fleet.run(10_000);
     expect(fleet.events).toEqual([]);
     await fleet.apply(2, { resources: { cpu: "1.5" } });

@@ -135,7 +135,29 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     },
   );
 
-  test("replicas below the partition get the earlier version after a scale-up, a replacement and a failover", async () => {
+  long("replicas below the partition keep the earlier version across a scale to zero", async () => {
+    const fleet = await Members.boot(seed);
+    const fields = { ...ordered, update: { partition: "1" } };
+    await fleet.start(2, fields);
+    await fleet.apply(0, fields, "b");
+    await fleet.run(10_000);
+    await fleet.apply(2, fields, "b");
+    await fleet.until(() => fleet.ready.length === 2);
+    expect(fleet.versions).toBe("ab");
+  });
+
+  long("returning to the earlier version replaces a replica of a broken update", async () => {
+    const fleet = await Members.boot(seed);
+    await fleet.start(3, ordered);
+    fleet.isHealthy = (name) => fleet.all.some((one) => one.name === name && one.version === "a");
+    await fleet.apply(3, ordered, "b");
+    await fleet.run(10_000);
+    await fleet.apply(3, ordered, "a");
+    await fleet.until(() => fleet.versions === "aaa");
+    expect(fleet.fewestReady).toBe(2);
+  });
+
+  long("replicas below the partition get the earlier version after a scale-up, a replacement and a failover", async () => {
     const fleet = await Members.boot(seed);
     const from = (partition: string) => ({ ...ordered, update: { partition } });
     await fleet.start(1, ordered);

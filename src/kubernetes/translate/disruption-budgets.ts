@@ -19,7 +19,7 @@ export function selectedByBudget(
   return index.select(selectorOf(selector)).filter(({ kind, isJob }) => !isJob && kind !== "DaemonSet");
 }
 
-export function translateBudgets(index: ObjectIndex): ReadonlyMap<Workload, Draft> {
+export function translateBudgets(index: ObjectIndex): ReadonlyMap<Workload, Field<Draft>> {
   const drafts = new Map<Workload, Field<Draft>>();
   for (const budget of index.isFleetBehind ? [] : index.ofKind<PodDisruptionBudget>("PodDisruptionBudget")) {
     const spec = budget.get("spec");

@@ -28,13 +28,15 @@ import type { Workload } from "./workload.ts";
 import { checkDefaultResources, checkEgress } from "./unenforced.ts";
 import { addPullLogins } from "./pod/pull-secrets.ts";
 import { translateBudgets } from "./disruption-budgets.ts";
+import { heldVolumesOf } from "../../model/storage/guest.ts";
+import type { Field } from "./field.ts";
 
 interface Context extends Services {
   readonly index: ObjectIndex;
   readonly diagnostics: readonly Diagnostic[];
   readonly hosts: MultiMap<Workload, Host>;
   readonly policies: MultiMap<Workload, Policy>;
-  readonly budgets: ReadonlyMap<Workload, Draft>;
+  readonly budgets: ReadonlyMap<Workload, Field<Draft>>;
   readonly autoscalers: MultiMap<Workload, Autoscaler>;
 }
 
@@ -153,6 +155,9 @@ function translateWorkload(
   // Only the finished spec shows which key must sign the token.
   if (workload.hasToken && !isOperatorOnly && specProblem(spec) !== undefined)
     return translateWorkload(workload, context, true);
+
+  if (heldVolumesOf(spec.template).length > 0)
+    context.budgets.get(workload)?.warning(`is not enforced for a drain: the pods of ${formatKey(workload)} move together with their replicated claim`);
 
   // Two versions share a claim only if its access mode says that the program expects other pods.
   const wantsOverlap = claims.all.length > 0 ? claims.all.every(allowsManyPods) : rollout.needsSurge === true;

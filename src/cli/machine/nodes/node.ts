@@ -161,7 +161,7 @@ async function waitUntilDrained(
   const waitSubject = {
     name,
     lacks: "still has replicas",
-    next: `add a machine or free up capacity, and run the command again; muster node uncordon ${name} cancels the drain`,
+    next: `add a machine or free up capacity, repair the replicas that are not ready or relax their disruption budget, and run the command again; muster node uncordon ${name} cancels the drain`,
   };
   const watch = new DrainWatch(performance.now());
   return poll(waitSubject, options, async () => {

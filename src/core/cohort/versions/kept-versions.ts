@@ -18,6 +18,8 @@ export function partitionHashAfter(
   if (spec.update?.partition === undefined) return undefined;
   const held = [...promises.values()].filter(isOccupying).sort((a, b) => a.replica - b.replica);
   const old = held.find((one) => one.templateHash !== templateHash);
-  if (old === undefined && held.length >= spec.replicas) return templateHash;
+  // A version that could not start for a lack of inputs is not worth keeping.
+  const wasIncomplete = before.spec.template.missing !== undefined && held.length === 0;
+  if (wasIncomplete || (old === undefined && held.length >= Math.max(1, spec.replicas))) return templateHash;
   return before.partitionHash ?? awardedHash((old ?? before).templateHash);
 }

@@ -85,7 +85,7 @@ function countsOf(workload: Workload, { replicas, ready, updated, available }: P
       updateRevision: versionName(workload, current),
       collisionCount: 0,
     };
-  if (object.kind !== "DaemonSet") return replicaSetCounts(replicas, countReady(updatedReplicas(workload)));
+  if (object.kind !== "DaemonSet") return replicaSetCounts(replicas, ready);
   // A DaemonSet counts nodes, and a node is updated once its old replica is gone.
   const nodes = [...Map.groupBy(activeReplicas(view), ({ node }) => node).values()];
   const numberReady = nodes.filter((onNode) => countReady(onNode) > 0).length;
