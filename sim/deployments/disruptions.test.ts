@@ -7,9 +7,9 @@ import { agent, closeWorld, codeOf, log, world } from "../storage/harness.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import { Members } from "./members-harness.ts";
 
+if (!isLong) console.log("skipped: most of these cases run only with LONG=1");
 afterEach(closeWorld);
 
-const long = test.skipIf(!isLong);
 const stable = { ordinals: "stable" };
 const budget = { ...stable, disruption: { maxUnavailable: "1" } };
 const mounts = [{ volume: "data", target: "/data", perReplica: "true" }];
@@ -39,7 +39,7 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     },
   );
 
-  long("deployments that share a budget move one replica at a time", async () => {
+  test.skipIf(!isLong)("deployments that share a budget move one replica at a time", async () => {
     const fleet = await Members.boot(seed);
     await fleet.start(3, { ...stable, disruption: { maxUnavailable: "1", with: ["other", "absent"] } });
     await fleet.start(3, { ...stable, name: "other", disruption: { maxUnavailable: "1", with: ["db"] } });
@@ -50,25 +50,28 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     expect(fleet.fewestReady).toBe(5);
   });
 
-  long("a replica that is already down blocks a drain and a departure, which say why", async () => {
-    const fleet = await Members.boot(seed);
-    await fleet.start(3, budget);
-    fleet.isHealthy = (name) => name !== "db-0";
-    await fleet.run(3_000);
-    const node = fleet.nodeOf("db-2");
-    world.leave(node);
-    await fleet.until(() => log.some((line) => /has not left.*disruption budget/.test(line)));
-    await fleet.drain(node);
-    await fleet.run(10_000);
-    expect(fleet.events).toEqual([]);
-    expect(heldOn(node.id, [await fleet.view()], []).going).toMatchObject([
-      { reason: "default/db: the disruption budget needs 2 of 3 replicas ready, and 1 would remain" },
-    ]);
-    fleet.isHealthy = () => true;
-    await untilMoved(fleet, 3, node);
-  });
+  test.skipIf(!isLong)(
+    "a replica that is already down blocks a drain and a departure, which say why",
+    async () => {
+      const fleet = await Members.boot(seed);
+      await fleet.start(3, budget);
+      fleet.isHealthy = (name) => name !== "db-0";
+      await fleet.run(3_000);
+      const node = fleet.nodeOf("db-2");
+      world.leave(node);
+      await fleet.until(() => log.some((line) => /has not left.*disruption budget/.test(line)));
+      await fleet.drain(node);
+      await fleet.run(10_000);
+      expect(fleet.events).toEqual([]);
+      expect(heldOn(node.id, [await fleet.view()], []).going).toMatchObject([
+        { reason: "default/db: the disruption budget needs 2 of 3 replicas ready, and 1 would remain" },
+      ]);
+      fleet.isHealthy = () => true;
+      await untilMoved(fleet, 3, node);
+    },
+  );
 
-  long.each([
+  test.skipIf(!isLong).each([
     ["false", false],
     ["true", true],
   ])(
@@ -84,15 +87,29 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     },
   );
 
-  long("a shutdown hands replicas over one at a time, even if the budget allows no stop", async () => {
-    const fleet = await Members.boot(seed);
-    await fleet.start(6, { ...stable, disruption: { minAvailable: "100%" } });
-    void world.shutDown(world.node(3));
-    await untilMoved(fleet, 6, world.node(3));
-    expect(fleet.fewestReady).toBe(5);
+  test.skipIf(!isLong)(
+    "a shutdown hands replicas over one at a time, even if the budget allows no stop",
+    async () => {
+      const fleet = await Members.boot(seed);
+      await fleet.start(6, { ...stable, disruption: { minAvailable: "100%" } });
+      void world.shutDown(world.node(3));
+      await untilMoved(fleet, 6, world.node(3));
+      expect(fleet.fewestReady).toBe(5);
+    },
+  );
+
+  test.skipIf(!isLong)("a drain waits for the replica of a machine whose disk is full", async () => {
+    const fleet = await Members.boot(seed, 4);
+    await fleet.start(4, budget);
+    const [full, drained] = [world.node(3), world.node(4)];
+    full.disk.isFull = true;
+    await fleet.replace(fleet.all.findIndex(({ node }) => node === full));
+    await fleet.drain(drained);
+    await untilMoved(fleet, 4, full, drained);
+    expect(fleet.fewestReady).toBeGreaterThanOrEqual(3);
   });
 
-  long("of three concurrent evictions, only one succeeds", async () => {
+  test.skipIf(!isLong)("of three concurrent evictions, only one succeeds", async () => {
     const fleet = await Members.boot(seed);
     await fleet.start(3, budget);
     const evictions = (await fleet.view()).replicas.map(({ promise }) =>
@@ -109,7 +126,7 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     ]);
   });
 
-  long("concurrent volume moves stop one replica at a time", async () => {
+  test.skipIf(!isLong)("concurrent volume moves stop one replica at a time", async () => {
     const fleet = await Members.boot(seed);
     await fleet.start(3, { ...budget, mounts });
     const [to, ...from] = fleet.all.map(({ node }) => node);
@@ -121,12 +138,13 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     expect(fleet.fewestReady).toBe(2);
   });
 
-  long("a replica with a budget is preempted only after the budget is removed", async () => {
+  test.skipIf(!isLong)("a replica with a budget is preempted only after the budget is removed", async () => {
     const fleet = await Members.boot(seed, 1);
     await fleet.start(2, { ...budget, resources: { cpu: "1.5" } });
-    const urgent = (replicas: number) => fleet.apply(replicas, { name: "urgent", resources: { cpu: "3" }, place: { priority: "high" } });
-await urgent(0);
-await urgent(1);
+    const urgent = (replicas: number) =>
+      fleet.apply(replicas, { name: "urgent", resources: { cpu: "3" }, place: { priority: "high" } });
+    await urgent(0);
+    await urgent(1);
     await fleet.run(10_000);
     expect(fleet.events).toEqual([]);
     await fleet.apply(2, { resources: { cpu: "1.5" } });

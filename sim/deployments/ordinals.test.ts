@@ -5,9 +5,9 @@ import { isLong, seeds } from "../../test/rounds.ts";
 import { closeWorld, world } from "../storage/harness.ts";
 import { Members } from "./members-harness.ts";
 
+if (!isLong) console.log("skipped: most of these cases run only with LONG=1");
 afterEach(closeWorld);
 
-const long = test.skipIf(!isLong);
 const ordered = { ordinals: "ordered", update: { maxUnavailable: "1", onFailure: "wait" } };
 const inTurn = (slots: readonly number[], ...steps: readonly string[]): string[] =>
   slots.flatMap((slot) => steps.map((step) => `db-${slot} ${step}`));
@@ -30,14 +30,14 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     }
   });
 
-  long("an ordered replica waits for the watch time of its predecessor", async () => {
+  test.skipIf(!isLong)("an ordered replica waits for the watch time of its predecessor", async () => {
     const fleet = await Members.boot(seed);
     await fleet.start(2, { ...ordered, update: { watch: "10s" } });
     const [first = 0, second = 0] = fleet.all.map(({ since }) => since);
     expect(second - first).toBeGreaterThan(13_000);
   });
 
-  long("replicas that are replaced together start in order", async () => {
+  test.skipIf(!isLong)("replicas that are replaced together start in order", async () => {
     const fleet = await Members.boot(seed);
     await fleet.start(3, ordered);
     await fleet.replace(0, 1, 2);
@@ -47,7 +47,7 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     );
   });
 
-  long.each(["available", "exclusive"])(
+  test.skipIf(!isLong).each(["available", "exclusive"])(
     "%s members that need each other return after a power loss",
     async (guarantee) => {
       const fleet = await Members.boot(seed);
@@ -61,7 +61,7 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     },
   );
 
-  long("a scale-down waits while a lower replica is not ready", async () => {
+  test.skipIf(!isLong)("a scale-down waits while a lower replica is not ready", async () => {
     const fleet = await Members.boot(seed);
     await fleet.start(3, ordered);
     fleet.isHealthy = (name) => name !== "db-0";
@@ -73,7 +73,7 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     await fleet.until(() => fleet.all.length === 1);
   });
 
-  long("a new version replaces a first replica that never became ready", async () => {
+  test.skipIf(!isLong)("a new version replaces a first replica that never became ready", async () => {
     const fleet = await Members.boot(seed);
     fleet.isHealthy = () => fleet.all[0]?.version === "b";
     await fleet.apply(3, ordered);
@@ -82,7 +82,7 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     await fleet.until(() => fleet.versions === "bbb");
   });
 
-  long("an update stops no member while another waits for its data", async () => {
+  test.skipIf(!isLong)("an update stops no member while another waits for its data", async () => {
     const fleet = await Members.boot(seed);
     const fields = { ...ordered, mounts: ["data:/data"] };
     await fleet.start(3, fields);
@@ -107,7 +107,7 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     expect(fleet.events.join()).not.toMatch(/starts.*ended/);
   });
 
-  long("recreate proceeds if a new replica needs the capacity of two old ones", async () => {
+  test.skipIf(!isLong)("recreate proceeds if a new replica needs the capacity of two old ones", async () => {
     const fleet = await Members.boot(seed, 1);
     const update = { strategy: "recreate" };
     await fleet.start(3, { update, resources: { cpu: "1.2" } });
@@ -115,7 +115,7 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     await fleet.until(() => fleet.versions === "b");
   });
 
-  long(
+  test.skipIf(!isLong)(
     "the manual strategy updates only new instances, and not a replica that returns after a reboot",
     async () => {
       const fleet = await Members.boot(seed);
@@ -135,18 +135,21 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     },
   );
 
-  long("replicas below the partition keep the earlier version across a scale to zero", async () => {
-    const fleet = await Members.boot(seed);
-    const fields = { ...ordered, update: { partition: "1" } };
-    await fleet.start(2, fields);
-    await fleet.apply(0, fields, "b");
-    await fleet.run(10_000);
-    await fleet.apply(2, fields, "b");
-    await fleet.until(() => fleet.ready.length === 2);
-    expect(fleet.versions).toBe("ab");
-  });
+  test.skipIf(!isLong)(
+    "replicas below the partition keep the earlier version across a scale to zero",
+    async () => {
+      const fleet = await Members.boot(seed);
+      const fields = { ...ordered, update: { partition: "1" } };
+      await fleet.start(2, fields);
+      await fleet.apply(0, fields, "b");
+      await fleet.run(10_000);
+      await fleet.apply(2, fields, "b");
+      await fleet.until(() => fleet.ready.length === 2);
+      expect(fleet.versions).toBe("ab");
+    },
+  );
 
-  long("returning to the earlier version replaces a replica of a broken update", async () => {
+  test.skipIf(!isLong)("returning to the earlier version replaces a replica of a broken update", async () => {
     const fleet = await Members.boot(seed);
     await fleet.start(3, ordered);
     fleet.isHealthy = (name) => fleet.all.some((one) => one.name === name && one.version === "a");
@@ -157,23 +160,26 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     expect(fleet.fewestReady).toBe(2);
   });
 
-  long("replicas below the partition get the earlier version after a scale-up, a replacement and a failover", async () => {
-    const fleet = await Members.boot(seed);
-    const from = (partition: string) => ({ ...ordered, update: { partition } });
-    await fleet.start(1, ordered);
-    await fleet.apply(3, from("2"), "b");
-    await fleet.until(() => fleet.versions === "aab");
-    await fleet.run(13_000);
-    expect((await fleet.view()).rollout?.status).toBe("done");
-    await fleet.apply(3, from("2"), "c");
-    await fleet.replace(0, 1);
-    await fleet.restartLeader();
-    await fleet.until(() => fleet.versions === "aac");
-    world.powerOff(fleet.nodeOf("db-0"));
-    await fleet.until(() => fleet.versions === "aac");
-    await fleet.apply(3, from("1"), "c");
-    await fleet.until(() => fleet.versions === "acc");
-    await fleet.apply(3, from("0"), "c");
-    await fleet.until(() => fleet.versions === "ccc");
-  });
+  test.skipIf(!isLong)(
+    "replicas below the partition get the earlier version after a scale-up, a replacement and a failover",
+    async () => {
+      const fleet = await Members.boot(seed);
+      const from = (partition: string) => ({ ...ordered, update: { partition } });
+      await fleet.start(1, ordered);
+      await fleet.apply(3, from("2"), "b");
+      await fleet.until(() => fleet.versions === "aab");
+      await fleet.run(13_000);
+      expect((await fleet.view()).rollout?.status).toBe("done");
+      await fleet.apply(3, from("2"), "c");
+      await fleet.replace(0, 1);
+      await fleet.restartLeader();
+      await fleet.until(() => fleet.versions === "aac");
+      world.powerOff(fleet.nodeOf("db-0"));
+      await fleet.until(() => fleet.versions === "aac");
+      await fleet.apply(3, from("1"), "c");
+      await fleet.until(() => fleet.versions === "acc");
+      await fleet.apply(3, from("0"), "c");
+      await fleet.until(() => fleet.versions === "ccc");
+    },
+  );
 });

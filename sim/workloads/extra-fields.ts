@@ -8,6 +8,8 @@ export function withExtraFields(spec: DeploymentSpec, variant: number): Deployme
   const port = 8_000 + (variant % 2);
   return {
     ...spec,
+    ...(spec.name === "shop" &&
+      spec.place?.everywhere !== true && { ordinals: "ordered", disruption: { maxUnavailable: 1 } }),
     aliasMaps: [{ name: "all", ports: [{ port: 80, target: port, protocol: "tcp" }] }],
     allowPorts: [{ from: "bank/*", ports: [{ first: port, last: port, protocol: "tcp" }] }],
     template: {

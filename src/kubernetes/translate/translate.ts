@@ -157,7 +157,11 @@ function translateWorkload(
     return translateWorkload(workload, context, true);
 
   if (heldVolumesOf(spec.template).length > 0)
-    context.budgets.get(workload)?.warning(`is not enforced for a drain: the pods of ${formatKey(workload)} move together with their replicated claim`);
+    context.budgets
+      .get(workload)
+      ?.warning(
+        `is not enforced for a drain: the pods of ${formatKey(workload)} move together with their replicated claim`,
+      );
 
   // Two versions share a claim only if its access mode says that the program expects other pods.
   const wantsOverlap = claims.all.length > 0 ? claims.all.every(allowsManyPods) : rollout.needsSurge === true;

@@ -293,7 +293,7 @@ test("only operators can change or enter a deployment with host access, or roll 
     () => client.scale(spec, 0),
     () => client.restart(spec),
     () => client.restartReplica(spec, 0),
-() => client.steer(spec, { kind: "replace-replica", promise: `${"0".repeat(32)}.1.00000000/1` }),
+    () => client.steer(spec, { kind: "replace-replica", promise: `${"0".repeat(32)}.1.00000000/1` }),
     () => client.steer(spec, { kind: "pause" }),
     () => client.recover(spec, true),
     () => client.delete(spec),

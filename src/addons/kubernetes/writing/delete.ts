@@ -53,15 +53,13 @@ export async function deleteObject(write: WriteRequest): Promise<Response> {
 /** Deletes a Pod, unless its disruption budget forbids that. kubectl repeats the request after a 429. */
 export async function evictPod(write: WriteRequest): Promise<Response> {
   const {
-    session: { client, reader, store },
+    session: { client, reader },
     target: { resource, namespace = "", name = "" },
     request,
   } = write;
   if (request.method !== "POST")
     throw new StatusError("MethodNotAllowed", "an eviction is created with POST");
   const options = parseAs(optionsSchema, valueAt(await readBody(request), "deleteOptions") ?? {});
-  // A budget that was just written must reach its workloads first.
-  await store.flush(namespace, { force: true });
   const pod = await reader.locatePod(namespace, name);
   if (pod === undefined) throw notFound(resource, name);
   const view = await client.inspect(pod.deployment);

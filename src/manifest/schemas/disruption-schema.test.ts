@@ -1,0 +1,28 @@
+import { expect, test } from "bun:test";
+import * as v from "valibot";
+import { checked } from "../../cli/deployments/run/flags-to-spec.ts";
+import { protocolOfSpec } from "../../model/fleet/protocol.ts";
+import { specSchema } from "../../server/requests/request-schemas.ts";
+import type { WrittenFields } from "../tables/field.ts";
+
+const specOf = (fields: WrittenFields) => checked({ name: "db", image: "db", ...fields }, "default");
+
+test.each<WrittenFields>([
+  { ordinals: "stable", update: { partition: "2" } },
+  { update: { maxUnavailable: "10%" } },
+  { disruption: { minAvailable: "50%", evictUnready: "true", with: ["other"] } },
+])("%j needs protocol 5, and passes the API unchanged", (fields) => {
+  const spec = specOf(fields);
+  expect([protocolOfSpec(spec), v.parse(specSchema, spec)]).toEqual([5, spec]);
+});
+
+test.each<[WrittenFields, string]>([
+  [{ disruption: { minAvailable: "1", maxUnavailable: "1" } }, "either"],
+  [{ disruption: { minAvailable: "101%" } }, "up to 100%"],
+  [{ disruption: { minAvailable: "1", with: ["db"] } }, "only other"],
+  [{ ordinals: "ordered", job: {} }, "cannot be combined"],
+  [{ update: { partition: "1" } }, "needs ordinals"],
+  [{ update: { strategy: "recreate", order: "start-first" } }, "cannot be start-first"],
+])("%j is refused", (fields, message) => {
+  expect(() => specOf(fields)).toThrow(message);
+});
