@@ -169,6 +169,7 @@ const fewKinds: Readonly<Record<string, Kind>> = {
   skips: { job: {}, ms: 80_000, isExclusive: true },
   waits: { job: { overlap: "wait", startWithinMs: 30_000 }, ms: 80_000 },
   replaces: { job: { overlap: "replace" }, ms: 80_000, isExclusive: true },
+  overlaps: { job: { concurrentRuns: 2, deadlineMs: 100_000, expireAfterMs: 20_000 }, ms: 80_000 },
   // In spring these times do not exist, and in autumn they exist twice.
   night: { job: { schedule: "1,2,59 2 * * *" }, ms: 500, minutes: { spring: [0], autumn: [-1] } },
   dawn: { job: { schedule: "1,3 3 * * *" }, ms: 500, minutes: { spring: [1, 3], autumn: [] } },

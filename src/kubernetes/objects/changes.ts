@@ -89,7 +89,7 @@ export function planChanges(
     const record = { ...sent, ...sourceFields(workload, { record: sent, snapshot, input, context }) };
     const surroundings = { record, snapshot, input, context };
     const planned = deploymentChangeOf(workload, record, snapshot, written.has(idOf(workload.key)));
-    const change = { ...planned, spec: withJobSettings(planned, snapshot, context) };
+    const change = { ...planned, spec: withJobSettings(planned, record.object, snapshot, context) };
     if (isLeftAlone(change, workload, surroundings))
       return [{ ...change, spec: (change.before ?? change).spec }];
     const errors = [

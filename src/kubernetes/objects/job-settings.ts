@@ -10,16 +10,18 @@ import { specOf } from "./records.ts";
 
 export function withJobSettings(
   { spec, before }: DeploymentChange,
+  { metadata }: KubernetesObject,
   snapshot: NamespaceSnapshot,
-  { namespacesWithQuota }: ChangeContext,
+  { namespacesWithQuota, isReleasePending }: ChangeContext,
 ): DeploymentSpec {
   if (spec.job === undefined) return spec;
   const { paused, expireAfterMs, concurrentRuns, ...job } = spec.job;
   // A stopped job shows `suspend`, which must not turn the stop into a pause.
   const staysStopped = paused && before !== undefined && isStopped(before.spec);
-  // GitOps would create a deleted Job again, and so run it in a loop.
-  const isKept =
-    job.schedule === undefined && managerOf({ name: spec.name, spec }, [...snapshot.deployments.values()]);
+  // GitOps would create a deleted Job again, and so run it in a loop. Helm would wait for the Job until its timeout.
+  const isManaged = managerOf({ name: spec.name, spec }, [...snapshot.deployments.values()]) !== undefined;
+  const isAwaited = isReleasePending && metadata.annotations?.["meta.helm.sh/release-name"] !== undefined;
+  const isKept = job.schedule === undefined && (isManaged || isAwaited);
   // A quota would count every run that could overlap.
   const runsAlone =
     namespacesWithQuota?.has(spec.namespace) ?? before?.spec.job?.concurrentRuns === undefined;

@@ -33,7 +33,7 @@ export class NamespaceQueue {
 
   constructor(client: MusterClient, namespace: string, log: (line: string) => void) {
     this.#namespace = namespace;
-    this.#reconcile = () => reconcile(client, namespace);
+    this.#reconcile = () => reconcile(client, namespace, [], { isReleasePending: this.isReleasePending });
     this.#log = (reason) => log(`cannot update the deployments in ${namespace}: ${reason}`);
   }
 

@@ -29,7 +29,7 @@ import {
 import { demandOf } from "../../model/quota/quota.ts";
 import { dryRunChanges, checkRemoval } from "./dry-run.ts";
 import { isOperatorOnly } from "./operator-workloads.ts";
-import { ownedJobs } from "./job-settings.ts";
+import { isReplaceable, ownedJobs } from "./job-settings.ts";
 import { Binder } from "../claims/bind.ts";
 import { claimKind } from "../claims/binding.ts";
 import { ClaimDeletion, deleteScaledClaims, deletesClaims, isDeleted } from "../claims/deletion.ts";
@@ -67,7 +67,7 @@ class FleetObjectStore implements ObjectStore {
 
   async write(
     key: ObjectKey,
-    update: (current: StoredObject | undefined) => ObjectRecord,
+    update: (current: StoredObject | undefined, isReplaceable?: boolean) => ObjectRecord,
     { dryRun = false }: WriteOptions = {},
   ): Promise<ObjectWrite> {
     if (key.kind === "Lease") return this.#leases.write(key, update, { dryRun });
@@ -75,8 +75,9 @@ class FleetObjectStore implements ObjectStore {
     return this.#attempt(key, async (read, queue) => {
       const snapshot = dryRun ? read : await this.#updateClaims(key, read, queue);
       const current = snapshot.get(key);
-      const record = update(current);
-      const context = await readChangeContext(this.#client, [record.object]);
+      const { isReleasePending } = queue;
+      const record = update(current, current && isReleasePending && isReplaceable(current.object, snapshot));
+      const context = { ...(await readChangeContext(this.#client, [record.object])), isReleasePending };
       const bindings = await new Binder(this.#client, context).bind(snapshot, [record.object]);
       const planned = planChanges(snapshot, { put: [record], remove: [] }, { ...context, bindings });
       await this.#check(planned, snapshot, context);
@@ -86,6 +87,8 @@ class FleetObjectStore implements ObjectStore {
         if (isHelmRelease(key))
           queue.isReleasePending = record.object.metadata.labels?.["status"]?.startsWith("pending") === true;
         else queue.markDirty();
+        // The release's Jobs may expire from now on.
+        if (isReleasePending && !queue.isReleasePending) queue.requestRepair();
         for (const one of planned.documents) await this.#put(one, snapshot);
         if (workload !== undefined) await writeHolders(this.#client, snapshot, planned);
         if (workload !== undefined) await writeDeployment(this.#client, workload);

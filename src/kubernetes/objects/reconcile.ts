@@ -31,8 +31,9 @@ export async function reconcile(
   client: MusterClient,
   namespace: string,
   clusterObjects: readonly KubernetesObject[] = [],
+  { isReleasePending = false } = {},
 ): Promise<readonly string[]> {
-  const context = await readChangeContext(client, clusterObjects);
+  const context = { ...(await readChangeContext(client, clusterObjects)), isReleasePending };
   let snapshot: NamespaceSnapshot | undefined;
   for (let pass = 0; pass < passesMax; pass++) {
     snapshot = await readNamespace(client, namespace, { skipsHelmReleases: true, previous: snapshot });

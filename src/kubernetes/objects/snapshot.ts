@@ -166,6 +166,8 @@ export interface ChangeContext {
   readonly isOperator: boolean;
   /** Whether a machine still runs 0.3.0. */
   readonly isFleetBehind: boolean;
+  /** Whether Helm is installing or upgrading a release of the namespace through this writer. */
+  readonly isReleasePending?: boolean;
   /** Read only if a CronJob is being written. */
   readonly namespacesWithQuota?: ReadonlySet<string> | undefined;
   readonly hasPartialViews?: boolean;

@@ -55,7 +55,8 @@ export interface ObjectStore {
   /** Stores the validated record that `update` returns. Calls `update` again after a concurrent write. */
   write(
     key: ObjectKey,
-    update: (current: StoredObject | undefined) => ObjectRecord,
+    // With `isReplaceable`, even immutable fields may change.
+    update: (current: StoredObject | undefined, isReplaceable?: boolean) => ObjectRecord,
     options?: WriteOptions,
   ): Promise<ObjectWrite>;
   /** Returns undefined if the object does not exist. `check` throws if a precondition fails. */

@@ -77,11 +77,11 @@ async function* formatLines(
   }
 }
 
-/** Follows the log until the Pod has finished or is gone. The agent's stream lasts as long as the deployment. */
+/** Follows the log until the container restarts, or the Pod has finished or is gone. The agent's stream lasts as long as the deployment. */
 async function* follow(session: Session, pod: LocatedPod, options: LogQuery): AsyncGenerator<ReplicaLogLine> {
   const ended = new AbortController();
   const signal = AbortSignal.any([options.signal, ended.signal]);
-  const end = waitForEnd(session, pod.key, signal).finally(() => ended.abort());
+  const end = waitForEnd(session, pod.key, options.container, signal).finally(() => ended.abort());
   const position = new ResumedLogs(options);
   for await (const line of session.client.logs(pod.deployment, { ...position.nextQuery(), signal }))
     if (position.isNew(line)) yield line;
@@ -93,12 +93,18 @@ async function* follow(session: Session, pod: LocatedPod, options: LogQuery): As
 async function waitForEnd(
   { reader }: Session,
   key: ObjectKey,
+  container: string | undefined,
   signal: AbortSignal,
 ): Promise<"finished" | "gone"> {
+  let firstId: string | undefined;
   for (; !signal.aborted; await sleep(pollMs, signal)) {
     const pod = (await reader.refresh(key).catch(() => ({}))) as Pod | undefined;
     if (pod === undefined) break;
     if (pod.status?.phase === "Succeeded" || pod.status?.phase === "Failed") return "finished";
+    // stern opens a stream for each container ID, and expects the earlier stream to end.
+    const statuses = [...(pod.status?.containerStatuses ?? []), ...(pod.status?.initContainerStatuses ?? [])];
+    const id = statuses.find(({ name }) => name === (container ?? name))?.containerID;
+    if (id !== undefined && id !== (firstId ??= id)) return "finished";
   }
   return "gone";
 }

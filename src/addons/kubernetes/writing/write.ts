@@ -181,7 +181,7 @@ function rated(
 
 function writeToStore(
   { session, target, dryRun }: WriteRequest,
-  change: (current: StoredObject | undefined) => ObjectRecord,
+  change: (current: StoredObject | undefined, isReplaceable?: boolean) => ObjectRecord,
 ): Promise<ObjectWrite> {
   return session.store.write(keyIn(target), change, { dryRun }).catch((error: unknown) => {
     throw error instanceof InvalidObject ? invalid(keyIn(target), error.diagnostics) : error;
@@ -196,9 +196,10 @@ async function save(
   const key = keyIn(write.target);
   let before: StoredObject | undefined;
   let notes: readonly Diagnostic[] = [];
-  const { stored, isCreated, diagnostics } = await writeToStore(write, (current) => {
+  const { stored, isCreated, diagnostics } = await writeToStore(write, (current, isReplaceable) => {
     const { diagnostics, ...record } = change(current);
-    const immutable = current === undefined ? [] : validateUpdate(current.object, record.object);
+    const immutable =
+      current === undefined || isReplaceable ? [] : validateUpdate(current.object, record.object);
     if (immutable.length > 0) throw invalid(key, rated(key, "error", immutable));
     [before, notes] = [current, diagnostics];
     return record;

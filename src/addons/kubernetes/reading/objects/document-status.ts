@@ -90,9 +90,15 @@ export function budgetStatus(budget: KubernetesObject, deployments: readonly Dep
     desiredHealthy,
     disruptionsAllowed,
     conditions: [
-      condition("DisruptionAllowed", disruptionsAllowed > 0, undefined, {
-        reason: disruptionsAllowed > 0 ? "SufficientPods" : "InsufficientPods",
-      }),
+      condition(
+        "DisruptionAllowed",
+        disruptionsAllowed > 0,
+        Date.parse(budget.metadata.creationTimestamp ?? "") || 0,
+        {
+          message: "",
+          reason: disruptionsAllowed > 0 ? "SufficientPods" : "InsufficientPods",
+        },
+      ),
     ],
   };
 }

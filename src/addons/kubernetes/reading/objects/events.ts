@@ -126,7 +126,7 @@ export const inEventsGroup = memoized((event: KubernetesObject): KubernetesObjec
   return {
     ...same,
     apiVersion: "events.k8s.io/v1",
-    eventTime: null,
+    eventTime: String(firstTimestamp).replace("Z", ".000000Z"),
     regarding: involvedObject,
     note: message,
     reportingController: reportingComponent,

@@ -118,7 +118,9 @@ function runObjects(workload: Workload, job: KubernetesObject, run: RunView | un
     const completion = task?.completion ?? replica - firstReplica;
     // A try keeps its uid after its end, so that clients do not print its log again.
     const ended = task?.failed ?? (run?.completions === 1 ? run.tries : 0);
-    const attempt = instance === undefined ? Math.max(0, ended - 1) : task?.failed;
+    // A deleted Pod counts as lost, and kubectl waits until its uid is gone.
+    const isLost = isCause(run?.reason, "partly-run");
+    const attempt = instance === undefined ? (isLost ? -1 : Math.max(0, ended - 1)) : task?.failed;
     const isIndexed = valueAt(job, "spec", "completionMode") === "Indexed";
     const metadata = {
       name: `${name}-${replica - firstReplica}`,

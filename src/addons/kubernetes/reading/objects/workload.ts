@@ -40,9 +40,16 @@ export interface Workload {
 }
 
 /** Returns the object with defaults. The revision is in `resourceVersion`, where the cache adds the time. */
-export const servedFormOf = memoized(({ object, revision }: StoredObject): KubernetesObject =>
-  withDefaults({ ...object, metadata: { ...object.metadata, resourceVersion: String(revision) } }),
-);
+export const servedFormOf = memoized(({ object, revision }: StoredObject): KubernetesObject => {
+  const served = withDefaults({
+    ...object,
+    metadata: { ...object.metadata, resourceVersion: String(revision) },
+  });
+  // Older clients require this field, and Kubernetes always sends it.
+  return object.kind === "StatefulSet"
+    ? { ...served, spec: { serviceName: "", ...mapAt(served, "spec") } }
+    : served;
+});
 
 const parseSpec = memoized((spec: DeploymentSpec) => ({ stored: objectInDeployment(spec) }));
 
