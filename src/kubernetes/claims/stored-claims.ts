@@ -64,7 +64,7 @@ export function isVolumeOf(claim: KubernetesObject, { namespace, name, volume }:
     : name === holderNameOf(heldNameOf(own));
 }
 
-const generationsName = "deleted-claims";
+export const generationsName = "muster:deleted-claims";
 const generationsSchema = v.fallback(v.pipe(v.string(), v.parseJson(), v.record(v.string(), v.number())), {});
 
 /** Counts, by document name, the deletions of claims that may have left data behind. */

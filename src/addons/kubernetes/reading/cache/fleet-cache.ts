@@ -13,6 +13,7 @@ import { isKnown } from "../../../../model/deployment/listed-deployment.ts";
 import { ingressProgram } from "../../../../model/ingress/site.ts";
 import { ingressKey } from "../../../../model/ingress/status.ts";
 import { isReleaseHistory } from "../../../../model/deployment/release.ts";
+import { generationsName } from "../../../../kubernetes/claims/stored-claims.ts";
 
 export class FleetCache {
   readonly deployments: DeploymentCache;
@@ -131,7 +132,7 @@ export class FleetCache {
   #namespacesInWatch(): Set<string> {
     const slots = [...this.deployments.slots.in(undefined), ...this.documents.slots.in(undefined)];
     return new Set(
-      slots.filter(({ key, watched }) => watched && !isReleaseHistory(key)).map(({ key }) => key.namespace),
+      slots.filter(({ key, watched }) => watched && keepsNamespace(key)).map(({ key }) => key.namespace),
     );
   }
 
@@ -165,10 +166,15 @@ export class FleetCache {
     this.#occupied = new Set([
       ...watched,
       ...listed.filter(({ deployments }) => deployments > 0).map(({ name }) => name),
-      ...documents.filter((one) => !isReleaseHistory(one)).map(({ namespace }) => namespace),
+      ...documents.filter(keepsNamespace).map(({ namespace }) => namespace),
     ]);
     const names = new Set(["default", ...this.#occupied, ...listed.map(({ name }) => name)]);
     this.#namespaces = [...names].filter((name) => hasNamespace(this.#caller, name));
     this.#onChange("");
   }
+}
+
+/** Returns false for the records that outlive a deleted namespace. */
+function keepsNamespace(key: { readonly name: string }): boolean {
+  return !isReleaseHistory(key) && key.name !== generationsName;
 }
