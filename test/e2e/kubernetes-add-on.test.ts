@@ -23,7 +23,7 @@ describe.skipIf(!isLong || !canRun("Helm through the ingress", needs))("Helm thr
       return code === 0 || notYet(errors);
     });
 
-  /** Upgrades, rolls back, uninstalls and installs again. The upgrades change only a Secret. */
+  /** Upgrades, rolls back, uninstalls and installs again. The upgrades change a Secret and its checksum. */
   async function changeRelease(): Promise<void> {
     for (const value of ["one", "two", "three"]) {
       await editor.helm(release("upgrade", "shop", { greeting: value }));

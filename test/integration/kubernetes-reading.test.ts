@@ -40,9 +40,9 @@ function applyDeployment(name: string, container: string): Promise<string> {
   );
 }
 
-async function webTemplateHash(): Promise<string> {
-  return (await new MusterClient(node.socketPath).inspect({ namespace: "default", name: "web" }))
-    .templateHash;
+async function webMode(): Promise<string | undefined> {
+  const { spec } = await new MusterClient(node.socketPath).inspect({ namespace: "default", name: "web" });
+  return spec.template.configSets?.[0]?.entries.find(({ name }) => name === "MODE")?.text;
 }
 
 /** Runs k9s in a pseudo-terminal. Each step types its keys, and waits for a text. */
@@ -139,32 +139,38 @@ describe.skipIf(missing.length > 0)("after helm install --wait of every kind", (
       expect(await api.kubectl("top node n1")).toMatch(/n1 +\d+m/);
     });
 
-    test("rollout status and Helm's legacy wait follow an update that a ConfigMap causes", async () => {
+    test("rollout status and Helm's legacy wait deliver a changed ConfigMap, which replaces no pod", async () => {
       const uid = () => api.kubectl("get pods -l app=web -o jsonpath={.items[*].metadata.uid}");
       const before = await uid();
       await api.kubectl('patch configmap web -p {"data":{"MODE":"two"}}');
       await api.kubectl(`rollout status deployment/web ${timeout}`);
-      expect(await uid()).not.toBe(before);
-      const patched = await webTemplateHash();
+      expect(await uid()).toBe(before);
+      expect(await webMode()).toBe("two");
       // Like Helm 3, this restores the ConfigMap without writing the unchanged Deployment.
       await api.helm(`upgrade all ${chart} --server-side=false --wait=legacy --wait-for-jobs ${timeout}`);
-      expect(await webTemplateHash()).not.toBe(patched);
+      expect(await webMode()).toBe("one");
     });
 
-    test("a wait through a proxy follows an update that a write to another server causes", async () => {
+    test("a wait through a proxy delivers a write to another server", async () => {
       const other = new KubernetesApi(node.socketPath);
       try {
-        const before = await webTemplateHash();
         await other.kubectl('patch configmap web -p {"data":{"MODE":"three"}}');
         const { url, token, certificate } = api.endpoint;
         await fetch(`${url}/apis/apps/v1/namespaces/default/deployments?fieldSelector=metadata.name=web`, {
           headers: { authorization: `Bearer ${token}`, "x-forwarded-proto": "https" },
           tls: { ca: certificate },
         });
-        expect(await webTemplateHash()).not.toBe(before);
+        expect(await webMode()).toBe("three");
       } finally {
         await other.close();
       }
+    });
+
+    test("kubectl patches the default ServiceAccount of a second namespace", async () => {
+      await api.kubectl("create namespace second");
+      await api.kubectl('patch sa default -n second -p {"imagePullSecrets":[{"name":"login"}]}');
+      expect(await api.kubectl("get sa -n second -o jsonpath={..imagePullSecrets..name}")).toBe("login");
+      await api.kubectl("delete namespace second");
     });
 
     test("rollout undo restores a StatefulSet's template", async () => {

@@ -17,6 +17,8 @@ const claimRetryMs = 15_000;
 export class NamespaceQueue {
   /** The namespace as of the last write. Dropped at each reconciliation. */
   snapshot: NamespaceSnapshot | undefined;
+  /** The workloads that were written since the last reconciliation. */
+  readonly writtenWorkloads = new Set<string>();
   /** Whether Helm is in the middle of an installation or upgrade. */
   isReleasePending = false;
   /** The reasons why the last reconciliation could not delete some claims. */
@@ -83,6 +85,7 @@ export class NamespaceQueue {
 
   async #flush(): Promise<void> {
     this.snapshot = undefined;
+    this.writtenWorkloads.clear();
     if (this.#dirtySinceMs === undefined) return;
     this.#dirtySinceMs = undefined;
     try {

@@ -138,6 +138,17 @@ test("a changed Secret reaches a Deployment and a Job without a new version", as
   }
 });
 
+test("a Secret that follows its workload in one apply reaches it without the delay", async () => {
+  await put("late", secret("one"), deployment(usesSecret));
+  const [before, store] = [await web("late"), open()];
+  for (const object of [deployment(usesSecret, { replicas: 3 }), secret("two")].map((one) =>
+    objectOf("late", one),
+  ))
+    await store.write(keyOf(object), () => ({ object }));
+  const after = await web("late").finally(() => store.close());
+  expect(after.spec.template.ownConfigs).not.toEqual(before.spec.template.ownConfigs);
+});
+
 test("concurrent writers leave a spec that reflects all their objects", async () => {
   const values = [service("a"), deployment(usesSecret), service("b"), secret("one"), service("c")];
   await Promise.all(values.map((value) => put("race", value)));

@@ -36,6 +36,7 @@ import { ClaimDeletion, deleteScaledClaims, deletesClaims, isDeleted } from "../
 import { changedHolders, writeHolders } from "../claims/holders.ts";
 import { objectsOf } from "../claims/stored-claims.ts";
 import { storeTemplateClaims } from "../claims/template-claims.ts";
+import { templateHashOf } from "../../wire/encoding/digest.ts";
 
 /** A write is retried for this long, which outlasts a recovery after quorum loss with default settings. */
 const retryMsMax = 20_000;
@@ -94,6 +95,9 @@ class FleetObjectStore implements ObjectStore {
         if (workload !== undefined) await writeDeployment(this.#client, workload);
         if (workload !== undefined) await deleteScaledClaims(this.#client, workload);
         if (workload !== undefined) snapshot.isOutdated = true;
+        if (workload !== undefined) queue.writtenWorkloads.add(key.name);
+        if (key.kind === "ConfigMap" || key.kind === "Secret")
+          await this.#updateStarting(planned, snapshot, queue);
         if (context.isOperator) await this.#updateOperatorOnly(planned, snapshot);
       }
       const stored = document
@@ -260,6 +264,22 @@ class FleetObjectStore implements ObjectStore {
       if (Bun.deepEquals(before, after)) continue;
       snapshot.isOutdated = true;
       // The object is stored, so its write must not be repeated. The reconciliation reports a lasting error.
+      await writeDeployment(this.#client, change).catch(ignoreRefusal);
+    }
+  }
+
+  /** Updates a workload that preceded its Secret in one apply at once, because its new pods are about to start. */
+  async #updateStarting(
+    { deployments }: PlannedChanges,
+    snapshot: NamespaceSnapshot,
+    queue: NamespaceQueue,
+  ): Promise<void> {
+    for (const change of deployments.filter(({ key }) => queue.writtenWorkloads.has(key.name))) {
+      const { template } = change.before?.spec ?? {};
+      // A workload that waits for its objects starts only when the apply has ended.
+      if (template === undefined || template.missing !== undefined) continue;
+      if (templateHashOf(template) !== templateHashOf(change.spec.template)) continue;
+      snapshot.isOutdated = true;
       await writeDeployment(this.#client, change).catch(ignoreRefusal);
     }
   }

@@ -60,7 +60,7 @@ export class FleetCache {
       isIngressReady: this.#isIngressReady,
       deployments: this.deployments.states(namespace),
       nodes: [...this.#nodes.values()].filter(({ status }) => status !== "left"),
-      namespaces: this.#namespaces,
+      namespaces: this.#namespaces.filter((one) => one === (namespace ?? one)),
       hasPartialViews: this.#hasPartialViews === true,
     };
   }

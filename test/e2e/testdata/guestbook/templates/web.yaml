@@ -39,7 +39,9 @@ spec:
   progressDeadlineSeconds: {{ .Values.progressDeadlineSeconds }}
   selector: {matchLabels: {app: web}}
   template:
-    metadata: {labels: {app: web}}
+    metadata:
+      labels: {app: web}
+      annotations: {checksum/secret: {{ sha256sum .Values.greeting | quote }} }
     spec:
       containers:
         - name: web
