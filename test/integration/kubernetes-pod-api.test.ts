@@ -301,6 +301,9 @@ describe.skipIf(!isLong)("in the long run", () => {
       );
     for (const name of ["Role.web", "RoleBinding.host", "ServiceAccount.host"])
       await expect(editor.documents.delete({ namespace: "shop", name })).rejects.toThrow("operator");
+    // The deletion of a collection begins with this dry run, so that a refusal deletes nothing.
+    for (const path of [`${pods}?labelSelector=app%3Dhost&`, `${leases}?`])
+      expect(await kubectl.code("DELETE", `${path}dryRun=All`)).toBe(403);
     await kubectl.send("POST", bindings, binding("more", "host", ["ClusterRole", "admin"]));
     await reconcile(editor, "shop");
     await reconcile(operator, "shop");

@@ -11,6 +11,7 @@ import type { Kind } from "../kind.ts";
 import { findOrphanDocuments } from "./orphans.ts";
 import type { DocumentChange, DocumentWrite } from "../changes.ts";
 import { objectBefore } from "../releases/before.ts";
+import { objectKeyOf } from "../../kubernetes/objects/records.ts";
 
 export const documentKind: Kind<"document"> = {
   async plan(client, declared, { prune }) {
@@ -91,9 +92,12 @@ async function put(client: MusterClient, spec: DocumentSpec, declared: Declared)
 
 export async function deleteDocument(
   client: MusterClient,
-  { namespace, name, etag }: DocumentView,
+  { namespace, name, etag, byEditor }: DocumentView,
 ): Promise<DocumentWrite> {
-  await new Leases(client).deleteDeclared({ namespace, name });
+  const leases = new Leases(client);
+  // An editor can store a document for any Lease, in any application.
+  if (byEditor !== true || (await leases.editorProblem(objectKeyOf({ namespace, name }))) === undefined)
+    await leases.deleteDeclared({ namespace, name });
   await client.documents.delete({ namespace, name }, omitUndefined({ ifMatch: etag }));
   return {
     kind: "document",

@@ -10,6 +10,8 @@ import { hasCode, type Problem } from "../../model/problems/problem.ts";
 import type { PlannedChanges } from "../../kubernetes/objects/changes.ts";
 import type { NamespaceSnapshot } from "../../kubernetes/objects/snapshot.ts";
 import { editorProblem } from "../../kubernetes/objects/operator-workloads.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { Leases } from "../../kubernetes/objects/leases.ts";
 
 /** Causes in the agent's message, and the pod fields that they refer to. */
 const causes: readonly (readonly [readonly CauseCode[], readonly string[]])[] = [
@@ -52,17 +54,20 @@ function pathOf(object: KubernetesObject | undefined, message: string): readonly
 }
 
 /** Returns the changed and the pruned objects that an editor may not touch. */
-export function editorRefusals(
+export async function editorRefusals(
+  client: MusterClient,
   { documents, deployments }: PlannedChanges,
   leaving: readonly ObjectKey[],
   snapshot: NamespaceSnapshot,
-): readonly (readonly [ObjectKey, Problem])[] {
+): Promise<ReadonlyMap<ObjectKey, Problem>> {
   const changed = documents.filter(
     ({ spec, before }) => !Bun.deepEquals(before, { ...spec, etag: before?.etag }),
   );
   const written = [...changed, ...deployments.filter(({ isWritten }) => isWritten)];
-  return [...written.map(({ key }) => key), ...leaving].flatMap((key) => {
-    const problem = editorProblem(key, snapshot);
-    return problem === undefined ? [] : [[key, problem]];
-  });
+  const refusals = new Map<ObjectKey, Problem>();
+  for (const key of [...written.map((one) => one.key), ...leaving]) {
+    const problem = editorProblem(key, snapshot) ?? (await new Leases(client).editorProblem(key));
+    if (problem !== undefined) refusals.set(key, problem);
+  }
+  return refusals;
 }

@@ -106,7 +106,8 @@ export async function withObjects(
       declarations.push({ kind: "document", spec: change.spec });
       documents.set(deploymentName(change.spec), resolvedDocument(change, snapshot));
     }
-    for (const [key, problem] of context.isOperator ? [] : editorRefusals(planned, leaving, snapshot)) {
+    const isEditor = client !== undefined && !context.isOperator;
+    for (const [key, problem] of isEditor ? await editorRefusals(client, planned, leaving, snapshot) : []) {
       report("error", key, problem.message);
       refusal ??= problem;
     }

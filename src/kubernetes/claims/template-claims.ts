@@ -48,6 +48,8 @@ export async function storeTemplateClaims(
       for (const claim of claimsOfPod(set, replica)) {
         const { namespace, name } = documentKeyOf(keyOf(claim));
         if (snapshot.documents.has(name)) continue;
+        // An editor can store any binding in a workload without host access.
+        if (bindingOf(claim).hostVolumes !== undefined && specProblem(view.spec) === undefined) continue;
         if (replica >= replicas && name in (await readGenerations(client, namespace))) continue;
         const creationTimestamp = new Date(context.nowMs).toISOString().replace(/\.\d+/, "");
         await putObject(client, snapshot, {

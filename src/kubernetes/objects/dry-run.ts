@@ -11,6 +11,7 @@ import type { ChangeContext, NamespaceSnapshot } from "./snapshot.ts";
 import { editorProblem, isOperatorOnly } from "./operator-workloads.ts";
 import type { ObjectKey } from "../object.ts";
 import { aliasBehind, allPortsOf } from "../../model/network/published-aliases.ts";
+import { Leases } from "./leases.ts";
 
 export interface CheckedChange extends DeploymentChange {
   readonly refusal?: ProblemError;
@@ -83,8 +84,10 @@ export async function checkRemoval(
 ): Promise<void> {
   const { snapshot, context } = surroundings;
   if (context.isOperator || remove.length === 0) return;
-  for (const problem of remove.flatMap((key) => editorProblem(key, snapshot) ?? []))
-    throw new ProblemError(problem);
+  for (const key of remove) {
+    const problem = editorProblem(key, snapshot) ?? (await new Leases(client).editorProblem(key));
+    if (problem !== undefined) throw new ProblemError(problem);
+  }
   // An operator-only deployment keeps its spec when an editor deletes another workload.
   const { deployments } = planChanges(snapshot, { put: [], remove }, context);
   const editable = deployments.filter((change) => !isOperatorOnly(change));

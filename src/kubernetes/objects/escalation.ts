@@ -18,6 +18,7 @@ import { valueAt } from "../schema/json.ts";
 import { validateObject } from "../schema/validate.ts";
 import type { ObjectRecord } from "./stored-object.ts";
 import {
+  dependsOnNewDocument,
   editorsObjectsError,
   isChangedByEditor,
   labelsError,
@@ -109,6 +110,6 @@ function documentError(
   const isSafe =
     specProblem(spec) === undefined
       ? !needsOperator(spec, trusted)
-      : !isChangedByEditor(spec, before?.spec, trusted);
+      : !isChangedByEditor(spec, before?.spec, trusted) && !dependsOnNewDocument(spec, surroundings);
   return isSafe ? undefined : editorsObjectsError(key, surroundings);
 }

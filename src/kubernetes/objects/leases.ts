@@ -4,13 +4,15 @@
  */
 import type { MusterClient } from "../../client/muster-client.ts";
 import { valueAt } from "../schema/json.ts";
-import { hasCode, ProblemError } from "../../model/problems/problem.ts";
+import { hasCode, ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { type DocumentSpec, type DocumentKey } from "../../model/storage/document.ts";
-import { sharedKeyPrefix, type StoreKey } from "../../model/storage/store.ts";
+import { reservationOf, sharedKeyPrefix, type StoreKey } from "../../model/storage/store.ts";
 import { keyOf, type ObjectKey } from "../object.ts";
 import { podApiName } from "../pod-api/tokens.ts";
 import { objectKeyOf, documentKeyOf, formatRecord, objectInDocument } from "./records.ts";
 import type { ObjectRecord, ObjectStore, ObjectWrite, StoredObject, WriteOptions } from "./stored-object.ts";
+import { findDeployment } from "./snapshot.ts";
+import { viewProblem } from "../../model/permissions/confinement.ts";
 
 const attemptsMax = 10;
 
@@ -19,10 +21,23 @@ export function leaseStoreOf(namespace = ""): StoreKey {
 }
 
 export class Leases implements Pick<ObjectStore, "get" | "write" | "delete"> {
+  readonly #client: MusterClient;
   readonly #stores: MusterClient["stores"];
 
-  constructor({ stores }: MusterClient) {
-    this.#stores = stores;
+  constructor(client: MusterClient) {
+    this.#client = client;
+    this.#stores = client.stores;
+  }
+
+  /** Returns an error if the key is that of a Lease that an operator-only workload has reserved. */
+  async editorProblem(key: ObjectKey | undefined): Promise<Problem | undefined> {
+    if (key?.kind !== "Lease") return undefined;
+    const store = leaseStoreOf(key.namespace);
+    const value = await this.#stores.get(store, reservationOf(sharedKeyPrefix + key.name));
+    const owner =
+      value && (await findDeployment(this.#client, { ...store, name: Buffer.from(value.bytes).toString() }));
+    const message = `the Lease ${key.name} is in use by ${owner?.name}, which only an operator may change`;
+    return owner && viewProblem(owner) && { code: "forbidden", message, next: "ask an operator" };
   }
 
   /** Lists the Leases in the form of documents, with the version as the ETag. */
@@ -83,6 +98,8 @@ export class Leases implements Pick<ObjectStore, "get" | "write" | "delete"> {
     return this.#attempt(key, async (stored) => {
       if (stored === undefined) return undefined;
       check?.(stored);
+      const problem = dryRun ? await this.editorProblem(key) : undefined;
+      if (problem && (await this.#client.self()).role !== "operator") throw new ProblemError(problem);
       if (!dryRun)
         await this.#stores.remove(leaseStoreOf(key.namespace), sharedKeyPrefix + key.name, {
           ifVersion: stored.revision,

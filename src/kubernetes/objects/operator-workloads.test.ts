@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, expect, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { userAt, type User } from "../../../test/callers.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import {
@@ -15,6 +15,10 @@ import { keyOf } from "../object.ts";
 import { validateObject } from "../schema/validate.ts";
 import { openObjectStore } from "./object-store.ts";
 import { reconcile } from "./reconcile.ts";
+import { documentKeyOf, formatRecord } from "./records.ts";
+import { isLong } from "../../../test/rounds.ts";
+import { withCurrentSets } from "../../model/storage/config-set.ts";
+import { withBinding } from "../claims/binding.ts";
 
 let node: MemoryNode;
 let client: MusterClient;
@@ -44,6 +48,17 @@ const attempt = (user: Pick<User, "muster">, command: string, ...objects: string
   user.muster(`${command} -n shop -f -`, fileOf(...objects));
 const run = async (...args: Parameters<typeof attempt>) =>
   expect(await attempt(...args)).toMatchObject({ code: 0 });
+
+const parse = (text: string) =>
+  defined(validateObject(Bun.YAML.parse(text), { namespace: "shop" }).object, "an object");
+
+/** Stores an editor's object without translating it. */
+const putAsEditor = (text: string, fields = {}) =>
+  editor.client.documents.put({
+    ...documentKeyOf(keyOf(parse(text))),
+    content: formatRecord({ object: parse(text) }),
+    ...fields,
+  });
 
 /** Changes the stored record of a workload without translating it. */
 async function rewrite(as: MusterClient, name: string, edit: (text: string) => string) {
@@ -107,10 +122,7 @@ test("an editor's labels open an operator's workload only when an operator appli
 test("the policy of an operator's workload follows an operator's writes, but not an editor's deletion", async () => {
   await run(node, "apply", admin(), admitsFriend);
   const store = openObjectStore(client, (line) => expect(line).toBe(""));
-  const friend = defined(
-    validateObject(Bun.YAML.parse(deployment("friend")), { namespace: "shop" }).object,
-    "an object",
-  );
+  const friend = parse(deployment("friend"));
   await store.write(keyOf(friend), () => ({ object: friend })).finally(() => store.close());
   expect((await spec()).allow).toEqual(["shop/friend"]);
   await run(editor, "delete", deployment("friend"));
@@ -144,4 +156,141 @@ test("a workload from 0.3.0 protects all objects of operators until an operator 
   );
   await reconcile(client, "shop");
   await run(editor, "apply", secret("two"));
+});
+
+describe.if(isLong)("indirect changes", () => {
+  test("an editor's copy of a policy stays the editor's, and cannot silently keep a workload open", async () => {
+    await run(node, "apply", admin(), policy("own", "{}"));
+    const before = await spec();
+    await run(editor, "apply", policy("copy", "{}"));
+    await reconcile(client, "shop");
+    expect((await attempt(node, "apply", policy("own", ""))).errors).toContain("(networkpolicy/copy)");
+    expect(await spec()).toEqual(before);
+    await run(editor, "delete", policy("copy", "{}"));
+    await run(node, "apply", policy("own", ""));
+    expect((await spec()).private).toBe(true);
+  });
+
+  test("an editor cannot remove the other routes and Gateways of an operator's host", async () => {
+    const version = "gateway.networking.k8s.io/v1";
+    const route = (name: string) =>
+      object(
+        "HTTPRoute",
+        name,
+        `spec: {parentRefs: [{name: ${name}}], hostnames: [a.test], rules: [{matches: [{path: {value: /admin/${name}}}], backendRefs: [{name: ${name}, port: 80}]}]}`,
+        version,
+      );
+    const gateway = "spec: {gatewayClassName: muster, listeners: [{name: http, port: 80, protocol: HTTP}]}";
+    await run(
+      node,
+      "apply",
+      admin(),
+      service("admin", "admin"),
+      route("admin"),
+      route("closed"),
+      object("Gateway", "closed", gateway, version),
+    );
+    expect(JSON.stringify((await spec()).programs)).toContain("/admin/closed");
+    for (const name of ["HTTPRoute.closed", "Gateway.closed"])
+      await expect(editor.client.documents.delete(key(name))).rejects.toThrow("only an operator");
+  });
+
+  test("an editor's labels do not add a workload to an operator's disruption budget", async () => {
+    const budget = "spec: {selector: {matchLabels: {app: admin}}, minAvailable: 1}";
+    await run(
+      node,
+      "apply",
+      admin(),
+      deployment("web"),
+      object("PodDisruptionBudget", "one", budget, "policy/v1"),
+    );
+    await rewrite(editor.client, "web", (text) => text.replaceAll('"app":"web"', '"app":"admin"'));
+    expect((await attempt(node, "apply", admin())).errors).toContain("now matches deployment/web");
+  });
+
+  test("an operator's reconciliation does not give a workload's name to an editor's Service", async () => {
+    await run(node, "apply", admin());
+    await putAsEditor(object("Service", "admin", "spec: {type: ExternalName, externalName: other.test}"));
+    await reconcile(client, "shop");
+    expect(await client.documents.get(key("Service.admin"))).not.toHaveProperty("alias");
+  });
+
+  test("an operator learns that an editor already has a name of a new workload", async () => {
+    await run(editor, "apply", service("admin", "none"), deployment("web").replaceAll("app: web", "app: admin"));
+    expect((await attempt(node, "apply", admin())).errors).toContain("an editor wrote service/admin");
+    await run(node, "delete", service("admin", "none"));
+    const { code, errors } = await attempt(node, "apply", admin(), service("admin", "admin"));
+    expect([code, errors]).toEqual([0, expect.stringContaining("service/admin also leads to web")]);
+  });
+
+  test("an editor's values reach no earlier version with host access", async () => {
+    await run(node, "apply", admin(usesSecret), secret("one"));
+    const { template } = await spec();
+    await run(node, "apply --wait", deployment("admin", usesSecret), secret("two"));
+    const current = await spec();
+    expect(withCurrentSets(template, current.template)).toEqual(template);
+    const added = defined(template.configSets, "sets").map(({ name }) => ({
+      name,
+      entries: [{ name: "ADDED", text: "1" }],
+    }));
+    const configSets = [...added, ...(current.template.configSets ?? [])];
+    await editor.client.declare(
+      { ...current, template: { ...current.template, configSets } },
+      { createOnly: false },
+    );
+    await client.steer(key("admin"), { kind: "undo" });
+    expect((await spec()).template).toEqual(template);
+  });
+
+  test("an editor's StatefulSet cannot reserve a PersistentVolume through an operator", async () => {
+    const modes = "accessModes: [ReadWriteOnce]";
+    await run(
+      node,
+      "apply",
+      object(
+        "PersistentVolume",
+        "disk",
+        `spec: {${modes}, capacity: {storage: 1Gi}, hostPath: {path: /srv/disk}}`,
+      ),
+    );
+    const set = `${deployment("db").replace("Deployment", "StatefulSet")}
+  volumeClaimTemplates: [{metadata: {name: data}, spec: {${modes}, resources: {requests: {storage: 1Gi}}}}]`;
+    const hostVolumes = [{ claim: "data-db-0", name: "disk", path: "/srv/disk", terms: [] }];
+    await run(editor, "apply", deployment("db"));
+    await rewrite(editor.client, "db", () =>
+      formatRecord({ object: withBinding(parse(set), { hostVolumes }) }),
+    );
+    await reconcile(client, "shop");
+    const volume = await client.documents.get({ namespace: "muster", name: "PersistentVolume.disk" });
+    expect(volume?.content).not.toContain("claimRef");
+  });
+
+  test("an editor's document does not make an operator's prune delete a reserved Lease", async () => {
+    const lease = object("Lease", "leader", "spec: {holderIdentity: a}", "coordination.k8s.io/v1");
+    await run(node, "apply --application tools", admin());
+    await run(node, "apply", lease);
+    await client.stores.put(key("pod-api"), "owner.leader", "admin");
+    await putAsEditor(lease, { application: "tools" });
+    await run(node, "apply --application tools --prune", admin());
+    expect(await client.documents.get(key("Lease.leader"))).toBeUndefined();
+    expect(await client.stores.get(key("pod-api"), "shared.leader")).toBeDefined();
+  });
+
+  test("an editor's command with a reserved Lease changes nothing", async () => {
+    const lease = object("Lease", "leader", "spec: {holderIdentity: a}", "coordination.k8s.io/v1");
+    await run(node, "apply", admin(), lease, deployment("web"));
+    await client.stores.put(key("pod-api"), "owner.leader", "admin");
+    for (const command of ["apply", "delete"]) {
+      const { errors } = await attempt(
+        editor,
+        command,
+        secret("one"),
+        deployment("web"),
+        lease.replace(": a}", ": b}"),
+      );
+      expect(errors).toContain("only an operator");
+    }
+    expect(await client.documents.get(key("Secret.db"))).toBeUndefined();
+    expect((await client.inspect(key("web"))).status).toBe("active");
+  });
 });

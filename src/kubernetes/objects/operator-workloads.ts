@@ -54,24 +54,42 @@ export function trustedSpec(spec: DeploymentSpec, surroundings: Surroundings): D
   return trusted.length === input.objects.length ? spec : specAmong(trusted, surroundings);
 }
 
+/** Returns the objects, except editors' documents that the workload did not use before it had recorded sources. */
+function acceptedObjects({ record, input, snapshot }: Surroundings): readonly KubernetesObject[] {
+  const { sources } = snapshot.get(keyOf(record.object)) ?? { sources: new Array<string>() };
+  return input.objects.filter(
+    (one) => !isByEditor(keyOf(one), snapshot) || (sources?.includes(documentKeyOf(keyOf(one)).name) ?? true),
+  );
+}
+
+/** Returns whether an editor's new document has an effect, such as keeping a rule that an operator removes. */
+export function dependsOnNewDocument(spec: DeploymentSpec, surroundings: Surroundings): boolean {
+  const accepted = acceptedObjects(surroundings);
+  return (
+    accepted.length < surroundings.input.objects.length &&
+    !Bun.deepEquals(spec, specAmong(accepted, surroundings))
+  );
+}
+
 /** Returns the fields that the record of an operator-only workload has in addition. */
 export function sourceFields(
   { key, spec }: TranslatedWorkload,
   surroundings: Surroundings,
 ): Pick<ObjectRecord, "sources" | "ownDigest"> {
-  const { record, snapshot, input } = surroundings;
+  const { record, snapshot } = surroundings;
   const running = snapshot.deployments.get(key.name)?.spec ?? spec;
   if ((specProblem(spec) ?? specProblem(running)) === undefined)
     return { sources: undefined, ownDigest: undefined };
   // `helm rollback` applies the manifests in the release's Secrets.
   const release = record.object.metadata.annotations?.["meta.helm.sh/release-name"];
+  const accepted = acceptedObjects(surroundings);
   const sources = [
-    ...sourcesOf(key, input.objects)
+    ...sourcesOf(key, accepted)
       .map(documentKeyOf)
       .flatMap(({ namespace, name }) => (namespace === key.namespace ? name : [])),
     ...(release === undefined ? [] : [`Secret.${helmReleasePrefix}${release}.v*`]),
   ];
-  const own = specAmong([record.object, ...input.objects.filter((one) => !isWorkload(one))], surroundings);
+  const own = specAmong([record.object, ...accepted.filter((one) => !isWorkload(one))], surroundings);
   return { sources, ownDigest: digestOf(sources, canonicalJson({ ...own, replicas: undefined })) };
 }
 
@@ -129,18 +147,19 @@ export function labelsError(
   const [other] = gaining.filter((one) => earlier && gains(one, before.spec, earlier)).map(keyOf);
   return (
     other &&
-    `${formatKey(key)} needs an operator, but its network policy or affinity now matches ${formatKey(other)}, which an editor may have labeled; delete ${other.name}, or confirm it with muster apply as an operator`
+    `${formatKey(key)} needs an operator, but its network policy, affinity or disruption budget now matches ${formatKey(other)}, which an editor may have labeled; delete ${other.name}, or confirm it with muster apply as an operator`
   );
 }
 
-/** Returns whether only `after` admits the workload to some port, or names it in a placement rule. */
+/** Returns whether only `after` admits the workload to some port, or names it in a placement rule or budget. */
 function gains(
   { metadata: { name } }: KubernetesObject,
   before: DeploymentSpec,
   after: DeploymentSpec,
 ): boolean {
   const caller = `${after.namespace}/${name}`;
-  const isNamed = ({ place: { on = [], prefer = [] } = {} }: DeploymentSpec): boolean =>
+  const isNamed = ({ place: { on = [], prefer = [] } = {}, disruption }: DeploymentSpec): boolean =>
+    (before.disruption !== undefined && disruption?.with?.includes(name)) ||
     [...on, ...prefer].some((rule) => rule === `runs=${caller}` || rule === `runs!=${caller}`);
   if (isNamed(after) && !isNamed(before)) return true;
   if (before.private !== true || isCaller(before.allow ?? [], caller)) return false;

@@ -27,8 +27,9 @@ export async function addMissingAliases(
     const alias = documentAliasOf(object);
     const document = snapshot.documents.get(documentKeyOf(keyOf(object)).name);
     if (alias === undefined || document === undefined || document.alias !== undefined) continue;
+    const writer = document.byEditor === true ? client.asEditorOf(snapshot.namespace) : client;
     if (context.isOperator || document.byEditor === true)
-      await client.documents.put({ ...document, alias }, { ifMatch: document.etag }).catch(ignoreRefusal);
+      await writer.documents.put({ ...document, alias }, { ifMatch: document.etag }).catch(ignoreRefusal);
   }
 }
 

@@ -97,18 +97,26 @@ export function sourcesOf({ name }: ObjectKey, objects: readonly KubernetesObjec
   return [...sources, ...(hasPolicy ? index.ofKind("Namespace") : [])].map(({ object }) => object);
 }
 
-/** Returns the objects that share a path with the indexed workloads, or that redirect one of their hosts. */
+/**
+ * Returns the objects that share a path with the indexed workloads, or that may affect all of one of their hosts:
+ * with a certificate, or with an HTTPRoute's redirect or error response.
+ */
 function routingSourcesOf(index: ObjectIndex): ReadonlySet<ObjectKey | undefined> {
   const routes = allRoutesOf(index);
   const own = routes.filter((route) => selectedByRoutes([route], index).length > 0);
-  const related = routes.filter(({ host, path, role }) =>
+  const related = routes.filter(({ host, path, origin, secrets }) =>
     own.some(
-      (one) => one.host.value === host.value && (one.path.value === path.value || role === "redirect"),
+      (one) =>
+        one.host.value === host.value &&
+        (one.path.value === path.value || origin.object.kind === "HTTPRoute" || secrets.length > 0),
     ),
   );
   return new Set(
     related.flatMap(({ origin, targets, secrets }) => [
       origin.object,
+      ...(index.get<HttpRoute>(origin.object.kind, origin.object.name)?.value?.spec.parentRefs ?? []).map(
+        ({ name }) => index.get("Gateway", name)?.object,
+      ),
       ...targets.map(({ name }) => index.get("Service", name.value)?.object),
       ...secrets.map(({ name }) => index.get("Secret", name.value)?.object),
     ]),

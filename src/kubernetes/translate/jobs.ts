@@ -67,7 +67,7 @@ export function jobFields({ kind, root, spec, pod, isFleetBehind, hasLegacyPods 
       failureLimit: (isPerIndex ? job.get("backoffLimit") : retries).map((limit) =>
         count > 1 && limit < completionsMax ? limit + 1 : undefined,
       ),
-      failedCompletions: (isPerIndex && failedIndexes) || undefined,
+      failedCompletions: isPerIndex && failedIndexes > 0 ? failedIndexes : undefined,
       completionMode: isIndexed
         ? "indexed"
         : job.get("completions").isSet || count === 1

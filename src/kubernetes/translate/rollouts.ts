@@ -76,7 +76,8 @@ function strategyOf(workload: Workload): Rollout {
     fields: {
       order: "stop-first",
       partition,
-      maxUnavailable: shareOf(update.get("maxUnavailable")).value ?? 1,
+      maxUnavailable:
+        shareOf(update.get("maxUnavailable")).map((share) => (Number(share) < 0 ? 1 : share)).value ?? 1,
     },
   };
 }

@@ -30,6 +30,7 @@ import { addPullLogins } from "./pod/pull-secrets.ts";
 import { translateBudgets } from "./disruption-budgets.ts";
 import { heldVolumesOf } from "../../model/storage/guest.ts";
 import type { Field } from "./field.ts";
+import { fittingItems } from "./network/hosts-size.ts";
 
 interface Context extends Services {
   readonly index: ObjectIndex;
@@ -146,14 +147,14 @@ function translateWorkload(
     ...accessOf(workload, context.policies.get(workload), [...published, ...hostPorts], hosts),
     place: placeOf(workload, index, claims.nodeTerms()),
     aliases: context.aliases.get(workload),
-    hosts: hosts.at(-1)?.item.with(hosts.map(({ item }) => item)),
+    hosts: hosts.at(-1)?.item.with(fittingItems(hosts, index)),
     configSets: references.sets.size === 0 ? undefined : pod.with(Object.fromEntries(references.sets)),
     configs: references.configs.size === 0 ? undefined : pod.with(Object.fromEntries(references.configs)),
   });
   const spec = hasFailed() ? undefined : parseDraft(draft, namespace);
   if (spec === undefined || hasFailed()) return undefined;
-  // Only the finished spec shows which key must sign the token.
-  if (workload.hasToken && !isOperatorOnly && specProblem(spec) !== undefined)
+  // Only the finished spec shows which key must sign the token, and which names the sets get.
+  if ((workload.hasToken || references.sets.size > 0) && !isOperatorOnly && specProblem(spec) !== undefined)
     return translateWorkload(workload, context, true);
 
   if (heldVolumesOf(spec.template).length > 0)

@@ -4,8 +4,9 @@ import { keyOf, type Diagnostic, type KubernetesObject, type ObjectKey } from ".
 import { StatusError } from "../status-error.ts";
 import { applyEdit, difference, type Edit } from "./edits.ts";
 import { checkPreconditions, preconditionsIn, withRevision, type WriteRequest } from "./write-request.ts";
-import { hasCode } from "../../../model/problems/problem.ts";
+import { hasCode, ProblemError } from "../../../model/problems/problem.ts";
 import { ClaimDeletion } from "../../../kubernetes/claims/deletion.ts";
+import { viewProblem } from "../../../model/permissions/confinement.ts";
 
 const quickStopMs = 2_000;
 
@@ -96,7 +97,7 @@ export interface Removal {
 
 /** Deletes a deployment, or replaces a Pod's instance. */
 export async function deleteComputed(
-  { session: { client, reader }, dryRun }: WriteRequest,
+  { session: { caller, client, reader }, dryRun }: WriteRequest,
   live: KubernetesObject,
   respectsBudget = false,
 ): Promise<Removal> {
@@ -106,14 +107,19 @@ export async function deleteComputed(
   // Kubernetes creates the default account again at once.
   if (live.kind === "ServiceAccount") return { diagnostics: [] };
   const cronJob = live.kind === "Job" ? live.metadata.ownerReferences?.[0]?.name : undefined;
-  if (cronJob !== undefined) {
-    const run = Number(name.slice(cronJob.length + 1));
-    if (!dryRun) await client.endRun({ namespace, name: cronJob }, { run, expire: true });
+  const pod = live.kind === "Pod" ? await reader.locatePod(namespace, name) : undefined;
+  if ((cronJob ?? pod) === undefined && !isWholeDeployment(live)) throw refusalOf(keyOf(live));
+  if (dryRun) {
+    const owner = pod?.deployment ?? { namespace, name: cronJob ?? name };
+    const problem = caller.role === "operator" ? undefined : viewProblem(await client.inspect(owner));
+    if (problem !== undefined) throw new ProblemError(problem);
     return removal;
   }
-  const pod = live.kind === "Pod" ? await reader.locatePod(namespace, name) : undefined;
-  if (pod === undefined && !isWholeDeployment(live)) throw refusalOf(keyOf(live));
-  if (dryRun) return removal;
+  if (cronJob !== undefined) {
+    const run = Number(name.slice(cronJob.length + 1));
+    await client.endRun({ namespace, name: cronJob }, { run, expire: true });
+    return removal;
+  }
   if (pod === undefined) return client.delete({ namespace, name }).then(() => removal);
   if (!respectsBudget && live.metadata.ownerReferences?.[0]?.kind === "StatefulSet") {
     const claims = await ClaimDeletion.open(client, namespace);

@@ -13,6 +13,7 @@ import { csiConflict } from "../../../model/storage/csi-conflicts.ts";
 import { heldVolumesOf, guestConflict } from "../../../model/storage/guest.ts";
 import { keepsData, keepsOwnData } from "../../../model/deployment/template.ts";
 import { withCurrentSets } from "../../../model/storage/config-set.ts";
+import { machineAccessOf } from "../../../model/permissions/machine-access.ts";
 
 /** A rollback would otherwise give a holder a user's template, which listings and quotas leave out. */
 export function holderChangeProblem({ spec }: Draft, declared: DeploymentSpec): Problem | undefined {
@@ -68,7 +69,10 @@ type Versions = Pick<Draft, "spec"> & { readonly rollout?: Rollout | undefined }
 
 /** Returns the spec after a rollback to `template`, with the settings that go with its `copies`. */
 export function rolledBack(draft: Versions, template: ReplicaTemplate): DeploymentSpec {
-  const spec = withSettingsOf(draft, withCurrentSets(template, draft.spec.template));
+  const current = draft.spec.template;
+  // An editor may have written the values of a version without host access.
+  const gainsAccess = machineAccessOf(template).length > 0 && machineAccessOf(current).length === 0;
+  const spec = withSettingsOf(draft, gainsAccess ? template : withCurrentSets(template, current));
   const { failover: _failover, ...withLease } = spec;
   return failoverConflict(spec) === undefined ? spec : withLease;
 }

@@ -3,7 +3,7 @@ import type { Service } from "kubernetes-types/core/v1";
 import { order } from "../../../manifest/canonical.ts";
 import { memoized } from "../../memoized.ts";
 import { formatKey, type KubernetesObject } from "../../object.ts";
-import type { Draft } from "../draft.ts";
+import type { DraftMap } from "../draft.ts";
 import type { Field } from "../field.ts";
 import { MultiMap, type ObjectIndex } from "../object-index.ts";
 import type { Workload } from "../workload.ts";
@@ -17,7 +17,7 @@ import { certificateOf } from "./tls-secrets.ts";
 
 export interface Host extends ExposedPort {
   /** The item of `hosts`. */
-  readonly item: Field<Draft>;
+  readonly item: Field<DraftMap>;
 }
 
 /** Returns all routes in their order of precedence. Among HTTPRoutes, the oldest wins. */

@@ -8,6 +8,9 @@ import type { ObjectIndex } from "../object-index.ts";
 import type { Workload } from "../workload.ts";
 import type { References } from "./references.ts";
 
+/** Leaves most of a workload's configs to its files and variables. */
+const loginsMax = 128;
+
 const text = v.nullish(v.string(), "");
 const authsSchema = v.record(v.string(), v.object({ auth: text, username: text, password: text }));
 
@@ -27,7 +30,9 @@ export function addPullLogins(workload: Workload, index: ObjectIndex, references
     for (const [key, { auth, username, password }] of Object.entries(auths ?? {})) {
       const content = auth === "" ? `${username}:${password}` : Buffer.from(auth, "base64").toString();
       const registry = registryOf(key);
-      if (registryPattern.test(registry) && /^[^\0:]*:[^\0]+$/.test(content) && content.isWellFormed())
+      if (references.configs.size >= loginsMax)
+        name.warning(`only the first ${loginsMax} logins of a pod are used: remove the other registries`);
+      else if (registryPattern.test(registry) && /^[^\0:]*:[^\0]+$/.test(content) && content.isWellFormed())
         references.configs.set(
           configNameOf("login", secret.object.name, registry),
           name.with({ content, registry, secret: true }),

@@ -49,7 +49,7 @@ export class References {
   /** A config that no set uses would be in the template hash, so it is added only with its set. */
   private readonly offered = new Map<string, Draft>();
   readonly index: ObjectIndex;
-  /** Whether the workload is known to have host access. */
+  /** Whether the workload is known to have host access. Its sets then share no name with a version that editors control. */
   readonly isOperatorOnly: boolean;
 
   constructor(index: ObjectIndex, isOperatorOnly = false) {
@@ -92,7 +92,7 @@ export class References {
   /** Adds the entry to the workload's configs, and returns a name that does not depend on the content. */
   addConfig({ key, origin, content, binary }: DataEntry, isForSet = false): string {
     const { kind, name } = origin.object;
-    const config = configNameOf(kind, name, key);
+    const config = configNameOf(isForSet && this.isOperatorOnly ? `host ${kind}` : kind, name, key);
     (isForSet ? this.offered : this.configs).set(
       config,
       origin.with({ content, binary, secret: kind === "Secret" }),
@@ -107,7 +107,7 @@ export class References {
   addSet(label: string, identity: unknown, entries: readonly Field<SetEntryDraft>[]): string {
     for (const from of entries.flatMap(({ value }) => value?.from ?? []))
       this.configs.set(from, this.offered.get(from));
-    const name = `${labelOf(label).slice(0, 50)}-${digestOf(canonicalJson(identity))}`;
+    const name = `${labelOf(label).slice(0, 50)}-${digestOf(canonicalJson(this.isOperatorOnly ? [identity, "host"] : identity))}`;
     this.sets.set(name, entries);
     return name;
   }

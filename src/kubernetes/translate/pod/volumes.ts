@@ -119,9 +119,9 @@ export class Volumes {
     );
     // An older pod keeps its own labels and limits, but a Pod's labels change in place.
     const texts = this.workload.kind === "Pod" ? [] : files.flatMap(({ text = [] }) => text);
-    // An older pod must not get the token of another account, or that of an operator-only version.
+    // An older pod must not get the token of another account.
     const account = volume?.projected?.sources?.some((one) => one.serviceAccountToken)
-      ? [serviceAccountOf(this.workload).value, this.references.isOperatorOnly]
+      ? serviceAccountOf(this.workload).value
       : undefined;
     const identity = { volume, subpath, texts, account, hasGroup: group.isSet };
     return { configSet: this.references.addSet(volume?.name ?? "", identity, entries), group };

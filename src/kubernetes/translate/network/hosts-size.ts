@@ -1,0 +1,33 @@
+/** Keeps the options that 0.3.0 ignored from pushing a stored Ingress over the size limit of `hosts`. */
+import type { Ingress } from "kubernetes-types/networking/v1";
+import * as v from "valibot";
+import { hostsForm } from "../../../manifest/schemas/hosts-schema.ts";
+import { programsBytesMax } from "../../../model/deployment/programs.ts";
+import type { Draft } from "../draft.ts";
+import { Field } from "../field.ts";
+import type { ObjectIndex } from "../object-index.ts";
+import type { Host } from "./hosts.ts";
+
+/** Returns the items with the options that fit. Omitting an option refuses every new or changed route among them. */
+export function fittingItems(hosts: readonly Host[], index: ObjectIndex): readonly Host["item"][] {
+  let items = hosts.map(({ item }) => item);
+  for (const option of ["cors", "requestHeaders", "rateLimit", "certificate"]) {
+    if (items.every(({ value }) => value?.[option] === undefined)) continue;
+    if (!isTooLarge(items)) break;
+    items = items.map((item) => item.with({ ...item.value, [option]: undefined }));
+    for (const root of new Set(items.map(({ object }) => index.get<Ingress>(object.kind, object.name))))
+      for (const field of [root?.get("spec"), root?.get("metadata").get("annotations")])
+        field?.harmful(
+          `the option ${option} cannot be applied, because the workload's routes would take more than ${programsBytesMax / 1024} KiB: use fewer paths or shorter annotations`,
+        );
+  }
+  return items;
+}
+
+function isTooLarge(items: Draft): boolean {
+  const plain = (node: Draft): unknown =>
+    node instanceof Field ? plain(node.value) : typeof node === "object" ? node : node?.toString();
+  const text = JSON.stringify(items, (_key, node: Draft) => plain(node));
+  // The text is slightly longer than the stored form, which only the schema computes.
+  return Buffer.byteLength(text) > programsBytesMax - 64 && !v.is(hostsForm.schema, JSON.parse(text));
+}
