@@ -19,7 +19,12 @@ import { compatibilityOf } from "./compatibility.ts";
 import { isLeftAlone, sourceFields } from "./operator-workloads.ts";
 import { withJobSettings } from "./job-settings.ts";
 import { allPortsOf } from "../../model/network/published-aliases.ts";
-import { divertedNameErrors, documentAliasOf, movedPortWarnings } from "./service-names.ts";
+import {
+  divertedNameErrors,
+  documentAliasOf,
+  movedPortWarnings,
+  takenNameDiagnostics,
+} from "./service-names.ts";
 import { bindingOf, claimKind, withBinding } from "../claims/binding.ts";
 
 export interface Put extends ObjectRecord {
@@ -98,6 +103,7 @@ export function planChanges(
     ];
     diagnostics.push(
       ...errors,
+      ...takenNameDiagnostics(change, translation.workloads, snapshot),
       ...takeoverNotes(change),
       ...missingNotes(change),
       ...movedPortWarnings(change),

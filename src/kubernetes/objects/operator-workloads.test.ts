@@ -216,7 +216,12 @@ describe.if(isLong)("indirect changes", () => {
   });
 
   test("an operator learns that an editor already has a name of a new workload", async () => {
-    await run(editor, "apply", service("admin", "none"), deployment("web").replaceAll("app: web", "app: admin"));
+    await run(
+      editor,
+      "apply",
+      service("admin", "none"),
+      deployment("web").replaceAll("app: web", "app: admin"),
+    );
     expect((await attempt(node, "apply", admin())).errors).toContain("an editor wrote service/admin");
     await run(node, "delete", service("admin", "none"));
     const { code, errors } = await attempt(node, "apply", admin(), service("admin", "admin"));

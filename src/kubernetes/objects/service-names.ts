@@ -58,6 +58,31 @@ export function divertedNameErrors(
   });
 }
 
+/** Reports the new names of a workload with host access that already lead to something that editors control. */
+export function takenNameDiagnostics(
+  { key, spec, before }: DeploymentChange,
+  planned: readonly Pick<DeploymentChange, "spec">[],
+  { deployments, documents }: NamespaceSnapshot,
+): readonly Diagnostic[] {
+  if (specProblem(spec) === undefined) return [];
+  const isTaken =
+    documents.get(`Service.${key.name}`)?.byEditor === true && !aliasNamesOf(spec).includes(key.name);
+  if (before === undefined && isTaken) {
+    const message = `needs an operator, but an editor wrote service/${key.name}, which would get its connections; delete that Service`;
+    return [{ severity: "error", object: key, path: [], message }];
+  }
+  const added = aliasNamesOf(spec).filter((alias) => !aliasNamesOf(before?.spec ?? {}).includes(alias));
+  // A workload does not record its writer, so the operator may intend this.
+  return [...deployments.values()].flatMap(({ name, spec: held }): readonly Diagnostic[] => {
+    const other = planned.find((one) => one.spec.name === name)?.spec ?? held;
+    const alias = added.find((one) => aliasNamesOf(other).includes(one));
+    const message = `has host access, but service/${alias} also leads to ${name}, which editors can change; unless you intend that, narrow the selector`;
+    return alias === undefined || specProblem(other)
+      ? []
+      : [{ severity: "warning", object: key, path: [], message }];
+  });
+}
+
 /** Warns that a new target port also applies to the old pods. Kubernetes resolves a port's name in each pod. */
 export function movedPortWarnings({ key, spec, before }: DeploymentChange): readonly Diagnostic[] {
   if (before === undefined || before.running === 0) return [];

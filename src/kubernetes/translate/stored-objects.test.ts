@@ -26,7 +26,11 @@ test("stored routes that are too large with CORS lose only that option, and new 
   const hostsOf = (count: number) =>
     JSON.stringify(storedSpecOf(workload(), service(), ...routes.slice(0, count))?.programs);
   expect(hostsOf(5).match(/cors/g)).toHaveLength(5);
-  expect(hostsOf(7).match(/cors|rateLimit/g)?.slice()).toEqual(routes.map(() => "rateLimit"));
+  expect(
+    hostsOf(7)
+      .match(/cors|rateLimit/g)
+      ?.slice(),
+  ).toEqual(routes.map(() => "rateLimit"));
   expect(placesOf("error", workload(), service(), ...routes)).toContain("ingress/g spec");
 });
 
