@@ -1,6 +1,5 @@
 /** The `Kind` implementation for documents, which store the Kubernetes objects other than workloads. */
 import type { MusterClient } from "../../client/muster-client.ts";
-import { Leases } from "../../kubernetes/objects/leases.ts";
 import { documentsIn } from "../../model/deployment/declaration.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -11,7 +10,6 @@ import type { Kind } from "../kind.ts";
 import { findOrphanDocuments } from "./orphans.ts";
 import type { DocumentChange, DocumentWrite } from "../changes.ts";
 import { objectBefore } from "../releases/before.ts";
-import { objectKeyOf } from "../../kubernetes/objects/records.ts";
 
 export const documentKind: Kind<"document"> = {
   async plan(client, declared, { prune }) {
@@ -85,6 +83,7 @@ async function put(client: MusterClient, spec: DocumentSpec, declared: Declared)
   const { namespace, name, action } = documentChangeOf(spec, declared);
   const before = declared.resolved?.documents.get(deploymentName(spec))?.before;
   const condition = before === undefined ? { createOnly: true } : { ifMatch: before.etag };
+  const { Leases } = await import("../../kubernetes/objects/leases.ts");
   const wroteLease = await new Leases(client).applyDeclared(spec, before);
   const changed = (action !== "none" && (await client.documents.put(spec, condition)).changed) || wroteLease;
   return { kind: "document", key: { namespace, name }, response: { changed, notes: [] } };
@@ -94,10 +93,8 @@ export async function deleteDocument(
   client: MusterClient,
   { namespace, name, etag, byEditor }: DocumentView,
 ): Promise<DocumentWrite> {
-  const leases = new Leases(client);
-  // An editor can store a document for any Lease, in any application.
-  if (byEditor !== true || (await leases.editorProblem(objectKeyOf({ namespace, name }))) === undefined)
-    await leases.deleteDeclared({ namespace, name });
+  const { Leases } = await import("../../kubernetes/objects/leases.ts");
+  await new Leases(client).deleteDeclared({ namespace, name }, byEditor);
   await client.documents.delete({ namespace, name }, omitUndefined({ ifMatch: etag }));
   return {
     kind: "document",

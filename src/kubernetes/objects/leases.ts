@@ -126,8 +126,10 @@ export class Leases implements Pick<ObjectStore, "get" | "write" | "delete"> {
   }
 
   /** Deletes the Lease that a document's name stands for, if any. */
-  async deleteDeclared(document: DocumentKey): Promise<void> {
+  async deleteDeclared(document: DocumentKey, isByEditor = false): Promise<void> {
     const key = objectKeyOf(document);
+    // An editor can store a document for any Lease, in any application.
+    if (isByEditor && (await this.editorProblem(key)) !== undefined) return;
     if (key?.kind === "Lease") await this.delete(key);
   }
 
