@@ -3,10 +3,13 @@ import type { Pin } from "../../model/images/pin.ts";
 import { versionTag } from "../../model/deployment/spec-version.ts";
 import { hasOrder, orderOf, type DeclaredOrder } from "../../model/deployment/update-order.ts";
 import type { DeploymentView } from "../../model/views.ts";
+import { protocolVersions } from "../../model/fleet/protocol.ts";
+
+export const protocolHeaders = { "muster-protocol": String(protocolVersions[1]) };
 
 /** Returns a fresh idempotency key, so that a retried write is applied only once. */
 export function writeHeaders(): Record<string, string> {
-  return { "idempotency-key": Bun.randomUUIDv7() };
+  return { "idempotency-key": Bun.randomUUIDv7(), ...protocolHeaders };
 }
 
 export function pinsHeaders(pins: readonly Pin[] = []): Readonly<Record<string, string>> {

@@ -30,6 +30,7 @@ import { orderHeader, orderIn } from "../requests/order-header.ts";
 import { templateDocumentBytesMax } from "../../model/deployment/template-document.ts";
 import { ownConfigsBytesMax } from "../../model/storage/own-config.ts";
 import { checkpointOf } from "../../model/history/chain.ts";
+import { protocolHeader, refuseOlderWorkload } from "../requests/older-clients.ts";
 import { verifyQuery } from "../requests/verify-query.ts";
 
 /** Escapes in JSON can double the size of a document. */
@@ -81,7 +82,7 @@ export const deploymentEndpoints = [
     needs: "change",
     summary: "Create or update a deployment",
     takes: specBody,
-    headers: [idempotent, createOnly, basis, pinsHeader, orderHeader],
+    headers: [idempotent, createOnly, basis, pinsHeader, orderHeader, protocolHeader],
     response: json("write"),
     async handle({ api, caller, key, given: spec, headers, isGivenUp }) {
       assertSameDeployment(spec, key);
@@ -93,6 +94,7 @@ export const deploymentEndpoints = [
         ...orderIn(headers, spec),
         ...(await basisOf(api, key, headers)),
       };
+      await refuseOlderWorkload(api, headers, spec);
       return valueOf(await api.deployments.declare(spec, options));
     },
   }),
@@ -103,10 +105,12 @@ export const deploymentEndpoints = [
     summary:
       "Return the spec as a PUT would store it, with secret files encrypted and omitted contents taken from the current spec. Changes nothing",
     takes: specBody,
+    headers: [protocolHeader],
     response: json("spec"),
-    async handle({ api, key, given: spec }) {
+    async handle({ api, key, given: spec, headers }) {
       assertSameDeployment(spec, key);
       assertNotRedacted(spec);
+      await refuseOlderWorkload(api, headers, spec);
       return valueOf(await api.deployments.sealed(spec));
     },
   }),

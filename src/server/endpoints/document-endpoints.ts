@@ -15,6 +15,7 @@ import {
 import { endpoint, json, noInput, query, type HeaderDoc, type RequestInput } from "../http/endpoint.ts";
 import { bytesOfBody, queryOf, valueOf } from "../http/requests.ts";
 import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
+import { protocolHeader, refuseOlderClaim } from "../requests/older-clients.ts";
 import { checked, nameSchema, queryFlag } from "../requests/request-schemas.ts";
 
 const documentName = v.pipe(v.string(), v.regex(documentNamePattern, expected(documentNameRule)));
@@ -91,7 +92,7 @@ export const documentEndpoints = [
     needs: "change",
     summary: "Create or replace a document",
     takes: content,
-    headers: [idempotent, ifMatch, ifNoneMatch],
+    headers: [idempotent, ifMatch, ifNoneMatch, protocolHeader],
     response: json("documentWritten", { headers: ({ etag }) => ({ etag }) }),
     async handle(call) {
       const { secret, byEditor, ...rest } = call.given.query;
@@ -104,6 +105,7 @@ export const documentEndpoints = [
         ...(secret === true ? { secret } : {}),
         ...(byEditor === true ? { byEditor } : {}),
       };
+      await refuseOlderClaim(call.api, call.headers, spec);
       return valueOf(
         await call.api.documents.put(spec, { ...writeOptions(call), ...conditionsOf(call.headers) }),
       );

@@ -18,6 +18,7 @@ export const requestHeaders: readonly string[] = [
   "last-event-id",
   "muster-order",
   "muster-pins",
+  "muster-protocol",
   "muster-editor-of",
 ];
 

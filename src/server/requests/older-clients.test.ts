@@ -1,0 +1,66 @@
+import { afterAll, beforeAll, expect, test } from "bun:test";
+import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { deployment } from "../../applying/testing/kubernetes-files.ts";
+import { MusterClient } from "../../client/muster-client.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+
+let node: MemoryNode;
+let client: MusterClient;
+let current: DeploymentSpec;
+beforeAll(async () => {
+  node = await createMemoryNode();
+  client = new MusterClient(node.socketPath);
+  await node.muster("apply -f -", deployment("web", "", 0));
+  current = (await client.inspect({ namespace: "default", name: "web" })).spec;
+});
+afterAll(() => node.close());
+
+/** Sends a request as 0.3.0 does, without the protocol header. Returns "ok" or the error. */
+async function send(path: string, body: object, method = "PUT"): Promise<string> {
+  const init = { unix: node.socketPath, method, body: JSON.stringify(body) };
+  const response = await fetch(`http://muster/v1/${path}`, init);
+  return response.ok ? "ok" : response.text();
+}
+
+function olderSpec(name: string, ...volumes: string[]): DeploymentSpec {
+  const mounts = volumes.map(
+    (volume) => ({ kind: "volume", volume, target: `/${volume}`, readOnly: false }) as const,
+  );
+  const containers = current.template.containers.map(({ exitMessageFile: _file, ...one }) => ({
+    ...one,
+    mounts,
+  }));
+  return {
+    namespace: "default",
+    name,
+    replicas: 0,
+    template: { ...current.template, containers, document: '{"object":{}}' },
+  };
+}
+
+const declare = (spec: DeploymentSpec) => send(`deployments/default/${spec.name}`, spec);
+const refusal = "needs a client of release 0.4.0";
+
+test("an older client cannot translate a newer workload again, but a script can edit its spec", async () => {
+  expect(await declare(olderSpec("web"))).toContain(refusal);
+  expect(await send("deployments/default/web/sealed", olderSpec("web"), "POST")).toContain(refusal);
+  expect(await declare({ ...current, replicas: 1 })).toBe("ok");
+});
+
+test("an older client changes its own workloads, but cannot give them a claim", async () => {
+  expect(await declare(olderSpec("stateless"))).toBe("ok");
+  expect(await declare(olderSpec("db", "data"))).toContain(refusal);
+  await client.declare(olderSpec("db", "data"), { createOnly: true });
+  expect(await declare({ ...olderSpec("db", "data"), replicas: 1 })).toBe("ok");
+  expect(await declare(olderSpec("db", "data", "more"))).toContain(refusal);
+});
+
+test("an older client cannot store a claim without the location of its data", async () => {
+  const put = (name: string) => send(`documents/default/PersistentVolumeClaim.${name}`, {});
+  const store = (name: string, content: string) =>
+    client.documents.put({ namespace: "default", name, content });
+  await store("PersistentVolumeClaim.bound", '{"muster/storage":""}');
+  await store("deleted-claims", '{"PersistentVolumeClaim.renewed":1}');
+  expect(await put("plain")).toBe("ok");
+  for (const name of ["bound", "renewed"]) expect(await put(name)).toContain(refusal);
+});
