@@ -30,7 +30,13 @@ import { brokenCopy, isReset, throwTruncated, valueIn, completeBody, brokenSave 
 import { openExecSession, send, type CallOptions } from "./http/send.ts";
 import { textLines } from "./streams/text-lines.ts";
 import { oneSocket, type AgentConnection, type Connector } from "./connection/connector.ts";
-import { declareHeaders, protocolHeaders, pinsHeaders, writeHeaders, type DeclareOptions } from "./http/write-headers.ts";
+import {
+  declareHeaders,
+  protocolHeaders,
+  pinsHeaders,
+  writeHeaders,
+  type DeclareOptions,
+} from "./http/write-headers.ts";
 import type { MoveRequest, MoveView } from "../model/storage/volume-move.ts";
 import { withoutPlaceholders } from "../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../model/omit-undefined.ts";
@@ -175,7 +181,11 @@ export class MusterClient {
    * and a file that the spec lists without content gets the content that is currently stored.
    */
   sealed(spec: DeploymentSpec) {
-    return this.#json("POST /v1/deployments/:namespace/:name/sealed", { key: spec, body: spec }, { headers: protocolHeaders });
+    return this.#json(
+      "POST /v1/deployments/:namespace/:name/sealed",
+      { key: spec, body: spec },
+      { headers: protocolHeaders },
+    );
   }
 
   dryRun(spec: DeploymentSpec) {

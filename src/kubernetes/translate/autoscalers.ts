@@ -82,3 +82,17 @@ export function scalingOf(
     replicasMax: max.value ?? 1,
   };
 }
+
+/** The pods of jobs do not count. */
+export function hasSeveralPods(selected: readonly Workload[], index: ObjectIndex): boolean {
+  const scaled = index
+    .ofKind("HorizontalPodAutoscaler")
+    .flatMap((one) => selectedByAutoscaler(one.as(), index));
+  const servers = selected.filter(({ isJob }) => !isJob);
+  return (
+    servers.length > 1 ||
+    servers.some(
+      (one) => one.kind === "DaemonSet" || scaled.includes(one) || (one.spec.value?.replicas ?? 1) > 1,
+    )
+  );
+}

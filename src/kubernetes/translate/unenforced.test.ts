@@ -27,6 +27,7 @@ test("a required spread over an unknown topology is refused, and a preferred one
     placesOf(
       "error",
       workload({
+        kind: "DaemonSet",
         pod: `topologySpreadConstraints: [{maxSkew: 1, topologyKey: rack, whenUnsatisfiable: ${mode}}]`,
       }),
     );
@@ -36,4 +37,49 @@ test("a required spread over an unknown topology is refused, and a preferred one
 test("a toleration without a key tolerates the taints that users set", () => {
   const { place } = specOf(workload({ kind: "DaemonSet", pod: "tolerations: [{operator: Exists}]" }));
   expect([tolerates(place, "gpu"), tolerates(place, "no-overlay")]).toEqual([true, false]);
+});
+
+const ingress = (annotation: string) =>
+  object("Ingress", "web", "spec: {defaultBackend: {service: {name: web, port: {number: 80}}}}", annotation);
+
+test.each([
+  [
+    "default requests",
+    [
+      workload(),
+      object("LimitRange", "small", "spec: {limits: [{type: Container, defaultRequest: {cpu: 10m}}]}"),
+    ],
+  ],
+  [
+    "the spread of one pod",
+    [
+      workload({
+        pod: "topologySpreadConstraints: [{maxSkew: 1, topologyKey: rack, whenUnsatisfiable: DoNotSchedule}]",
+      }),
+    ],
+  ],
+  [
+    "one pod's anti-affinity to itself",
+    [
+      workload({
+        pod: "affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: rack, labelSelector: {matchLabels: {app: web}}}]}}",
+      }),
+    ],
+  ],
+  [
+    "a load balancer on the nodes' network",
+    [
+      object(
+        "Service",
+        "web",
+        "spec: {type: LoadBalancer, loadBalancerClass: metallb.io/metallb, ports: [{port: 80}]}",
+      ),
+    ],
+  ],
+  [
+    "an Ingress that is also public",
+    [ingress('traefik.ingress.kubernetes.io/router.entrypoints: "internal,websecure"')],
+  ],
+])("ignoring %s is harmless, so it is accepted as in 0.3.0", (_name, objects) => {
+  expect(placesOf("error", ...objects)).toEqual([]);
 });

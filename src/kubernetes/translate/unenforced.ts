@@ -43,20 +43,17 @@ export function checkDefaultResources(index: ObjectIndex): void {
     .flatMap((range) => range.get("spec").get("limits").items())
     .filter(({ value }) => value?.type === "Container");
   for (const resource of ["cpu", "memory"]) {
-    const limit = defaults.find(({ value }) => value?.default?.[resource] ?? value?.max?.[resource]);
-    const origin = limit ?? defaults.find(({ value }) => value?.defaultRequest?.[resource]);
+    const origin = defaults.find(({ value }) => value?.default?.[resource] ?? value?.max?.[resource]);
     if (origin === undefined) continue;
-    const field = limit === undefined ? "requests" : "limits";
     for (const workload of index.workloads) {
       const lacking = allContainers(workload).find(
-        ({ value }) =>
-          (value?.resources?.limits?.[resource] ?? value?.resources?.[field]?.[resource]) === undefined,
+        ({ value }) => value?.resources?.limits?.[resource] === undefined,
       );
       if (lacking !== undefined)
         refuseWith(
           workload,
           origin,
-          `the defaults of ${formatKey(origin.object)} are not applied: set resources.${field}.${resource} in the container ${lacking.value?.name} of ${formatKey(workload)}, or remove the LimitRange`,
+          `the defaults of ${formatKey(origin.object)} are not applied: set resources.limits.${resource} in the container ${lacking.value?.name} of ${formatKey(workload)}, or remove the LimitRange`,
         );
     }
   }

@@ -162,8 +162,11 @@ export function optionsOf(
   if (!isFleetBehind) addNewerOptions(options, annotations);
   const classes = ["ingress.class", "scheme", "router.entrypoints"].map((name) => annotations.get(name));
   for (const field of [ingress.get("spec").get("ingressClassName"), ...classes])
-    if (internalPattern.test(field?.value ?? "") && fields["addresses"] === undefined)
-      field?.harmful(
+    if (
+      field?.value?.split(",").every((name) => internalPattern.test(name)) &&
+      fields["addresses"] === undefined
+    )
+      field.harmful(
         `asks for an internal ingress, but ${isPublic}: list the allowed networks in the annotation nginx.ingress.kubernetes.io/allowlist-source-range`,
       );
   // The ingress does not see the requests of a TLS connection that it passes through.

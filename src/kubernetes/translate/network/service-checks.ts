@@ -3,7 +3,7 @@ import type { Service } from "kubernetes-types/core/v1";
 import { documentAliasPattern } from "../../../model/storage/document.ts";
 import { memoized } from "../../memoized.ts";
 import { formatKey } from "../../object.ts";
-import { selectedByAutoscaler } from "../autoscalers.ts";
+import { hasSeveralPods } from "../autoscalers.ts";
 import type { Field } from "../field.ts";
 import type { ObjectIndex } from "../object-index.ts";
 import { perPodLabels, type Workload } from "../workload.ts";
@@ -77,16 +77,3 @@ function checkAddress(address: Field<string>, index: ObjectIndex): void {
 const addressesIn = memoized(
   (object: object) => new Set(JSON.stringify(object).match(/\b\d{1,3}(\.\d{1,3}){3}\b/g)),
 );
-
-function hasSeveralPods(selected: readonly Workload[], index: ObjectIndex): boolean {
-  const scaled = index
-    .ofKind("HorizontalPodAutoscaler")
-    .flatMap((one) => selectedByAutoscaler(one.as(), index));
-  const servers = selected.filter(({ isJob }) => !isJob);
-  return (
-    servers.length > 1 ||
-    servers.some(
-      (one) => one.kind === "DaemonSet" || scaled.includes(one) || (one.spec.value?.replicas ?? 1) > 1,
-    )
-  );
-}

@@ -7,6 +7,7 @@ import { isEmpty, type Field } from "../field.ts";
 import type { ObjectIndex } from "../object-index.ts";
 import { matches, selectorOf, type Selector } from "../selectors.ts";
 import type { Workload } from "../workload.ts";
+import { hasSeveralPods } from "../autoscalers.ts";
 import { anyTaint } from "../../../model/scheduling/place.ts";
 import { bindingOf } from "../../claims/binding.ts";
 
@@ -168,6 +169,7 @@ function addPodTerm(
     const key = term.get("topologyKey");
     if (topology === "zone" && isAnti && selectsItself)
       return weight === undefined ? key.warning(softSpread) : undefined;
+    if (isAnti && selectsItself && isOnePod(workload, index) && index.select(selector).length === 1) return;
     return weight === undefined
       ? key.harmful(
           "a required term supports only kubernetes.io/hostname: use a nodeSelector, or a preferred term",
@@ -196,12 +198,16 @@ function addPodTerm(
   else rules.on.push(...constraints);
 }
 
-function checkSpread({ pod }: Workload): void {
-  for (const spread of pod.get("topologySpreadConstraints").items()) {
+function isOnePod(workload: Workload, index: ObjectIndex): boolean {
+  return !workload.isJob && !hasSeveralPods([workload], index);
+}
+
+function checkSpread(workload: Workload, index: ObjectIndex): void {
+  for (const spread of workload.pod.get("topologySpreadConstraints").items()) {
     const [key, mode] = [spread.get("topologyKey"), spread.get("whenUnsatisfiable")];
     const isRequired = mode.value === "DoNotSchedule";
     if (!["node", "zone"].includes(builtInLabels.get(key.value) ?? ""))
-      key[isRequired ? "harmful" : "note"](
+      key[isRequired && !isOnePod(workload, index) ? "harmful" : "note"](
         "Muster spreads replicas only over zones and nodes: give the machines zones, and use topology.kubernetes.io/zone",
       );
     else if (isRequired) mode.warning(softSpread);
@@ -214,7 +220,7 @@ export function placeOf(
   volumeTerms: readonly Field<NodeSelectorTerm[]>[],
 ): Draft {
   const { pod } = workload;
-  checkSpread(workload);
+  checkSpread(workload, index);
   const rules = nodeRulesOf(workload);
   rules.on.push(...volumeTerms.flatMap(requiredConstraints));
   for (const term of podTermsOf(workload)) addPodTerm(rules, term, workload, index);

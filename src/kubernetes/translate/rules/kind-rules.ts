@@ -86,6 +86,12 @@ export const kindRules: Rules = {
     externalIPs: refused("use the type LoadBalancer, which publishes the port on every node"),
     loadBalancerClass: harmful(
       "the class may be private, but every node would publish the ports; remove it to accept that",
+      // These load balancers also serve on the nodes' own network.
+      "metallb",
+      "metallb.io/metallb",
+      "metallb.universe.tf/metallb",
+      "kube-vip.io/kube-vip-class",
+      "io.cilium/l2-announcer",
     ),
     ...each(
       "externalTrafficPolicy trafficDistribution",
