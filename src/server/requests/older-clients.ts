@@ -64,14 +64,13 @@ export async function refuseOlderClaim(
   { namespace, name, content }: DocumentSpec,
 ): Promise<void> {
   const annotation = '"muster/storage"';
-  if (isCurrent(headers) || !name.startsWith("PersistentVolumeClaim.") || content.includes(annotation))
-    return;
+  if (isCurrent(headers) || content.includes(annotation)) return;
   for (const [document, text] of [
     [name, annotation],
     ["deleted-claims", `"${name}"`],
   ] as const) {
     const found = await api.documents.get({ namespace, name: document });
-    if (!found.ok && found.error.code === "not-found") continue;
+    if (!found.ok && ["not-found", "forbidden"].includes(found.error.code)) continue;
     if (valueOf(found).content.includes(text)) refuse(`changing ${namespace}/${name}`);
   }
 }
@@ -89,6 +88,6 @@ function refuse(action: string): never {
   throw new ProblemError({
     code: "conflict",
     message: `${action} needs a client of release 0.4.0 or later`,
-    next: "upgrade the muster command, and run muster restart for the gitops, kubernetes and ui add-ons",
+    next: "upgrade the muster command on this computer",
   });
 }
