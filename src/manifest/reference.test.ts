@@ -39,6 +39,7 @@ const companions: readonly { readonly below: RegExp; readonly text: Readonly<Rec
   { below: /\.mounts\.groupChange$/, text: { volume: "data", group: "1" } },
   { below: /^hosts\.(?!redirectTo)/, text: { port: "80" } },
   { below: /^hosts\.listen$/, text: { protocol: "tls" } },
+  { below: /^job\.concurrentRuns$/, text: { schedule: "0 2 * * *" } },
   { below: /^scale\./, text: { min: "0", max: "10", cpu: "60%" } },
   { below: /^oneOff\.replica$/, text: { from: "wiki" } },
 ];

@@ -246,7 +246,7 @@ describe.skipIf(missing.length > 0)("muster kubectl", () => {
       apiVersion: "v1",
       kind: "Service",
       metadata: { name: "out" },
-      spec: { type: "ExternalName", externalName: "db" },
+      spec: { ports: [{ port: 80 }], externalIPs: ["192.0.2.1"] },
     };
     await client.documents.put({
       namespace: "broken",
