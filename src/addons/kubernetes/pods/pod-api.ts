@@ -1,6 +1,6 @@
 /** The pod-api add-on, which serves the Kubernetes API to the pods of one namespace. */
 import { once } from "node:events";
-import { podApiName } from "../../../kubernetes/pod-api/tokens.ts";
+import { leaseStoreName as podApiName } from "../../../model/storage/store.ts";
 import { systemNamespace } from "../../../model/permissions/caller.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import type { Addon } from "../../addon.ts";
