@@ -324,6 +324,12 @@ describe("failures", () => {
     expect(harness.at(3_000).steps.length).toBe(1);
   });
 
+  test("of a denied pull are no longer reported once the image has arrived", () => {
+    const harness = new Harness().admit(web).fail("ensure-image", { permanent: true, owner: "spec" });
+    harness.at(30_000).done("ensure-image").feed({ kind: "inquired", group: web.group, isAnew: true });
+    expect(JSON.stringify(harness.machine.get(web.id)?.report)).not.toContain("needsChange");
+  });
+
   test("that are permanent are retried after a long delay", () => {
     const harness = new Harness().admit(web).fail("ensure-image", { permanent: true });
     expect(harness.at(29_999).steps).toEqual([]);

@@ -23,6 +23,7 @@ import type { SupervisorOptions } from "../options.ts";
 import { endedRun, noRun, type Part, type StepInFlight } from "../containers/part.ts";
 import { beginProbing, hookSucceeded } from "../health/probes.ts";
 import { failureDelayMs } from "../containers/restart-policy.ts";
+import { isCause } from "../../../model/causes/parse.ts";
 
 type StepDone = Extract<SupervisorInput, { readonly kind: "step-done" }>;
 
@@ -109,6 +110,9 @@ export function partStepDone(
   switch (done.step) {
     case "ensure-image":
       part.hasImage = true;
+      // The leader would take an old pull error beside a digest for a container that cannot start.
+      if (isCause(entryOf(instance, part).message, "image-pull-failed"))
+        setPartMessage(instance, part, undefined);
       if (done.imageDigest !== undefined)
         updateContainerEntry(instance, part, { imageDigest: done.imageDigest });
       if (done.pin !== undefined) setPin(instance, part, done.pin);
