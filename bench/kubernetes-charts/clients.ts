@@ -39,7 +39,12 @@ spec:
             - {name: PGPASSWORD, valueFrom: {secretKeyRef: {name: postgres, key: POSTGRES_PASSWORD}}}`,
   );
   await cluster.api.kubectl("rollout status daemonset/client --timeout=5m");
-  await cluster.inClient("psql", ...login, "-c", "CREATE TABLE IF NOT EXISTS written (token text PRIMARY KEY)");
+  await cluster.inClient(
+    "psql",
+    ...login,
+    "-c",
+    "CREATE TABLE IF NOT EXISTS written (token text PRIMARY KEY)",
+  );
   await createStream(cluster);
 }
 
@@ -50,7 +55,14 @@ export function pausePublishing(cluster: Cluster): Disposable {
 }
 
 async function storedRows(cluster: Cluster): Promise<readonly string[]> {
-  await cluster.inClient("pg_amcheck", ...login, "--install-missing", "--heapallindexed", "--table=written", "postgres");
+  await cluster.inClient(
+    "pg_amcheck",
+    ...login,
+    "--install-missing",
+    "--heapallindexed",
+    "--table=written",
+    "postgres",
+  );
   return (await cluster.inClient("psql", ...login, "-Atc", "SELECT token FROM written")).split("\n");
 }
 
@@ -58,10 +70,15 @@ async function storedRows(cluster: Cluster): Promise<readonly string[]> {
 export async function checkWrites(cluster: Cluster): Promise<void> {
   for (const server of servers) {
     const tokensOf = (machine: string): readonly string[] =>
-      readFileSync(join(notesOf(cluster), `${server}-${machine}`), "utf8").split("\n").slice(0, -1);
+      readFileSync(join(notesOf(cluster), `${server}-${machine}`), "utf8")
+        .split("\n")
+        .slice(0, -1);
     for (const machine of cluster.machinesOn) {
       const before = tokensOf(machine).length;
-      await waitFor(`the client on ${machine} writes to ${server}`, () => tokensOf(machine).length > before + 1);
+      await waitFor(
+        `the client on ${machine} writes to ${server}`,
+        () => tokensOf(machine).length > before + 1,
+      );
     }
     const acknowledged = cluster.fleet.machines.flatMap(tokensOf);
     const read = server === "nats" ? storedMessages : storedRows;

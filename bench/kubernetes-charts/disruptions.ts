@@ -10,7 +10,10 @@ export async function untilReady(cluster: Cluster): Promise<void> {
   await cluster.fleet.untilAllAlive();
   await eventually("all workloads are ready", async () => {
     const table = await cluster.api.kubectl("get deployments,statefulsets,pods --no-headers");
-    assert.deepEqual(table.split("\n").filter((line) => line !== "" && !/ (\d+)\/\1 /.test(line)), []);
+    assert.deepEqual(
+      table.split("\n").filter((line) => line !== "" && !/ (\d+)\/\1 /.test(line)),
+      [],
+    );
   });
   await untilCurrent(cluster.fleet, "postgres");
 }
@@ -24,7 +27,9 @@ function victims(cluster: Cluster): readonly string[] {
 }
 
 function describe(cluster: Cluster, machine: string): string {
-  const names = workloads.filter((name) => cluster.fleet.containers(name).some((one) => one.machine === machine));
+  const names = workloads.filter((name) =>
+    cluster.fleet.containers(name).some((one) => one.machine === machine),
+  );
   return names.join(", ");
 }
 
@@ -60,7 +65,8 @@ export async function drain(cluster: Cluster): Promise<void> {
 export async function loseAllMachines(cluster: Cluster): Promise<void> {
   using _pause = pausePublishing(cluster);
   await eventually("the publishers have disconnected", async () => {
-    for (const page of await pagesOf<{ connections: number }>(cluster, "varz")) assert.equal(page.connections, 0);
+    for (const page of await pagesOf<{ connections: number }>(cluster, "varz"))
+      assert.equal(page.connections, 0);
   });
   await untilReplicated(cluster);
   for (const member of members) await cluster.syncData(member, "nats");

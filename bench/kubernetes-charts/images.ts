@@ -29,7 +29,9 @@ function postgresImage(folder: string, directory: string): Image {
   const [major] = readdirSync(join(packages, "usr/lib/postgresql"));
   const [home, share] = [`usr/lib/postgresql/${major}`, `usr/share/postgresql/${major}`];
   const binaries = [
-    ...["postgres", "initdb", "psql", "pg_ctl", "pg_isready", "pg_amcheck"].map((name) => `${home}/bin/${name}`),
+    ...["postgres", "initdb", "psql", "pg_ctl", "pg_isready", "pg_amcheck"].map(
+      (name) => `${home}/bin/${name}`,
+    ),
     ...["plpgsql", "dict_snowball", "amcheck"].map((name) => `${home}/lib/${name}.so`),
   ];
   // The public image also listens on all addresses. This one lacks the JIT compiler.
@@ -93,7 +95,13 @@ export async function pushImages(fleet: Fleet, folder: string, rendered: string)
   });
   const built = await buildImages(join(fleet.directory, "images"), Object.fromEntries(images));
   for (const { layout, tag, name } of built) {
-    await mustRun(["umoci", "config", `--image=${layout}:${tag}`, `--tag=${upgradeTag}`, "--config.label=upgraded=true"]);
+    await mustRun([
+      "umoci",
+      "config",
+      `--image=${layout}:${tag}`,
+      `--tag=${upgradeTag}`,
+      "--config.label=upgraded=true",
+    ]);
     for (const one of [tag, upgradeTag]) await fleet.push(layout, one, name);
   }
 }

@@ -68,7 +68,8 @@ export async function withOneMemberDown(cluster: Cluster, action: () => Promise<
   await watch.printed(/3\/3/);
   const done = action().then(() => true);
   let fewest = members.length;
-  while (!(await Promise.race([done, Bun.sleep(250)]))) fewest = Math.min(fewest, await listeningMembers(cluster));
+  while (!(await Promise.race([done, Bun.sleep(250)])))
+    fewest = Math.min(fewest, await listeningMembers(cluster));
   const { out } = await watch.stop();
   assert.equal(fewest, 2, `the lowest number of listening NATS servers was ${fewest}`);
   assert.doesNotMatch(out, / [01]\/3/);

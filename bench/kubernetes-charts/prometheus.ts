@@ -70,7 +70,10 @@ export async function checkDiscovery(cluster: Cluster): Promise<void> {
 }
 
 /** Checks that the metric `up` still has the `earlier` samples, and returns all its samples. */
-export async function checkSamples(cluster: Cluster, earlier: ReadonlySet<string>): Promise<ReadonlySet<string>> {
+export async function checkSamples(
+  cluster: Cluster,
+  earlier: ReadonlySet<string>,
+): Promise<ReadonlySet<string>> {
   const { result } = await askPrometheus<{ result: readonly Series[] }>(cluster, "query?query=up[1d]");
   const samples = new Set(
     result.flatMap(({ metric, values }) => values.map((value) => JSON.stringify([metric, value]))),

@@ -23,16 +23,30 @@ const newImages = {
   prometheus: `server.image.tag=${upgradeTag}`,
 };
 
-function helm(cluster: Cluster, folder: string, command: string, charts: Partial<typeof values>): Promise<string[]> {
+function helm(
+  cluster: Cluster,
+  folder: string,
+  command: string,
+  charts: Partial<typeof values>,
+): Promise<string[]> {
   return Promise.all(
     Object.entries(charts).map(([name, set]) =>
-      cluster.api.helm([...command.split(" "), name, join(folder, name), `--set=${set}`, "--wait", "--timeout=10m"]),
+      cluster.api.helm([
+        ...command.split(" "),
+        name,
+        join(folder, name),
+        `--set=${set}`,
+        "--wait",
+        "--timeout=10m",
+      ]),
     ),
   );
 }
 
 function containersOf(cluster: Cluster): ReadonlySet<string> {
-  return new Set(workloads.flatMap((name) => cluster.fleet.containers(name).map(({ container }) => container)));
+  return new Set(
+    workloads.flatMap((name) => cluster.fleet.containers(name).map(({ container }) => container)),
+  );
 }
 
 export async function prepare(cluster: Cluster, folder: string): Promise<void> {
@@ -50,7 +64,10 @@ export async function upgradeSettings(cluster: Cluster, folder: string): Promise
   await eventually("NATS and Prometheus have reloaded their settings", async () => {
     for (const page of await pagesOf<{ max_connections: number }>(cluster, "varz"))
       assert.equal(page.max_connections, 1000);
-    assert.match((await askPrometheus<{ yaml: string }>(cluster, "status/config")).yaml, /scrape_interval: 10s/);
+    assert.match(
+      (await askPrometheus<{ yaml: string }>(cluster, "status/config")).yaml,
+      /scrape_interval: 10s/,
+    );
   });
   assert.deepEqual(containersOf(cluster), before, "a container restarted");
 }

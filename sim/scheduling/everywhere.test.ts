@@ -50,3 +50,33 @@ test("an everywhere replica returns to its volume if its node's offer arrives be
   const promises = [...(agent().cohorts()[0]?.state?.promises.values() ?? [])];
   expect(promises.map(({ replica }) => replica)).toEqual([0]);
 });
+
+const onCordoned = { everywhere: "true", tolerate: ["node:cordoned"] };
+const promiseIds = () => [...(agent().cohorts()[0]?.state?.promises.keys() ?? [])];
+
+test("adding the toleration of cordons replaces no replica, and neither does a drain", async () => {
+  await bootWorld({ seed: 1, nodes: 3 });
+  await deploy("log", 1, { place: { everywhere: "true" } }, 3);
+  const before = promiseIds();
+  expect(before).toHaveLength(3);
+  await deploy("log", 1, { place: onCordoned }, 3);
+  await resultOf(agent().fleet.availabilities.set("n3", "draining"));
+  await world.run(20_000);
+  expect(promiseIds()).toEqual(before);
+});
+
+test.each(["cordoned", "draining"] as const)(
+  "an everywhere deployment that tolerates cordons starts and is updated on a %s node",
+  async (availability) => {
+    await bootWorld({ seed: 1, nodes: 3 });
+    await resultOf(agent().fleet.availabilities.set("n3", availability));
+    await world.run(2_000);
+    await deploy("log", 1, { place: onCordoned }, 3);
+    const before = promiseIds();
+    await deploy("log", 1, { place: onCordoned, env: { VERSION: "2" } }, 3);
+    const isUpdated = () => nodesOf("log").length === 3 && !promiseIds().some((id) => before.includes(id));
+    expect(await world.until(isUpdated, 120_000)).toBe(true);
+    await deploy("web", 3, { place: { tolerate: onCordoned.tolerate } });
+    expect(nodesOf("web")).not.toContain("n3");
+  },
+);

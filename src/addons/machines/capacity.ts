@@ -50,7 +50,7 @@ export function isPinned(
     if (data.some((one) => one.node === node.id)) return true;
     // A finished hook is still listed for a moment after its deletion.
     if (view.status !== "active") return false;
-    if (view.spec.template.csi !== undefined || binOf(node, [view]).replicas.length === 0) return false;
+    if (isEverywhere(view.spec.place) || binOf(node, [view]).replicas.length === 0) return false;
     return view.spec.job !== undefined || heldOn(node.id, [view], []).staying.length > 0;
   });
 }

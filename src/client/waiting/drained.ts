@@ -1,5 +1,5 @@
 /** Computes the progress of a node's drain. */
-import { isEverywhere } from "../../model/scheduling/constraints.ts";
+import { isEverywhere, toleratesCordon } from "../../model/scheduling/constraints.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { canOverlap, keepsData } from "../../model/deployment/template.ts";
 import type { DeploymentView, PromiseView } from "../../model/views.ts";
@@ -158,6 +158,7 @@ function heldCopy(
 function reasonToStay({ spec }: DeploymentView): Omit<Held, "replica"> | undefined {
   const { template } = spec;
   if (template.csi !== undefined) return { reason: "is the node's CSI driver" };
+  if (toleratesCordon(spec.place)) return { reason: "runs on every node, also on drained ones" };
   // A replica of a deployment that runs on every node belongs to this node, and simply stops.
   if (isEverywhere(spec.place) || canOverlap(template)) return undefined;
   if (template.restart === "never") return { reason: "runs once" };

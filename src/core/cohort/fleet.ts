@@ -1,4 +1,6 @@
 /** A cohort's view of the fleet: the nodes last reported by the membership protocol, by ID. */
+import { toleratesCordon } from "../../model/scheduling/constraints.ts";
+import type { Place } from "../../model/scheduling/place.ts";
 import { causeText, type Cause } from "../../model/causes/cause.ts";
 import { shortId, type NodeId } from "../../model/ids.ts";
 import type { Candidate, Members, NamedNode } from "./messages.ts";
@@ -89,6 +91,11 @@ export function hintsImproved(
     if (isNear && now.promises !== then.promises) freed = true;
   }
   return freed ? "free" : undefined;
+}
+
+/** Returns whether the node is cordoned or drained, but still runs the replicas with this placement. */
+export function isCordonTolerated(node: Candidate, place: Place | undefined): boolean {
+  return node.isClosed === true && node.shutdown === undefined && toleratesCordon(place);
 }
 
 function isOpened(then: Candidate, now: Candidate): boolean {

@@ -13,6 +13,7 @@ import {
   preference,
   rankOf,
   type NodeAttributes,
+  toleratesCordon,
 } from "../../model/scheduling/constraints.ts";
 import {
   closedRefusalOf,
@@ -77,7 +78,7 @@ export function quote(
 ): OfferResponse {
   const free = freeOf(table);
   const refusal =
-    closedRefusal(table) ??
+    closedRefusal(table, request) ??
     unableRefusal(table, request.deployment, request.images) ??
     refusalOf(table, free, request);
   if (refusal !== undefined) return { kind: "refusal", refusal: withDisplacement(table, refusal, request) };
@@ -162,8 +163,11 @@ function placeRefusal(table: PromiseTableSummary, need: Need): Refusal | undefin
   return heldOf(table, need) < most ? undefined : refuse(causeText("per-node-limit"));
 }
 
-function closedRefusal({ node, isClosed }: PromiseTableSummary): Refusal | undefined {
-  return isClosed === true ? closedRefusalOf(node) : undefined;
+function closedRefusal(
+  { node, isClosed }: PromiseTableSummary,
+  { place }: PlacementRequest,
+): Refusal | undefined {
+  return isClosed === true && !toleratesCordon(place) ? closedRefusalOf(node) : undefined;
 }
 
 /** A failure does not count against other images, with which the user may have fixed it. */

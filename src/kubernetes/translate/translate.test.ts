@@ -108,7 +108,10 @@ test.each<[Parts, object]>([
     { kind: "StatefulSet", spec: "serviceName: peers" },
     { ordinals: "ordered", update: { maxUnavailable: 1 }, template: { subdomain: "peers" } },
   ],
-  [{ kind: "DaemonSet" }, { place: { everywhere: true }, update: { order: "stop-first" } }],
+  [
+    { kind: "DaemonSet" },
+    { place: { everywhere: true, tolerate: ["node:cordoned"] }, update: { order: "stop-first" } },
+  ],
   [
     { kind: "Pod", pod: "restartPolicy: OnFailure" },
     { template: { hostname: "web", restart: "on-failure" } },

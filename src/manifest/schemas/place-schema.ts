@@ -11,7 +11,13 @@ import { labelPattern, namePattern } from "../values/fields.ts";
 import { labelValuePattern, taintPattern } from "../values/labels-and-taints.ts";
 import type { Flag } from "../tables/field.ts";
 import { choice, field, listOf, parsedText, type Written } from "./text-schemas.ts";
-import { priorities, type Place, type Priority, anyTaint } from "../../model/scheduling/place.ts";
+import {
+  priorities,
+  type Place,
+  type Priority,
+  anyTaint,
+  cordonTaint,
+} from "../../model/scheduling/place.ts";
 
 const deploymentPattern = new RegExp(
   `^(?:${namePattern.source.slice(1, -1)}/)?${namePattern.source.slice(1, -1)}$`,
@@ -73,7 +79,7 @@ export function placeConflict(
 }
 
 export function parseTaint(text: string): Outcome<string, string> {
-  return text === anyTaint || taintPattern.test(text)
+  return text === anyTaint || text === cordonTaint || taintPattern.test(text)
     ? ok(text)
     : refused(
         "is not a taint name such as gpu: use at most 63 letters, digits, '.', '_', '/' or '-', starting and ending with a letter or digit",
@@ -113,7 +119,7 @@ const nodeRules = {
     field(listOf("a list such as [gpu]", parsedText("a taint", parseTaint), constraintsMax), {
       type: "list of taints",
       meaning:
-        "Taints to tolerate. Replicas may also be scheduled on nodes with these taints. `*` stands for all taints but `no-overlay`.",
+        "Taints to tolerate. Replicas may also be scheduled on nodes with these taints. `*` stands for all taints but `no-overlay`. With `everywhere`, `node:cordoned` also allows cordoned and drained nodes.",
       example: "[gpu]",
     }),
     [],

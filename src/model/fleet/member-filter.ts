@@ -4,7 +4,7 @@ import { isSameName, type MemberRecord } from "./member.ts";
 import { isInRange, type IdRange } from "./ring.ts";
 import { advertisedBy, lacksRuntime } from "../runtimes/advertised.ts";
 import type { RuntimeKind } from "../runtimes/runtime-table.ts";
-import { misfit, withOverlay } from "../scheduling/constraints.ts";
+import { misfit, withOverlay, toleratesCordon } from "../scheduling/constraints.ts";
 import type { Place } from "../scheduling/place.ts";
 
 interface Needs {
@@ -38,8 +38,8 @@ export function isCalled({ id, name }: MemberRecord, wanted: string): boolean {
 /** Returns whether the member accepts such replicas while it is up, in the overlay, and has capacity. */
 export function isEligible({ id, name, status, meta }: MemberRecord, { place, runtime }: Needs): boolean {
   const { condition, labels, taints = [] } = meta;
-  if (status === "left" || condition === "leaving" || condition === "cordoned" || condition === "draining")
-    return false;
+  if (status === "left" || condition === "leaving") return false;
+  if ((condition === "cordoned" || condition === "draining") && !toleratesCordon(place)) return false;
   const site = {
     ...meta,
     ...advertisedBy(meta),

@@ -24,7 +24,7 @@ import {
 import { isMap } from "../is-map.ts";
 import { runtimeOf } from "../runtimes/runtime-table.ts";
 import { heldVolumesOf } from "../storage/guest.ts";
-import { anyTaint } from "../scheduling/place.ts";
+import { anyTaint, cordonTaint } from "../scheduling/place.ts";
 import { jobSince, type JobSpec } from "../jobs/job.ts";
 
 /**
@@ -155,7 +155,9 @@ function protocolOfHosts({ programs }: DeploymentSpec): number {
 
 /** Returns the protocol version that a node must support to lead a deployment with this spec. */
 export function protocolOfSpec(spec: DeploymentSpec): number {
-  const place = spec.place?.tolerate?.includes(anyTaint) === true ? podLifecycleSince : oldestProtocol;
+  const place = spec.place?.tolerate?.some((one) => one === anyTaint || one === cordonTaint)
+    ? podLifecycleSince
+    : oldestProtocol;
   if (spec.aliasMaps?.some(({ local, ports }) => local ?? ports?.some(({ published }) => published)))
     return podLifecycleSince;
   const held = heldVolumesOf(spec.template).length > 0 ? deploymentSince.holder : oldestProtocol;

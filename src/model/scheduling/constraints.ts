@@ -8,7 +8,7 @@ import { isSameName } from "../fleet/member.ts";
 import { noOverlayTaint, type LabelsAndTaints } from "../fleet/labels-and-taints.ts";
 import { isVm, neededRuntime, type RuntimeLabel } from "../runtimes/advertised.ts";
 import type { RuntimeChoice, RuntimeKind } from "../runtimes/runtime-table.ts";
-import { type Constraint, priorities, type Priority, type Place, anyTaint } from "./place.ts";
+import { type Constraint, priorities, type Priority, type Place, anyTaint, cordonTaint } from "./place.ts";
 
 export const strategies = ["spread", "pack"] as const;
 
@@ -165,6 +165,10 @@ export function isPacked(place: Place | undefined): boolean {
 
 export function isEverywhere(place: Place | undefined): boolean {
   return place?.everywhere === true;
+}
+
+export function toleratesCordon(place: Place | undefined): boolean {
+  return isEverywhere(place) && place?.tolerate?.includes(cordonTaint) === true;
 }
 
 /** Returns the maximum number of the deployment's replicas on one node. */

@@ -15,6 +15,9 @@ export type Priority = (typeof priorities)[number];
 /** In `tolerate`, stands for every taint but `no-overlay`. */
 export const anyTaint = "*";
 
+/** In `tolerate`, lets an `everywhere` deployment run on cordoned and drained nodes. No real taint has this name. */
+export const cordonTaint = "node:cordoned";
+
 export interface Place {
   /** Sorted constraints that must all hold. If undefined, any node qualifies. */
   readonly on?: readonly Constraint[];

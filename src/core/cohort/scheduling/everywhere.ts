@@ -3,6 +3,7 @@
  * slot when a node arrives. When the node goes, the leader removes the slot, so that the replica is not
  * rescheduled elsewhere.
  */
+import { isCordonTolerated } from "../fleet.ts";
 import { causeText } from "../../../model/causes/cause.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isEverywhere, misfit } from "../../../model/scheduling/constraints.ts";
@@ -25,7 +26,7 @@ export type Spread = Pick<DeploymentSpec, "place" | "replicas"> & { readonly tem
 function nodesFor({ place, template = {} }: Spread, alive: Iterable<Candidate>): readonly Candidate[] {
   const runtime = neededRuntime(template);
   return [...alive]
-    .filter((node) => node.isLeaving !== true && node.isClosed !== true)
+    .filter((node) => (node.isLeaving !== true && node.isClosed !== true) || isCordonTolerated(node, place))
     .filter((node) => node.labelsAndTaints !== undefined && misfit(place, node, runtime) === undefined)
     .filter((node) => !lacksRuntime(node, runtime))
     .toSorted((a, b) => (a.id < b.id ? -1 : 1));

@@ -7,7 +7,7 @@ import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import { isEverywhere, specMisfit, mostPerNode, withOverlay } from "../../../model/scheduling/constraints.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
-import type { KnownFleet } from "../fleet.ts";
+import { type KnownFleet, isCordonTolerated } from "../fleet.ts";
 import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import { staysThroughShutdown, type Maintenance } from "../../../model/fleet/maintenance.ts";
@@ -123,7 +123,7 @@ export class Evictions {
     if (state.spec.template.csi !== undefined) return reasons;
     for (const { id, node } of state.promises.values()) {
       const holder = fleet.alive.get(node);
-      if (holder?.isLeaving !== true) continue;
+      if (holder?.isLeaving !== true || isCordonTolerated(holder, state.spec.place)) continue;
       if (holder.shutdown === undefined) reasons.set(id, causeText("drained", { node: holder.name }));
       else if (leavesAtShutdown(state, holder, fleet))
         reasons.set(id, causeText("node-shutting-down", { node: holder.name }));

@@ -18,7 +18,7 @@ import { deploymentName } from "../../../model/deployment/spec.ts";
 import { callNeedsOf, keepsOwnData, sharedVolumesOf } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Instant } from "../../machine.ts";
-import { nodeName } from "../fleet.ts";
+import { nodeName, isCordonTolerated } from "../fleet.ts";
 import type { PreparationResponse, CohortEffect } from "../messages.ts";
 import { heldInZones, isFull } from "./misplaced.ts";
 import { noPlace, noReasons, refusedData, type Reasons } from "./reasons.ts";
@@ -245,7 +245,7 @@ function nextOf(
     reason === "policy" ? (fleet.alive.get(node) ?? []) : [],
   );
   return withinHolderLimit(step, [...fleet.alive.values()], (one) => one.id)
-    .filter((one) => !refusedBy.has(one.id) && one.isLeaving !== true)
+    .filter((one) => !refusedBy.has(one.id) && (one.isLeaving !== true || isCordonTolerated(one, place)))
     .filter((one) => (isBound ? one.id === own || copies.includes(one.id) : one.isClosed !== true))
     .filter((one) => specMisfit(state.spec, one) === undefined)
     .map((one) => ({

@@ -3,6 +3,7 @@
  * slot stays free if the slot's data is on that node, if the slot is bound to that node, or if no other node
  * had capacity. Restarting these replicas would only cause an outage, so they keep running.
  */
+import { isCordonTolerated } from "../fleet.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
@@ -79,7 +80,7 @@ export class Reinstatement {
       // return, unless the node is draining.
       const isWanted = isEverywhere(place)
         ? replicas > 0 &&
-          node.isLeaving !== true &&
+          (node.isLeaving !== true || isCordonTolerated(node, place)) &&
           !state.promises.values().some((one) => one.node === node.id && isOccupying(one))
         : isWantedSlot(state, promise.replica);
       return isWanted && mayReinstate(state, promise);

@@ -22,7 +22,7 @@ import { OfferRound } from "./offer-round.ts";
 import { DataNodeScheduler } from "./data-node-scheduler.ts";
 import { awaited, slotsByDataNode, type BoundSlot } from "./data-nodes.ts";
 import { areLogged, joined, noPlace, noReasons, type Reasons } from "./reasons.ts";
-import { hintsImproved, supportsProtocol, nodeName, type KnownFleet } from "../fleet.ts";
+import { hintsImproved, supportsProtocol, nodeName, type KnownFleet, isCordonTolerated } from "../fleet.ts";
 import type { Candidate } from "../messages.ts";
 import { awaitsOwnSlot } from "./everywhere.ts";
 import { heldInZones } from "./misplaced.ts";
@@ -436,12 +436,17 @@ export class Scheduler {
   #candidates(step: LeaderStep): readonly Candidate[] {
     const primary = followedPrimary(step);
     const tainted = nodesToClear(step.state);
-    const { template } = step.state.spec;
+    const { template, place } = step.state.spec;
     const protocol = protocolOfReplica(step.state.spec);
     return [...step.fleet.alive.values()].filter(
       (node) =>
-        (primary === undefined ? node.isLeaving !== true : node.id === primary) &&
-        (node.isClosed !== true || isGuest(template) || snapshotMountsOf(template).length > 0) &&
+        (primary === undefined
+          ? node.isLeaving !== true || isCordonTolerated(node, place)
+          : node.id === primary) &&
+        (node.isClosed !== true ||
+          isCordonTolerated(node, place) ||
+          isGuest(template) ||
+          snapshotMountsOf(template).length > 0) &&
         supportsProtocol(node, protocol) &&
         !tainted.has(node.id) &&
         !this.#isBackedOff(node.id, step),

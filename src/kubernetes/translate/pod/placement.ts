@@ -8,7 +8,7 @@ import type { ObjectIndex } from "../object-index.ts";
 import { matches, selectorOf, type Selector } from "../selectors.ts";
 import type { Workload } from "../workload.ts";
 import { hasSeveralPods } from "../autoscalers.ts";
-import { anyTaint } from "../../../model/scheduling/place.ts";
+import { anyTaint, cordonTaint } from "../../../model/scheduling/place.ts";
 import { bindingOf } from "../../claims/binding.ts";
 
 const required = "requiredDuringSchedulingIgnoredDuringExecution";
@@ -243,12 +243,15 @@ export function placeOf(
       // No node can have a taint with an invalid name.
       return key.map((name) => (taintPattern.test(name) ? name : undefined));
     });
+  const everywhere = workload.kind === "DaemonSet";
+  if (everywhere && !workload.isFleetBehind && tolerate.length < constraintsMax)
+    tolerate.push(pod.with(cordonTaint));
   return pod.with({
     on: pod.get("affinity").or(pod.get("nodeSelector")).with(rules.on),
     prefer: prefer.slice(0, constraintsMax),
     tolerate: pod.get("tolerations").with(tolerate),
     // After `muster scale`, a second replica must not open the same PersistentVolume.
     perNode: bindingOf(workload.root.value).hostVolumes === undefined ? rules.perNode : 1,
-    everywhere: workload.kind === "DaemonSet",
+    everywhere,
   });
 }
