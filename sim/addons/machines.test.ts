@@ -451,3 +451,14 @@ test.each([
   expect([1, 2, 3].filter(() => reserve(bins, spec))).toHaveLength(count);
   expect(flagsOfType(type.value).includes("--disk")).toBe(count > 0);
 });
+
+test("a replica that runs everywhere, also on drained nodes, does not keep its machine", async () => {
+  const model = await shrinkable();
+  model.accepts = (node) => node === "m1";
+  model.deploy("log", 1, { place: { everywhere: "true", tolerate: ["node:cordoned"] } });
+  model.deployments.delete("web");
+  await model.run(1);
+  expect(model.deployments.get("log")?.on).toEqual(["m1"]);
+  await model.run(30);
+  expect(model.cloud.size).toBe(0);
+});

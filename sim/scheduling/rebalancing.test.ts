@@ -50,3 +50,22 @@ test.each(seeds(1, 3))(
     }
   },
 );
+
+test("a deployment with the strategy recreate is not rebalanced, because its replicas would overlap", async () => {
+  const world = new World({ seed: 1, nodes: 1, link: lanLink, runtimeFailures: 0, log: logDefaults });
+  try {
+    await world.boot();
+    const { deployments: api } = defined(world.node(1).agent, "an agent");
+    const rolling = { namespace: "default", name: "web", replicas: 2, template: templateOf("web", 0) };
+    for (const spec of [rolling, { ...rolling, name: "gateway", update: { strategy: "recreate" } as const }])
+      await world.settle(api.declare(spec, { requestId: spec.name, createOnly: true }), 5_000);
+    expect(await world.until(() => world.running().length === 4, 10_000)).toBe(true);
+    const second = world.addNode();
+    await world.startAgent(second);
+    await world.run(300_000);
+    const moved = world.running().filter(({ node }) => node === second);
+    expect(moved.map(({ deployment }) => deployment)).toEqual(["default/web"]);
+  } finally {
+    await world.close();
+  }
+});

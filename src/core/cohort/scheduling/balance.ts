@@ -139,6 +139,7 @@ function isSteady(state: CohortState): boolean {
   const isBound = isEverywhere(spec.place) || (spec.place?.on ?? []).some((one) => one.startsWith("runs"));
   if (isBound || spec.guarantee === "exclusive" || !canOverlap(spec.template)) return false;
   if (spec.ordinals !== undefined || forbidsMoves(spec.disruption)) return false;
+  if (spec.update?.strategy === "recreate") return false;
   if (stopsBeforeMoving(spec.template, spec.update?.order)) return false;
   // Moving a floating IP breaks every connection to it.
   if (spec.template.floatingIp !== undefined) return false;
