@@ -48,6 +48,10 @@ export async function loseSingleMachines(cluster: Cluster): Promise<void> {
 /** Drains two machines at once, so that only the disruption budget keeps two NATS servers up. */
 export async function drain(cluster: Cluster): Promise<void> {
   const machines = victims(cluster);
+  const daemons = () =>
+    cluster.fleet.containers("prometheus-prometheus-node-exporter").map(({ container }) => container);
+  const before = daemons();
+  assert.equal(before.length, cluster.fleet.machines.length);
   for (const machine of machines) {
     console.log(`  ${machine} is drained, with ${describe(cluster, machine)}`);
     await cluster.muster("node", "cordon", machine);
@@ -55,6 +59,7 @@ export async function drain(cluster: Cluster): Promise<void> {
   await withOneMemberDown(cluster, () =>
     Promise.all(machines.map((one) => cluster.muster("node", "drain", one, "--move-data", "--timeout=10m"))),
   );
+  assert.deepEqual(daemons(), before, "the drain stopped a pod of a DaemonSet");
   for (const machine of machines) {
     assert.equal(describe(cluster, machine), "");
     await cluster.muster("node", "uncordon", machine);
