@@ -28,7 +28,7 @@ export class Binder {
   readonly #context: ChangeContext;
   /** The claim's ID for each bound PersistentVolume, whose `claimRef` follows only with the reconciliation. */
   readonly #taken = new Map<string, string>();
-  #volumes: readonly VolumeView[] | undefined;
+  #volumes: Awaited<ReturnType<MusterClient["allVolumes"]>> | undefined;
   #cluster: NamespaceSnapshot | undefined;
 
   constructor(client: MusterClient | undefined, context: ChangeContext) {
@@ -106,6 +106,9 @@ export class Binder {
       return `${formatKey(key)} asks for a PersistentVolume, which gives access to the host: an operator must create the claim and its workloads`;
     if (volume === undefined)
       return `no free PersistentVolume has the name, labels, class, size and access modes that ${formatKey(key)} asks for: apply one before the workload, or remove volumeName and selector to get an empty volume`;
+    const [down] = this.#volumes?.unreachable ?? [];
+    if (down !== undefined && isEmpty(specOf(volume)["claimRef"]))
+      return `${formatKey(key)} may have data on ${down}, which does not respond: wait for that machine, or name the claim in the claimRef of ${formatKey(keyOf(volume))}`;
     this.#taken.set(volume.metadata.name, idOf(key));
     return (
       hostVolumeOf(volume, key.name) ??
@@ -114,8 +117,8 @@ export class Binder {
   }
 
   async #listVolumes(): Promise<readonly VolumeView[]> {
-    return (this.#volumes ??=
-      (await this.#client?.allVolumes())?.nodes.flatMap(({ volumes }) => volumes) ?? []);
+    this.#volumes ??= await this.#client?.allVolumes();
+    return this.#volumes?.nodes.flatMap(({ volumes }) => volumes) ?? [];
   }
 
   async #listPersistent(): Promise<readonly KubernetesObject[]> {
