@@ -94,9 +94,9 @@ describe.skipIf(!isLong || !canRun("the API for pods", needs))("the API for pods
       "another machine",
     );
     const cutAt = new Date().toISOString();
-    const untilLogged = (event: string) =>
+    const untilLogged = (machine: string, event: string) =>
       waitFor(`a candidate logs "${event}"`, async () => {
-        const { out } = await fleet.on(other, "logs", "shop/candidate", "--timestamps");
+        const { out } = await fleet.on(machine, "logs", "shop/candidate", "--timestamps");
         const lines = out.split("\n").filter((line) => line.includes(event));
         return (
           lines
@@ -106,10 +106,11 @@ describe.skipIf(!isLong || !canRun("the API for pods", needs))("the API for pods
         );
       });
     await fleet.lab("cut", alone);
-    const acquiredAt = await untilLogged("successfully acquired lease");
+    const lostAt = await untilLogged(alone, "leaderelection lost");
+    const acquiredAt = await untilLogged(other, "successfully acquired lease");
     await fleet.lab("heal");
     await fleet.untilAllAlive();
-    expect(Date.parse(await untilLogged("leaderelection lost"))).toBeLessThan(Date.parse(acquiredAt));
+    expect(Date.parse(lostAt)).toBeLessThan(Date.parse(acquiredAt));
   });
 
   test("the API outlasts a drain, a machine's death and a power loss of all machines", async () => {
