@@ -42,7 +42,13 @@ export const podApi: Addon = {
   },
   async run({ client, self: { namespace }, signal, log }) {
     const { servePods } = await import("./pod-server.ts");
-    const server = await servePods(client, { namespace, aliases, listen: { hostname: "::", port }, log });
+    // A stopping replica completes the Lease renewals that it has received.
+    const server = await servePods(client.uninterrupted(), {
+      namespace,
+      aliases,
+      listen: { hostname: "::", port },
+      log,
+    });
     log(`serving the pods of ${namespace}`);
     await Promise.race([signal.aborted || once(signal, "abort"), server.ended]).finally(() => server.stop());
   },
