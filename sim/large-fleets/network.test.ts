@@ -133,7 +133,7 @@ test("a stranger resolves aliases, and follows a new member of an alias map with
   expect(await resolve(client, "old.name")).toMatchObject({ error: { code: "not-found" } });
 });
 
-test.skipIf(!isLong)(
+test.if(isLong)(
   "a stranger resolves a document's alias, and follows its first deployment without another query",
   async () => {
     const holder = world.node(2);

@@ -216,7 +216,7 @@ test("a Lease's times get the six decimals that Go clients require", async () =>
   });
 });
 
-describe.skipIf(!isLong)("in the long run", () => {
+describe.if(isLong)("in the long run", () => {
   test("the pod's automountServiceAccountToken overrides the account's, and a projected token needs neither", async () => {
     const projecting = (audience: string) => ({
       serviceAccountName: "off",

@@ -163,7 +163,7 @@ describe("an HTTPRoute", () => {
   });
 });
 
-test.skipIf(!isLong || missingKubernetesClients().length > 0)(
+test.if(isLong && canRun("HTTPRoutes through kubectl", missingKubernetesClients()))(
   "kubectl applies both versions of an HTTPRoute, and shows its status",
   async () => {
     const node = await createMemoryNode();

@@ -55,7 +55,7 @@ test("a CronJob fits into a quota of one replica", async () => {
   expect((await specIn("small")).job).not.toHaveProperty("concurrentRuns");
 });
 
-test.skipIf(!isLong)("a Job of GitOps does not expire, and runs again when its pod changes", async () => {
+test.if(isLong)("a Job of GitOps does not expire, and runs again when its pod changes", async () => {
   await apply("-n git", {
     name: "gitops",
     image: "web",

@@ -86,14 +86,14 @@ export function takenNameDiagnostics(
 /** Warns that a new target port also applies to the old pods. Kubernetes resolves a port's name in each pod. */
 export function movedPortWarnings({ key, spec, before }: DeploymentChange): readonly Diagnostic[] {
   if (before === undefined || before.running === 0) return [];
-  const [old, next] = [before.spec, spec].map(({ template }) =>
+  const [old, updated] = [before.spec, spec].map(({ template }) =>
     portsOf(template).map((one) => one.container),
   );
   return (before.spec.aliasMaps ?? []).flatMap(({ name, ports = [] }) => {
     const alias = spec.aliasMaps?.find((one) => one.name === name);
     const moved = ports.find(({ port, protocol, target }) => {
       const wanted = (alias && targetOf(alias, port, protocol)) ?? target;
-      return wanted !== target && next?.includes(wanted) && !old?.includes(wanted);
+      return wanted !== target && updated?.includes(wanted) && !old?.includes(wanted);
     });
     const message = `service/${name} stops using port ${moved?.target} at once, so connections to the old pods fail during the update; to avoid that, first listen on both ports`;
     return moved === undefined ? [] : [{ severity: "warning", object: key, path: ["spec"], message }];
