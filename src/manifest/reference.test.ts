@@ -40,6 +40,7 @@ const companions: readonly { readonly below: RegExp; readonly text: Readonly<Rec
   { below: /^hosts\.(?!redirectTo)/, text: { port: "80" } },
   { below: /^hosts\.listen$/, text: { protocol: "tls" } },
   { below: /^job\.concurrentRuns$/, text: { schedule: "0 2 * * *" } },
+  { below: /^disruption\.(evictUnready|with)$/, text: { maxUnavailable: "1" } },
   { below: /^scale\./, text: { min: "0", max: "10", cpu: "60%" } },
   { below: /^oneOff\.replica$/, text: { from: "wiki" } },
 ];
@@ -58,6 +59,7 @@ function manifestWith(field: FieldManual): string {
       if (depth === keys.length - 1 && below.test(field.path))
         for (const [name, value] of Object.entries(beside)) members.set(name, value);
     if (depth === 0 && /\.(envFrom|configSet)$/.test(field.path)) members.set("configSets", "{settings: []}");
+    if (depth === 0 && field.path === "update.partition") members.set("ordinals", "ordered");
     if (keys[depth] === "remote") members.set("volume", "data");
     if (/mounts\.(from|snapshot)$/.test(field.path) && depth === 0) members.set("job", "{}");
     if (field.path.endsWith("mounts.from") && keys[depth] === "from") members.set("volume", "data");

@@ -11,6 +11,7 @@ import { hostItemsOf } from "../../src/model/ingress/claims.ts";
 import { KubernetesApi, missingKubernetesClients } from "../kubernetes-clients.ts";
 import { createMemoryNode } from "../memory-node.ts";
 import { isLong } from "../rounds.ts";
+import { canRun } from "./machine-needs.ts";
 
 const [web, next] = [workload(), workload({ name: "next" })];
 const base = [web, next, service(), service("", "next")];
