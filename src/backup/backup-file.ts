@@ -18,7 +18,6 @@ import {
 import { sha256Hex } from "../wire/encoding/digest.ts";
 import { keyChainSchema, viewSizeSchema } from "../wire/membership/key-chain.ts";
 import { pinsSchema } from "../wire/schemas/domain.ts";
-import { storedSpecSchema } from "../server/requests/request-schemas.ts";
 import { closedObject } from "../manifest/validation/check.ts";
 import { checkDocument } from "../manifest/validation/errors.ts";
 import { formatPath, type PathKey } from "../manifest/field-path.ts";
@@ -26,6 +25,7 @@ import type { SavedStore } from "../model/storage/store.ts";
 import { savedStoreSchema } from "../node/identity/saved-store.ts";
 import type { SavedDocument } from "../model/storage/document.ts";
 import { savedDocumentEntries } from "../wire/views/documents.ts";
+import { storedSpecSchema } from "../server/requests/spec-body.ts";
 
 /** The keys and certificates with which a fleet's machines and invites authenticate each other. */
 export type FleetKeys = Pick<

@@ -34,7 +34,6 @@ import { decode, encode } from "../wire/encoding/codec.ts";
 import { templateHashOf } from "../wire/encoding/digest.ts";
 import { specSchema as peerSpecSchema } from "../wire/schemas/domain.ts";
 import { templateSchema } from "../wire/schemas/template.ts";
-import { specSchema } from "../server/requests/request-schemas.ts";
 import { differences } from "./differences.ts";
 import { withoutConflicts, withScale, withSleep } from "./testing/fitting-harness.ts";
 import type { Json } from "../model/deployment/programs.ts";
@@ -58,6 +57,7 @@ import {
 import type { AliasMap, AllowedPorts } from "../model/network/reach.ts";
 import { apiScopes } from "../model/permissions/caller.ts";
 import type { Place } from "../model/scheduling/place.ts";
+import { specSchema } from "../server/requests/spec-body.ts";
 
 const name = fc.stringMatching(/^[a-z0-9][a-z0-9-]{0,8}[a-z0-9]$/).filter((text) => text !== "tmpfs");
 const port = fc.integer({ min: 1, max: 65_535 });

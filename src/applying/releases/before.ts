@@ -1,6 +1,5 @@
 /** The state of a deployment or Kubernetes object before a release, as far as an undo needs it. */
 import { withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
-import { deploymentSince, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { unhashedDigestOf } from "../../model/deployment/template-document.ts";
 import { allVolumeMountsOf } from "../../model/deployment/template.ts";
 import { isScheduledJob } from "../../model/deployment/workload.ts";
@@ -10,6 +9,8 @@ import type { Document } from "../../model/storage/document.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
 import type { Before, ChangedObject } from "./stored.ts";
+import { deploymentSince } from "../../model/deployment/field-versions.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 
 const objectBytesMax = 128 * 1024;
 const settingNames = ["replicas", ...Object.keys(deploymentSince)];

@@ -8,8 +8,8 @@ import type { Console } from "../terminal/console.ts";
 import { readContent } from "./read-content.ts";
 import { userAt } from "../../../test/callers.ts";
 import { bytesOfContent } from "../../model/container/file-content.ts";
-import { specSchema } from "../../server/requests/request-schemas.ts";
 import { MusterClient } from "../../client/muster-client.ts";
+import { specSchema } from "../../server/requests/spec-body.ts";
 
 let node: MemoryNode;
 

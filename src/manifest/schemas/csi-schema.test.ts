@@ -4,9 +4,9 @@ import { csiNotes } from "../../applying/deployments/notes/csi.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { protocolOfSpec } from "../../model/fleet/protocol.ts";
 import { specProblem } from "../../model/permissions/confinement.ts";
-import { storedSpecSchema } from "../../server/requests/request-schemas.ts";
 import { shortManifest } from "../manifest-text.ts";
 import { deploymentSchema } from "./deployment-schema.ts";
+import { storedSpecSchema } from "../../server/requests/spec-body.ts";
 
 const parse = (fields: object): DeploymentSpec =>
   v.parse(deploymentSchema("default"), { name: "db", image: "db", ...fields });

@@ -2,8 +2,8 @@ import { expect, test } from "bun:test";
 import * as v from "valibot";
 import { checked } from "../../cli/deployments/run/flags-to-spec.ts";
 import { protocolOfSpec } from "../../model/fleet/protocol.ts";
-import { specSchema } from "../../server/requests/request-schemas.ts";
 import type { WrittenFields } from "../tables/field.ts";
+import { specSchema } from "../../server/requests/spec-body.ts";
 
 const specOf = (fields: WrittenFields) => checked({ name: "db", image: "db", ...fields }, "default");
 

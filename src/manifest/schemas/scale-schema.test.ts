@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
 import * as v from "valibot";
 import { demandOf } from "../../model/quota/quota.ts";
-import { specSchema } from "../../server/requests/request-schemas.ts";
 import { shortManifest } from "../manifest-text.ts";
 import { specOf } from "../manifest.ts";
+import { specSchema } from "../../server/requests/spec-body.ts";
 
 const scale = { min: "2", max: "10", cpu: "60%" };
 const read = (fields: object) =>

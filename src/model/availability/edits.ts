@@ -1,5 +1,4 @@
 /** Chooses the edits that replicate a volume or speed up a failover. An edit must pass the checks of `apply`. */
-import { deploymentSince, type DeploymentSpec } from "../deployment/spec.ts";
 import { allVolumeMountsOf, sharedVolumesOf } from "../deployment/template.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 import { runtimeKindOf } from "../runtimes/runtime-table.ts";
@@ -11,6 +10,8 @@ import { asGuest, guestConflict } from "../storage/guest.ts";
 import { heldVolumeOf } from "../storage/volume-holder.ts";
 import { distinct, machinesForQuorum } from "./machines.ts";
 import type { Edit, FleetFacts, Risk } from "./risk.ts";
+import { deploymentSince } from "../deployment/field-versions.ts";
+import type { DeploymentSpec } from "../deployment/spec.ts";
 
 export function editOf(field: Edit["field"], spec: DeploymentSpec): Edit {
   return {

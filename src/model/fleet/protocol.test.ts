@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import { isBehind, oldestProtocol, protocolOfReplica, protocolOfSpec, protocolVersions } from "./protocol.ts";
+import { containerResourcesDefault, singleContainer } from "../deployment/template.ts";
 import {
   containerSince,
   deploymentSince,
@@ -9,9 +10,8 @@ import {
   probesSince,
   replicaSince,
   resourcesSince,
-  type DeploymentSpec,
-} from "../deployment/spec.ts";
-import { containerResourcesDefault, singleContainer } from "../deployment/template.ts";
+} from "../deployment/field-versions.ts";
+import type { DeploymentSpec } from "../deployment/spec.ts";
 
 const nextVersion = protocolVersions[1] + 1;
 const plain = { namespace: "shop", name: "web", replicas: 1, template: singleContainer({ image: "web" }) };

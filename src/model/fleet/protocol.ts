@@ -6,6 +6,11 @@
  * only when every node supports that version.
  */
 import type { Problem } from "../problems/problem.ts";
+import { isMap } from "../is-map.ts";
+import { runtimeOf } from "../runtimes/runtime-table.ts";
+import { heldVolumesOf } from "../storage/guest.ts";
+import { anyTaint, cordonTaint } from "../scheduling/place.ts";
+import { jobSince, type JobSpec } from "../jobs/job.ts";
 import {
   containerSince,
   deploymentSince,
@@ -15,17 +20,10 @@ import {
   probesSince,
   replicaSince,
   resourcesSince,
-  type ContainerTemplate,
-  type DeploymentSpec,
-  type ReplicaTemplate,
   ownConfigSince,
   updateSince,
-} from "../deployment/spec.ts";
-import { isMap } from "../is-map.ts";
-import { runtimeOf } from "../runtimes/runtime-table.ts";
-import { heldVolumesOf } from "../storage/guest.ts";
-import { anyTaint, cordonTaint } from "../scheduling/place.ts";
-import { jobSince, type JobSpec } from "../jobs/job.ts";
+} from "../deployment/field-versions.ts";
+import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
 
 /**
  * The oldest protocol version that can share a fleet with this release. Every node in the fleet supports this

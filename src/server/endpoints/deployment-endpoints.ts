@@ -8,6 +8,17 @@ import { parseVersionTag, versionTag, type SpecVersion } from "../../model/deplo
 import { withProblems } from "../../model/problems/diagnosis.ts";
 import { withPlaceholders } from "../../model/deployment/listed-deployment.ts";
 import type { NodeApi } from "../../node/node-api.ts";
+import { body, endpoint, events, json, noInput, query, type HeaderDoc } from "../http/endpoint.ts";
+import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
+import { pinsHeader, pinsOf } from "../requests/pins-header.ts";
+import { valueOf } from "../http/requests.ts";
+import { orderHeader, orderIn } from "../requests/order-header.ts";
+import { templateDocumentBytesMax } from "../../model/deployment/template-document.ts";
+import { ownConfigsBytesMax } from "../../model/storage/own-config.ts";
+import { checkpointOf } from "../../model/history/chain.ts";
+import { protocolHeader, refuseOlderWorkload } from "../requests/older-clients.ts";
+import { verifyQuery } from "../requests/verify-query.ts";
+import { specSchema } from "../requests/spec-body.ts";
 import {
   bodyBytesMax,
   eventsQuery,
@@ -19,19 +30,8 @@ import {
   restartQuery,
   rolloutSchema,
   scaleSchema,
-  specSchema,
   verifyCopiesBody,
 } from "../requests/request-schemas.ts";
-import { body, endpoint, events, json, noInput, query, type HeaderDoc } from "../http/endpoint.ts";
-import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
-import { pinsHeader, pinsOf } from "../requests/pins-header.ts";
-import { valueOf } from "../http/requests.ts";
-import { orderHeader, orderIn } from "../requests/order-header.ts";
-import { templateDocumentBytesMax } from "../../model/deployment/template-document.ts";
-import { ownConfigsBytesMax } from "../../model/storage/own-config.ts";
-import { checkpointOf } from "../../model/history/chain.ts";
-import { protocolHeader, refuseOlderWorkload } from "../requests/older-clients.ts";
-import { verifyQuery } from "../requests/verify-query.ts";
 
 /** Escapes in JSON can double the size of a document. */
 const specBody = body(specSchema, {

@@ -1,8 +1,9 @@
 /** Endpoints for the overlay network, namespaces and DNS names. */
-import { intentSchema, nameQuery, namespaceSchema, traceQuery } from "../requests/request-schemas.ts";
+import { nameQuery, namespaceSchema, traceQuery } from "../requests/request-schemas.ts";
 import { body, endpoint, json, noInput, query } from "../http/endpoint.ts";
 import { valueOf } from "../http/requests.ts";
 import { scopeQuery } from "../requests/listing-queries.ts";
+import { intentSchema } from "../requests/spec-body.ts";
 
 export const networkEndpoints = [
   endpoint({

@@ -2,10 +2,10 @@
 import type { GenericSchema } from "valibot";
 import { leastRole, type Need } from "../../model/permissions/caller.ts";
 import { responses } from "../responses/response-schemas.ts";
-import { specSchema } from "../requests/request-schemas.ts";
 import { convertAll, fieldsOf, type Converted, type JsonSchema } from "./json-schema.ts";
 import type { ResponseDoc, Endpoint, HeaderDoc } from "../http/endpoint.ts";
 import { templateSchema } from "../requests/template-body.ts";
+import { specSchema } from "../requests/spec-body.ts";
 
 /** Schemas that appear once in the document and are referenced elsewhere. */
 const named = {

@@ -5,7 +5,7 @@ import { manifestText, shortManifest } from "../../manifest/manifest-text.ts";
 import { deploymentSchema } from "../../manifest/schemas/deployment-schema.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { protocolOfSpec } from "../../model/fleet/protocol.ts";
-import { specSchema } from "./request-schemas.ts";
+import { specSchema } from "./spec-body.ts";
 
 const parse = (fields: object): DeploymentSpec =>
   v.parse(deploymentSchema("default"), { name: "db", image: "db", mounts: ["data:/data"], ...fields });

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import * as v from "valibot";
 import { singleContainer } from "../../model/deployment/template.ts";
-import { specSchema, storedSpecSchema } from "./request-schemas.ts";
+import { specSchema, storedSpecSchema } from "./spec-body.ts";
 
 const specOf = (runtime: string, fields: object = { privileged: true }) => ({
   namespace: "default",

@@ -40,7 +40,6 @@ import type { Checked } from "../../wire/schemas/template.ts";
 import { cohortViewOf, deploymentFieldsOf, promiseViewOf } from "../../wire/views/deployments.ts";
 import { nodeUsageViewOf } from "../../wire/views/usage.ts";
 import { watchedDeploymentOf } from "../../wire/views/watch.ts";
-import { dependenciesSchema, specSchema } from "../requests/request-schemas.ts";
 import { accessResponses, confirmedShare } from "./access.ts";
 import { quotaAndUse, quotaOrderSchema } from "./quotas.ts";
 import { portSchema } from "../requests/template-body.ts";
@@ -56,6 +55,7 @@ import { verification } from "./verification.ts";
 import { pageEntries } from "../../wire/views/page.ts";
 import { protocols } from "../../model/network/protocol.ts";
 import type { ViewRules } from "../../wire/views/view-rules.ts";
+import { dependenciesSchema, specSchema } from "../requests/spec-body.ts";
 
 /** Checks at compile time that the schema produces values of type `T`. */
 function of<T>(schema: Checked<T>): Checked<T> {

@@ -2,7 +2,7 @@
  * A simulated next protocol version, for testing that a new feature is held back until all nodes support it.
  */
 import { protocolVersions } from "../../../model/fleet/protocol.ts";
-import { replicaSince } from "../../../model/deployment/spec.ts";
+import { replicaSince } from "../../../model/deployment/field-versions.ts";
 
 export const nextVersion: number = protocolVersions[1] + 1;
 
