@@ -55,7 +55,7 @@ export async function send(...changes: readonly (KubernetesObject | string)[]): 
     for (const object of changes) {
       const [kind = "", name = ""] = typeof object === "string" ? object.split("/") : [];
       await (typeof object === "string"
-        ? store.delete({ kind, namespace, name })
+        ? store.delete({ kind, namespace: kind === "StorageClass" ? undefined : namespace, name })
         : store.write(keyOf(object), () => ({ object })));
     }
   } finally {

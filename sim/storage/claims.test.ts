@@ -6,6 +6,8 @@ import type { SimulatedNode } from "../world/world.ts";
 import { claimNames, client, muster, namespace, pod, send, startFleet } from "./claims-harness.ts";
 import { world } from "./harness.ts";
 import { isLong } from "../../test/rounds.ts";
+import { undoRelease } from "../../src/applying/releases/undo.ts";
+import { withoutDocument } from "../../src/model/deployment/template-document.ts";
 
 const test = always.skipIf(!isLong);
 const pvc = "PersistentVolumeClaim";
@@ -17,8 +19,9 @@ const user = (name: string, parts: Parts = {}, claims = ["data"]) =>
     container: `image: web, volumeMounts: [${claims.map((one) => `{name: ${one}, mountPath: /${one}}`).join()}]`,
     ...parts,
   });
-const set = (template: object, replicas: number, policy = "") =>
+const set = (template: object, replicas: number, policy = "", container = "") =>
   user("db", {
+    container: `image: web, volumeMounts: [{name: data, mountPath: /data}], ${container}`,
     kind: "StatefulSet",
     pod: "",
     spec: `replicas: ${replicas}, volumeClaimTemplates: [${JSON.stringify(template)}], persistentVolumeClaimRetentionPolicy: {${policy}}`,
@@ -219,4 +222,92 @@ test("a member keeps its other claim at a reset, and its enlarged claim enlarges
   await deletePod(0);
   expect([await files("db"), await files("db", 0, "/logs")]).toEqual([["rows"], []]);
   expect((await client.inspect({ namespace, name: "db" })).spec.storageBytes).toBe(3 * 2 ** 30);
+});
+
+describe("data stays", () => {
+  const kept = object("StorageClass", "kept", "provisioner: any, reclaimPolicy: Retain");
+  const db = { namespace, name: "db" };
+
+  test.each(["kubectl", "muster"])("if %s deletes a class with Retain before its claim", async (tool) => {
+    await using _ = await startFleet();
+    await send(...(tool === "muster" ? [kept] : []), claim("storageClassName: kept"), user("db"));
+    await write("db");
+    await (tool === "muster" ? muster("delete -f -", kept) : send(kept, "StorageClass/kept"));
+    await send("Deployment/db", `${pvc}/data`);
+    expect([await claimNames(), (await volumes()).length]).toEqual([[], 1]);
+  });
+
+  test.each([claim(), replicated])("if a deployment of another format mounts it (%#)", async (data) => {
+    await using _ = await startFleet();
+    await send(data, user("db"));
+    await write("db");
+    const { spec } = await client.inspect(db);
+    const native = { ...spec, name: "native", template: withoutDocument(spec.template) };
+    await client.declare(native, { createOnly: true });
+    await send("Deployment/db", `${pvc}/data`);
+    await muster("delete native --wait");
+    await send(object("ConfigMap", "other", ""));
+    await client.declare(native, { createOnly: true });
+    expect([await claimNames(), await files("native")]).toEqual([[], ["rows"]]);
+  });
+
+  test("if a StatefulSet with whenScaled only waits for a Secret", async () => {
+    await using _ = await startFleet();
+    await send(set(claim(), 1));
+    await write("db");
+    const waiting = set(claim(), 1, "whenScaled: Delete", "envFrom: [{secretRef: {name: login}}]");
+    await send("StatefulSet/db", waiting);
+    await send(waiting);
+    await send(object("Secret", "login", ""));
+    expect(await files("db")).toEqual(["rows"]);
+  });
+
+  test("if a scale-down is taken back before its claims are deleted", async () => {
+    await using _ = await startFleet();
+    await send(set(claim(), 2, "whenScaled: Delete"));
+    await write("db", 1);
+    const finish = spyOn(ClaimDeletion.prototype, "finish").mockResolvedValue([]);
+    await send(set(claim(), 1, "whenScaled: Delete"));
+    finish.mockRestore();
+    await client.scale(db, 2);
+    await pod("db", 1);
+    expect(await deletePod(1)).toBe(false);
+    await send(object("ConfigMap", "other", ""));
+    expect([await claimNames(), await files("db", 1)]).toEqual([["data-db-0", "data-db-1"], ["rows"]]);
+  });
+
+  test("if whenDeleted is set in a later StatefulSet with another template", async () => {
+    await using _ = await startFleet();
+    const spec = `volumeClaimTemplates: ${JSON.stringify([claim("", "old")])}`;
+    await send(user("db", { kind: "StatefulSet", pod: "", spec }, ["old"]));
+    await send("StatefulSet/db", set(claim(), 1, "whenDeleted: Delete"), "StatefulSet/db");
+    expect(await claimNames()).toEqual(["old-db-0"]);
+  });
+
+  test.each([claim(), replicated])(
+    "through the undo of a release that pruned its claim (%#)",
+    async (data) => {
+      await using _ = await startFleet();
+      const apply = "apply -f - --application shop --prune";
+      await muster(apply, data, user("db"));
+      await write("db");
+      await muster(apply, user("db", {}, []));
+      await pod("db");
+      expect((await undoRelease(client, { namespace, application: "shop" }, { to: 1 })).refusals).toEqual([]);
+      expect(await files("db")).toEqual(["rows"]);
+    },
+  );
+
+  test("while a pod of an earlier version mounts its replicated claim", async () => {
+    await using _ = await startFleet();
+    await send(replicated, user("db"));
+    await write("db");
+    await send(user("db", { spec: "paused: true" }, []), `${pvc}/data`);
+    expect(await claimNames()).toEqual(["data Terminating"]);
+    expect((await client.inspect({ namespace, name: "volume--data" })).status).toBe("active");
+    await send(user("db", {}, []));
+    await pod("db");
+    await send(object("ConfigMap", "other", ""));
+    expect([await claimNames(), await volumes()]).toEqual([[], []]);
+  });
 });

@@ -33,6 +33,9 @@ const bindingSchema = v.object({
   /** For a claim that comes from a claim template. */
   member: v.optional(v.object({ set: v.string(), replica: v.number(), volume: v.string() })),
   deletedAt: v.optional(v.string()),
+  /** Only `whenScaled` has set `deletedAt`, so scaling up again cancels the deletion. */
+  isScaledDown: v.optional(v.literal(true)),
+  isRetained: v.optional(v.literal(true)),
 });
 const annotationSchema = v.fallback(v.pipe(v.string(), v.parseJson(), bindingSchema), {});
 

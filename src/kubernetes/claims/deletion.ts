@@ -10,6 +10,7 @@ import { dataVolumesOf } from "../../model/deployment/template.ts";
 import { viewProblem } from "../../model/permissions/confinement.ts";
 import { hasCode, ProblemError } from "../../model/problems/problem.ts";
 import { holderNameOf } from "../../model/storage/guest-volume.ts";
+import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
 import type { DeploymentView, VolumeView } from "../../model/views.ts";
 import { formatKey, keyOf, type KubernetesObject } from "../object.ts";
 import type { DeploymentChange } from "../objects/deployment-change.ts";
@@ -23,9 +24,9 @@ import {
 import { valueAt } from "../schema/json.ts";
 import { ownersOf } from "./bind.ts";
 import { bindingOf, heldNameOf, storageClassOf, volumeOf, withBinding } from "./binding.ts";
-import { readClusterObjects } from "./persistent-volumes.ts";
+import { retainsData } from "./retention.ts";
 import { addGeneration, isVolumeOf, mountsClaim, objectsOf, putObject } from "./stored-claims.ts";
-import { claimsOfSet, storeTemplateClaims } from "./template-claims.ts";
+import { claimsOfPod, claimsOfSet, storeTemplateClaims } from "./template-claims.ts";
 
 /** The wait for the replicas of a deleted workload, which outlasts the default grace period. */
 const stopWaitMs = 45_000;
@@ -39,20 +40,20 @@ export function isDeleted(claim: KubernetesObject): boolean {
 export function deletesClaims(
   set: KubernetesObject | undefined,
   event: "whenDeleted" | "whenScaled",
-): boolean {
+): set is KubernetesObject {
   return valueAt(set, "spec", "persistentVolumeClaimRetentionPolicy", event) === "Delete";
 }
 
 /** Applies `whenScaled` after a write of the StatefulSet, so that `muster stop` deletes no data. */
 export async function deleteScaledClaims(
   client: MusterClient,
-  { key, spec, before, isWritten }: DeploymentChange,
+  { spec, before, isWritten }: DeploymentChange,
 ): Promise<void> {
   const end = before?.spec.replicas ?? 0;
-  if (!isWritten || spec.replicas >= end || !deletesClaims(objectInDeployment(spec)?.object, "whenScaled"))
-    return;
+  const set = isWritten && spec.replicas < end ? objectInDeployment(spec)?.object : undefined;
+  if (!deletesClaims(set, "whenScaled")) return;
   const deletion = await ClaimDeletion.open(client, spec.namespace);
-  await deletion.markMembers(key.name, spec.replicas, end);
+  await deletion.markMembers(set, spec.replicas, end);
 }
 
 export class ClaimDeletion {
@@ -71,33 +72,49 @@ export class ClaimDeletion {
     return new ClaimDeletion(client, snapshot, await readChangeContext(client, []));
   }
 
-  async mark(claim: KubernetesObject): Promise<void> {
+  async mark(claim: KubernetesObject, isScaledDown?: true): Promise<void> {
     const deletedAt = new Date(this.#context.nowMs).toISOString().replace(/\.\d+/, "");
-    await putObject(this.#client, this.#snapshot, withBinding(claim, { deletedAt, ...bindingOf(claim) }));
+    await putObject(
+      this.#client,
+      this.#snapshot,
+      withBinding(claim, { deletedAt, ...bindingOf(claim), isScaledDown }),
+    );
   }
 
-  async markMembers(set: string, first?: number, end?: number): Promise<void> {
+  /** Marks the claims of the set's current templates: all of them, or those of a scale-down from `end` to `first`. */
+  async markMembers(set: KubernetesObject, first?: number, end?: number): Promise<void> {
     await storeTemplateClaims(this.#client, this.#snapshot, this.#context);
-    for (const claim of claimsOfSet(this.#snapshot, set, first, end)) await this.mark(claim);
+    for (const claim of claimsOfSet(this.#snapshot, set.metadata.name, first, end)) {
+      const own = claimsOfPod(set, bindingOf(claim).member?.replica ?? 0);
+      if (!own.some(({ metadata }) => metadata.name === claim.metadata.name)) continue;
+      if (end === undefined) await this.mark(claim);
+      else if (!isDeleted(claim)) await this.mark(claim, true);
+    }
   }
 
   /** Deletes the marked claims that no deployment mounts. Returns the reasons why some of those stay. */
-  async finish(): Promise<readonly string[]> {
+  async finish(waitsForPods = true): Promise<readonly string[]> {
     const { deployments, unknown } = this.#snapshot;
     const reasons: string[] = [];
-    const untilMs = performance.now() + stopWaitMs;
+    const untilMs = performance.now() + (waitsForPods ? stopWaitMs : 0);
     for (const claim of objectsOf(this.#snapshot).filter((one) => this.#mayDelete(one))) {
-      const { member } = bindingOf(claim);
+      const { deletedAt: _at, isScaledDown, ...binding } = bindingOf(claim);
+      const { member, hostVolumes } = binding;
+      const users = [...deployments.values()].filter(({ spec }) => !member && mountsClaim(spec, claim));
       const set = deployments.get(member?.set ?? "");
       const isUsed = member
         ? set !== undefined &&
           member.replica < set.spec.replicas &&
           (dataVolumesOf(set.spec.template).includes(member.volume) || mountsClaim(set.spec, claim))
-        : deployments.values().some(({ spec }) => mountsClaim(spec, claim));
-      if (isUsed) continue;
+        : users.some(({ spec }) => spec.template.document !== undefined);
       try {
+        if (isUsed && isScaledDown)
+          await putObject(this.#client, this.#snapshot, withBinding(claim, binding));
+        if (isUsed) continue;
         if (unknown.size > 0) throw obstacle(`${[...unknown].join(", ")} may use it, and does not respond`);
-        if (bindingOf(claim).hostVolumes === undefined) await this.#deleteData(claim, set, untilMs);
+        // A deployment from a manifest or Compose file keeps the volume.
+        if (users.length > 0) await addGeneration(this.#client, keyOf(claim));
+        else if (hostVolumes === undefined) await this.#deleteData(claim, set, untilMs);
         // The cohort may still list the replica's node, from which the claim would be stored again.
         if (set !== undefined) await addGeneration(this.#client, keyOf(claim));
         await this.#removeDocument(claim);
@@ -112,8 +129,8 @@ export class ClaimDeletion {
   /** Gives a pod new, empty claims in place of its marked ones. Returns whether that has replaced the pod. */
   async resetMember(name: string, replica: number): Promise<boolean> {
     const set = this.#snapshot.deployments.get(name);
-    const claims = claimsOfSet(this.#snapshot, name, replica, replica + 1).filter((one) =>
-      this.#mayDelete(one),
+    const claims = claimsOfSet(this.#snapshot, name, replica, replica + 1).filter(
+      (one) => this.#mayDelete(one) && !bindingOf(one).isScaledDown,
     );
     if (set === undefined || claims.length === 0) return false;
     const isReplaced = await this.#restoreEmpty(set, replica, claims);
@@ -133,19 +150,6 @@ export class ClaimDeletion {
     );
   }
 
-  /** Only an operator can read a StorageClass, so an editor's deletion must assume `Retain`. */
-  async #isRetained(claim: KubernetesObject): Promise<boolean> {
-    const name = storageClassOf(claim);
-    if (!this.#context.isOperator) return name !== "" && name !== "replicated";
-    return objectsOf(await readClusterObjects(this.#client, "StorageClass"), "StorageClass").some(
-      ({ metadata, reclaimPolicy }) =>
-        reclaimPolicy === "Retain" &&
-        (name === ""
-          ? metadata.annotations?.["storageclass.kubernetes.io/is-default-class"] === "true"
-          : metadata.name === name),
-    );
-  }
-
   /** Makes sure that a new claim of this name starts empty. Data that must stay is left under the old name. */
   async #deleteData(
     claim: KubernetesObject,
@@ -155,9 +159,9 @@ export class ClaimDeletion {
     const { namespace, deployments } = this.#snapshot;
     const { member, ...binding } = bindingOf(claim);
     const holder = deployments.get(holderNameOf(heldNameOf(volumeOf(claim.metadata.name, binding))));
-    if (member === undefined && holder?.spec.holder !== undefined) await this.#client.delete(holder);
+    if (member === undefined && holder?.spec.holder !== undefined) await this.#deleteHolder(claim, holder);
     const { found, all, down } = await this.#findUnused(claim, untilMs);
-    const isRetained = found.length > 0 && (await this.#isRetained(claim));
+    const isRetained = found.length > 0 && (await retainsData(this.#client, claim, this.#context));
     const isAway = down.length > 0 && found.length < (storageClassOf(claim) === "replicated" ? 2 : 1);
     const members = member ? claimsOfSet(this.#snapshot, member.set) : [];
     // A restore keeps retained data as a snapshot, and frees the replica from a lost node.
@@ -189,6 +193,31 @@ export class ClaimDeletion {
       );
   }
 
+  /** A pod of an earlier version may still mount the volume. Only the agent's removal can check that. */
+  async #deleteHolder(claim: KubernetesObject, holder: DeploymentView): Promise<void> {
+    await this.#checkUnchanged(claim);
+    const nodes = new Set(holder.replicas.filter(({ phase }) => phase !== "broken").map(({ node }) => node));
+    const updating = this.#snapshot.deployments
+      .values()
+      .find(({ replicas, templateHash }) =>
+        replicas.some((one) => one.templateHash !== templateHash && nodes.has(one.node)),
+      );
+    if (updating === undefined) await this.#client.delete(holder);
+    else if (await retainsData(this.#client, claim, this.#context))
+      throw obstacle(`a pod of an earlier version of ${updating.name} may still use it`);
+    else
+      await this.#client.removeReplicatedVolume(
+        holder.namespace,
+        defined(heldVolumeOf(holder.spec), "the holder's volume"),
+      );
+  }
+
+  async #checkUnchanged(claim: KubernetesObject): Promise<void> {
+    const key = documentKeyOf(keyOf(claim));
+    if ((await this.#client.documents.get(key))?.etag !== this.#snapshot.documents.get(key.name)?.etag)
+      throw obstacle("another writer has changed it");
+  }
+
   /** Returns the claim's volumes, once their last user has stopped. */
   async #findUnused(claim: KubernetesObject, untilMs: number) {
     for (; ; await Bun.sleep(250)) {
@@ -203,9 +232,7 @@ export class ClaimDeletion {
         if (performance.now() < untilMs) continue;
         throw obstacle("a pod still uses it");
       }
-      const key = documentKeyOf(keyOf(claim));
-      if ((await this.#client.documents.get(key))?.etag !== this.#snapshot.documents.get(key.name)?.etag)
-        throw obstacle("another writer has changed it");
+      await this.#checkUnchanged(claim);
       return { found, all, down: unreachable };
     }
   }
@@ -249,7 +276,9 @@ export class ClaimDeletion {
       claims.some((claim) => bindingOf(claim).member?.volume === volume),
     );
     if (empty.length === 0) return false;
-    const isRetained = (await Promise.all(claims.map((claim) => this.#isRetained(claim)))).includes(true);
+    const isRetained = (
+      await Promise.all(claims.map((claim) => retainsData(this.#client, claim, this.#context)))
+    ).includes(true);
     const watch = { signal: new AbortController().signal };
     const snapshot = snapshotKeyOf(
       await waitForOperation(client, await client.snapshots.take({ of, empty }), watch),

@@ -159,3 +159,17 @@ test("an editor can neither overwrite, remove nor convert the volume of a stoppe
     web({ container: "image: web, volumeMounts: [{name: data, mountPath: /data, readOnly: true}]" }),
   );
 });
+
+test("an operator's workload may precede its local volume and its claim", async () => {
+  await send(client, web(), volume("local: {path: /srv/photos}"), byClass);
+  expect([await mount(), await spec()]).toMatchObject([{ source: "/srv/photos" }, { replicas: 1 }]);
+});
+
+test("a workload that an editor changes while it waits for its claim gets no volume", async () => {
+  const store = openObjectStore(client, console.error);
+  const write = (one: KubernetesObject) => store.write(keyOf(one), () => ({ object: one }));
+  for (const one of [web(), volume()]) await write(one);
+  await send(editor.client, web({ annotations: "by: ann" }));
+  await expect(write(byClass)).rejects.toThrow("would gain host access");
+  await store.close();
+});

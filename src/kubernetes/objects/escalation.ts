@@ -10,7 +10,6 @@ import { translate } from "../translate/translate.ts";
 import type { TranslatedWorkload } from "../translate/translation.ts";
 import type { DeploymentChange } from "./deployment-change.ts";
 import { podSpecPath } from "./records.ts";
-import type { NamespaceSnapshot } from "./snapshot.ts";
 import { isSealed } from "../../model/container/secret-file.ts";
 import { readLastApplied } from "../patch/last-applied.ts";
 import { withDefaults } from "../schema/defaults.ts";
@@ -35,7 +34,7 @@ export function escalationErrors(
   const message =
     sealedError(workload) ??
     (surroundings.context.isOperator
-      ? (workloadError(change, workload, surroundings.snapshot) ??
+      ? (workloadError(change, workload, surroundings) ??
         mergeError(change, workload, surroundings.record) ??
         documentError(change, workload, surroundings) ??
         labelsError(change, surroundings))
@@ -82,12 +81,16 @@ function needsOperator(spec: DeploymentSpec, before: DeploymentSpec | undefined)
 function workloadError(
   { key, before, missing }: DeploymentChange,
   { spec, hasHostVolume }: TranslatedWorkload,
-  snapshot: NamespaceSnapshot,
+  surroundings: Surroundings,
 ): string | undefined {
+  const { snapshot, context } = surroundings;
   const current = snapshot.get(key);
   if (before === undefined || current === undefined) return undefined;
   // Only an operator can have written a deployment with host access.
   if (specProblem(before.spec) !== undefined || !needsOperator(spec, before.spec)) return undefined;
+  // kubectl may send a workload before its claim. This operator has then written all that the spec depends on.
+  const isOwn = current.isHeld && Bun.deepEquals(current.object, context.createdWorkloads?.get(key.name));
+  if (hasHostVolume && isOwn && Bun.deepEquals(spec, trustedSpec(spec, surroundings))) return undefined;
   if (hasHostVolume)
     return `${formatKey(key)} would gain host access through a PersistentVolume, but an editor may have written it; delete it, and apply it after its claim or together with muster apply`;
   const [stored] = translate({ objects: [current.object] }).workloads;

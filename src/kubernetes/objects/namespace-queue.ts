@@ -2,6 +2,7 @@
 import type { MusterClient } from "../../client/muster-client.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { hasCode } from "../../model/problems/problem.ts";
+import type { KubernetesObject } from "../object.ts";
 import { reconcile } from "./reconcile.ts";
 import type { NamespaceSnapshot } from "./snapshot.ts";
 import { InvalidObject } from "./stored-object.ts";
@@ -19,6 +20,8 @@ export class NamespaceQueue {
   snapshot: NamespaceSnapshot | undefined;
   /** The workloads that were written since the last reconciliation. */
   readonly writtenWorkloads = new Set<string>();
+  /** See `ChangeContext`. */
+  readonly createdWorkloads = new Map<string, KubernetesObject>();
   /** Whether Helm is in the middle of an installation or upgrade. */
   isReleasePending = false;
   /** The reasons why the last reconciliation could not delete some claims. */
@@ -35,7 +38,13 @@ export class NamespaceQueue {
 
   constructor(client: MusterClient, namespace: string, log: (line: string) => void) {
     this.#namespace = namespace;
-    this.#reconcile = () => reconcile(client, namespace, [], { isReleasePending: this.isReleasePending });
+    this.#reconcile = () =>
+      reconcile(client, namespace, [], {
+        isReleasePending: this.isReleasePending,
+        createdWorkloads: this.createdWorkloads,
+        // A repeated wait for a pod that does not stop would block the namespace's writes.
+        waitsForPods: this.claimObstacles.length === 0,
+      });
     this.#log = (reason) => log(`cannot update the deployments in ${namespace}: ${reason}`);
   }
 

@@ -34,6 +34,7 @@ import { Binder } from "../claims/bind.ts";
 import { claimKind } from "../claims/binding.ts";
 import { ClaimDeletion, deleteScaledClaims, deletesClaims, isDeleted } from "../claims/deletion.ts";
 import { changedHolders, writeHolders } from "../claims/holders.ts";
+import { recordRetention } from "../claims/retention.ts";
 import { objectsOf } from "../claims/stored-claims.ts";
 import { storeTemplateClaims } from "../claims/template-claims.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
@@ -76,9 +77,13 @@ class FleetObjectStore implements ObjectStore {
     return this.#attempt(key, async (read, queue) => {
       const snapshot = dryRun ? read : await this.#updateClaims(key, read, queue);
       const current = snapshot.get(key);
-      const { isReleasePending } = queue;
+      const { isReleasePending, createdWorkloads } = queue;
       const record = update(current, current && isReleasePending && isReplaceable(current.object, snapshot));
-      const context = { ...(await readChangeContext(this.#client, [record.object])), isReleasePending };
+      const context = {
+        ...(await readChangeContext(this.#client, [record.object])),
+        isReleasePending,
+        createdWorkloads,
+      };
       const bindings = await new Binder(this.#client, context).bind(snapshot, [record.object]);
       const planned = planChanges(snapshot, { put: [record], remove: [] }, { ...context, bindings });
       await this.#check(planned, snapshot, context);
@@ -91,11 +96,13 @@ class FleetObjectStore implements ObjectStore {
         // The release's Jobs may expire from now on.
         if (isReleasePending && !queue.isReleasePending) queue.requestRepair();
         for (const one of planned.documents) await this.#put(one, snapshot);
-        if (workload !== undefined) await writeHolders(this.#client, snapshot, planned);
-        if (workload !== undefined) await writeDeployment(this.#client, workload);
-        if (workload !== undefined) await deleteScaledClaims(this.#client, workload);
-        if (workload !== undefined) snapshot.isOutdated = true;
-        if (workload !== undefined) queue.writtenWorkloads.add(key.name);
+        if (workload !== undefined) {
+          await writeHolders(this.#client, snapshot, planned);
+          await writeDeployment(this.#client, workload);
+          await deleteScaledClaims(this.#client, workload);
+          snapshot.isOutdated = true;
+          queue.writtenWorkloads.add(key.name);
+        }
         if (key.kind === "ConfigMap" || key.kind === "Secret")
           await this.#updateStarting(planned, snapshot, queue);
         if (context.isOperator) await this.#updateOperatorOnly(planned, snapshot);
@@ -103,6 +110,8 @@ class FleetObjectStore implements ObjectStore {
       const stored = document
         ? objectInDocument(document.spec)
         : workload && objectInDeployment(workload.spec);
+      if (!dryRun && stored?.isHeld && workload?.before === undefined)
+        createdWorkloads.set(key.name, stored.object);
       const { diagnostics } = planned;
       return { stored: defined(stored, "the written object"), isCreated: current === undefined, diagnostics };
     });
@@ -296,15 +305,26 @@ class FleetObjectStore implements ObjectStore {
   async #remove(key: ObjectKey, snapshot: NamespaceSnapshot, context: ChangeContext): Promise<void> {
     const [claims, object] = [new ClaimDeletion(this.#client, snapshot, context), snapshot.get(key)?.object];
     if (object?.kind === claimKind && !context.isFleetBehind) return claims.mark(object);
+    if (object?.["reclaimPolicy"] === "Retain") await this.#recordRetention(context);
     const { namespace, name } = documentKeyOf(key);
     if (isWorkload(key)) {
       await this.#client.delete({ namespace, name: key.name });
       snapshot.setDeployment(key.name, undefined);
-      if (deletesClaims(object, "whenDeleted")) await claims.markMembers(key.name);
+      this.#queueOf(namespace).createdWorkloads.delete(key.name);
+      if (deletesClaims(object, "whenDeleted")) await claims.markMembers(object);
     } else {
       const ifMatch = defined(snapshot.documents.get(name), "the object's document").etag;
       await this.#client.documents.delete({ namespace, name }, { ifMatch });
       snapshot.setDocument(name, undefined);
+    }
+  }
+
+  /** Covers the claims that no operator has reconciled since their StorageClass was created. */
+  async #recordRetention(context: ChangeContext): Promise<void> {
+    for (const { name } of await this.#client.namespaces()) {
+      const snapshot = await readNamespace(this.#client, name, { kinds: [claimKind] });
+      await storeTemplateClaims(this.#client, snapshot, context);
+      await recordRetention(this.#client, snapshot, context);
     }
   }
 

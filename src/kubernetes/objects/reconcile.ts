@@ -8,7 +8,7 @@ import { isEverywhere } from "../../model/scheduling/constraints.ts";
 import { planChanges } from "./changes.ts";
 import type { DeploymentChange } from "./deployment-change.ts";
 import { objectInDeployment, specOf } from "./records.ts";
-import { readChangeContext, readNamespace, type NamespaceSnapshot } from "./snapshot.ts";
+import { readChangeContext, readNamespace, type ChangeContext, type NamespaceSnapshot } from "./snapshot.ts";
 import { InvalidObject } from "./stored-object.ts";
 import { addBeforeRemoving, admittingIngress } from "./selector-switch.ts";
 import { addMissingAliases } from "./service-names.ts";
@@ -16,6 +16,7 @@ import { firstUpdatedSlot } from "../../model/deployment/update-policy.ts";
 import { ClaimDeletion } from "../claims/deletion.ts";
 import { writeHolders } from "../claims/holders.ts";
 import { reserveVolumes } from "../claims/persistent-volumes.ts";
+import { recordRetention } from "../claims/retention.ts";
 import { objectsOf } from "../claims/stored-claims.ts";
 import { storeTemplateClaims } from "../claims/template-claims.ts";
 
@@ -31,9 +32,12 @@ export async function reconcile(
   client: MusterClient,
   namespace: string,
   clusterObjects: readonly KubernetesObject[] = [],
-  { isReleasePending = false } = {},
+  {
+    waitsForPods,
+    ...writer
+  }: Pick<ChangeContext, "isReleasePending" | "createdWorkloads"> & { readonly waitsForPods?: boolean } = {},
 ): Promise<readonly string[]> {
-  const context = { ...(await readChangeContext(client, clusterObjects)), isReleasePending };
+  const context = { ...(await readChangeContext(client, clusterObjects)), ...writer };
   let snapshot: NamespaceSnapshot | undefined;
   for (let pass = 0; pass < passesMax; pass++) {
     snapshot = await readNamespace(client, namespace, { skipsHelmReleases: true, previous: snapshot });
@@ -45,6 +49,7 @@ export async function reconcile(
       else failures.push(error);
     };
     await storeTemplateClaims(client, snapshot, context).catch(onError);
+    await recordRetention(client, snapshot, context).catch(onError);
     if (context.isOperator) await reserveVolumes(client, snapshot, objectsOf(snapshot)).catch(onError);
     const planned = planChanges(snapshot, { put: [], remove: [] }, context);
     const { deployments, diagnostics } = planned;
@@ -66,7 +71,7 @@ export async function reconcile(
     if (!isSettled && changes.some((change, index) => change !== rebased[index]))
       await Bun.sleep(ingressReloadMs);
     if (!isSettled) continue;
-    const reasons = await new ClaimDeletion(client, snapshot, context).finish();
+    const reasons = await new ClaimDeletion(client, snapshot, context).finish(waitsForPods);
     if (failures.length > 0) throw failures[0];
     return reasons;
   }

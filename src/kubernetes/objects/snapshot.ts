@@ -168,6 +168,8 @@ export interface ChangeContext {
   readonly isFleetBehind: boolean;
   /** Whether Helm is installing or upgrading a release of the namespace through this writer. */
   readonly isReleasePending?: boolean;
+  /** By name, the workloads that this writer has created while they lacked an object. */
+  readonly createdWorkloads?: ReadonlyMap<string, KubernetesObject>;
   /** Read only if a CronJob is being written. */
   readonly namespacesWithQuota?: ReadonlySet<string> | undefined;
   readonly hasPartialViews?: boolean;

@@ -212,7 +212,7 @@ export class MountedClaims {
           `the claim template ${nameOf(template)} matches the PersistentVolume ${host.name}, which is supported only with one replica: use a storage class without PersistentVolumes, and Muster creates the volumes`,
         );
     for (const claim of this.#membersOf(template)) {
-      const { member, deletedAt } = bindingOf(claim.value);
+      const { member, deletedAt, isScaledDown } = bindingOf(claim.value);
       if (member?.set !== this.#workload.name)
         template
           .get("metadata")
@@ -222,6 +222,7 @@ export class MountedClaims {
           );
       else if (
         deletedAt !== undefined &&
+        !isScaledDown &&
         member.replica >= (this.#running?.replicas ?? 0) &&
         member.replica < (spec.get("replicas").value ?? 1)
       )
