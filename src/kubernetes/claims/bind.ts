@@ -1,10 +1,11 @@
 /** Finds the data of the claims that a write creates or starts to use. Nothing is written. */
 import type { MusterClient } from "../../client/muster-client.ts";
+import { ignoreRefusal } from "../../model/problems/problem.ts";
 import { volumeOfHolderName } from "../../model/storage/guest-volume.ts";
 import type { VolumeView } from "../../model/views.ts";
 import { formatKey, idOf, keyOf, type Diagnostic, type KubernetesObject } from "../object.ts";
 import { documentKeyOf, specOf } from "../objects/records.ts";
-import type { ChangeContext, NamespaceSnapshot } from "../objects/snapshot.ts";
+import { readNamespace, type ChangeContext, type NamespaceSnapshot } from "../objects/snapshot.ts";
 import { isWorkload } from "../resources.ts";
 import { Field, isEmpty } from "../translate/field.ts";
 import { referencesOf, workloadOf } from "../translate/workload.ts";
@@ -79,7 +80,26 @@ export class Binder {
       }
       if (!Bun.deepEquals(binding, bindingOf(current))) changed.set(id, binding);
     }
-    return { changed, diagnostics };
+    const added = sent.filter((one) => one.kind === volumeKind && snapshot.get(keyOf(one)) === undefined);
+    return { changed, diagnostics: [...diagnostics, ...(await this.#lateVolumeWarnings(added))] };
+  }
+
+  /** In Kubernetes, the pods would have waited for the volume. Here they have started without its files. */
+  async #lateVolumeWarnings(volumes: readonly KubernetesObject[]): Promise<readonly Diagnostic[]> {
+    if (this.#client === undefined || !this.#context.isOperator || volumes.length === 0) return [];
+    const warnings: Diagnostic[] = [];
+    for (const { name } of await this.#client.namespaces()) {
+      const snapshot = await readNamespace(this.#client, name, { kinds: [claimKind] }).catch(ignoreRefusal);
+      if (snapshot === undefined) continue;
+      const used = claimNamesOf(snapshot.objects.map(({ object }) => object));
+      for (const claim of objectsOf(snapshot)) {
+        const [{ hostVolumes, member }, volume] = [bindingOf(claim), matchingVolume(claim, volumes)];
+        if (!volume || hostVolumes || !(member || used.has(claim.metadata.name))) continue;
+        const message = `matches ${formatKey(keyOf(claim))} in ${name}, which came first and has a volume of its own; to bind the claim, delete its workloads and the claim with its data, and apply them again`;
+        warnings.push({ severity: "warning", object: keyOf(volume), path: [], message });
+      }
+    }
+    return warnings;
   }
 
   /** Returns the claim's PersistentVolume, or the reason why the claim cannot get the one that it needs. */

@@ -104,6 +104,10 @@ test("a claim template binds a volume for one replica only, and an NFS volume is
 test("a claim that has data keeps it when a matching volume appears", async () => {
   await send(client, byClass, web());
   await waitFor("the volume", async () => (await client.volumes()).length > 0);
+  const store = openObjectStore(client, console.error);
+  const { diagnostics } = await store.write(keyOf(volume()), () => ({ object: volume() }));
+  await store.close();
+  expect(diagnostics[0]?.message).toContain("came first and has a volume of its own");
   await client.delete(await spec());
   await send(client, volume(), byClass, web());
   expect(await mount()).toMatchObject({ volume: "data" });
