@@ -251,3 +251,8 @@ test.each([
   const replicas = [replica({ phase, message, ready: false, sleep: "timed-out", sinceMs: nowMs })];
   expect(output({ replicas })).toBe(`${start} within scale.wait: ${message} (replica 0 on n2) [attention]`);
 });
+
+test("the status counts the replicas that the update strategy leaves on an old version", () => {
+  const replicas = [replica({ templateHash: "old", keepsVersion: true }), replica()];
+  expect(output({ desired: 2, replicas })).toBe("1 on an old version, ok [nothing]");
+});

@@ -17,9 +17,11 @@ export function sleepStateOf(replicas: readonly WithSleep[]): "asleep" | "waking
 }
 
 /** Formats the status of a healthy deployment: `ok`, `asleep`, `waking`, or a count such as `2 asleep, ok`. */
-export function formatHealthy(replicas: readonly WithSleep[]): string {
+export function formatHealthy(replicas: readonly Pick<ReplicaView, "sleep" | "keepsVersion">[]): string {
   const asleep = replicas.filter(({ sleep }) => sleep === "asleep").length;
-  return sleepStateOf(replicas) ?? (asleep === 0 ? "ok" : `${asleep} asleep, ok`);
+  const old = replicas.filter(({ keepsVersion }) => keepsVersion).length;
+  const status = sleepStateOf(replicas) ?? (asleep === 0 ? "ok" : `${asleep} asleep, ok`);
+  return old === 0 ? status : `${old} on an old version, ${status}`;
 }
 
 /**
