@@ -2,6 +2,7 @@
 import { expect, spyOn, test } from "bun:test";
 import { createMemoryNode, type MemoryNodeOptions } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
+import { deployment } from "../../../applying/testing/kubernetes-files.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import { textLines } from "../../../client/streams/text-lines.ts";
 import { documentKeyOf, formatRecord } from "../../../kubernetes/objects/records.ts";
@@ -100,6 +101,18 @@ test("watches share one watch of the fleet, and follow replacements and new name
   await one.node.muster("delete web -n shop");
   await waitFor("the namespace disappears", () => namespaces.includes("DELETED shop"));
   expect(watch.mock.calls.filter(([, signal]) => !signal.aborted).length).toBeLessThan(2);
+});
+
+test("a first replica is available only after minReadySeconds", async () => {
+  await using one = await harness();
+  await one.watch("Deployment");
+  const status = async () => JSON.parse(await one.list("Deployment")).items[0].status;
+  await one.node.muster("apply -f -", `${deployment("web")}\n  minReadySeconds: 500`);
+  await waitFor("the replica is ready", async () => (await status()).readyReplicas === 1);
+  await waitFor("the reader has the agent's time", async () => (await status()).unavailableReplicas === 1);
+  expect(await status()).toMatchObject({ availableReplicas: 0, conditions: [{ status: "False" }, {}] });
+  await one.node.muster("apply -f -", `${deployment("web")}\n  minReadySeconds: 1`);
+  await waitFor("the replica is available", async () => (await status()).availableReplicas === 1);
 });
 
 test("reads and watches continue with two of three machines off", async () => {

@@ -12,7 +12,7 @@ import type { DeploymentView } from "../../../../model/views.ts";
 import type { DeploymentLine, WatchedDeployment } from "../../../../model/watch/stream.ts";
 import type { DeploymentState } from "../objects/deployment-objects.ts";
 import type { Needs } from "../objects/kinds.ts";
-import { isStuck } from "../objects/workload.ts";
+import { countRecentlyStarted, isStuck } from "../objects/workload.ts";
 import { hasCode } from "../../../../model/problems/problem.ts";
 import { readEach, Slots, type Slot } from "./slots.ts";
 
@@ -65,6 +65,8 @@ export class DeploymentCache {
   readonly #signal: AbortSignal;
   readonly #onChange: (namespace: string) => void;
   readonly #reads = new Set<{ readonly namespace: string | undefined; readonly name?: string }>();
+  /** How far the agent's clock is ahead of this one. */
+  #clockOffsetMs = 0;
 
   constructor(client: MusterClient, signal: AbortSignal, onChange: (namespace: string) => void) {
     this.#client = client;
@@ -93,12 +95,24 @@ export class DeploymentCache {
     if (!agreed || !isSameSpec || isBeingRead || value === undefined) return;
     const { spec, epoch, freshness } = value.view;
     slot.value = { ...value, view: { ...state, spec, epoch, freshness } };
+    this.#recount(slot);
     this.#onChange(key.namespace);
+  }
+
+  /** Updates the number of recently started replicas, and returns whether it has changed. */
+  #recount(slot: Slot<Cached, Watched>): boolean {
+    if (slot.value === undefined) return false;
+    const recentlyStarted = countRecentlyStarted(slot.value.view, Date.now() + this.#clockOffsetMs);
+    if (recentlyStarted === (slot.value.recentlyStarted ?? 0)) return false;
+    slot.value = { ...slot.value, recentlyStarted };
+    return true;
   }
 
   /** `nowMs` is on the agent's clock, like the times in a view. */
   checkDeadlines(nowMs: number): void {
+    this.#clockOffsetMs = nowMs - Date.now();
     for (const slot of this.slots.in(undefined)) {
+      if (this.#recount(slot)) this.#onChange(slot.key.namespace);
       const { key, value } = slot;
       if (value === undefined || value.stuckView === value.view || !isStuck(value.view, nowMs)) continue;
       if (!agreesWithWatch(slot)) continue;
@@ -170,8 +184,9 @@ export class DeploymentCache {
     const slot = this.slots.at(key);
     const newest = readMs < slot.readMs ? slot.value?.view : view;
     slot.readMs = Math.max(slot.readMs, readMs);
-    if (newest === slot.value?.view && details === undefined) return;
+    if (newest === slot.value?.view && details === undefined && !this.#recount(slot)) return;
     slot.value = newest && { ...slot.value, ...details, view: newest };
+    this.#recount(slot);
     this.#onChange(key.namespace);
   }
 

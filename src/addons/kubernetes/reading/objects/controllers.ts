@@ -38,7 +38,8 @@ function progressOf(workload: Workload): Progress {
   // The leader applies minReadySeconds, and ends the update when the last replica has run for that long.
   const isMonitored =
     status === "under-way" && updated === replicas && Boolean(valueAt(object, "spec", "minReadySeconds"));
-  const available = isMonitored ? Math.min(ready, Math.max(0, desired - 1)) : ready;
+  const settled = ready - (workload.recentlyStarted ?? 0);
+  const available = isMonitored ? Math.min(settled, Math.max(0, desired - 1)) : settled;
   return {
     replicas,
     ready,
@@ -109,11 +110,11 @@ export function shareOf(value: unknown, total: number): number {
   return (typeof value === "string" ? (Number.parseInt(value, 10) * total) / 100 : Number(value)) || 0;
 }
 
-function availability({ object, view, desired }: Workload, { ready }: Progress): object {
+function availability({ object, view, desired, recentlyStarted = 0 }: Workload, { ready }: Progress): object {
   const tolerated = Math.floor(
     shareOf(valueAt(object, "spec", "strategy", "rollingUpdate", "maxUnavailable"), desired),
   );
-  const isAvailable = ready >= Math.max(desired - tolerated, Math.min(1, desired));
+  const isAvailable = ready - recentlyStarted >= Math.max(desired - tolerated, Math.min(1, desired));
   const reason = isAvailable ? "MinimumReplicasAvailable" : "MinimumReplicasUnavailable";
   return condition("Available", isAvailable, lastChangeMs(view), {
     reason,

@@ -19,6 +19,8 @@ export interface DeploymentState {
   readonly history?: readonly HistoryEvent[];
   /** The last view for which `isStuck` was true. */
   readonly stuckView?: DeploymentView;
+  /** The last result of `countRecentlyStarted`. */
+  readonly recentlyStarted?: number;
 }
 
 export interface DeploymentObjects extends WorkloadObjects {
@@ -26,8 +28,8 @@ export interface DeploymentObjects extends WorkloadObjects {
 }
 
 export const deploymentObjectsOf = memoized(
-  ({ view, versions, stuckView }: DeploymentState): DeploymentObjects => {
-    const workload = { ...workloadOf(view, versions), isStuck: stuckView === view };
+  ({ view, versions, stuckView, recentlyStarted = 0 }: DeploymentState): DeploymentObjects => {
+    const workload = { ...workloadOf(view, versions), isStuck: stuckView === view, recentlyStarted };
     const volume = heldVolumeOf(view.spec);
     if (volume !== undefined) {
       const object = sharedClaimOf(workload, volume);

@@ -34,6 +34,7 @@ export interface Workload {
   /** Why the deployment does not run the object's spec yet. */
   readonly blocked: Cause | undefined;
   readonly isStuck?: boolean;
+  readonly recentlyStarted?: number;
   readonly current: Version;
   /** Newest first, including `current`. */
   readonly versions: readonly Version[];
@@ -147,6 +148,13 @@ export function isStuck(
   return replicas.every(
     ({ phase, sinceMs }) => phase === "backoff" || (phase !== "broken" && sinceMs < limitMs),
   );
+}
+
+/** Counts the ready replicas that have not run for `minReadySeconds`. A view lacks the time of becoming ready. */
+export function countRecentlyStarted(view: DeploymentView, nowMs: number): number {
+  const { watchMs = 0 } = view.spec.update ?? {};
+  if (watchMs === 0) return 0;
+  return activeReplicas(view).filter(({ ready, sinceMs }) => ready && nowMs < sinceMs + watchMs).length;
 }
 
 export function lastChangeMs({ replicas, rollout }: DeploymentView): number {
