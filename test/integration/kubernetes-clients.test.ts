@@ -101,7 +101,10 @@ describe.skipIf(missing.length > 0)("kubectl", () => {
 
   test.skipIf(!isLong)("deleting a replica's Pod gives a new instance", async () => {
     const [before] = (await inspect("web")).replicas;
-    await api.kubectl("delete pod web-0");
+    expect(await api.run("kubectl delete pod web-0 --force")).toMatchObject({
+      code: 0,
+      errors: expect.stringContaining("its own terminationGracePeriodSeconds"),
+    });
     expect((await inspect("web")).replicas.map(({ promise }) => promise)).not.toContain(before?.promise);
     await api.kubectl(`wait pod/web-0 --for=condition=Ready ${timeout}`);
   });

@@ -25,12 +25,14 @@ import { errorMessage } from "../../../model/error-message.ts";
 interface Deletion extends WriteRequest {
   readonly preconditions: Preconditions;
   readonly isEviction?: boolean;
+  readonly hasGracePeriod?: boolean;
 }
 
 const optionsSchema = v.object({
   preconditions: preconditionsSchema,
   dryRun: v.nullish(v.array(v.literal("All")), []),
   propagationPolicy: v.nullish(v.string()),
+  gracePeriodSeconds: v.nullish(v.number()),
   orphanDependents: v.nullish(v.boolean()),
 });
 
@@ -122,6 +124,7 @@ async function readOptions(write: WriteRequest): Promise<Deletion> {
     ...write,
     preconditions: options.preconditions,
     dryRun: write.dryRun || options.dryRun.length > 0,
+    hasGracePeriod: typeof options.gracePeriodSeconds === "number",
   };
 }
 
@@ -142,5 +145,11 @@ async function remove(deletion: Deletion): Promise<Removal | undefined> {
   }
   // The deletion has succeeded, even if this read fails.
   if (!dryRun) await session.reader.refresh(key).catch(() => undefined);
-  return removal;
+  if (key.kind !== "Pod" || !deletion.hasGracePeriod) return removal;
+  const message =
+    "stops within its own terminationGracePeriodSeconds; --grace-period and --force do not change that";
+  return {
+    ...removal,
+    diagnostics: [...removal.diagnostics, { severity: "warning", object: key, path: [], message }],
+  };
 }
