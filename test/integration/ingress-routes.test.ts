@@ -38,6 +38,7 @@ describe.skipIf(!hasHaproxy)("HAProxy", () => {
     const others = [
       { host: "a.test", path: "/admin", exact: true, users },
       { host: "a.test", path: "/absent", errorPercent: 100 },
+      { host: "a.test", path: "/empty", backends: { none: 0 } },
       { host: "any.test", cors: { credentials: true } },
       { host: "some.test", users, cors: { origins, expose: ["X-Id"], maxAge: 0 } },
     ];
@@ -63,6 +64,7 @@ describe.skipIf(!hasHaproxy)("HAProxy", () => {
     ["//admin", 400],
     ["/%61dmin", 400],
     ["/absent/x", 500],
+    ["/empty/x", 503],
   ])("responds to %s with %d", async (path, status) =>
     expect((await proxy.visit(`a.test${path}`)).status).toBe(status),
   );

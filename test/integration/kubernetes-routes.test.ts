@@ -1,5 +1,6 @@
 /** Tests the translation of Ingresses, HTTPRoutes and TLS Secrets, and their objects in kubectl. */
 import { describe, expect, test } from "bun:test";
+import { declarerOf, nameRows } from "../../src/client/ingress/overview.ts";
 import { selfSigned } from "../../src/addons/tokens/self-signed.ts";
 import { formatKey, keyOf, type KubernetesObject } from "../../src/kubernetes/object.ts";
 import { sourcesOf } from "../../src/kubernetes/translate/dependencies.ts";
@@ -78,6 +79,26 @@ describe("an Ingress", () => {
       web: [plain],
       next: [{ ...plain, path: "/", exact: true }],
     });
+  });
+
+  test("keeps the requests of a Service without a workload from a shorter path", () => {
+    const routes = [ingress({}), ingress({ name: "api", path: "/api" }), service("", "api")];
+    expect(hostsOf(...routes)["web"]).toEqual([plain, { ...plain, path: "/api", backends: { none: 0 } }]);
+    const declarer = declarerOf({
+      ...specOf(web, service(), ...routes),
+      ports: [],
+      status: "active",
+      running: 1,
+      desired: 1,
+    });
+    expect(nameRows(declarer ? [declarer] : [], undefined).map((row) => row.replicas?.ready)).toEqual([
+      1,
+      undefined,
+    ]);
+    const api = workload({ name: "api" });
+    const { workloads } = translate({ objects: [...base, ...routes, api], changed: [api] });
+    expect(workloads.map(({ spec }) => hostItemsOf(spec))).toEqual([[{ ...plain, path: "/api" }], [plain]]);
+    expect(hostItemsOf(specOf(workload({ pod: "hostPID: true" }), service(), ...routes))).toEqual([plain]);
   });
 
   test("gives a canary its weight", () => {

@@ -162,6 +162,7 @@ export function nameRows(
         ? `${host}:${site.listen}`
         : `${host}${formatSitePath(site) === "/" ? "" : formatSitePath(site)}`;
     const routesToReplicas = kind === "web" || kind === "tls";
+    const getsRequests = routesToReplicas && Object.values(site.backends ?? { all: 1 }).some(Boolean);
     return present({
       name: sanitize(name),
       host,
@@ -171,7 +172,7 @@ export function nameRows(
       deployment: sanitize(deployment),
       port: routesToReplicas ? site.port : undefined,
       redirectTo: kind === "redirect" ? sanitize(site.to) : undefined,
-      replicas: routesToReplicas ? { ready: running, desired } : undefined,
+      replicas: getsRequests ? { ready: running, desired } : undefined,
       takenBy,
       reserved,
       isExclusive,

@@ -132,7 +132,9 @@ function translateWorkload(
   addPullLogins(workload, index, references);
   const claims = new MountedClaims(workload, index);
   const volumes = new Volumes(workload, references, claims);
-  const [published, hosts] = [context.published.get(workload), context.hosts.get(workload)];
+  const published = context.published.get(workload);
+  // A placeholder depends on another workload, which an editor may create or delete.
+  const hosts = context.hosts.get(workload).filter(({ isPlaceholder }) => !(isPlaceholder && isOperatorOnly));
   const hostPorts = declaredPortsOf(workload).filter((port) => port.published !== undefined);
   const replica = podFields(workload, references, volumes, context.templatePorts.get(workload));
   const scaling = scalingOf(workload, context.autoscalers.get(workload));
@@ -153,8 +155,10 @@ function translateWorkload(
   });
   const spec = hasFailed() ? undefined : parseDraft(draft, namespace);
   if (spec === undefined || hasFailed()) return undefined;
-  // Only the finished spec shows which key must sign the token, and which names the sets get.
-  if ((workload.hasToken || references.sets.size > 0) && !isOperatorOnly && specProblem(spec) !== undefined)
+  // Only the finished spec shows whether the workload is operator-only.
+  const dependsOnRole =
+    workload.hasToken || references.sets.size > 0 || hosts.some((one) => one.isPlaceholder);
+  if (dependsOnRole && !isOperatorOnly && specProblem(spec) !== undefined)
     return translateWorkload(workload, context, true);
 
   if (heldVolumesOf(spec.template).length > 0)

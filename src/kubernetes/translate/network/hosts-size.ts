@@ -11,6 +11,8 @@ import type { Host } from "./hosts.ts";
 /** Returns the items with the options that fit. Omitting an option refuses every new or changed route among them. */
 export function fittingItems(hosts: readonly Host[], index: ObjectIndex): readonly Host["item"][] {
   let items = hosts.map(({ item }) => item);
+  if (hosts.some((one) => one.isPlaceholder) && isTooLarge(items))
+    items = hosts.filter((one) => !one.isPlaceholder).map(({ item }) => item);
   for (const option of ["cors", "requestHeaders", "rateLimit", "certificate"]) {
     if (items.every(({ value }) => value?.[option] === undefined)) continue;
     if (!isTooLarge(items)) break;

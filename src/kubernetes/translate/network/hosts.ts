@@ -18,6 +18,8 @@ import { certificateOf } from "./tls-secrets.ts";
 export interface Host extends ExposedPort {
   /** The item of `hosts`. */
   readonly item: Field<DraftMap>;
+  /** The item only responds with 503 for a path whose Service has no workload. */
+  readonly isPlaceholder?: boolean;
 }
 
 /** Returns all routes in their order of precedence. Among HTTPRoutes, the oldest wins. */
@@ -129,5 +131,29 @@ export function translateHosts(index: ObjectIndex): MultiMap<Workload, Host> {
       hosts.add(workload, { item, container: target, protocol: "tcp" });
     }
   }
+  const served = all.filter(({ backends }) => backends.length > 0);
+  for (const { route, backends, errorPercent } of index.isFleetBehind ? [] : all) {
+    if (backends.length > 0 || errorPercent !== undefined) continue;
+    const [shorter] = served.find((one) => covers(one.route, route))?.backends ?? [];
+    if (shorter !== undefined) hosts.add(shorter.workload, placeholderOf(route, shorter.target));
+  }
   return hosts;
+}
+
+function covers({ host, path, isExact }: Route, other: Route): boolean {
+  const prefix = (path.value ?? "").replace(/\/?$/, "/");
+  return host.value === other.host.value && !isExact && `${other.path.value ?? ""}/`.startsWith(prefix);
+}
+
+/** With the weight 0, no request reaches the workload that has the item. */
+function placeholderOf({ origin, host, path, isExact, fields }: Route, port: number): Host {
+  const item = origin.with({
+    host,
+    path,
+    exact: isExact || undefined,
+    port,
+    backends: { none: 0 },
+    redirect: fields["redirect"],
+  });
+  return { item, container: port, protocol: "tcp", isPlaceholder: true };
 }
