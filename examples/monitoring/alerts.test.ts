@@ -382,6 +382,7 @@ test.skipIf(!hasPromtool)(
 
 /** The required parameters of each add-on. Simulated containers do not run the add-on's code. */
 const addOns: Readonly<Record<string, string>> = {
+  "pod-api": " -n default",
   entrance: " image=haproxy",
   gitops: " repository=https://git.example.org/fleet.git git-image=git",
   tasks: "",
