@@ -158,6 +158,9 @@ always("a replicated claim from 0.3.0 keeps its data, and another workload is re
   expect(await refusal(muster("apply -f -", replicated, user("new")))).toContain(
     "belongs to the workload db",
   );
+  const listing = spyOn(client, "allVolumes").mockResolvedValue({ nodes: [], unreachable: ["n2", "n3"] });
+  expect(await refusal(send(replicated, user("db")))).toContain("may have its copies on n2, n3");
+  listing.mockRestore();
   await muster("apply -f -", replicated, user("db"));
   expect(await files("db")).toEqual(["rows"]);
   await send("Deployment/db", `${pvc}/data`, replicated, user("db"));
@@ -224,6 +227,30 @@ test("a member keeps its other claim at a reset, and its enlarged claim enlarges
   expect((await client.inspect({ namespace, name: "db" })).spec.storageBytes).toBe(3 * 2 ** 30);
 });
 
+test("a Job mounts the replicated claim of a running member", async () => {
+  await using _ = await startFleet();
+  const job = (name: string) => user(name, { kind: "Job" }, ["data-db-1"]);
+  await muster("apply -f -", set(replicated, 2), job("first"));
+  await write("db", 1);
+  await send(job("second"));
+  for (const name of ["first", "second"]) expect(await files(name, 0, "/data-db-1")).toEqual(["rows"]);
+  await send(set(replicated, 0));
+  expect(await refusal(send(job("third")))).toContain("only while the pod db-1 runs");
+});
+
+test("a ReadWriteOncePod claim passes from a stopped workload to a Job, and back when that has ended", async () => {
+  await using _ = await startFleet();
+  const idle = (name: string) => user(name, { spec: "replicas: 0" });
+  await send(claim("accessModes: [ReadWriteOncePod]"), idle("db"), user("job", { kind: "Job" }), idle("web"));
+  await write("job");
+  expect(await refusal(send(user("db")))).toContain("several pods");
+  const { node, id } = await pod("job");
+  node.machine.end(id, 0);
+  await waitFor("the Job's end", async () => (await client.inspect({ namespace, name: "job" })).job?.last);
+  await send(user("db"));
+  expect(await files("db")).toEqual(["rows"]);
+});
+
 describe("data stays", () => {
   const kept = object("StorageClass", "kept", "provisioner: any, reclaimPolicy: Retain");
   const db = { namespace, name: "db" };
@@ -249,6 +276,35 @@ describe("data stays", () => {
     await send(object("ConfigMap", "other", ""));
     await client.declare(native, { createOnly: true });
     expect([await claimNames(), await files("native")]).toEqual([[], ["rows"]]);
+  });
+
+  test("at the next pod deletion, if the writer died at the end of a reset", async () => {
+    await using _ = await startFleet();
+    await send(set(claim(), 1));
+    await write("db");
+    await send(`${pvc}/data-db-0`);
+    spyOn(client.snapshots, "remove").mockRejectedValueOnce(new Error("killed"));
+    expect(await deletePod(0).catch(String)).toContain("killed");
+    await (await pod("db")).write("new");
+    expect([await deletePod(0), await files("db")]).toEqual([false, ["new"]]);
+  });
+
+  test.each([false, true])("of an earlier volume, unless its claim was used (%p)", async (isUsed) => {
+    await using _ = await startFleet();
+    await send(claim(), user("db"));
+    await write("db");
+    await muster("delete -f - --wait", claim(), user("db"));
+    await send(claim(), ...(isUsed ? [user("db"), "Deployment/db"] : []), `${pvc}/data`);
+    expect([await claimNames(), (await volumes()).length]).toEqual([[], isUsed ? 0 : 1]);
+  });
+
+  test("at whenDeleted, if only an earlier StatefulSet had a pod for it", async () => {
+    await using _ = await startFleet();
+    await send(set(claim(), 3));
+    await write("db", 2);
+    const later = [2, 1].map((replicas) => set(claim(), replicas, "whenDeleted: Delete"));
+    await send("StatefulSet/db", ...later, "StatefulSet/db");
+    expect(await claimNames()).toEqual(["data-db-2"]);
   });
 
   test("if a StatefulSet with whenScaled only waits for a Secret", async () => {

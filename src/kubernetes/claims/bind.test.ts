@@ -29,7 +29,8 @@ test("while a machine that may have its data is down, a claim binds only a Persi
     );
   };
   const { changed, diagnostics } = await bind("");
-  expect(changed.size).toBe(0);
+  expect([...changed.values()]).toEqual([{ isUnused: true }]);
   expect(diagnostics[0]?.message).toContain("may have data on n2");
-  expect((await bind("claimRef: {namespace: shop, name: data}")).changed.size).toBe(1);
+  const reserved = await bind("claimRef: {namespace: shop, name: data}");
+  expect([...reserved.changed.values()]).toMatchObject([{ hostVolumes: [{ name: "disk" }] }]);
 });

@@ -1,7 +1,7 @@
 /** Finds the data of the claims that a write creates or starts to use. Nothing is written. */
 import type { MusterClient } from "../../client/muster-client.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
-import { volumeOfHolderName } from "../../model/storage/guest-volume.ts";
+import { holderNameOf, volumeOfHolderName } from "../../model/storage/guest-volume.ts";
 import type { VolumeView } from "../../model/views.ts";
 import { formatKey, idOf, keyOf, type Diagnostic, type KubernetesObject } from "../object.ts";
 import { documentKeyOf, specOf } from "../objects/records.ts";
@@ -12,6 +12,7 @@ import { referencesOf, workloadOf } from "../translate/workload.ts";
 import {
   bindingOf,
   claimKind,
+  heldNameOf,
   storageClassOf,
   volumeOf,
   withBinding,
@@ -44,6 +45,7 @@ export class Binder {
     for (const { name, claim } of stored.flatMap((one) => bindingOf(one).hostVolumes ?? []))
       this.#taken.set(name, idOf({ kind: claimKind, namespace, name: claim }));
     const named = claimNamesOf(sent);
+    const allNamed = claimNamesOf([...stored, ...sent]);
     const touched = [...objectsOf(snapshot).filter(({ metadata }) => named.has(metadata.name)), ...sent];
     for (const [id, object] of new Map(touched.map((one) => [idOf(keyOf(one)), one]))) {
       const key = keyOf(object);
@@ -65,18 +67,25 @@ export class Binder {
       const users = [...snapshot.deployments.values()].filter(
         ({ spec }) => !isSet && mountsClaim(spec, withBinding(object, binding)),
       );
+      const isNamed = isSet || allNamed.has(key.name);
       if (!this.#context.isFleetBehind && users.every(({ running }) => running === 0)) {
         if (storageClassOf(object) === "replicated")
           binding = { ...binding, owners: ownersOf(withBinding(object, binding), await this.#listVolumes()) };
         const bound = withBinding(object, binding);
-        const severity = isSet || claimNamesOf([...stored, ...sent]).has(key.name) ? "error" : "note";
+        const severity = isNamed ? "error" : "note";
         for (const claim of isSet ? claimsOfPod(bound, 0) : users.length === 0 ? [bound] : []) {
-          const found = await this.#hostVolume(snapshot, claim);
+          const found =
+            (await this.#hostVolume(snapshot, claim)) ?? (await this.#unreachableCopies(snapshot, claim));
           if (typeof found === "string")
             diagnostics.push({ severity, object: key, path: ["spec"], message: found });
           else if (found !== undefined)
             binding = { ...binding, hostVolumes: [...(binding.hostVolumes ?? []), found] };
         }
+      }
+      if (isNamed) binding = { ...binding, isUnused: undefined };
+      else if (current === undefined && !binding.hostVolumes && !this.#context.isFleetBehind) {
+        const hasVolume = users.length > 0 || (await this.#hasVolume(withBinding(object, binding)));
+        if (hasVolume || this.#volumes?.unreachable.length) binding = { ...binding, isUnused: true };
       }
       if (!Bun.deepEquals(binding, bindingOf(current))) changed.set(id, binding);
     }
@@ -117,15 +126,16 @@ export class Binder {
     const { volumeName, selector } = specOf(claim);
     if (
       volume === undefined &&
-      isEmpty({ volumeName, selector, bound: bindingOf(snapshot.get(key)?.object).hostVolumes })
+      isEmpty({ volumeName, selector, bound: bindingOf(snapshot.get(key)?.object).hostVolumes }) &&
+      !(isTrusted && (await this.#lacksProvisioner(claim)))
     )
       return undefined;
     // 0.3.0 gave every claim a volume of its own, whose data the claim keeps.
-    if ((await this.#listVolumes()).some((one) => isVolumeOf(claim, one))) return undefined;
+    if (await this.#hasVolume(claim)) return undefined;
     if (!isTrusted)
       return `${formatKey(key)} asks for a PersistentVolume, which gives access to the host: an operator must create the claim and its workloads`;
     if (volume === undefined)
-      return `no free PersistentVolume has the name, labels, class, size and access modes that ${formatKey(key)} asks for: apply one before the workload, or remove volumeName and selector to get an empty volume`;
+      return `no free PersistentVolume has the name, labels, class, size and access modes that ${formatKey(key)} asks for: apply one and then repeat this command, or remove storageClassName, volumeName and selector to get an empty volume`;
     const [down] = this.#volumes?.unreachable ?? [];
     if (down !== undefined && isEmpty(specOf(volume)["claimRef"]))
       return `${formatKey(key)} may have data on ${down}, which does not respond: wait for that machine, or name the claim in the claimRef of ${formatKey(keyOf(volume))}`;
@@ -134,6 +144,36 @@ export class Binder {
       hostVolumeOf(volume, key.name) ??
       `${formatKey(key)} matches ${formatKey(keyOf(volume))}, but only hostPath and local volumes are supported: mount the storage on the nodes and use hostPath, or use a network or CSI volume in a Muster manifest`
     );
+  }
+
+  /** Returns whether the claim's class has only PersistentVolumes that an operator creates. */
+  async #lacksProvisioner(claim: KubernetesObject): Promise<boolean> {
+    const name = storageClassOf(claim);
+    if (this.#client === undefined || name === "replicated") return false;
+    if (name === "") return specOf(claim)["storageClassName"] === "";
+    const stored = objectsOf(await readClusterObjects(this.#client, "StorageClass"), "StorageClass");
+    const found = [...this.#context.clusterObjects, ...stored].find(
+      ({ kind, metadata }) => kind === "StorageClass" && metadata.name === name,
+    );
+    // Kubernetes' documentation uses these names for such classes.
+    if (found === undefined) return name === "manual" || name === "local-storage";
+    return found["provisioner"] === "kubernetes.io/no-provisioner";
+  }
+
+  /** Returns a refusal if the claim may have two copies from 0.3.0, of which only their machines know. */
+  async #unreachableCopies(
+    { deployments }: NamespaceSnapshot,
+    claim: KubernetesObject,
+  ): Promise<string | undefined> {
+    const [{ member, owners, generation }, down] = [bindingOf(claim), this.#volumes?.unreachable ?? []];
+    const holder = deployments.get(holderNameOf(heldNameOf(volumeOf(claim.metadata.name, {}))));
+    if (storageClassOf(claim) !== "replicated" || down.length < 2) return undefined;
+    if ((member ?? owners ?? generation ?? holder) || (await this.#hasVolume(claim))) return undefined;
+    return `${formatKey(keyOf(claim))} may have its copies on ${down.join(", ")}, which do not respond: start those machines, or remove them from the fleet`;
+  }
+
+  async #hasVolume(claim: KubernetesObject): Promise<boolean> {
+    return (await this.#listVolumes()).some((one) => isVolumeOf(claim, one));
   }
 
   async #listVolumes(): Promise<readonly VolumeView[]> {

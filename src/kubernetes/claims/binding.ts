@@ -32,6 +32,10 @@ const bindingSchema = v.object({
   hostVolumes: v.optional(v.array(hostVolumeSchema)),
   /** For a claim that comes from a claim template. */
   member: v.optional(v.object({ set: v.string(), replica: v.number(), volume: v.string() })),
+  /** The UID of the StatefulSet that had a pod for the claim while its `whenDeleted` was `Delete`. */
+  deletedWith: v.optional(v.string()),
+  /** The volume may be older than the claim, and no workload has named the claim yet. */
+  isUnused: v.optional(v.literal(true)),
   deletedAt: v.optional(v.string()),
   /** Only `whenScaled` has set `deletedAt`, so scaling up again cancels the deletion. */
   isScaledDown: v.optional(v.literal(true)),
@@ -59,6 +63,10 @@ export function withBinding(object: KubernetesObject, binding: Binding): Kuberne
     [annotation]: JSON.stringify(v.parse(bindingSchema, binding)),
   };
   return { ...object, metadata: { ...object.metadata, annotations } };
+}
+
+export function withoutDeletion(claim: KubernetesObject): KubernetesObject {
+  return withBinding(claim, { ...bindingOf(claim), deletedAt: undefined, isScaledDown: undefined });
 }
 
 export function storageClassOf(object: unknown): string {

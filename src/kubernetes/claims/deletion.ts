@@ -21,12 +21,11 @@ import {
   type ChangeContext,
   type NamespaceSnapshot,
 } from "../objects/snapshot.ts";
-import { valueAt } from "../schema/json.ts";
 import { ownersOf } from "./bind.ts";
-import { bindingOf, heldNameOf, storageClassOf, volumeOf, withBinding } from "./binding.ts";
+import { bindingOf, heldNameOf, storageClassOf, volumeOf, withBinding, withoutDeletion } from "./binding.ts";
 import { retainsData } from "./retention.ts";
 import { addGeneration, isVolumeOf, mountsClaim, objectsOf, putObject } from "./stored-claims.ts";
-import { claimsOfPod, claimsOfSet, storeTemplateClaims } from "./template-claims.ts";
+import { claimsOfPod, claimsOfSet, deletesClaims, storeTemplateClaims } from "./template-claims.ts";
 
 /** The wait for the replicas of a deleted workload, which outlasts the default grace period. */
 const stopWaitMs = 45_000;
@@ -35,13 +34,6 @@ type FoundVolume = VolumeView & { readonly node: string };
 
 export function isDeleted(claim: KubernetesObject): boolean {
   return bindingOf(claim).deletedAt !== undefined;
-}
-
-export function deletesClaims(
-  set: KubernetesObject | undefined,
-  event: "whenDeleted" | "whenScaled",
-): set is KubernetesObject {
-  return valueAt(set, "spec", "persistentVolumeClaimRetentionPolicy", event) === "Delete";
 }
 
 /** Applies `whenScaled` after a write of the StatefulSet, so that `muster stop` deletes no data. */
@@ -81,14 +73,14 @@ export class ClaimDeletion {
     );
   }
 
-  /** Marks the claims of the set's current templates: all of them, or those of a scale-down from `end` to `first`. */
+  /** Marks the claims of the set's current templates: those that it owns, or those of a scale-down from `end` to `first`. */
   async markMembers(set: KubernetesObject, first?: number, end?: number): Promise<void> {
     await storeTemplateClaims(this.#client, this.#snapshot, this.#context);
     for (const claim of claimsOfSet(this.#snapshot, set.metadata.name, first, end)) {
       const own = claimsOfPod(set, bindingOf(claim).member?.replica ?? 0);
       if (!own.some(({ metadata }) => metadata.name === claim.metadata.name)) continue;
-      if (end === undefined) await this.mark(claim);
-      else if (!isDeleted(claim)) await this.mark(claim, true);
+      if (end === undefined && bindingOf(claim).deletedWith === set.metadata.uid) await this.mark(claim);
+      if (end !== undefined && !isDeleted(claim)) await this.mark(claim, true);
     }
   }
 
@@ -98,8 +90,7 @@ export class ClaimDeletion {
     const reasons: string[] = [];
     const untilMs = performance.now() + (waitsForPods ? stopWaitMs : 0);
     for (const claim of objectsOf(this.#snapshot).filter((one) => this.#mayDelete(one))) {
-      const { deletedAt: _at, isScaledDown, ...binding } = bindingOf(claim);
-      const { member, hostVolumes } = binding;
+      const { member, hostVolumes, isScaledDown, isUnused } = bindingOf(claim);
       const users = [...deployments.values()].filter(({ spec }) => !member && mountsClaim(spec, claim));
       const set = deployments.get(member?.set ?? "");
       const isUsed = member
@@ -108,12 +99,11 @@ export class ClaimDeletion {
           (dataVolumesOf(set.spec.template).includes(member.volume) || mountsClaim(set.spec, claim))
         : users.some(({ spec }) => spec.template.document !== undefined);
       try {
-        if (isUsed && isScaledDown)
-          await putObject(this.#client, this.#snapshot, withBinding(claim, binding));
+        if (isUsed && isScaledDown) await putObject(this.#client, this.#snapshot, withoutDeletion(claim));
         if (isUsed) continue;
         if (unknown.size > 0) throw obstacle(`${[...unknown].join(", ")} may use it, and does not respond`);
-        // A deployment from a manifest or Compose file keeps the volume.
-        if (users.length > 0) await addGeneration(this.#client, keyOf(claim));
+        // A deployment from a manifest or Compose file keeps the volume, and may have left it behind.
+        if (users.length > 0 || isUnused) await addGeneration(this.#client, keyOf(claim));
         else if (hostVolumes === undefined) await this.#deleteData(claim, set, untilMs);
         // The cohort may still list the replica's node, from which the claim would be stored again.
         if (set !== undefined) await addGeneration(this.#client, keyOf(claim));
@@ -133,7 +123,11 @@ export class ClaimDeletion {
       (one) => this.#mayDelete(one) && !bindingOf(one).isScaledDown,
     );
     if (set === undefined || claims.length === 0) return false;
-    const isReplaced = await this.#restoreEmpty(set, replica, claims);
+    const isReplaced = await this.#restoreEmpty(set, replica, claims).catch((error: unknown) => {
+      if (!(error instanceof ProblemError)) throw error;
+      const message = `${error.problem.message}; to repeat the reset, delete the claim again, and then the pod`;
+      throw new ProblemError({ ...error.problem, message });
+    });
     for (const claim of claims) await this.#removeDocument(claim);
     await storeTemplateClaims(this.#client, this.#snapshot, this.#context);
     return isReplaced;
@@ -284,8 +278,19 @@ export class ClaimDeletion {
       await waitForOperation(client, await client.snapshots.take({ of, empty }), watch),
     );
     const forgetLost = empty.length === mounted.length;
-    const begun = await client.snapshots
-      .restore({ snapshot, into: of, replace: true, consume: true, newInstance: true, forgetLost })
+    // The pod gets new data even if this writer dies, and no mark may apply to that data.
+    const unmarked = replica < spec.replicas ? claims.map(withoutDeletion) : [];
+    const begun = await Promise.all(unmarked.map((claim) => putObject(client, this.#snapshot, claim)))
+      .then(() =>
+        client.snapshots.restore({
+          snapshot,
+          into: of,
+          replace: true,
+          consume: true,
+          newInstance: true,
+          forgetLost,
+        }),
+      )
       .catch(async (error: unknown) => {
         await client.snapshots.remove(snapshot);
         throw error;

@@ -101,8 +101,31 @@ test("a claim template binds a volume for one replica only, and an NFS volume is
   await expect(send(client, set(byClass, 2))).rejects.toThrow("only with one replica");
 });
 
+test.each([
+  ["manual", "claim"],
+  ["''", "workload"],
+  ["disks", "claim"],
+])("a volume of the class %s that comes last is bound by a second apply (%s first)", async (name, first) => {
+  const data = claim(`storageClassName: ${name}`);
+  const disk = object(
+    "PersistentVolume",
+    "disk",
+    `spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], storageClassName: ${name}, ${onHost}}`,
+  );
+  await send(client, object("StorageClass", "disks", "provisioner: kubernetes.io/no-provisioner"));
+  const objects = first === "claim" ? [data, web(), disk] : [web(), data, disk];
+  const [store, errors] = [openObjectStore(client, console.error), new Array<string>()];
+  for (const one of [...objects, ...objects])
+    await store
+      .write(keyOf(one), () => ({ object: one }))
+      .catch((error: unknown) => errors.push(String(error)));
+  await store.close();
+  expect(errors).toEqual([expect.stringContaining("no free PersistentVolume")]);
+  expect(await mount()).toMatchObject({ source: "/srv/photos" });
+});
+
 test("a claim that has data keeps it when a matching volume appears", async () => {
-  await send(client, byClass, web());
+  await send(client, object("StorageClass", "manual", "provisioner: any"), byClass, web());
   await waitFor("the volume", async () => (await client.volumes()).length > 0);
   const store = openObjectStore(client, console.error);
   const { diagnostics } = await store.write(keyOf(volume()), () => ({ object: volume() }));

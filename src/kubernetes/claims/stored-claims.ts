@@ -4,12 +4,13 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { allVolumeMountsOf } from "../../model/deployment/template.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
+import type { SavedDocument } from "../../model/storage/document.ts";
 import { holderNameOf } from "../../model/storage/guest-volume.ts";
 import type { VolumeView } from "../../model/views.ts";
 import { keyOf, type KubernetesObject, type ObjectKey } from "../object.ts";
-import { documentKeyOf, formatRecord } from "../objects/records.ts";
+import { documentKeyOf, formatRecord, objectInDocument } from "../objects/records.ts";
 import type { NamespaceSnapshot } from "../objects/snapshot.ts";
-import { bindingOf, claimKind, heldNameOf, volumeOf } from "./binding.ts";
+import { bindingOf, claimKind, heldNameOf, volumeOf, withoutDeletion } from "./binding.ts";
 
 export function objectsOf({ objects }: NamespaceSnapshot, kind = claimKind): readonly KubernetesObject[] {
   return objects.map(({ object }) => object).filter((object) => object.kind === kind);
@@ -32,6 +33,13 @@ export async function putObject(
   };
   await client.documents.put(spec, before ? { ifMatch: before.etag } : { createOnly: true });
   snapshot.setDocument(key.name, await client.documents.get(key));
+}
+
+/** Cancels a claim's deletion in a backup. By the time of a restore, its volume may belong to a newer claim. */
+export function withoutSavedDeletion(document: SavedDocument): SavedDocument {
+  const record = objectInDocument(document);
+  if (record?.object.kind !== claimKind) return document;
+  return { ...document, content: formatRecord({ ...record, object: withoutDeletion(record.object) }) };
 }
 
 /** Returns whether a spec has a mount with the data of a claim that comes from no template. */

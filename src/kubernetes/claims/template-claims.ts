@@ -5,9 +5,17 @@ import { specProblem } from "../../model/permissions/confinement.ts";
 import { keyOf, type KubernetesObject } from "../object.ts";
 import { documentKeyOf, specOf } from "../objects/records.ts";
 import type { ChangeContext, NamespaceSnapshot } from "../objects/snapshot.ts";
+import { valueAt } from "../schema/json.ts";
 import { validateObject } from "../schema/validate.ts";
 import { bindingOf, claimKind, volumeOf, withBinding } from "./binding.ts";
 import { objectsOf, putObject, readGenerations } from "./stored-claims.ts";
+
+export function deletesClaims(
+  set: KubernetesObject | undefined,
+  event: "whenDeleted" | "whenScaled",
+): set is KubernetesObject {
+  return valueAt(set, "spec", "persistentVolumeClaimRetentionPolicy", event) === "Delete";
+}
 
 export function claimsOfPod(set: KubernetesObject, replica: number): readonly KubernetesObject[] {
   const { volumeClaimTemplates = [], selector }: Partial<StatefulSetSpec> = specOf(set);
@@ -57,6 +65,13 @@ export async function storeTemplateClaims(
           metadata: { ...claim.metadata, uid: context.newUid(), creationTimestamp },
         });
       }
+    if (!deletesClaims(set, "whenDeleted")) continue;
+    for (const claim of claimsOfSet(snapshot, set.metadata.name, 0, replicas))
+      await putObject(
+        client,
+        snapshot,
+        withBinding(claim, { ...bindingOf(claim), deletedWith: set.metadata.uid }),
+      );
   }
 }
 

@@ -39,8 +39,21 @@ export function compatibilityOf(
     podApi: podApiOf(snapshot, objects),
     isStored,
     running,
+    finished: new Set(
+      objects.filter((one) => hasFinished(one, snapshot)).map(({ metadata }) => metadata.name),
+    ),
     legacyPods: new Set(legacy.map(({ metadata }) => metadata.name)),
   };
+}
+
+function hasFinished(object: KubernetesObject, snapshot: NamespaceSnapshot): boolean {
+  const { job, replicas = [] } = snapshot.deployments.get(object.metadata.name) ?? {};
+  const hasEnded =
+    object.kind === "Job"
+      ? job?.last !== undefined && job.working === undefined
+      : object.kind === "Pod" && replicas[0]?.phase === "completed";
+  const stored = hasEnded ? snapshot.get(keyOf(object)) : undefined;
+  return stored !== undefined && Bun.deepEquals(podTemplateOf(stored.object), podTemplateOf(object));
 }
 
 export function podApiOf(snapshot: NamespaceSnapshot, objects: readonly KubernetesObject[]): PodApi {

@@ -32,11 +32,11 @@ import { isOperatorOnly } from "./operator-workloads.ts";
 import { isReplaceable, ownedJobs } from "./job-settings.ts";
 import { Binder } from "../claims/bind.ts";
 import { claimKind } from "../claims/binding.ts";
-import { ClaimDeletion, deleteScaledClaims, deletesClaims, isDeleted } from "../claims/deletion.ts";
+import { ClaimDeletion, deleteScaledClaims, isDeleted } from "../claims/deletion.ts";
 import { changedHolders, writeHolders } from "../claims/holders.ts";
 import { recordRetention } from "../claims/retention.ts";
 import { objectsOf } from "../claims/stored-claims.ts";
-import { storeTemplateClaims } from "../claims/template-claims.ts";
+import { deletesClaims, storeTemplateClaims } from "../claims/template-claims.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
 
 /** A write is retried for this long, which outlasts a recovery after quorum loss with default settings. */

@@ -42,6 +42,7 @@ export class ObjectIndex {
   readonly podApi: PodApi;
   readonly rbacObjects: readonly KubernetesObject[];
   readonly running: NonNullable<Compatibility["running"]>;
+  readonly finished: ReadonlySet<string>;
   /** The number of keys that workloads have imported from whole ConfigMaps and Secrets so far. */
   importedKeys = 0;
   private readonly byName = new Map<string, Field>();
@@ -57,6 +58,7 @@ export class ObjectIndex {
     compatibility?: Compatibility,
   ) {
     this.isFleetBehind = compatibility?.isFleetBehind === true;
+    this.finished = compatibility?.finished ?? new Set();
     this.running = compatibility?.running ?? new Map();
     this.roots = objects
       .map((object) => rootOf(object, diagnostics))

@@ -14,6 +14,8 @@ export interface Compatibility {
   readonly legacyPods: ReadonlySet<string>;
   /** The present specs by name, which show where the data of claims is. */
   readonly running?: ReadonlyMap<string, DeploymentSpec>;
+  /** The unchanged Jobs and Pods that have ended. */
+  readonly finished?: ReadonlySet<string>;
   /** Returns whether the field of a diagnostic had its value before this write. */
   readonly isStored: (diagnostic: Diagnostic) => boolean;
 }

@@ -10,6 +10,9 @@ import { saveIdentity, type Identity } from "../../../node/identity/identity.ts"
 import { readBackup } from "../../../backup/backup-file.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
 import { unknownDataNode } from "../../../backup/saved-data.ts";
+import { MusterClient } from "../../../client/muster-client.ts";
+import { ClaimDeletion } from "../../../kubernetes/claims/deletion.ts";
+import { claim } from "../../../kubernetes/translate/testing/objects.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "muster-backup-"));
 const data = join(directory, "data");
@@ -53,6 +56,13 @@ test("the backup contains a deployment's sleep policy", async () => {
   await node.muster("run web --scale-min 0 --scale-sleep freeze");
   await backup(file);
   expect(readBackup(readFileSync(file), file, undefined).deployments[0]?.spec.sleep?.mode).toBe("freeze");
+});
+
+test("the backup omits a claim's pending deletion, which could delete newer data", async () => {
+  await (await ClaimDeletion.open(new MusterClient(node.socketPath), "shop")).mark(claim());
+  await backup(file);
+  const { documents } = readBackup(readFileSync(file), file, undefined);
+  expect(documents).toMatchObject([{ content: expect.not.stringContaining("deletedAt") }]);
 });
 
 test("a restored shared replicated volume is unchanged, and waits for its copies", async () => {

@@ -30,6 +30,7 @@ import { isKnown, type ListedDeployment } from "../../../model/deployment/listed
 import { savedStores } from "../../../backup/saved-stores.ts";
 import type { CopiesView } from "../../../model/storage/replication.ts";
 import type { SavedDocument } from "../../../model/storage/document.ts";
+import { withoutSavedDeletion } from "../../../kubernetes/claims/stored-claims.ts";
 import { savedDocuments } from "../../../backup/saved-documents.ts";
 import { dataNodesField } from "../../../backup/saved-data.ts";
 import { offSiteCovered } from "../../../client/queries/backup-coverage.ts";
@@ -198,7 +199,7 @@ async function collectContent(client: MusterClient, isPartial: boolean): Promise
     stale: [...content.stale, ...stale, ...saved.stale],
     missing: [...content.missing, ...missing, ...saved.missing],
     ...(stores.length === 0 ? {} : { stores }),
-    ...(saved.documents.length === 0 ? {} : { documents: saved.documents }),
+    ...(saved.documents.length === 0 ? {} : { documents: saved.documents.map(withoutSavedDeletion) }),
   };
 }
 

@@ -70,17 +70,27 @@ export function checkClaim(claim: Claim, owner: Field = claim): void {
       .note("all pods that mount this claim run on the node that stores it");
 }
 
-/** Refuses a name `TEMPLATE-STATEFULSET-NUMBER`, which in Kubernetes is the claim of one of the set's pods. */
-export function checkClaimName(name: Field<string>, index: ObjectIndex): void {
-  const stem = /^(.{3,253})-\d+$/.exec(name.value ?? "")?.[1] ?? "";
+/** Resolves a name `TEMPLATE-STATEFULSET-NUMBER`, which in Kubernetes is the claim of one of the set's pods. */
+function memberNamed(name: Field<string>, index: ObjectIndex) {
+  const [, stem = "", replica] = /^(.{3,253})-(\d+)$/.exec(name.value ?? "") ?? [];
   for (const { index: at } of stem.matchAll(/-/g))
-    for (const owner of index.workloadsNamed(stem.slice(at + 1)))
-      if (claimTemplatesOf(owner).some((template) => nameOf(template) === stem.slice(0, at)))
-        name.harmful(memberMessage(owner.name));
+    for (const set of index.workloadsNamed(stem.slice(at + 1)))
+      for (const template of claimTemplatesOf(set))
+        if (nameOf(template) === stem.slice(0, at)) return { set, template, replica: Number(replica) };
+  return undefined;
 }
 
-function memberMessage(set: string): string {
-  return `is a claim of statefulset/${set}, which creates its own claims, and whose volumes only its pods can mount: use a sidecar there, or a claim of another name in both workloads`;
+export function checkClaimName(name: Field<string>, index: ObjectIndex): void {
+  const found = memberNamed(name, index);
+  if (found !== undefined) name.harmful(memberMessage(found.set.name, found.replica));
+}
+
+function memberMessage(set: string, replica: number): string {
+  return `is a claim of statefulset/${set}, which creates its own claims, and whose volumes only its pods can mount, or a Job if they are replicated: use muster run --from ${set}/${replica}, a sidecar, or a claim of another name in both workloads`;
+}
+
+function isSinglePod(claim: Claim): boolean {
+  return claim.value?.spec?.accessModes?.includes("ReadWriteOncePod") === true;
 }
 
 function nameOf(claim: Claim): string {
@@ -111,7 +121,12 @@ export class MountedClaims {
       ({ name }) => templates.get(name) ?? index.get<PersistentVolumeClaim>(claimKind, names.get(name)) ?? [],
     );
     this.all = [...new Map(claims.map((claim) => [claim.value, claim])).values()];
-    this.#stored = this.all.filter((claim) => this.#hostOf(claim) === undefined && !this.isGone(claim));
+    this.#stored = this.all.filter(
+      (claim) =>
+        this.#hostOf(claim) === undefined &&
+        !this.isGone(claim) &&
+        (isTemplate(claim) || !bindingOf(claim.value).member),
+    );
     this.#hasCopies = this.#stored
       .filter(isReplicated)
       .some((claim) => workload.isFleetBehind || isTemplate(claim) || this.#ownersOf(claim).length > 0);
@@ -132,6 +147,14 @@ export class MountedClaims {
     const ownership = host === undefined || host.type === "local" ? ownershipOf(this.#workload) : {};
     if (host !== undefined)
       return { bind: name.with(host.path), create: createdKinds.get(host.type), ...ownership };
+    const { member } = bindingOf(claim.value);
+    if (member !== undefined && !isTemplate(claim) && this.#workload.isJob)
+      return {
+        volume: name.with(member.volume),
+        from: `${member.set}/${member.replica}`,
+        bare: true,
+        ...ownership,
+      };
     const volume = this.#volumeOf(claim);
     const place = this.#isHeld(claim)
       ? { volume: name.with(heldNameOf(volume)), from: holderNameOf(heldNameOf(volume)) }
@@ -155,12 +178,8 @@ export class MountedClaims {
   /** Checks the claims, and returns the deployment's fields for its own replicated volumes. */
   fields(replicasMax: number): DraftMap {
     const workload = this.#workload;
-    for (const volume of workload.pod.get("volumes").items()) {
-      const name = volume.get("persistentVolumeClaim").get("claimName");
-      const { member } = bindingOf(this.#index.get(claimKind, name.value)?.value);
-      if (member !== undefined) name.error(memberMessage(member.set));
-      else checkClaimName(name, this.#index);
-    }
+    for (const volume of workload.pod.get("volumes").items())
+      this.#checkMember(volume.get("persistentVolumeClaim").get("claimName"));
     for (const claim of this.all)
       if (isTemplate(claim)) this.#checkTemplate(claim, replicasMax);
       else this.#checkSinglePod(claim, replicasMax);
@@ -201,6 +220,22 @@ export class MountedClaims {
     };
   }
 
+  /** Only a job can mount the claim of a StatefulSet's pod, as a guest of that pod's replicated volume. */
+  #checkMember(name: Field<string>): void {
+    const { isJob, isFleetBehind } = this.#workload;
+    const stored = this.#index.get<PersistentVolumeClaim>(claimKind, name.value);
+    const [{ member }, found] = [bindingOf(stored?.value), memberNamed(name, this.#index)];
+    const claim = stored ? member && stored : found?.template;
+    const { set, replica = 0 } = member ?? { set: found?.set.name, replica: found?.replica };
+    if (set === undefined) return;
+    if (!isJob || isFleetBehind || !claim || !isReplicated(claim) || isSinglePod(claim))
+      name[member ? "error" : "harmful"](memberMessage(set, replica));
+    else if (found === undefined || replica >= (found.set.spec.get("replicas").value ?? 1))
+      name.harmful(
+        `can be mounted only while the pod ${set}-${replica} runs: scale statefulset/${set} up, for a repair with the command sleep infinity`,
+      );
+  }
+
   #checkTemplate(template: Claim, replicasMax: number): void {
     const { root, spec } = this.#workload;
     checkClaim(template, root);
@@ -236,10 +271,10 @@ export class MountedClaims {
 
   #checkSinglePod(claim: Claim, replicasMax: number): void {
     const { kind, spec, pod } = this.#workload;
-    if (replicasMax === 0 || claim.value?.spec?.accessModes?.includes("ReadWriteOncePod") !== true) return;
-    const users = this.#index
-      .usersOf(claimKind, nameOf(claim))
-      .filter((user) => user.spec.get("replicas").value !== 0);
+    const hasPods = (user: Workload): boolean =>
+      user.spec.get("replicas").value !== 0 && !this.#index.finished.has(user.name);
+    if (!isSinglePod(claim) || !hasPods(this.#workload)) return;
+    const users = this.#index.usersOf(claimKind, nameOf(claim)).filter(hasPods);
     const parallelism = spec.as<{ parallelism: number }>().get("parallelism");
     if (users.length > 1 || kind === "DaemonSet" || (parallelism.value ?? replicasMax) > 1)
       for (const field of [
