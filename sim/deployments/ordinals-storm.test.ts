@@ -10,7 +10,7 @@ afterEach(closeWorld);
 const ordered = { ordinals: "ordered", disruption: { maxUnavailable: "1" } };
 const mounts = [{ volume: "data", target: "/data", perReplica: "true" }];
 
-describe.skipIf(!isLong).each([
+describe.if(isLong).each([
   ["ordered replicas", ordered],
   ["replicated volumes", { ...ordered, mounts, copies: "2", storage: "64Mi" }],
   ["a shared budget", { ...ordered, disruption: { maxUnavailable: "1", with: ["absent"] } }],
