@@ -91,6 +91,45 @@ test("create generates a name, and refuses a duplicate and a body for another pa
   expect(await codeOf("PUT", `${maps}/b`, { metadata: { name: "b" } })).toBe(404);
 });
 
+test("a finalizer protects a claim, also against the deletion of its namespace", async () => {
+  const claims = `${core}/persistentvolumeclaims`;
+  const spec = { accessModes: ["ReadWriteOnce"], resources: { requests: { storage: "1Gi" } } };
+  await send("POST", claims, { metadata: { name: "kept", finalizers: ["example.org/keep"] }, spec });
+  for (const path of [`${claims}/kept`, core])
+    expect((await send("DELETE", path)).text).toContain("kept has a finalizer");
+  await send("PATCH", `${claims}/kept`, { metadata: { finalizers: ["kubernetes.io/pvc-protection"] } });
+  expect(await codeOf("DELETE", `${claims}/kept`)).toBe(200);
+});
+
+test("a Pod's deadline changes only together with a field that replaces the Pod anyway", async () => {
+  const containers = (image: string) => [{ name: "main", image }];
+  await send("POST", `${core}/pods`, {
+    metadata: { name: "timed" },
+    spec: { containers: containers("web") },
+  });
+  const patch = (spec: object) => codeOf("PATCH", `${core}/pods/timed`, { spec });
+  expect(await patch({ activeDeadlineSeconds: 5 })).toBe(422);
+  expect(await patch({ activeDeadlineSeconds: 5, containers: containers("job") })).toBe(200);
+  await send("DELETE", `${core}/pods/timed`);
+});
+
+test("the log of a restarted container omits the run that failed", async () => {
+  const path = `${core}/pods/crashed`;
+  const spec = { containers: [{ name: "main", image: "web" }] };
+  await send("POST", `${core}/pods`, { metadata: { name: "crashed" }, spec });
+  const untilRunning = (restarts: number) =>
+    waitFor("the container runs", async () =>
+      (await get(path)).text.includes(`"started":true,"restartCount":${restarts}`),
+    );
+  await untilRunning(0);
+  const { machine } = node.world.node(1);
+  for (const { spec } of machine.all()) if (spec.id.startsWith("crashed-")) machine.kill(spec.id);
+  await untilRunning(1);
+  for (const query of ["", "?previous=true"])
+    expect((await (await open("GET", `${path}/log${query}`)).text()).match(/hello/g)).toHaveLength(1);
+  await send("DELETE", path);
+});
+
 test("fieldValidation refuses, reports or ignores an unknown field, and a dry run stores nothing", async () => {
   const create = (mode: string) =>
     send("POST", `${maps}?dryRun=All&fieldValidation=${mode}`, { metadata: { name: "dry" }, date: {} });

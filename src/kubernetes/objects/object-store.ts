@@ -38,6 +38,7 @@ import { recordRetention } from "../claims/retention.ts";
 import { objectsOf } from "../claims/stored-claims.ts";
 import { deletesClaims, storeTemplateClaims } from "../claims/template-claims.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
+import { checkFinalizers } from "../finalizers.ts";
 
 /** A write is retried for this long, which outlasts a recovery after quorum loss with default settings. */
 const retryMsMax = 20_000;
@@ -129,6 +130,7 @@ class FleetObjectStore implements ObjectStore {
       if (stored === undefined) return undefined;
       options.check?.(stored);
       const remove = isNamespace ? contentsOf(snapshot) : [...ownedJobs(stored.object, snapshot), key];
+      for (const one of remove) checkFinalizers(snapshot.get(one)?.object);
       const planned = planChanges(snapshot, { put: [], remove }, context);
       await checkRemoval(this.#client, remove, { snapshot, context });
       if (options.dryRun !== true) {

@@ -50,6 +50,10 @@ const immutable: Readonly<Record<string, readonly string[]>> = {
 export function validateUpdate(before: KubernetesObject, after: KubernetesObject): FieldMessage[] {
   const [old, next] = [withDefaults(before), withDefaults(after)];
   const frozen = before["immutable"] === true ? ["immutable", "data", "binaryData"] : [];
+  // A new deadline would replace the Pod's replica, and so run its program again.
+  const withoutDeadline = (pod: KubernetesObject) => ({ ...mapAt(pod, "spec"), activeDeadlineSeconds: 0 });
+  if (before.kind === "Pod" && Bun.deepEquals(withoutDeadline(old), withoutDeadline(next)))
+    frozen.push("spec.activeDeadlineSeconds");
   return ["kind", "metadata.name", "metadata.namespace", ...(immutable[before.kind] ?? []), ...frozen]
     .map((path) => path.split("."))
     .filter((path) => !Bun.deepEquals(valueAt(old, ...path), valueAt(next, ...path)))

@@ -1,13 +1,15 @@
 /** Translates PodDisruptionBudgets into the field `disruption` of the workloads that they select. */
 import type { PodDisruptionBudget } from "kubernetes-types/policy/v1";
-import { budgetPeersMax } from "../../model/deployment/disruption.ts";
+import { budgetPeersMax, requiredReplicas } from "../../model/deployment/disruption.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { heldVolumesOf } from "../../model/storage/guest.ts";
 import { formatKey } from "../object.ts";
 import type { Draft } from "./draft.ts";
 import { choose, type Field } from "./field.ts";
 import type { ObjectIndex } from "./object-index.ts";
 import { shareOf } from "./rollouts.ts";
 import { selectorOf } from "./selectors.ts";
-import { perPodLabels, type Workload } from "./workload.ts";
+import { perPodLabels, refuseWith, type Workload } from "./workload.ts";
 
 /** A drain evicts no DaemonSet's pod, and lets a Job's pods finish. An absent selector matches nothing. */
 export function selectedByBudget(
@@ -62,4 +64,13 @@ export function translateBudgets(index: ObjectIndex): ReadonlyMap<Workload, Fiel
     }
   }
   return drafts;
+}
+
+/** A drain stops all pods of a shared replicated claim together. A single pod could not stay available anyway. */
+export function checkSharedClaim(workload: Workload, spec: DeploymentSpec, budget: Field | undefined): void {
+  if (budget === undefined || heldVolumesOf(spec.template).length === 0) return;
+  const message = `${formatKey(budget.object)} is not enforced for a drain, because the pods of ${formatKey(workload)} move together with their replicated claim`;
+  if (spec.replicas > 1 && requiredReplicas(spec.disruption ?? {}, spec.replicas) > 0)
+    refuseWith(workload, budget, `${message}: remove the budget, or use volumeClaimTemplates`);
+  else budget.warning(message);
 }

@@ -20,8 +20,6 @@ const oneAtATime = { order: "stop-first", parallel: 1 };
 export function rolloutOf(workload: Workload): Rollout {
   const { pod } = workload;
   const spec = workload.spec.as<DeploymentSpec>();
-  if (pod.get("activeDeadlineSeconds").isSet && workload.kind !== "Pod")
-    pod.get("activeDeadlineSeconds").harmful("is allowed only in a Pod, Job or CronJob: remove it");
   const restart = choose(pod.get("restartPolicy"), {
     Always: "always",
     OnFailure: "on-failure",

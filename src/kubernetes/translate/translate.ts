@@ -27,8 +27,7 @@ import type { TranslatedWorkload, Translation, TranslationInput } from "./transl
 import type { Workload } from "./workload.ts";
 import { checkDefaultResources, checkEgress } from "./unenforced.ts";
 import { addPullLogins } from "./pod/pull-secrets.ts";
-import { translateBudgets } from "./disruption-budgets.ts";
-import { heldVolumesOf } from "../../model/storage/guest.ts";
+import { checkSharedClaim, translateBudgets } from "./disruption-budgets.ts";
 import type { Field } from "./field.ts";
 import { fittingItems } from "./network/hosts-size.ts";
 
@@ -161,12 +160,7 @@ function translateWorkload(
   if (dependsOnRole && !isOperatorOnly && specProblem(spec) !== undefined)
     return translateWorkload(workload, context, true);
 
-  if (heldVolumesOf(spec.template).length > 0)
-    context.budgets
-      .get(workload)
-      ?.warning(
-        `is not enforced for a drain: the pods of ${formatKey(workload)} move together with their replicated claim`,
-      );
+  checkSharedClaim(workload, spec, context.budgets.get(workload));
 
   // Two versions share a claim only if its access mode says that the program expects other pods.
   const wantsOverlap = claims.all.length > 0 ? claims.all.every(allowsManyPods) : rollout.needsSurge === true;

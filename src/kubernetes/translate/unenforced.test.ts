@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { tolerates } from "../../model/scheduling/constraints.ts";
-import { object, placesOf, specOf, workload } from "./testing/objects.ts";
+import { claim, object, placesOf, service, specOf, workload } from "./testing/objects.ts";
 
 const policy = (name: string, rules: string) =>
   object("NetworkPolicy", name, `spec: {podSelector: {}, policyTypes: [Egress], egress: [${rules}]}`);
@@ -82,4 +82,59 @@ test.each([
   ],
 ])("ignoring %s is harmless, so it is accepted as in 0.3.0", (_name, objects) => {
   expect(placesOf("error", ...objects)).toEqual([]);
+});
+
+test("a DaemonSet's maxSurge is refused only if clients depend on their node's pod", () => {
+  const spec = "updateStrategy: {rollingUpdate: {maxSurge: 10%, maxUnavailable: 0}}";
+  const [surging, local] = [workload({ kind: "DaemonSet", spec }), service("internalTrafficPolicy: Local")];
+  expect(placesOf("error", surging, local)).toHaveLength(2);
+  expect(placesOf("error", surging, service())).toEqual([]);
+  expect(placesOf("error", workload({ kind: "DaemonSet" }), local)).toEqual([]);
+});
+
+test("a budget is refused if a drain would stop its several pods together with their claim", () => {
+  const errors = (replicas: number, minAvailable: number) =>
+    placesOf(
+      "error",
+      workload({
+        spec: `replicas: ${replicas}`,
+        pod: "volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]",
+        container: "volumeMounts: [{name: v, mountPath: /v}]",
+      }),
+      claim("storageClassName: replicated"),
+      object("PodDisruptionBudget", "web", { spec: { minAvailable, selector: {} } }),
+    ).length;
+  expect([errors(2, 1), errors(2, 0), errors(1, 1)]).toEqual([2, 0, 0]);
+});
+
+test("a required term whose namespaceSelector omits the pod's namespace is refused", () => {
+  const errors = (labels: string) =>
+    placesOf(
+      "error",
+      workload({
+        pod: `affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: db}}, namespaceSelector: {matchLabels: {${labels}}}}]}}`,
+      }),
+    ).length;
+  expect(["team: other", "kubernetes.io/metadata.name: shop", ""].map(errors)).toEqual([1, 0, 0]);
+});
+
+test("an empty subPathExpr is refused, but one that waits for its ConfigMap is not", () => {
+  const errors = (value: string) =>
+    placesOf(
+      "error",
+      workload({
+        pod: "volumes: [{name: v, emptyDir: {}}]",
+        container: `env: [{name: A, ${value}}], volumeMounts: [{name: v, mountPath: /v, subPathExpr: "$(A)"}]`,
+      }),
+    ).length;
+  expect(['value: ""', "valueFrom: {configMapKeyRef: {name: later, key: a}}"].map(errors)).toEqual([1, 0]);
+});
+
+test("finalizers and owner references without an effect get a note", () => {
+  const metadata =
+    "metadata: {name: a, finalizers: [example.org/keep], ownerReferences: [{apiVersion: v1, kind: Pod, name: b, uid: c}]}";
+  expect(placesOf("note", object("ConfigMap", "a", metadata))).toEqual([
+    "configmap/a metadata.finalizers",
+    "configmap/a metadata.ownerReferences",
+  ]);
 });

@@ -174,3 +174,13 @@ test("a shared replicated volume is a claim whose problems are Events, and has n
   expect(await names("Pod")).toEqual(["web-0"]);
   expect(await one.list("Event")).toContain('"reason":"VolumeConditionAbnormal","message":"one current copy');
 });
+
+test("a running postStart hook causes no Unhealthy event", async () => {
+  await using one = await harness();
+  const hook = "lifecycle: {postStart: {sleep: {seconds: 2}}}";
+  const pod = `{apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {containers: [{name: a, image: web, ${hook}}]}}`;
+  expect(await one.node.muster("apply -f - --wait", pod)).toMatchObject({ code: 0 });
+  const events = await one.list("Event");
+  expect(events).toContain("Started");
+  expect(events).not.toContain("Unhealthy");
+});

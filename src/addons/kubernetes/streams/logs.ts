@@ -1,5 +1,5 @@
 /** A Pod's `log` subresource. */
-import type { Pod } from "kubernetes-types/core/v1";
+import type { ContainerStatus, Pod } from "kubernetes-types/core/v1";
 import type { LogQuery, ReplicaLogLine } from "../../../api/containers.ts";
 import { sleep } from "../../../client/sleep.ts";
 import { ResumedLogs } from "../../../client/streams/resumed-logs.ts";
@@ -11,6 +11,7 @@ import type { Session } from "../sessions.ts";
 import { StatusError } from "../status-error.ts";
 
 const firstLineMs = 1_000;
+const previousRunMs = 1_000;
 const pollMs = 2_000;
 
 type LocatedPod = PodLocation & { readonly key: ObjectKey };
@@ -22,6 +23,8 @@ export async function serveLogs(
   signal: AbortSignal,
 ): Promise<Response> {
   const previous = flagIn(query, "previous");
+  const container = query.get("container") || undefined;
+  const since = [sinceIn(query), previous ? undefined : await endOfFailedRuns(session, pod, container)];
   const options: LogQuery = {
     replica: pod.replica,
     follow: flagIn(query, "follow") && !previous,
@@ -29,9 +32,9 @@ export async function serveLogs(
     ...omitUndefined({
       run: pod.run,
       previous: previous || undefined,
-      container: query.get("container") || undefined,
+      container,
       tail: countIn(query, "tailLines"),
-      sinceMs: sinceIn(query),
+      sinceMs: Math.max(...since.map((ms) => ms ?? 0)) || undefined,
     }),
   };
   const chunks = formatLines(
@@ -50,6 +53,34 @@ export async function serveLogs(
     },
   });
   return new Response(body, { headers: { "content-type": "text/plain" } });
+}
+
+function statusOf(pod: Pod | undefined, container: string | undefined): ContainerStatus | undefined {
+  const { containerStatuses = [], initContainerStatuses = [] } = pod?.status ?? {};
+  return [...containerStatuses, ...initContainerStatuses].find(({ name }) => name === (container ?? name));
+}
+
+/**
+ * A container's log begins with its earlier runs. For a running container, returns the time after the last line of
+ * the last run that failed. Returns undefined if in doubt, because repeated lines are better than missing ones.
+ */
+async function endOfFailedRuns(
+  { client, reader }: Session,
+  { key, deployment, replica }: LocatedPod,
+  container: string | undefined,
+): Promise<number | undefined> {
+  const read = async () => statusOf((await reader.refresh(key)) as Pod | undefined, container);
+  const status = await read();
+  if (!status?.started || status.restartCount === 0) return undefined;
+  const signal = AbortSignal.timeout(previousRunMs);
+  const query = { replica, container: status.name, previous: true, follow: false, tail: 1, signal };
+  const [last] = await Array.fromAsync(client.logs(deployment, query)).catch(() => []);
+  // A line from after the start belongs to the replica's other instance. `startedAt` has whole seconds.
+  if (last === undefined || last.atMs >= Date.parse(status.state?.running?.startedAt ?? "") + 1_000)
+    return undefined;
+  // If the current run has failed meanwhile, the line is its own.
+  const after = await read();
+  return after?.started && after.containerID === status.containerID ? last.atMs + 1 : undefined;
 }
 
 function sinceIn(query: URLSearchParams): number | undefined {
@@ -102,8 +133,7 @@ async function waitForEnd(
     if (pod === undefined) break;
     if (pod.status?.phase === "Succeeded" || pod.status?.phase === "Failed") return "finished";
     // stern opens a stream for each container ID, and expects the earlier stream to end.
-    const statuses = [...(pod.status?.containerStatuses ?? []), ...(pod.status?.initContainerStatuses ?? [])];
-    const id = statuses.find(({ name }) => name === (container ?? name))?.containerID;
+    const id = statusOf(pod, container)?.containerID;
     if (id !== undefined && id !== (firstId ??= id)) return "finished";
   }
   return "gone";

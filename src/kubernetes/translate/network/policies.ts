@@ -54,11 +54,12 @@ function namespacesOf(peer: Field<NetworkPolicyPeer>, own: string, index: Object
   if (names !== undefined && selector.every(({ key }) => key === namespaceLabel))
     return names.filter((name) => matches(selector, new Map([[namespaceLabel, name]])));
   field.warning(`admits no other namespace: select namespaces only by the label ${namespaceLabel}`);
-  const labels = {
-    ...index.get<Namespace>("Namespace", own)?.value?.metadata?.labels,
-    [namespaceLabel]: own,
-  };
-  return matches(selector, new Map(Object.entries(labels))) ? [own] : [];
+  return matches(selector, namespaceLabelsOf(own, index)) ? [own] : [];
+}
+
+export function namespaceLabelsOf(name: string, index: ObjectIndex): ReadonlyMap<string, string> {
+  const labels = index.get<Namespace>("Namespace", name)?.value?.metadata?.labels;
+  return new Map(Object.entries({ ...labels, [namespaceLabel]: name }));
 }
 
 export function isAnyAddress(peers: readonly NetworkPolicyPeer[] = []): boolean {

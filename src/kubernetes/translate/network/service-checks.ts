@@ -1,4 +1,5 @@
 /** Reports the fields of a Service that Muster cannot honour. */
+import type { DaemonSetSpec } from "kubernetes-types/apps/v1";
 import type { Service } from "kubernetes-types/core/v1";
 import { documentAliasPattern } from "../../../model/storage/document.ts";
 import { memoized } from "../../memoized.ts";
@@ -6,11 +7,18 @@ import { formatKey } from "../../object.ts";
 import { hasSeveralPods } from "../autoscalers.ts";
 import type { Field } from "../field.ts";
 import type { ObjectIndex } from "../object-index.ts";
-import { perPodLabels, type Workload } from "../workload.ts";
+import { perPodLabels, refuseWith, type Workload } from "../workload.ts";
 
 export function clusterIpOf(service: Field<Service>): Field<string> {
   const spec = service.get("spec");
   return spec.get("clusterIP").or(spec.get("clusterIPs").map(([first]) => first));
+}
+
+function isSurgingDaemonSet({ kind, spec }: Workload): boolean {
+  const { type, rollingUpdate } = spec.as<DaemonSetSpec>().value?.updateStrategy ?? {};
+  return (
+    kind === "DaemonSet" && type !== "OnDelete" && Number.parseInt(String(rollingUpdate?.maxSurge), 10) > 0
+  );
 }
 
 export function checkService(
@@ -47,6 +55,13 @@ export function checkService(
       .harmful(
         "is not supported with several pods, because each connection may reach another one: use an Ingress with affinity: cookie",
       );
+  const policy = spec.get("internalTrafficPolicy");
+  for (const workload of policy.value === "Local" ? selected.filter(isSurgingDaemonSet) : [])
+    refuseWith(
+      workload,
+      policy,
+      `the maxSurge of ${formatKey(workload)} is not supported, so an update would interrupt ${formatKey(service.object)} on each node: use maxUnavailable to accept that, or remove internalTrafficPolicy`,
+    );
 
   if (type.value !== "LoadBalancer") return;
   const ranges = spec.get("loadBalancerSourceRanges");

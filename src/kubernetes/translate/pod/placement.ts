@@ -10,6 +10,7 @@ import type { Workload } from "../workload.ts";
 import { hasSeveralPods } from "../autoscalers.ts";
 import { anyTaint, cordonTaint } from "../../../model/scheduling/place.ts";
 import { bindingOf } from "../../claims/binding.ts";
+import { namespaceLabelsOf } from "../network/policies.ts";
 
 const required = "requiredDuringSchedulingIgnoredDuringExecution";
 const preferred = "preferredDuringSchedulingIgnoredDuringExecution";
@@ -163,6 +164,13 @@ function addPodTerm(
     );
     if (!namespaces.value.includes(workload.namespace)) return;
   }
+  const scope = term.get("namespaceSelector");
+  if (
+    weight === undefined &&
+    scope.isSet &&
+    !matches(selectorOf(scope), namespaceLabelsOf(workload.namespace, index))
+  )
+    scope.harmful("pods of other namespaces are not considered: use a nodeSelector");
   const selectsItself = matches(selector, workload.labels);
   const topology = builtInLabels.get(term.get("topologyKey").value);
   if (topology !== "node") {

@@ -31,6 +31,8 @@ function subpathOf(mount: Field<VolumeMount>, environment: Environment): Field<s
     expression.error(
       "cannot depend on a secret or differ between replicas: use a fixed subPath, or volumeClaimTemplates",
     );
+  if (path === "")
+    expression.harmful("is empty, so the whole volume would be mounted: give its variable a value");
   return relativePathOf(expression.with(path));
 }
 

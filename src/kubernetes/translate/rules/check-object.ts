@@ -8,10 +8,12 @@ import { checkClaim, checkClaimName } from "../pod/claims.ts";
 import { kindRules, otherKinds } from "./kind-rules.ts";
 import { applyRule } from "./rule.ts";
 import { bindingOf } from "../../claims/binding.ts";
+import { noteDeletionFields } from "../../finalizers.ts";
 
 export function checkObject(root: Field, index: ObjectIndex): void {
   const { kind } = root.object;
   applyRule(kindRules[kind] ?? otherKinds, root);
+  noteDeletionFields(root.as());
   if (kind === "PersistentVolumeClaim") {
     checkClaim(root.as());
     if (bindingOf(root.value).member === undefined)

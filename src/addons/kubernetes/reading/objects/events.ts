@@ -1,5 +1,5 @@
 /** A deployment's history as Events. */
-import { isCause } from "../../../../model/causes/parse.ts";
+import { findCause, isCause } from "../../../../model/causes/parse.ts";
 import { formatCause, formatKind } from "../../../../format/event-cause.ts";
 import { memoized } from "../../../../kubernetes/memoized.ts";
 import type { KubernetesObject } from "../../../../kubernetes/object.ts";
@@ -85,6 +85,8 @@ export const eventsOf = memoized((state: DeploymentState): readonly KubernetesOb
   };
   const events = (state.history ?? [])
     .filter(({ kind }) => !protocolSteps.has(kind))
+    // Kubernetes reports only probes and hooks that have failed.
+    .filter(({ kind, cause }) => kind !== "unready" || !findCause(cause, "awaiting-hook", "awaiting-probes"))
     // An Event's name must not change when its message is reworded.
     .map(({ reason: _reason, message: _message, ...event }) =>
       eventOf(event, event.atMs, subjectOf(event), warnings.has(event.kind), causeOf(event)),
