@@ -293,3 +293,12 @@ test("a LoadBalancer that is deleted and created again keeps its port", async ()
   await store.write(keyOf(object), () => ({ object })).finally(() => store.close());
   expect(await web("balanced")).toMatchObject({ templateHash });
 });
+
+test("a DaemonSet that tolerates all taints can be updated", async () => {
+  for (const version of ["1", "2"]) {
+    const template = pod({ args: [version] }, { tolerations: [{ operator: "Exists" }] });
+    const spec = { selector: { matchLabels: labels }, template };
+    await put("daemon", { ...deployment(), kind: "DaemonSet", spec });
+  }
+  expect((await web("daemon")).spec.template.containers[0]?.command).toEqual(["2"]);
+});
