@@ -30,7 +30,6 @@ import { isKnown, type ListedDeployment } from "../../../model/deployment/listed
 import { savedStores } from "../../../backup/saved-stores.ts";
 import type { CopiesView } from "../../../model/storage/replication.ts";
 import type { SavedDocument } from "../../../model/storage/document.ts";
-import { withoutSavedDeletion } from "../../../kubernetes/claims/stored-claims.ts";
 import { savedDocuments } from "../../../backup/saved-documents.ts";
 import { dataNodesField } from "../../../backup/saved-data.ts";
 import { offSiteCovered } from "../../../client/queries/backup-coverage.ts";
@@ -191,6 +190,8 @@ interface BackupContent {
 }
 
 async function collectContent(client: MusterClient, isPartial: boolean): Promise<BackupContent> {
+  // Every command loads this file, and most need no Kubernetes code.
+  const { withoutSavedDeletion } = await import("../../../kubernetes/claims/stored-claims.ts");
   const content = await collectSpecs(client, isPartial);
   const { stores, stale, missing } = await savedStores(client.stores, isPartial);
   const saved = await savedDocuments(client.documents, isPartial);
