@@ -26,7 +26,7 @@ describe.if(canRun("volumes that may hang", containerPrograms))("a volume that m
   let source: string;
 
   beforeEach(() => {
-    rig = makeOciRig({ parallelMax: 1 });
+    rig = makeOciRig({ parallelMax: 1, permitMs: 3_600_000 });
     runtime = rig.open();
     source = join(rig.directory, "volume");
     mkdirSync(source);
@@ -98,6 +98,22 @@ describe.if(canRun("volumes that may hang", containerPrograms))("a volume that m
       (error: unknown) => error,
     );
     expect(failure).toMatchObject({ info: { code: "bad-spec" } });
+  });
+
+  test("a create that hangs without such a volume gives its permit to the next container", async () => {
+    const conmonPath = join(rig.directory, "conmon");
+    const wait = `case "$*" in */containers/held*) until [ -e "$0.go" ]; do sleep 0.05; done;; esac`;
+    writeFileSync(conmonPath, `#!/bin/sh\n${wait}\nexec conmon "$@"\n`, { mode: 0o755 });
+    await runtime.close();
+    runtime = rig.open({ conmonPath, permitMs: 10 });
+    const held = runtime.create(rig.spec("held", ["true"]));
+    try {
+      await run("true", {});
+      expect(await runtime.list()).toHaveLength(1);
+    } finally {
+      writeFileSync(`${conmonPath}.go`, "");
+      await held;
+    }
   });
 
   test.if(existsSync("/dev/fuse"))(

@@ -168,7 +168,7 @@ describe("starting", () => {
   });
 
   test.each(["docker", "vm"])("starts that hang under %s do not delay a replica under runc", (runtime) => {
-    const { stepsMax } = supervisorDefaults;
+    const stepsMax = supervisorDefaults[runtime === "vm" ? "stepsMax" : "startsMax"];
     const harness = new Harness();
     for (let at = 0; at < stepsMax; at++) {
       const terms = simulatedTerms(at, at, "always");

@@ -296,7 +296,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     if (inFlight?.step !== step) return undefined;
     instance.needsVisit = true;
     if (part !== undefined) part.touched = ++this.#serial;
-    this.#pass.stepEnded(inFlight.lane);
+    this.#pass.stepEnded(inFlight);
     return { instance, part };
   }
 

@@ -1,7 +1,11 @@
 /** Settings of the supervisor, which runs a node's containers. All times are milliseconds. */
 export interface SupervisorOptions {
-  /** Maximum number of concurrent operations of each class: image pulls, starts and stops. */
+  /** Maximum number of concurrent operations of each class: image pulls, starts of VMs, and stops. */
   readonly stepsMax: number;
+  /** The same for other starts. A more urgent replica cannot overtake these, so the number is small. */
+  readonly startsMax: number;
+  /** Time after which a pull or start no longer makes other deployments wait. */
+  readonly slowStepMs: number;
   /** Maximum number of concurrent probes on the node. */
   readonly probesMax: number;
   /** Delay before the second restart in a row; it doubles from there. The first restart is immediate. */
@@ -60,6 +64,8 @@ export interface SupervisorOptions {
 
 export const supervisorDefaults: SupervisorOptions = {
   stepsMax: 8,
+  startsMax: 4,
+  slowStepMs: 2_000,
   probesMax: 16,
   backoffMinMs: 1_000,
   backoffMaxMs: 60_000,

@@ -43,6 +43,8 @@ export interface PromiseTerms {
    * port accepts connections, or at the latest after this time.
    */
   readonly portWaitMs?: number;
+  /** At the award, another replica was running or about to start, so other services may start first. */
+  readonly isRedundant?: true;
   /** For jobs: the run and attempt that this promise executes. */
   readonly run?: RunTerms;
 }

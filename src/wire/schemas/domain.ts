@@ -136,6 +136,7 @@ export const termsSchema = v.object({
   keptImages: v.exactOptional(v.pipe(v.array(referenceSchema), v.maxLength(16_384))),
   guarantee: v.exactOptional(v.literal("exclusive")),
   portWaitMs: v.exactOptional(countSchema),
+  isRedundant: v.exactOptional(v.literal(true)),
   run: v.exactOptional(runTermsSchema),
 });
 

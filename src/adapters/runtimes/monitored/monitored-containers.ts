@@ -8,6 +8,7 @@ import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { Semaphore } from "../../../linux/semaphore.ts";
+import { pause } from "../../../ports/clock.ts";
 import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
 import type { LogLine } from "../../../model/container/log-line.ts";
 import type { LimitCounts } from "../../../model/problems/limit-hits.ts";
@@ -359,10 +360,21 @@ export class MonitoredContainers implements ContainerRuntime {
   async #change(attempt: string, id: string, mayHang: boolean, work: () => Promise<void>): Promise<void> {
     this.#inTransition.add(id);
     try {
-      await attempting(attempt, id, mayHang ? work : () => this.#permits.run(work));
+      await attempting(attempt, id, mayHang ? work : () => this.#withPermit(work));
     } finally {
       this.#inTransition.delete(id);
     }
+  }
+
+  /** A slow operation gives its permit back, and continues without it. */
+  async #withPermit(work: () => Promise<void>): Promise<void> {
+    let result: Promise<void> | undefined;
+    await this.#permits.run(async () => {
+      const ended = new AbortController();
+      result = work().finally(() => ended.abort());
+      await Promise.race([result, pause(this.#ports.clock, this.#options.permitMs, ended.signal)]);
+    });
+    return result;
   }
 
   /** Opens an exec or attach session with a running container. */

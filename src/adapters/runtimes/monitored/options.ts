@@ -42,6 +42,8 @@ export interface MonitoredContainersOptions {
   readonly pidsMax: number;
   /** Maximum number of containers created or removed concurrently. */
   readonly parallelMax: number;
+  /** Time after which a create or remove no longer counts against `parallelMax`. */
+  readonly permitMs: number;
   /** Interval between scans for exits that produced no event. */
   readonly scanIntervalMs: number;
   /** Minimum pause between disk usage scans. */
@@ -53,6 +55,7 @@ export const monitoredContainersDefaults = {
   logBytesMax: 16 * 1024 * 1024,
   pidsMax: 4_096,
   parallelMax: 2,
+  permitMs: 2_000,
   scanIntervalMs: 300_000,
   diskPauseMs: 2_000,
 } as const;

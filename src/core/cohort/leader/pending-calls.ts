@@ -10,7 +10,7 @@ import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { Instant } from "../../machine.ts";
 import { isUnknown, nodeName } from "../fleet.ts";
 import { termsOfTry } from "../jobs/tries.ts";
-import type { CohortState, PromiseRecord } from "../state.ts";
+import { isRunning, type CohortState, type PromiseRecord } from "../state.ts";
 import { earlier, type LeaderStep } from "./leader-step.ts";
 import { keptImages, lacksPins, pinsOfAward } from "../versions/pins.ts";
 import { portWaitOf } from "../versions/port-wait.ts";
@@ -146,7 +146,11 @@ export class PendingCalls {
         });
       const due = this.#due(step, this.#awards, waiting);
       for (const [isPressing, together] of Map.groupBy(due, makesRoom)) {
-        const promises = together.map((one) => ({ ...termsOf(step.state, one), ...portWaitOf(step, one) }));
+        const promises = together.map((one) => ({
+          ...termsOf(step.state, one),
+          ...portWaitOf(step, one),
+          ...(isRedundant(step, one) && { isRedundant: true as const }),
+        }));
         const how = isPressing ? ({ makesRoom: true } as const) : {};
         for (const batch of inBatches(promises))
           step.emit({ kind: "award", to, promises: batch, cohort: step.cohort, ...how });
@@ -224,6 +228,19 @@ export class PendingCalls {
       if (state.promises.get(id)?.stage !== "awarded") this.#awards.delete(id);
     for (const id of this.#releases.keys()) if (!state.promises.has(id)) this.#releases.delete(id);
   }
+}
+
+/**
+ * Returns whether another replica is running, or has an earlier pending award. Replicas that are being replaced
+ * do not count, because the node keeps the result for later reboots.
+ */
+function isRedundant({ state, fleet }: LeaderStep, promise: PromiseRecord): boolean {
+  let isEarlier = true;
+  return state.promises.values().some((other) => {
+    isEarlier &&= other.id !== promise.id;
+    if (other.templateHash !== promise.templateHash || state.replacements.has(other.replica)) return false;
+    return fleet.alive.has(other.node) && (isRunning(other) || (isEarlier && other.stage === "awarded"));
+  });
 }
 
 /** Splits an award so that each part fits into a message, although every promise carries its own configs. */

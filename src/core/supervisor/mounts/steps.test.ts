@@ -7,7 +7,7 @@ import { cohort, Harness } from "../testing/harness.ts";
 import { containerOf, replicaOf, simulatedTerms } from "../testing/simulated-terms.ts";
 
 const promise = "g/1";
-const { abortIoAfterMs, abortUnmountAfterMs, stepsMax } = supervisorDefaults;
+const { abortIoAfterMs, abortUnmountAfterMs, startsMax } = supervisorDefaults;
 const done = { kind: "mount-step-done", promise } as const;
 const failed = { kind: "mount-step-failed", promise, message: "no copy", isMachineFault: false } as const;
 const exclusive = { guarantee: "exclusive" } as const;
@@ -138,8 +138,8 @@ test("I/O is aborted when an unmount hangs", () => {
 
 test("creates that hang on mounted volumes do not delay another deployment", () => {
   const node = running();
-  for (let replica = 2; replica <= stepsMax + 2; replica++) {
-    const isLast = replica === stepsMax + 2;
+  for (let replica = 2; replica <= startsMax + 2; replica++) {
+    const isLast = replica === startsMax + 2;
     const terms = { ...simulatedTerms(replica, replica, template()), deployment: isLast ? "other" : "d" };
     const step = { kind: "step-done", promise: terms.id, networkNamespace: "/netns" } as const;
     node.feed({ kind: "admit", terms: [terms], cohort, wallMs: 0 });

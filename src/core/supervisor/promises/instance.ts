@@ -123,6 +123,8 @@ export interface Instance {
    * queued instance waits for anything else; such an instance is reconciled after every input.
    */
   queuedFor: Lane | undefined;
+  /** The time at which the current sequence of steps first waited for a concurrency limit. */
+  queuedSince: Instant | undefined;
   /** The time at which the instance must be reconciled again. */
   wakeAt: Instant | undefined;
   /** The time at which the `starting` phase is reported to the leader, if the start is still in progress. */
@@ -164,6 +166,7 @@ export function createInstance(entry: PromiseEntry, reported = ""): Instance {
     needsVisit: true,
     isQueued: false,
     queuedFor: undefined,
+    queuedSince: undefined,
     wakeAt: undefined,
     startingReportAt: undefined,
     reported,

@@ -1,6 +1,6 @@
 /**
- * One reconciliation pass over the promise table, oldest promise first. The pass derives each promise's next
- * steps from the current state, and skips promises that are unchanged and have no timer due.
+ * One reconciliation pass over the promise table. The pass derives each promise's next steps from the
+ * current state, and skips promises that are unchanged and have no timer due.
  */
 import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { probeTimeoutOf } from "../../../model/runtimes/vm.ts";
@@ -30,6 +30,8 @@ import { advanceMounts, settleMounts, type MountPass } from "../mounts/steps.ts"
 import { awaitsUnmounts } from "../mounts/csi-order.ts";
 import { awaitsUsers, usersOf, volumeStopOf } from "../mounts/volume-users.ts";
 import { explainRestore, stopForRestore } from "../containers/restore-hold.ts";
+import { awaitsStart, inStartOrder } from "./start-order.ts";
+import { StepLimits } from "./step-limits.ts";
 
 export interface PassPorts {
   readonly table: PromiseTable;
@@ -42,11 +44,7 @@ export interface PassPorts {
 export class ReconcilePass {
   readonly #ports: PassPorts;
   readonly #options: SupervisorOptions;
-  /**
-   * The number of operations ("steps") in flight in each class ("lane"). Each class has its own concurrency
-   * limit.
-   */
-  readonly #lanes = new Map<Lane, number>();
+  readonly #limits: StepLimits;
   /** The number of probes in flight, including probes of containers that are gone. */
   #probes = 0;
   #now: Instant = 0;
@@ -55,15 +53,11 @@ export class ReconcilePass {
   constructor(ports: PassPorts, options: SupervisorOptions) {
     this.#ports = ports;
     this.#options = options;
+    this.#limits = new StepLimits(options);
   }
 
-  stepEnded(lane: Lane): void {
-    this.#lanes.set(lane, this.#stepsIn(lane) - 1);
-    if (this.#stepsIn(lane) === 0) this.#lanes.delete(lane);
-  }
-
-  #stepsIn(lane: Lane): number {
-    return this.#lanes.get(lane) ?? 0;
+  stepEnded(step: StepInFlight): void {
+    this.#limits.end(step);
   }
 
   probeEnded(): void {
@@ -88,10 +82,19 @@ export class ReconcilePass {
     const isDue = ({ needsVisit, wakeAt: at = Infinity }: Instance): boolean => needsVisit || at <= now;
     for (const instance of table.instances.values())
       if (isDue(instance)) for (const user of usersOf(instance, table)) user.needsVisit = true;
+    const mustVisit = (instance: Instance): boolean => isDue(instance) || this.#canProceed(instance);
+    const starting: Instance[] = [];
     for (const instance of table.instances.values()) {
-      if (isDue(instance) || this.#canProceed(instance)) this.#visit(instance, effects);
-      if (instance.wakeAt !== undefined && (next === undefined || instance.wakeAt < next))
-        next = instance.wakeAt;
+      if (!mustVisit(instance)) continue;
+      if (awaitsStart(instance)) starting.push(instance);
+      else this.#visit(instance, effects);
+    }
+    for (const instance of inStartOrder(starting, table.instances.values(), now))
+      if (mustVisit(instance)) this.#visit(instance, effects);
+    const slowAt = this.#limits.deadline(now) ?? Infinity;
+    for (const { wakeAt: at = Infinity, isQueued } of table.instances.values()) {
+      const dueAt = isQueued ? Math.min(at, slowAt) : at;
+      if (dueAt < (next ?? Infinity)) next = dueAt;
     }
     return next;
   }
@@ -100,9 +103,9 @@ export class ReconcilePass {
    * Returns true if a queued instance may be able to proceed. The check avoids reconciling every instance on
    * every input while all instances wait for the same concurrency limit.
    */
-  #canProceed({ isQueued, queuedFor }: Instance): boolean {
+  #canProceed({ isQueued, queuedFor, entry }: Instance): boolean {
     if (!isQueued) return false;
-    return queuedFor === undefined || this.#stepsIn(queuedFor) < this.#options.stepsMax;
+    return queuedFor === undefined || this.#limits.allows(queuedFor, entry.terms.deployment, this.#now);
   }
 
   #visit(instance: Instance, effects: Effects): void {
@@ -149,6 +152,8 @@ export class ReconcilePass {
     }
     this.#executeMove(instance, undefined, networkMove(instance, this.#now, blocker !== undefined), effects);
     if (mounts !== undefined) advanceMounts(instance, mounts, pass);
+    if (!instance.isQueued && !instance.inFlight && !instance.parts.some(({ inFlight }) => inFlight))
+      instance.queuedSince = undefined;
     explainRestore(instance, isRestoring);
     this.#report(instance, effects);
     if (instance.entry.phase === "stopped")
@@ -234,12 +239,11 @@ export class ReconcilePass {
       case "step": {
         if (move.step === "create" && part !== undefined && this.#awaitsSnapshot(instance, part)) return;
         const lane = laneOf(instance, move.step);
-        // A hook may wait for another hook, so a limit could block both.
-        if (lane !== "hook" && this.#stepsIn(lane) >= this.#options.stepsMax && !isUrgent(instance)) {
+        if (!this.#limits.allows(lane, instance.entry.terms.deployment, this.#now) && !isUrgent(instance)) {
+          instance.queuedSince ??= this.#now;
           enqueue(instance, lane);
           return;
         }
-        this.#lanes.set(lane, this.#stepsIn(lane) + 1);
         this.#begin(instance, part, { step: move.step, lane }, effects);
       }
     }
@@ -255,6 +259,7 @@ export class ReconcilePass {
   }
 
   #begin(instance: Instance, part: Part | undefined, inFlight: StepInFlight, effects: Effects): void {
+    this.#limits.begin(inFlight, instance.entry.terms.deployment, this.#now);
     if (part === undefined) networkStepBegun(instance, inFlight);
     else partStepBegun(instance, part, inFlight, this.#now);
     const serial = this.#ports.nextSerial();

@@ -22,7 +22,13 @@ import { randomTemplate, simulatedTerms } from "./simulated-terms.ts";
 import type { MountEffect } from "../mounts/protocol.ts";
 import { describe } from "./describe-effect.ts";
 
-const options = { ...supervisorDefaults, stepsMax: 3, observeIntervalMs: 5_000, tombstonesMax: 64 };
+const options = {
+  ...supervisorDefaults,
+  stepsMax: 3,
+  startsMax: 2,
+  observeIntervalMs: 5_000,
+  tombstonesMax: 64,
+};
 
 /** The leader's view of a promise. */
 interface Award {

@@ -1,0 +1,57 @@
+import { afterEach, expect, test } from "bun:test";
+import { Semaphore } from "../../src/linux/semaphore.ts";
+import { pause } from "../../src/ports/clock.ts";
+import { bootWorld, closeWorld, world } from "../storage/harness.ts";
+import { deploy, nodesOf } from "./harness.ts";
+
+afterEach(closeWorld);
+
+/** Fills three nodes, each of which creates ten containers a second. The important services are the newest. */
+async function fill(): Promise<void> {
+  await bootWorld({
+    seed: 1,
+    nodes: 3,
+    capacity: { cpuMillis: 64_000, memoryBytes: 2 ** 36 },
+    doubles: {
+      runtime: (runtime) => {
+        const permits = new Semaphore(2);
+        const work = () => permits.run(() => pause(world.clock, 200));
+        return { ...runtime, create: (spec) => work().then(() => runtime.create(spec)) };
+      },
+    },
+  });
+  await deploy("bulk", 60);
+  await deploy("high", 6, { place: { priority: "high" } });
+  for (let at = 0; at < 6; at++) await deploy(`single${at}`, 1);
+  await world.run(2_000);
+}
+
+/** Waits until all replicas run. Returns their deployments, without numbers, in the order of their starts. */
+async function starts(): Promise<string[]> {
+  const before = new Set(world.running().map(({ promise }) => promise));
+  const started = new Map<string, string>();
+  const isDone = (): boolean => {
+    for (const { promise, deployment } of world.running())
+      if (!before.has(promise)) started.set(promise, deployment.replaceAll(/default\/|\d/g, ""));
+    return nodesOf("").length === 72;
+  };
+  expect(await world.until(isDone, 30_000)).toBe(true);
+  return [...started.values()];
+}
+
+test("after a failover or a power cut, services without a replica and higher priorities start early", async () => {
+  await fill();
+  world.powerOff(world.node(1));
+  const replaced = await starts();
+  expect(new Set(replaced)).toEqual(new Set(["bulk", "high", "single"]));
+  // The first awards find idle nodes, and start at once.
+  expect(new Set(replaced.slice(16))).toEqual(new Set(["bulk"]));
+
+  await world.run(2_000);
+  const { live } = world;
+  for (const node of live) world.powerOff(node);
+  for (const node of live) await world.startAgent(node);
+  const booted = await starts();
+  expect(booted.slice(0, 10)).toContain("bulk");
+  expect(new Set(booted.slice(18))).toEqual(new Set(["bulk"]));
+});

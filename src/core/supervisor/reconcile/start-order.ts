@@ -1,0 +1,45 @@
+/** The order in which replicas get a node's limited pulls and starts. */
+import { isHolderTemplate } from "../../../model/deployment/template.ts";
+import type { DeploymentId } from "../../../model/ids.ts";
+import { rankOf } from "../../../model/scheduling/constraints.ts";
+import type { Instant } from "../../machine.ts";
+import { entryOf, type Instance } from "../promises/instance.ts";
+
+/** After this wait, a replica goes first, so that a stream of more urgent starts cannot starve it. */
+export const overdueAfterMs = 30_000;
+
+/** A shared volume's holder is exempt from the order, because its users may have any priority. */
+export function awaitsStart(instance: Instance): boolean {
+  const { entry, parts } = instance;
+  if (entry.desired === "released" || isHolderTemplate(entry.terms.template)) return false;
+  return parts.some((part) => part.state.kind !== "running" && !entryOf(instance, part).isDone);
+}
+
+/** Sorts `waiting`, most urgent first. Both lists are in order of admission, which breaks ties. */
+export function inStartOrder(waiting: Instance[], all: Iterable<Instance>, now: Instant): Instance[] {
+  if (waiting.length < 2) return waiting;
+  const oldest = new Map<DeploymentId, Instance>();
+  for (const instance of all) {
+    const { desired, terms } = instance.entry;
+    if (desired === "running" && !oldest.has(terms.deployment)) oldest.set(terms.deployment, instance);
+  }
+  return waiting
+    .map((one) => ({ one, urgency: urgencyOf(one, oldest.get(one.entry.terms.deployment) === one, now) }))
+    .toSorted((a, b) => b.urgency - a.urgency)
+    .map(({ one }) => one);
+}
+
+/** Returns a number with one decimal digit for each criterion, the most important first. */
+function urgencyOf(instance: Instance, isOldestOfDeployment: boolean, now: Instant): number {
+  const { entry, parts, sleep, queuedSince = now } = instance;
+  const { isRedundant = false, run } = entry.terms;
+  // The flag describes the time of the award. After a reboot, the other replicas may be down too.
+  const hasRun = parts.every((part) => entryOf(instance, part).starts > 0);
+  return [
+    now >= queuedSince + overdueAfterMs,
+    sleep?.stage !== "asleep" && parts.every(({ crashes, stepFailures }) => crashes + stepFailures < 2),
+    run === undefined && isOldestOfDeployment && (hasRun || !isRedundant),
+    rankOf(entry.cohort.place),
+    !isRedundant,
+  ].reduce<number>((urgency, digit) => 10 * urgency + Number(digit), 0);
+}
