@@ -224,6 +224,7 @@ export function mortalOverlay(overlay: Overlay, life: AgentRun): Overlay {
     settled: async () => call(async () => overlay.settled()),
     leave: async () => call(async () => overlay.leave()),
     view: async () => call(async () => overlay.view()),
+    wireguardKey: async () => call(async () => overlay.wireguardKey()),
     wireguardEndpoints: async () => call(async () => overlay.wireguardEndpoints()),
     watchPaths: (changed) => overlay.watchPaths(() => life.deliver(changed)),
     measure: async () => call(async () => overlay.measure()),

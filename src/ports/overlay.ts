@@ -321,6 +321,8 @@ export interface Overlay {
    */
   leave(): Promise<void>;
   view(): Promise<OverlayView>;
+  /** Returns `OverlayView.key` without the cost of a whole view. */
+  wireguardKey(): Promise<string | undefined>;
   wireguardEndpoints(): Promise<WireguardEndpoints>;
   /**
    * Calls `changed` whenever a peer stops or resumes responding through the overlay, a path through NAT

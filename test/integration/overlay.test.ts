@@ -223,6 +223,26 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
     await machine.overlayCall("setService", serviceOf(replicas));
   });
 
+  test("connections to a dead machine's replicas are closed one address at a time, also after it has returned", async () => {
+    const machine = defined(rig.machines[0], "a machine");
+    const from = defined(endpoints[1], "a replica").networkNamespace;
+    const peers = rig.machines.map(({ peer }) => peer);
+    const [first, second] = [defined(replicas[4], "a replica"), defined(replicas[5], "a replica")];
+    await machine.overlayCall("setService", serviceOf(replicas.slice(0, 4)));
+    for (const addresses of [[first.ipv6, first.ipv4, second.ipv4], [second.ipv6]]) {
+      const clients = addresses.map((address) => ({ address, caller: rig.caller(from) }));
+      for (const { address, caller } of clients)
+        expect(Object.keys(await caller.request(`open ${address} 80`))[0]).toMatch(/^r[45] /);
+      await machine.overlayCall("setPeers", peers.slice(0, 2));
+      for (const { address, caller } of clients) {
+        await machine.overlayCall("closeConnections", [address]);
+        expect(await caller.request("wait")).toEqual({ closed: 1 });
+      }
+      await machine.overlayCall("setPeers", peers);
+    }
+    await machine.overlayCall("setService", serviceOf(replicas));
+  });
+
   test("a connection survives when the replica's machine drops the client's machine for a while", async () => {
     const [entry, server] = [defined(rig.machines[0], "a machine"), defined(rig.machines[1], "a machine")];
     await entry.overlayCall("setService", serviceOf(replicas.slice(2, 3)));

@@ -127,6 +127,8 @@ export class MemoryOverlay implements Overlay {
     return { encryption: "none", mtuBytes: 1_430, repairs: [], firewall: this.#routes.firewall, paths };
   }
 
+  async wireguardKey(): Promise<undefined> {}
+
   async wireguardEndpoints(): Promise<WireguardEndpoints> {
     return { port: undefined, learned: new Map() };
   }

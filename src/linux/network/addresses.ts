@@ -45,11 +45,9 @@ export function addressText(bytes: Buffer): string {
 
 /** Parses any IPv6 notation except an embedded IPv4 address or a zone. */
 export function ipv6Bytes(text: string): Buffer {
-  const groups = expandIpv6(text);
-  assert(groups !== undefined, "an IPv6 address has eight groups");
-  const bytes = Buffer.alloc(16);
-  groups.forEach((group, index) => bytes.writeUInt16BE(group, index * 2));
-  return bytes;
+  const digits = expandIpv6(text);
+  assert(digits !== undefined, "an IPv6 address has eight groups");
+  return Buffer.from(digits, "hex");
 }
 
 export function isIpv6(text: string): boolean {
@@ -61,13 +59,23 @@ export function canonicalIpv6(text: string): string {
   return new URL(`http://[${text}]`).hostname.slice(1, -1);
 }
 
-function expandIpv6(text: string): readonly number[] | undefined {
-  const halves = text.split("::");
-  if (halves.length > 2) return undefined;
-  const [head = [], tail = []] = halves.map((half) => (half === "" ? [] : half.split(":")));
-  const missing = 8 - head.length - tail.length;
-  if (halves.length === 1 ? missing !== 0 : missing < 1) return undefined;
-  const groups = [...head, ...Array.from({ length: missing }, () => "0"), ...tail];
-  if (!groups.every((group) => /^[0-9a-f]{1,4}$/i.test(group))) return undefined;
-  return groups.map((group) => Number.parseInt(group, 16));
+/** Returns the address as 32 hexadecimal digits. */
+function expandIpv6(text: string): string | undefined {
+  if (/[^0-9a-f:]/i.test(text)) return undefined;
+  const gap = text.indexOf("::");
+  const head = paddedGroups(gap === -1 ? text : text.slice(0, gap));
+  if (gap === -1 || head === undefined) return head?.length === 32 ? head : undefined;
+  const tail = paddedGroups(text.slice(gap + 2));
+  return tail !== undefined && head.length + tail.length < 32
+    ? head.padEnd(32 - tail.length, "0") + tail
+    : undefined;
+}
+
+function paddedGroups(text: string): string | undefined {
+  let digits = "";
+  for (const group of text === "" ? [] : text.split(":")) {
+    if (group === "" || group.length > 4) return undefined;
+    digits += group.padStart(4, "0");
+  }
+  return digits;
 }

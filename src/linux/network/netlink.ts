@@ -54,11 +54,20 @@ export const netlinkFlag = { replace: 0x100, exclusive: 0x200, create: 0x400, ap
 
 /** Encodes an attribute: length, type and payload, padded to four bytes. */
 export function attribute(type: number, ...payload: readonly Uint8Array[]): Buffer {
-  const body = Buffer.concat(payload);
-  const buffer = Buffer.alloc((4 + body.length + 3) & ~3);
-  buffer.writeUInt16LE(4 + body.length, 0);
+  const length = payload.reduce((sum, part) => sum + part.length, 4);
+  const buffer = withPayload((length + 3) & ~3, 4, payload);
+  buffer.writeUInt16LE(length, 0);
   buffer.writeUInt16LE(type, 2);
-  body.copy(buffer, 4);
+  return buffer;
+}
+
+/** Returns a buffer of `size` bytes that has `parts` from offset `at`, and zeros elsewhere. */
+function withPayload(size: number, at: number, parts: readonly Uint8Array[]): Buffer {
+  const buffer = Buffer.alloc(size);
+  for (const part of parts) {
+    buffer.set(part, at);
+    at += part.length;
+  }
   return buffer;
 }
 
@@ -102,11 +111,14 @@ export interface NetlinkRequest {
   readonly body: readonly Uint8Array[];
 }
 
+/** All sockets share one receive buffer, because many are opened for a single request. */
+let replyBuffer: Buffer | undefined;
+
 export class NetlinkSocket {
   readonly #libc: NetworkCalls;
   /** Set to -1 on close, because the kernel reuses descriptor numbers. */
   #fd: number;
-  readonly #reply = Buffer.alloc(replyBytesMax);
+  readonly #reply = (replyBuffer ??= Buffer.alloc(replyBytesMax));
   #sequence = 0;
 
   constructor(libc: NetworkCalls, family: number = netlinkFamily.route) {
@@ -163,18 +175,15 @@ export class NetlinkSocket {
 
   /** Dumps all objects of a type. Returns one message for each, with its header. */
   list(what: string, type: number, ...body: readonly Uint8Array[]): readonly Buffer[] {
-    const messages: Buffer[] = [];
-    for (const page of this.pages(what, type, ...body))
-      for (const message of page) messages.push(Buffer.from(message));
-    return messages;
+    return [...this.pages(what, type, ...body)].flat();
   }
 
   /**
-   * Like `list`, but yields pages, so that the caller can pause during a long dump. A page is valid until the
-   * next one is read. The socket must not be used for anything else until the dump ends.
+   * Like `list`, but yields pages, so that the caller can pause during a long dump. The socket must
+   * not be used for anything else until the dump ends.
    */
   *pages(what: string, type: number, ...body: readonly Uint8Array[]): Generator<readonly Buffer[], void> {
-    let datagram = this.#exchange(what, type, flagDump, body);
+    let datagram = Buffer.from(this.#exchange(what, type, flagDump, body));
     for (;;) {
       const page: Buffer[] = [];
       for (let at = 0; at + headerBytes <= datagram.length;) {
@@ -190,7 +199,7 @@ export class NetlinkSocket {
         at += (message.length + 3) & ~3;
       }
       yield page;
-      datagram = this.#receive(what);
+      datagram = Buffer.from(this.#receive(what));
     }
   }
 
@@ -241,14 +250,13 @@ export class NetlinkSocket {
   }
 
   #message({ type, flags, body }: NetlinkRequest): Buffer {
-    const payload = Buffer.concat(body);
-    const message = Buffer.alloc(headerBytes + payload.length);
+    const length = body.reduce((sum, part) => sum + part.length, headerBytes);
+    const message = withPayload(length, headerBytes, body);
     this.#sequence += 1;
     message.writeUInt32LE(message.length, 0);
     message.writeUInt16LE(type, 4);
     message.writeUInt16LE(flags | flagRequest, 6);
     message.writeUInt32LE(this.#sequence, 8);
-    payload.copy(message, headerBytes);
     return message;
   }
 
@@ -265,7 +273,7 @@ export class NetlinkSocket {
     return codes;
   }
 
-  /** Receives one datagram, which is valid until the next receive. */
+  /** Receives one datagram, which is valid until the next receive on any socket. */
   #receive(what: string): Buffer {
     const reply = this.#receiveNow();
     if (reply === undefined) throw new SystemCallError(what, this.#libc.errno());

@@ -63,5 +63,11 @@ export function relaySubnet(prefix: string, relay: NodeId): string {
 }
 
 function grouped(digits: string): string {
-  return (digits.match(/.{4}/g) ?? []).map((group) => group.replace(/^0{1,3}/, "")).join(":");
+  const groups: string[] = [];
+  for (let at = 0; at + 4 <= digits.length; at += 4) {
+    let first = at;
+    while (first < at + 3 && digits[first] === "0") first += 1;
+    groups.push(digits.slice(first, at + 4));
+  }
+  return groups.join(":");
 }

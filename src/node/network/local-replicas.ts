@@ -3,6 +3,7 @@
  * before any leader does.
  */
 import type { Instant } from "../../core/machine.ts";
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import type { DeploymentId, DeploymentName } from "../../model/ids.ts";
 import { replicaAddress } from "../../model/network/address.ts";
 import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
@@ -24,6 +25,17 @@ interface SeenPort {
   readonly seenAt: Instant;
 }
 
+/** The data of a replica that depends only on its terms and its address. */
+interface Replica {
+  readonly key: string;
+  readonly namespace: string;
+  readonly ipv4: string | undefined;
+  readonly ipv6: string;
+  /** Undefined if the replica uses the host's resolvers. */
+  readonly resolvers: OwnResolvers | undefined;
+  readonly ports: readonly { readonly key: string; readonly place: HostPort }[];
+}
+
 export interface OwnResolvers {
   /** The deployment whose network permissions the replica has. */
   readonly client: DeploymentName;
@@ -38,12 +50,11 @@ export class OwnReplicas {
   /** The time at which each deployment last had a replica on this node. */
   readonly #seenAt = new Map<DeploymentId, Instant>();
   readonly #seenPorts = new Map<string, SeenPort>();
-  #namespaces: ReadonlyMap<string, string> = new Map();
-  /**
-   * The custom DNS resolvers of replicas, by replica address. Replicas that use the host's resolvers have no
-   * entry.
-   */
-  #resolvers: ReadonlyMap<string, OwnResolvers> = new Map();
+  readonly #byTerms = new WeakMap<PromiseTerms, Replica>();
+  #replicas: readonly Replica[] = [];
+  /** Both are built on first use after a change. */
+  #byAddress: ReadonlyMap<string, Replica> | undefined;
+  #publishedPorts: ReadonlyMap<DeploymentId, readonly HostPort[]> | undefined;
 
   constructor(promiseTable: Pick<PromiseTableDriver, "entries">, fleetPrefix: string) {
     this.#promiseTable = promiseTable;
@@ -60,8 +71,11 @@ export class OwnReplicas {
 
   /** The fixed ports that the current and recent replicas on this node publish. */
   get publishedPorts(): ReadonlyMap<DeploymentId, readonly HostPort[]> {
-    const groups = Map.groupBy(this.#seenPorts.values(), ({ deployment }) => deployment);
-    return new Map([...groups].map(([deployment, seen]) => [deployment, seen.map(({ place }) => place)]));
+    if (this.#publishedPorts !== undefined) return this.#publishedPorts;
+    const places = new Map<DeploymentId, HostPort[]>();
+    for (const { deployment, place } of this.#seenPorts.values())
+      places.getOrInsert(deployment, []).push(place);
+    return (this.#publishedPorts = places);
   }
 
   /** Returns the deployments that are private according to a promise that is newer than their endpoints. */
@@ -88,19 +102,19 @@ export class OwnReplicas {
 
   /** Returns the namespace of the replica with this address. */
   namespaceAt(address: string): string | undefined {
-    return this.#namespaces.get(address);
+    return this.#replicaAt(address)?.namespace;
   }
 
   /**
    * Returns the upstream resolvers of the replica with this address. Undefined means the host's resolvers.
    */
   resolversAt(address: string): OwnResolvers | undefined {
-    return this.#resolvers.get(address);
+    return this.#replicaAt(address)?.resolvers;
   }
 
   /** Returns whether this node has a replica in the namespace. */
   hasNamespace(namespace: string): boolean {
-    return this.#namespaces.values().some((one) => one === namespace);
+    return this.#replicas.some((one) => one.namespace === namespace);
   }
 
   /**
@@ -110,39 +124,62 @@ export class OwnReplicas {
   refresh(now: Instant, isDeleted?: (deployment: DeploymentId) => boolean): ReadonlySet<DeploymentId> {
     const ready = new Set<string>();
     const everywhere = new Set<DeploymentId>();
-    const namespaces = new Map<string, string>();
-    const resolvers = new Map<string, OwnResolvers>();
-    for (const [deployment, seenAt] of this.#seenAt)
+    const replicas: Replica[] = [];
+    this.#seenAt.forEach((seenAt, deployment) => {
       if (now >= seenAt + rememberedMs || isDeleted?.(deployment) === true) this.#seenAt.delete(deployment);
+    });
     for (const { terms, report, cohort } of this.#promiseTable.entries()) {
-      const { deployment, replica, namespace } = terms;
+      const { deployment } = terms;
       if (report.phase === "stopped") continue;
       this.#seenAt.set(deployment, now);
-      for (const place of claimedPlaces(portsOf(terms.template)))
-        this.#seenPorts.set(`${deployment} ${formatHostPort(place)} ${place.local}`, {
-          deployment,
-          place,
-          seenAt: now,
-        });
-      const ipv6 = replicaAddress(this.#fleetPrefix, deployment, replica);
-      const own = resolversOf(terms.template);
-      const client = `${namespace}/${terms.template.oneOff?.from ?? terms.name}`;
-      for (const address of report.network === undefined ? [ipv6] : [ipv6, report.network.ipv4]) {
-        namespaces.set(address, namespace);
-        if (own !== undefined) resolvers.set(address, { client, addresses: own });
+      const replica = this.#replicaOf(terms, report.network?.ipv4);
+      replicas.push(replica);
+      for (const { key, place } of replica.ports) {
+        if (!this.#seenPorts.has(key)) this.#publishedPorts = undefined;
+        this.#seenPorts.set(key, { deployment, place, seenAt: now });
       }
       if (report.phase !== "running" || !report.ready) continue;
-      ready.add(`${deployment}/${replica}`);
+      ready.add(replica.key);
       if (isEverywhere(cohort.place)) everywhere.add(deployment);
     }
-    for (const [key, { seenAt }] of this.#seenPorts)
-      if (now >= seenAt + rememberedMs) this.#seenPorts.delete(key);
+    this.#seenPorts.forEach(({ seenAt }, key) => {
+      if (now < seenAt + rememberedMs) return;
+      this.#seenPorts.delete(key);
+      this.#publishedPorts = undefined;
+    });
     const changed = [...ready.symmetricDifference(this.#ready)];
     const placementChanged = everywhere.symmetricDifference(this.#everywhere);
     this.#ready = ready;
     this.#everywhere = everywhere;
-    this.#namespaces = namespaces;
-    this.#resolvers = resolvers;
+    this.#replicas = replicas;
+    this.#byAddress = undefined;
     return new Set(changed.map((key) => key.slice(0, key.indexOf("/")))).union(placementChanged);
+  }
+
+  #replicaAt(address: string): Replica | undefined {
+    this.#byAddress ??= new Map(
+      this.#replicas.flatMap((one) => [one.ipv6, one.ipv4 ?? one.ipv6].map((own) => [own, one] as const)),
+    );
+    return this.#byAddress.get(address);
+  }
+
+  #replicaOf(terms: PromiseTerms, ipv4: string | undefined): Replica {
+    const known = this.#byTerms.get(terms);
+    if (known !== undefined && known.ipv4 === ipv4) return known;
+    const { deployment, namespace, template } = terms;
+    const addresses = resolversOf(template);
+    const replica = {
+      key: `${deployment}/${terms.replica}`,
+      namespace,
+      ipv4,
+      ipv6: replicaAddress(this.#fleetPrefix, deployment, terms.replica),
+      resolvers: addresses && { client: `${namespace}/${template.oneOff?.from ?? terms.name}`, addresses },
+      ports: claimedPlaces(portsOf(template)).map((place) => ({
+        key: `${deployment} ${formatHostPort(place)} ${place.local}`,
+        place,
+      })),
+    };
+    this.#byTerms.set(terms, replica);
+    return replica;
   }
 }

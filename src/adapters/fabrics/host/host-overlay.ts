@@ -37,9 +37,8 @@ import { dropTable } from "./nft-table.ts";
 import { interfacePrefix, tableName, wireguardLink } from "./kernel-names.ts";
 import { Gate, removeGate } from "./rules/gate.ts";
 import { NamespaceRules } from "./rules/namespace-rules.ts";
-import type { LocalReplica } from "./rules/rule-elements.ts";
 import { Balancer, serviceRanges } from "./services/balancer.ts";
-import { closeConnections } from "./services/close-connections.ts";
+import { LostConnections } from "./services/close-connections.ts";
 import { PacketTrace } from "./trace/packet-trace.ts";
 import { machineIpv4 } from "./tunnel/tunnel-entries.ts";
 import { Tunnel, tunnelDefaults } from "./tunnel/tunnel.ts";
@@ -86,6 +85,7 @@ export class HostOverlay implements Overlay {
   readonly #services = new Map<DeploymentId, OverlayService>();
   readonly #aliases = new Map<string, OverlayAlias>();
   readonly #lingering: LingeringReplicas;
+  readonly #lost = new LostConnections();
   #parts: Parts | undefined;
   #place: OverlayPlace | undefined;
   #peers: readonly OverlayPeer[] = [];
@@ -109,7 +109,7 @@ export class HostOverlay implements Overlay {
     ports.fabric.register({
       repair: () => this.#repair(),
       mtuBytes: () => this.#parts?.tunnel.state().mtuBytes,
-      replicasChanged: async () => this.#parts?.rules.setLocalReplicas(this.#localReplicas),
+      replicasChanged: async () => this.#parts?.rules.setLocalReplicas(ports.fabric.records),
       close: (isLast) => this.#close(isLast),
     });
   }
@@ -123,7 +123,7 @@ export class HostOverlay implements Overlay {
     try {
       if (this.#openNamespaces !== undefined) await rules.setOpenNamespaces(this.#openNamespaces);
       await rules.setPrivateDeployments(this.#privateDeployments);
-      await rules.write(this.#localReplicas);
+      await rules.write(this.#ports.fabric.records);
       await gate.open();
       await balancer.join({ node, fleetPrefix, link, ipv4: machineIpv4(block) });
       await this.#joinTunnel(tunnel, place);
@@ -135,6 +135,7 @@ export class HostOverlay implements Overlay {
   async setPeers(peers: readonly OverlayPeer[], blocks = noOtherBlocks): Promise<void> {
     const before = new Set(this.#peers.map(({ node }) => node));
     this.#peers = peers;
+    this.#lost.invalidate();
     this.#otherBlocks = blocks;
     this.#arePeersSet = true;
     const { tunnel, balancer } = await this.#configureFabric();
@@ -144,7 +145,8 @@ export class HostOverlay implements Overlay {
   }
 
   async setService(service: OverlayService): Promise<ServicePlace> {
-    const { deployment } = service;
+    const { deployment, replicas, unready = [], draining = [] } = service;
+    this.#lost.invalidate([...replicas, ...unready, ...draining].flatMap(({ ipv4, ipv6 }) => [ipv4, ipv6]));
     const before = this.#services.get(deployment)?.replicas ?? [];
     this.#services.set(deployment, service);
     // A replica must be routable before the balancer sends it connections, and for a while after the balancer
@@ -176,8 +178,13 @@ export class HostOverlay implements Overlay {
 
   async closeConnections(addresses: readonly string[]): Promise<void> {
     const { clock, log, fabric } = this.#ports;
+    const unreachable = (): readonly string[] => {
+      const reached = new Set([this.#place, ...this.#peers].map((one) => one?.node));
+      return this.#lingering.all().flatMap(({ node, ipv4, ipv6 }) => (reached.has(node) ? [] : [ipv4, ipv6]));
+    };
     try {
-      await closeConnections({ clock, log, kernel: fabric.kernel(), records: fabric.records }, addresses);
+      const ports = { clock, log, kernel: fabric.kernel(), records: fabric.records, unreachable };
+      await this.#lost.close(ports, addresses);
     } catch (error) {
       log.warn("could not close the connections to lost replicas", { detail: errorMessage(error) });
     }
@@ -219,6 +226,10 @@ export class HostOverlay implements Overlay {
       firewall:
         state === undefined ? [] : this.#ports.fabric.kernel().packetFilter.stoppingChains(interfacePrefix),
     };
+  }
+
+  async wireguardKey(): Promise<string | undefined> {
+    return this.#parts?.tunnel.key;
   }
 
   async wireguardEndpoints(): Promise<WireguardEndpoints> {
@@ -281,15 +292,6 @@ export class HostOverlay implements Overlay {
     parts?.rules.close();
     parts?.tunnel.close();
     await parts?.offload.close();
-  }
-
-  get #localReplicas(): readonly LocalReplica[] {
-    return this.#ports.fabric.records.map(({ owner, countsAs, ipv6, ipv4, fleetIpv4 }) => ({
-      deployment: owner.split(",")[0] ?? owner,
-      countsAs,
-      ipv6,
-      ipv4: fleetIpv4 === undefined ? [ipv4] : [ipv4, fleetIpv4],
-    }));
   }
 
   get #tables(): Readonly<Record<"tunnel" | "services" | "rules" | "gate", string>> {
@@ -425,7 +427,7 @@ export class HostOverlay implements Overlay {
     if (this.#openNamespaces !== undefined) await rules.setOpenNamespaces(this.#openNamespaces);
     await rules.setPrivateDeployments(this.#privateDeployments);
     for (const service of this.#services.values()) await rules.setService(service);
-    await rules.write(this.#localReplicas);
+    await rules.write(this.#ports.fabric.records);
     await gate.open();
     await balancer.join({ node, fleetPrefix, link, ipv4: machineIpv4(block) });
     await this.#joinTunnel(tunnel, { node, fleetPrefix, block });

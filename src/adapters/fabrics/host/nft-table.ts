@@ -21,6 +21,7 @@ export interface NftTableOptions {
 }
 
 export type Publication = Pick<Endpoint, "ipv4" | "ipv6"> & {
+  readonly fleetIpv4?: string;
   readonly ports: readonly PortSpec[];
 };
 
@@ -171,8 +172,10 @@ export function elementsOf(
     const own = elements.get(set);
     if (own?.has(key) === false) own.set(key, value);
   };
-  for (const { ipv4, ipv6, ports } of publications) {
-    const [four, six] = [ipv4Bytes(ipv4).toString("hex"), ipv6Bytes(ipv6).toString("hex")];
+  // A replica sends UDP replies from its fleet-wide address (`fleetIpv4`), so DNAT must target that address
+  // for the replies to match.
+  for (const { ipv4, fleetIpv4 = ipv4, ipv6, ports } of publications) {
+    const [four, six] = [ipv4Bytes(fleetIpv4).toString("hex"), ipv6Bytes(ipv6).toString("hex")];
     for (const { protocol, published, container, local, address } of ports) {
       if (published === undefined) continue;
       const key = (protocol === "tcp" ? "06000000" : "11000000") + portBytes(published);

@@ -13,6 +13,7 @@ import type { Logger } from "../../../ports/logger.ts";
 import type { EndpointRecord } from "./endpoints/endpoint-records.ts";
 import { dropTable, elementsOf, nodeTableRules, publicationSets, type NftTableOptions } from "./nft-table.ts";
 import type { PacketFilter } from "./kernel/packet-filter.ts";
+import { changesTo } from "./services/managed-elements.ts";
 import { ManagedTable, type NetfilterAccess } from "./services/managed-table.ts";
 import { loopbackResolver } from "./kernel/uplink.ts";
 
@@ -69,7 +70,7 @@ export class NodeTable {
   async publish(record: EndpointRecord): Promise<void> {
     this.#withdrawn.delete(record.id);
     await this.#ensure();
-    await this.#sync(`publish ports of ${record.owner}`);
+    await this.#sync(`publish ports of ${record.owner}`, record);
     this.#deleteUdpConntrack(record);
   }
 
@@ -88,7 +89,7 @@ export class NodeTable {
     if (this.#written === undefined && !existsSync(this.#marker)) return;
     this.#withdrawn.add(record.id);
     await this.#ensure();
-    await this.#sync(`withdraw ports of ${record.owner}`);
+    await this.#sync(`withdraw ports of ${record.owner}`, record);
     this.#deleteConntrack(record, (filter) => {
       if (record.ports.some(({ published }) => published !== undefined))
         for (const ipv4 of new Set([record.ipv4, record.fleetIpv4 ?? record.ipv4]))
@@ -131,20 +132,21 @@ export class NodeTable {
     await this.#sync("publish ports");
   }
 
-  /** Updates the set elements to match the records. */
-  async #sync(what: string): Promise<void> {
+  /** Updates the set elements to match the records: all elements, or only those of `changed`. */
+  async #sync(what: string, changed?: EndpointRecord): Promise<void> {
     const all = this.#ports.records();
     const records = all.filter(({ id }) => !this.#withdrawn.has(id));
     if (records.length === all.length) this.#withdrawn.clear();
-    // A replica sends UDP replies from its fleet-wide address (`fleetIpv4`), so DNAT must target that address
-    // for the replies to match.
-    const publications = records.map((record) => ({ ...record, ipv4: record.fleetIpv4 ?? record.ipv4 }));
-    const changes = [...elementsOf(publications)].flatMap(([set, wanted]) => [
-      ...[...this.#table.of(set).keys()]
-        .filter((key) => !wanted.has(key))
-        .map((key) => ({ set, key, value: undefined })),
-      ...[...wanted].map(([key, value]) => ({ set, key, value })),
-    ]);
+    const numbers = changed?.ports.flatMap(({ published }) => published ?? []);
+    const sharers = records.filter(({ ports }) =>
+      ports.some(({ published = -1 }) => numbers?.includes(published) ?? true),
+    );
+    const own = changed && elementsOf([changed]);
+    const changes = [...elementsOf(sharers)].flatMap(([set, wanted]) =>
+      changesTo(set, wanted, (own?.get(set) ?? this.#table.of(set)).keys()).filter(
+        ({ key }) => own?.get(set)?.has(key) ?? true,
+      ),
+    );
     await this.#table.change(what, changes);
   }
 

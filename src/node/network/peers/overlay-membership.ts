@@ -11,7 +11,7 @@ import { formatBlock } from "../blocks/address-blocks.ts";
 import { OwnBlock, type OwnBlockPorts } from "../blocks/own-block.ts";
 
 export interface OverlayMembershipPorts extends OwnBlockPorts {
-  readonly overlay: Pick<Overlay, "join" | "view">;
+  readonly overlay: Pick<Overlay, "join" | "wireguardKey">;
   /** Sends the access rules to the overlay. */
   readonly syncRules: () => Promise<void>;
   readonly promiseTable: Pick<PromiseTableDriver, "endpointsChanged">;
@@ -94,7 +94,7 @@ export class OverlayMembership {
    * module or program that provides WireGuard.
    */
   async gossipKey(): Promise<void> {
-    const { key } = await this.#ports.overlay.view();
+    const key = await this.#ports.overlay.wireguardKey();
     this.#own.setKey(key);
     this.#ports.gossip.setWireguardKey(key);
   }

@@ -65,6 +65,7 @@ export class PortTable {
    * may have changed.
    */
   runHere(places: ReadonlyMap<DeploymentId, readonly HostPort[]>): ReadonlySet<DeploymentId> {
+    if (places === this.#runsHere) return new Set();
     const all = new Set([...places.keys(), ...this.#runsHere.keys()]);
     const changed = [...all].filter((id) => !Bun.deepEquals(places.get(id), this.#runsHere.get(id)));
     this.#runsHere = places;

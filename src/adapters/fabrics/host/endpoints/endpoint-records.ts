@@ -49,6 +49,7 @@ const suffix = ".json";
 export class EndpointRecords {
   readonly #directory: string;
   readonly #records = new Map<string, EndpointRecord>();
+  #sorted: readonly EndpointRecord[] | undefined;
 
   constructor(directory: string) {
     this.#directory = directory;
@@ -59,6 +60,7 @@ export class EndpointRecords {
    * them also destroyed their endpoints.
    */
   load(): void {
+    this.#sorted = undefined;
     mkdirSync(this.#directory, { recursive: true, mode: 0o700 });
     for (const name of readdirSync(this.#directory)) {
       const path = join(this.#directory, name);
@@ -74,17 +76,19 @@ export class EndpointRecords {
 
   /** Returns all records, sorted by ID. */
   all(): readonly EndpointRecord[] {
-    return [...this.#records.values()].toSorted((a, b) => (a.id < b.id ? -1 : 1));
+    return (this.#sorted ??= [...this.#records.keys()].toSorted().flatMap((id) => this.get(id) ?? []));
   }
 
   put(record: EndpointRecord): void {
     writeIfChanged(this.#path(record.id), JSON.stringify(record));
     this.#records.set(record.id, record);
+    this.#sorted = undefined;
   }
 
   delete(id: string): void {
     rmSync(this.#path(id), { force: true });
     this.#records.delete(id);
+    this.#sorted = undefined;
   }
 
   #path(id: string): string {

@@ -121,16 +121,19 @@ export class EndpointWiring {
    * leave a partial setup behind.
    */
   wire(record: EndpointRecord, mtuBytes: number): void {
-    const { libc, namespaces } = this.#ports;
+    const { libc, machine, namespaces, veth } = this.#ports;
     const replica = namespaces.create(record.networkNamespace, () => {
       const settings = record.networkMode === "host" ? forwardingSysctls : [];
       for (const [name, value] of [...replicaSettings, ...settings]) writeSysctl(name, value);
       return new NetlinkSocket(libc);
     });
     this.#connect(record, replica, mtuBytes);
-    // Stale routes remain if the namespace was removed by something other than the agent.
-    this.unroute(record);
-    for (const route of this.#ports.veth.routesTo(record)) addRoute(this.#ports.machine, route);
+    for (const route of veth.routesTo(record)) {
+      if (addIfMissing(() => addRoute(machine, route))) continue;
+      // Stale routes remain if the namespace was removed by something other than the agent.
+      deleteRoute(machine, route);
+      addRoute(machine, route);
+    }
   }
 
   /**

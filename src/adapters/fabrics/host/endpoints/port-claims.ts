@@ -57,9 +57,12 @@ export class PortClaims {
           holder: duplicate.owner,
         },
       );
-    const competitors = others.filter(
-      ({ ipv6 }) => !isBalanced || deploymentOf(ipv6) !== deploymentOf(spec.ipv6),
-    );
+    const numbers = new Set(spec.ports.flatMap(({ published }) => published ?? []));
+    const competitors = others
+      .filter(
+        (one) => one.networkMode === "host" || one.ports.some(({ published = -1 }) => numbers.has(published)),
+      )
+      .filter(({ ipv6 }) => !isBalanced || deploymentOf(ipv6) !== deploymentOf(spec.ipv6));
     const seen = new Set<string>();
     for (const port of spec.ports) {
       const { published, protocol } = port;
@@ -110,7 +113,7 @@ export class PortClaims {
     // The process may belong to a replica that uses host networking.
     if (program !== undefined) return records.find((record) => usesHostPort(record, place))?.owner ?? program;
     const own = records.find((record) =>
-      record.ports.some((held) => held.published !== undefined && portsConflict(placeOf(held), place)),
+      record.ports.some((held) => held.published === place.port && portsConflict(placeOf(held), place)),
     );
     return own?.owner ?? this.#otherFleet(place);
   }

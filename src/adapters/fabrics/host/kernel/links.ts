@@ -9,7 +9,16 @@ import {
   type NetlinkSocket,
 } from "../../../../linux/network/netlink.ts";
 
-export const linkAttribute = { mac: 1, name: 3, mtu: 4, info: 18, group: 27, namespace: 28 } as const;
+export const linkAttribute = {
+  mac: 1,
+  name: 3,
+  mtu: 4,
+  info: 18,
+  group: 27,
+  namespace: 28,
+  txQueues: 31,
+  rxQueues: 32,
+} as const;
 /** Attributes nested in IFLA_LINKINFO. */
 export const linkInfo = { kind: 1, data: 2 } as const;
 export const linkIsUp = 1;

@@ -64,9 +64,12 @@ function portOf(message: Buffer): number {
 }
 
 /** Takes a snapshot of the listening sockets. Returns a function that tests whether a port is in use. */
-export function portsInUse(socket: NetlinkSocket): (place: HostPort) => boolean {
+export function portsInUse(
+  socket: NetlinkSocket,
+  protocols?: readonly Protocol[],
+): (place: HostPort) => boolean {
   const held = new Map<string, string[]>();
-  for (const { protocol, family, message } of dumpSockets(socket)) {
+  for (const { protocol, family, message } of dumpSockets(socket, protocols)) {
     const key = `${protocol} ${portOf(message)}`;
     const address = message.toString("hex", addressAt, addressAt + (family === 2 ? 4 : 16));
     held.set(key, [...(held.get(key) ?? []), address]);

@@ -63,7 +63,7 @@ export function readIpv4Routes(): readonly Ipv4Route[] {
 export function ipv4HostRoutes(table = tableText("route")): (address: string) => boolean {
   return (address) => {
     const hex = ipv4Bytes(address).reverse().toString("hex").toUpperCase();
-    return new RegExp(`\\t${hex}(?:\\t[^\\t\\n]*){5}\\tFFFFFFFF\\t`).test(table);
+    return table.includes(hex) && new RegExp(`\\t${hex}(?:\\t[^\\t\\n]*){5}\\tFFFFFFFF\\t`).test(table);
   };
 }
 

@@ -21,12 +21,15 @@ const dataPeer = 1;
 export function addVethPair(socket: NetlinkSocket, { name, group, mtuBytes, peer }: VethPair): void {
   const namespace = openSync(peer.namespace, "r");
   const mtu = attribute(linkAttribute.mtu, uint32(mtuBytes));
+  // By default, the kernel creates a queue for each CPU, then disables all but one and waits for an RCU grace period.
+  const queues = [linkAttribute.txQueues, linkAttribute.rxQueues].map((type) => attribute(type, uint32(1)));
   try {
     const other = [
       linkHeader(),
       attribute(linkAttribute.name, cString(peer.name)),
       attribute(linkAttribute.mac, macAddress(`${name} replica`)),
       mtu,
+      ...queues,
       attribute(linkAttribute.namespace, uint32(namespace)),
     ];
     addLink(
@@ -34,6 +37,7 @@ export function addVethPair(socket: NetlinkSocket, { name, group, mtuBytes, peer
       { name, kind: "veth", data: [attribute(dataPeer, ...other)] },
       attribute(linkAttribute.mac, macAddress(`${name} node`)),
       mtu,
+      ...queues,
       attribute(linkAttribute.group, uint32(group)),
     );
   } finally {

@@ -4,7 +4,7 @@
  */
 import type { DeploymentId, DeploymentName } from "../../../../model/ids.ts";
 import type { OverlayService } from "../../../../ports/overlay.ts";
-import type { ElementChange } from "../services/managed-elements.ts";
+import { changesTo, type ElementChange } from "../services/managed-elements.ts";
 import { ManagedTable, type NetfilterAccess } from "../services/managed-table.ts";
 import { ruleElements, type LocalReplica, type RuleElements } from "./rule-elements.ts";
 import { allRuleSets, openSenders, portSets, ruleSets, ruleTable } from "./rule-table.ts";
@@ -46,8 +46,20 @@ export class NamespaceRules {
 
   /** Call this before a replica gets its link, and after its addresses change. */
   async setLocalReplicas(localReplicas: readonly LocalReplica[]): Promise<void> {
+    const [before, after] = [new Set(this.#localReplicas), new Set(localReplicas)];
     this.#localReplicas = localReplicas;
-    await this.#sync("local replicas");
+    if (!this.#isWritten) return;
+    const removed = this.#elementsOf([...before.difference(after)]);
+    const added = this.#elementsOf([...after.difference(before)]);
+    // Replicas share port lists. Each other element of a replica has that replica's address in its key.
+    if ([...rangeSets].some((set) => removed.get(set)?.size !== 0 || added.get(set)?.size !== 0))
+      return this.#sync("local replicas");
+    const changes = [...added].flatMap(([set, wanted]) => changesTo(set, wanted, removed.get(set)?.keys()));
+    for (const { set, key, value } of changes) {
+      if (value === undefined) this.#applied.get(set)?.delete(key);
+      else this.#applied.get(set)?.set(key, value);
+    }
+    await this.#table.change("update isolation rules for local replicas", changes);
   }
 
   async setOpenNamespaces(namespaces: readonly string[]): Promise<void> {
@@ -109,13 +121,18 @@ export class NamespaceRules {
     if (this.#isWritten) await this.#table.change(`update isolation rules for ${what}`, this.#changes());
   }
 
-  #changes(): readonly ElementChange[] {
-    const wanted = ruleElements({
-      guests: this.#localReplicas,
+  #elementsOf(guests: readonly LocalReplica[]): RuleElements {
+    return ruleElements({
+      guests,
       openNamespaces: this.#openNamespaces ?? [],
       privateDeployments: this.#privateDeployments,
-      services: this.#services.values(),
+      services:
+        guests.length === 0 ? [] : [...this.#services.values()].filter((one) => this.#isSelective(one)),
     });
+  }
+
+  #changes(): readonly ElementChange[] {
+    const wanted = this.#elementsOf(this.#localReplicas);
     const before = this.#applied;
     this.#applied = wanted;
     // The kernel rejects overlapping ranges, so a list from the previous agent run cannot keep a reused ID.
@@ -127,12 +144,10 @@ export class NamespaceRules {
       (before.get(set)?.has(key) === true ||
         this.#isKnown(set) ||
         (rangeSets.has(set) && listIds.has(listIdOf(key))));
-    return [...wanted].flatMap(([set, elements]) => [
-      ...[...this.#table.of(set).keys()]
-        .filter((key) => isStale(set, key))
-        .map((key) => ({ set, key, value: undefined })),
-      ...[...elements].map(([key, value]) => ({ set, key, value })),
-    ]);
+    return [...wanted].flatMap(([set, elements]) => {
+      const stale = [...this.#table.of(set).keys()].filter((key) => isStale(set, key));
+      return changesTo(set, elements, stale);
+    });
   }
 
   /**

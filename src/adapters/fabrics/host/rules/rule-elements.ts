@@ -5,34 +5,26 @@
 import { isCaller, portsAllowedTo } from "../../../../model/network/reach.ts";
 import type { DeploymentName } from "../../../../model/ids.ts";
 import type { OverlayService } from "../../../../ports/overlay.ts";
-import { ipv4Bytes, ipv6Bytes } from "../../../../linux/network/addresses.ts";
+import { addressBytes } from "../../../../linux/network/addresses.ts";
+import type { EndpointRecord } from "../endpoints/endpoint-records.ts";
 import { allowedMark } from "./sender-mark.ts";
 import { allRuleSets, markOfNamespace, namespaceOf, openSenders, ruleSets } from "./rule-table.ts";
 import { PortLists } from "./port-lists.ts";
 
-/** A replica of this node. */
-export interface LocalReplica {
-  readonly deployment: DeploymentName;
-  /**
-   * A second deployment whose identity this replica has for outgoing connections. The replica may reach
-   * everything that deployment may reach.
-   */
-  readonly countsAs?: DeploymentName | undefined;
-  readonly ipv6: string;
-  /** A replica has two addresses if it started before its node had a block. */
-  readonly ipv4: readonly string[];
-}
+export type LocalReplica = Pick<EndpointRecord, "owner" | "countsAs" | "ipv4" | "ipv6" | "fleetIpv4">;
 
 /** Elements by set, then by key. Values are empty in sets that are not maps. */
-export type RuleElements = ReadonlyMap<string, ReadonlyMap<string, string>>;
+export type RuleElements = ReadonlyMap<string, Map<string, string>>;
 
 export function ruleElements(wanted: {
   readonly guests: readonly LocalReplica[];
   readonly openNamespaces: readonly string[];
   readonly privateDeployments: ReadonlySet<DeploymentName>;
+  /** The services that are private or have an `allow` list. */
   readonly services: Iterable<OverlayService>;
 }): RuleElements {
-  const { guests, privateDeployments, services } = wanted;
+  const { privateDeployments, services } = wanted;
+  const guests = wanted.guests.map(guestOf);
   const openNamespaces = new Set(wanted.openNamespaces);
   const elements = new Map<string, Map<string, string>>(allRuleSets.map((set) => [set, new Map()]));
   const put = (set: string, key: string, value = ""): void => void elements.get(set)?.set(key, value);
@@ -41,7 +33,7 @@ export function ruleElements(wanted: {
     const namespace = namespaceOf(replica.deployment);
     const mark = hexMark(namespace);
     const isPrivate = privateDeployments.has(replica.deployment);
-    for (const { address, version } of addressesOf(replica)) {
+    for (const { address, version } of replica.addresses) {
       put(ruleSets.sender[version], address, mark);
       put(ruleSets.guarded[version], address);
       put(ruleSets.reached[version], hexMark(namespace, allowedMark) + address);
@@ -65,24 +57,21 @@ export function ruleElements(wanted: {
 /** Yields the elements that let local replicas connect to a service that allows them. */
 function* allowedElements(
   { name, allow = [], allowPorts = [], replicas, draining = [], unready = [] }: OverlayService,
-  guests: readonly LocalReplica[],
+  guests: readonly Guest[],
   isPrivate: boolean,
   lists: PortLists,
 ): Iterable<{ readonly set: string; readonly key: string; readonly value: string }> {
-  if (!isPrivate && allow.length + allowPorts.length === 0) return;
   const callers = guests.flatMap((guest) => {
     const names = [guest.deployment, guest.countsAs ?? guest.deployment];
     const hasAllPorts = names.some((one) => isCaller(allow, one) || (isPrivate && one === name));
     const ports = hasAllPorts ? undefined : portsAllowedTo(allowPorts, names);
     if (ports?.length === 0) return [];
     const list = ports && lists.add(ports);
-    return addressesOf(guest).map((address) => ({ ...address, list }));
+    return guest.addresses.map((address) => ({ ...address, list }));
   });
   if (callers.length === 0) return;
   const value = hexMark(namespaceOf(name), allowedMark);
-  const targets = [...replicas, ...draining, ...unready].flatMap((one) =>
-    addressesOf({ ...one, ipv4: [one.ipv4] }),
-  );
+  const targets = [...replicas, ...draining, ...unready].flatMap(addressesOf);
   for (const { address, version, list } of callers)
     for (const target of targets.filter((one) => one.version === version)) {
       const key = address + target.address;
@@ -97,11 +86,23 @@ interface Address {
   readonly version: 0 | 1;
 }
 
-function addressesOf({ ipv4, ipv6 }: Pick<LocalReplica, "ipv4" | "ipv6">): readonly Address[] {
-  return [
-    ...ipv4.map((address) => ({ address: ipv4Bytes(address).toString("hex"), version: 0 as const })),
-    { address: ipv6Bytes(ipv6).toString("hex"), version: 1 },
-  ];
+interface Guest {
+  readonly deployment: DeploymentName;
+  /** A second deployment. The replica may reach everything that this deployment may reach. */
+  readonly countsAs: DeploymentName | undefined;
+  readonly addresses: readonly Address[];
+}
+
+function guestOf(replica: LocalReplica): Guest {
+  const { owner, countsAs } = replica;
+  return { deployment: owner.split(",")[0] ?? owner, countsAs, addresses: addressesOf(replica) };
+}
+
+function addressesOf({ ipv4, ipv6, fleetIpv4 = ipv4 }: Omit<LocalReplica, "owner">): readonly Address[] {
+  return [...new Set([ipv4, fleetIpv4, ipv6])].map((address) => ({
+    address: addressBytes(address).toString("hex"),
+    version: address === ipv6 ? 1 : 0,
+  }));
 }
 
 /** Marks are in host byte order, unlike addresses. */

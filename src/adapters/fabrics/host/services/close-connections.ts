@@ -9,11 +9,14 @@ import { netlinkFamily, type NetlinkRequest, type NetlinkSocket } from "../../..
 import { errorMessage } from "../../../../model/error-message.ts";
 import { pause, type Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
-import type { EndpointRecord } from "../endpoints/endpoint-records.ts";
+import { addressesOf, type EndpointRecord } from "../endpoints/endpoint-records.ts";
 import type { KernelHandles } from "../kernel-handles.ts";
 import {
   deleteRequest,
   getConnection,
+  identityOf,
+  isClosed,
+  isUdp,
   openStateOf,
   originalDestinationOf,
   originalPortOf,
@@ -31,39 +34,75 @@ export interface CloseConnectionsPorts {
   readonly log: Logger;
   readonly kernel: Pick<KernelHandles, "space" | "machineSide" | "namespaces">;
   readonly records: readonly EndpointRecord[];
+  /** Returns the addresses of removed replicas on nodes that are no longer peers. */
+  readonly unreachable: () => readonly string[];
 }
 
-export async function closeConnections(
-  ports: CloseConnectionsPorts,
-  addresses: readonly string[],
-): Promise<void> {
-  const { clock, log, kernel, records } = ports;
-  const lost = new Set(addresses.map(hexOf));
-  const namespaces = new Map(
-    records.flatMap(({ ipv4, ipv6, fleetIpv4 = ipv4, networkNamespace }) =>
-      [ipv4, ipv6, fleetIpv4].map((address) => [hexOf(address), networkNamespace] as const),
-    ),
-  );
-  // A local replacement already accepts direct connections at the lost replica's IPv6 address.
-  const isLost = (entry: Buffer): boolean =>
-    lost.has(replicaOf(entry)) &&
-    openStateOf(entry) !== undefined &&
-    !namespaces.has(originalDestinationOf(entry));
-  const conntrack = kernel.space.openNetlink(netlinkFamily.netfilter);
-  try {
-    const entries: Buffer[] = [];
+export class LostConnections {
+  /**
+   * The last dump's entries for each unreachable replica, by hexadecimal address. A dump takes milliseconds, and
+   * a failover replaces replicas one by one. No new connection reaches them, so they can share one dump.
+   */
+  readonly #known = new Map<string, Buffer[]>();
+
+  /** Call this when addresses may become reachable again. The default is all addresses. */
+  invalidate(addresses?: readonly string[]): void {
+    if (addresses === undefined) this.#known.clear();
+    else if (this.#known.size > 0) for (const address of addresses) this.#known.delete(hexOf(address));
+  }
+
+  async close(ports: CloseConnectionsPorts, addresses: readonly string[]): Promise<void> {
+    const { clock, log, kernel, records } = ports;
+    const lost = new Set(addresses.map(hexOf));
+    const conntrack = kernel.space.openNetlink(netlinkFamily.netfilter);
+    try {
+      const found = this.#lookUp(conntrack, lost) ?? (await this.#dump(ports, conntrack, lost));
+      this.invalidate(addresses);
+      if (found.length === 0) return;
+      const namespaces = new Map(
+        records.flatMap((one) => addressesOf(one).map((address) => [hexOf(address), one.networkNamespace])),
+      );
+      // A local replacement already accepts direct connections at the lost replica's IPv6 address.
+      const entries = found.filter(
+        (entry) => openStateOf(entry) !== undefined && !namespaces.has(originalDestinationOf(entry)),
+      );
+      for (const [path, tuples] of Map.groupBy(entries.map(tupleOf), ({ source }) => namespaces.get(source)))
+        await destroySockets(ports, path, tuples).catch((error: unknown) =>
+          log.warn("could not close a client's sockets to a lost replica", { detail: errorMessage(error) }),
+        );
+      await sendAll(clock, conntrack, entries.map(deleteRequest));
+      if (entries.length > 0) log.info("closed connections to lost replicas", { count: entries.length });
+    } finally {
+      conntrack.close();
+    }
+  }
+
+  /** Reads the known entries again, because some may have ended. Returns undefined if a dump is needed. */
+  #lookUp(conntrack: NetlinkSocket, lost: ReadonlySet<string>): readonly Buffer[] | undefined {
+    const known = [...lost].flatMap((address) => this.#known.get(address) ?? []);
+    if (!lost.isSubsetOf(this.#known) || known.length > batchSize) return undefined;
+    return known
+      .flatMap((entry) => conntrack.query("find a connection", getConnection, ...identityOf(entry)) ?? [])
+      .filter((entry) => lost.has(replicaOf(entry)));
+  }
+
+  async #dump(
+    { clock, unreachable }: CloseConnectionsPorts,
+    conntrack: NetlinkSocket,
+    lost: ReadonlySet<string>,
+  ): Promise<readonly Buffer[]> {
+    const found = new Map([...lost, ...unreachable().map(hexOf)].map((one): [string, Buffer[]] => [one, []]));
     for (const page of conntrack.pages("find connections to lost replicas", getConnection, Buffer.alloc(4))) {
-      entries.push(...page.filter(isLost).map((entry) => Buffer.from(entry)));
+      for (const entry of page) {
+        const entries = found.get(replicaOf(entry));
+        if (entries !== undefined && !isUdp(entry) && !isClosed(entry)) entries.push(Buffer.from(entry));
+      }
       await pause(clock, 0);
     }
-    for (const [path, tuples] of Map.groupBy(entries.map(tupleOf), ({ source }) => namespaces.get(source)))
-      await destroySockets(ports, path, tuples).catch((error: unknown) =>
-        log.warn("could not close a client's sockets to a lost replica", { detail: errorMessage(error) }),
-      );
-    await sendAll(clock, conntrack, entries.map(deleteRequest));
-    if (entries.length > 0) log.info("closed connections to lost replicas", { count: entries.length });
-  } finally {
-    conntrack.close();
+    this.#known.clear();
+    for (const [address, entries] of found)
+      if (entries.length <= batchSize) this.#known.set(address, entries);
+    return [...lost].flatMap((address) => found.get(address) ?? []);
   }
 }
 

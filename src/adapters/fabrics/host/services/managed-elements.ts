@@ -34,6 +34,15 @@ export interface ElementChange {
   readonly value: string | undefined;
 }
 
+/** Returns the changes that replace the elements with the keys `before` by `wanted`. */
+export function changesTo(
+  set: string,
+  wanted: ReadonlyMap<string, string>,
+  before: Iterable<string> = [],
+): readonly ElementChange[] {
+  return [...new Set([...before, ...wanted.keys()])].map((key) => ({ set, key, value: wanted.get(key) }));
+}
+
 interface Changed {
   readonly elements: number;
   readonly transactions: number;
@@ -113,8 +122,7 @@ export class ManagedElements {
 
   #requests(type: number, changes: readonly ElementChange[]): NetlinkRequest[] {
     const requests: NetlinkRequest[] = [];
-    for (const set of this.#sets.keys()) {
-      const own = changes.filter((change) => change.set === set);
+    for (const [set, own] of Map.groupBy(changes, (change) => change.set)) {
       for (let at = 0; at < own.length; at += elementsPerRequest) {
         const elements = own.slice(at, at + elementsPerRequest).map(({ key, value }) => {
           const data =

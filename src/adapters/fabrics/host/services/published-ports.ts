@@ -8,7 +8,7 @@ import type { PortSpec } from "../../../../model/deployment/spec.ts";
 import type { OverlayService } from "../../../../ports/overlay.ts";
 import type { NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import { portsInUse, sockDiagFamily } from "../kernel/sock-diag.ts";
-import type { ElementChange } from "./managed-elements.ts";
+import { changesTo, type ElementChange } from "./managed-elements.ts";
 import { ManagedTable, type NetfilterAccess } from "./managed-table.ts";
 import { portElements, portKey } from "./service-elements.ts";
 import { machineSets } from "./service-tables.ts";
@@ -55,13 +55,19 @@ export class PublishedPorts {
     const ports = declared.filter(({ published }) => published !== undefined);
     const before = this.#publications.get(deployment) ?? { elements: [], ports: [] };
     if (ports.length === 0 && before.ports.length === 0) return;
+    const what = `publish ports of ${name}`;
     const elements = portElements(addresses, ports, addressOf);
-    this.#publications.set(deployment, { elements, ports });
-    const wanted = this.#wanted();
+    if (ports.length === 0) this.#publications.delete(deployment);
+    else this.#publications.set(deployment, { elements, ports });
+    // Usually only the replicas have changed. One with host networking may have released a port.
+    const isSame = Bun.deepEquals(before, { elements, ports });
+    if (isSame && this.#table.of(machineSets.held).size === 0) return this.#table.change(what, []);
+    const numbers = new Set([...before.ports, ...ports].map(({ published }) => published));
+    const wanted = this.#wanted((one) => one.ports.some(({ published }) => numbers.has(published)));
     const touched = [...before.elements, ...elements].map(({ set, key }) => {
       return { set, key, value: wanted.get(`${set} ${key}`) };
     });
-    await this.#table.change(`publish ports of ${name}`, [...touched, ...this.#held()]);
+    await this.#table.change(what, [...touched, ...this.#held()]);
     // Delete the conntrack entries of changed UDP ports. A sender that never pauses would otherwise keep its
     // old destination.
     const changed = [...without(before.ports, ports), ...without(ports, before.ports)];
@@ -103,8 +109,8 @@ export class PublishedPorts {
    * Returns the desired values by set and key. When a port moves between services, both briefly publish it,
    * and one of them wins.
    */
-  #wanted(): ReadonlyMap<string, string | undefined> {
-    const elements = [...this.#publications.values()].flatMap((publication) => publication.elements);
+  #wanted(isRelevant: (one: Publication) => boolean = () => true): ReadonlyMap<string, string | undefined> {
+    const elements = [...this.#publications.values()].filter(isRelevant).flatMap((one) => one.elements);
     return new Map(elements.map(({ set, key, value }) => [`${set} ${key}`, value]));
   }
 
@@ -112,17 +118,13 @@ export class PublishedPorts {
   #held(): readonly ElementChange[] {
     const set = machineSets.held;
     const published = [...this.#publications.values()].flatMap(({ ports }) => ports);
-    const isHeld = published.length === 0 ? () => false : portsInUse(this.#sockets);
-    const held = new Set(
-      published
-        .filter((port) => isHeld(placeOf(port)))
-        .map(({ protocol, published: port }) => portKey(protocol, port ?? 0)),
+    const isHeld = portsInUse(
+      this.#sockets,
+      published.map(({ protocol }) => protocol),
     );
-    const released = [...this.#table.of(set).keys()].filter((key) => !held.has(key));
-    return [
-      ...released.map((key) => ({ set, key, value: undefined })),
-      ...[...held].map((key) => ({ set, key, value: "" })),
-    ];
+    const held = published.filter((port) => isHeld(placeOf(port)));
+    const wanted = new Map(held.map((port) => [portKey(port.protocol, port.published ?? 0), ""]));
+    return changesTo(set, wanted, this.#table.of(set).keys());
   }
 }
 

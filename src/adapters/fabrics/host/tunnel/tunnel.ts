@@ -313,9 +313,13 @@ export class Tunnel {
     return this.#liveness.receivesFrom(this.#joined().fleetPrefix, node);
   }
 
+  get key(): string | undefined {
+    return this.#encryption?.key;
+  }
+
   state(): TunnelState {
     const problems = [...this.#peers.problems(), ...this.#entries.failures()];
-    const key = this.#encryption?.key;
+    const { key } = this;
     const reason = this.#encryption?.problem ?? "WireGuard is not in use";
     const plain = key === undefined ? [{ reason }] : this.#peers.plain();
     const isNone = key === undefined || plain.length === this.#peers.all().length;
