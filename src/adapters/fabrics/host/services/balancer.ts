@@ -85,6 +85,9 @@ export class Balancer {
   readonly #aliasElements = new Map<string, AliasElements>();
   #place: BalancerNode | undefined;
   #isSettled = false;
+  /** Counts the changes of the desired state. Only such a change can leave elements for `#sweep`. */
+  #changes = 0;
+  #sweptChanges: number | undefined;
 
   constructor(ports: BalancerPorts, options: BalancerOptions) {
     this.#options = options;
@@ -120,6 +123,7 @@ export class Balancer {
       this.#fabric.write(fabric + conntrackTimeoutRules(options, "fabric"), fabric),
       this.#ports.write(machine + conntrackTimeoutRules(options, "machine"), machine),
     ]);
+    this.#changes++;
   }
 
   async setService(service: OverlayService): Promise<ServicePlace> {
@@ -129,6 +133,7 @@ export class Balancer {
     const addresses = { ipv4, ipv6: service.ipv6 };
     const before = this.#slotsOf(addresses);
     this.#services.set(deployment, service);
+    this.#changes++;
     const slots = arrangeSlots(
       before[1],
       replicasFor(node, service.replicas),
@@ -158,6 +163,7 @@ export class Balancer {
     const { name, ipv6 } = service;
     await this.setService({ deployment, name, ipv6, replicas: [], ports: [] });
     this.#services.delete(deployment);
+    this.#changes++;
     const ipv4 = this.#addresses.of(deployment, () => true);
     for (const address of hexPair({ ...service, ipv4 })) this.#backends.delete(address);
   }
@@ -168,6 +174,7 @@ export class Balancer {
     const elements = aliasElements(alias, ipv4, node);
     const before = this.#aliasElements.get(elements.address);
     this.#aliases.set(alias.id, alias);
+    this.#changes++;
     this.#aliasElements.set(elements.address, elements);
     for (const changes of aliasChanges((set) => this.#fabric.of(set), elements, before))
       await this.#fabric.change(`update the backends of the alias ${alias.name}`, changes);
@@ -182,6 +189,7 @@ export class Balancer {
     if (alias === undefined) return;
     const { ipv4 } = await this.setAlias({ id, name: alias.name, ports: [], replicas: [] });
     this.#aliases.delete(id);
+    this.#changes++;
     this.#aliasElements.delete(ipv4Bytes(ipv4).toString("hex"));
   }
 
@@ -218,7 +226,7 @@ export class Balancer {
     const repairFabric = async (): Promise<readonly string[]> => {
       const repairs = await this.#fabric.repair();
       if (repairs.length > 0) this.#connections.scanSoon();
-      if (this.#isSettled) await this.#sweep();
+      if (this.#isSettled && this.#sweptChanges !== this.#changes) await this.#sweep();
       return repairs;
     };
     return repairEach([repairFabric, () => this.#ports.repair()]);
@@ -259,6 +267,7 @@ export class Balancer {
 
   /** Removes the elements that belong to no service. */
   async #sweep(): Promise<void> {
+    const changes = this.#changes;
     const slots = new Map<string, number>();
     const own = new Set<string>();
     for (const { deployment, ipv6, replicas } of this.#services.values()) {
@@ -278,5 +287,6 @@ export class Balancer {
     const strays = [...strayElements(of, slots, own), ...strayAliasElements(of, slots)];
     await this.#fabric.change("remove stale service elements", strays);
     await this.#ports.sweep();
+    this.#sweptChanges = changes;
   }
 }
