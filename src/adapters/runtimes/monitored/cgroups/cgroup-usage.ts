@@ -1,6 +1,5 @@
 /** Reads a cgroup's resource usage, and the traffic counters of a process's network namespace. */
 import { readlinkSync } from "node:fs";
-import { join } from "node:path";
 import { readIfExists } from "../../../../linux/files.ts";
 import type { ContainerUsage } from "../../../../ports/container-runtime.ts";
 import type { CgroupTree } from "./cgroups.ts";
@@ -38,9 +37,7 @@ export function readCpuMicros(tree: CgroupTree, group: string): number {
 /** Without PSI, adds up the threads' time on a run queue, which is the second field of `schedstat`, in nanoseconds. */
 function readCpuWaitMicros(tree: CgroupTree, group: string): number | undefined {
   const stalled =
-    tree.unified === undefined
-      ? undefined
-      : readStallMicros(join(tree.unified, group, "cpu.pressure"), "some");
+    tree.unified === undefined ? undefined : readStallMicros(`${tree.unified}/${group}/cpu.pressure`, "some");
   if (stalled !== undefined) return stalled;
   const threads = readerOf(tree, group)("cpu", tree.isV2 ? "cgroup.threads" : "tasks")
     .split("\n", threadsReadMax)
@@ -52,7 +49,7 @@ function readCpuWaitMicros(tree: CgroupTree, group: string): number | undefined 
 function readerOf(tree: CgroupTree, group: string): Read {
   return (controller: string, file: string): string => {
     const mount = tree.controllers.get(controller);
-    return mount === undefined ? "" : (readIfExists(join(mount, group, file)) ?? "");
+    return mount === undefined ? "" : (readIfExists(`${mount}/${group}/${file}`) ?? "");
   };
 }
 
@@ -98,14 +95,13 @@ function limitIn(text: string): number {
 }
 
 function numberIn(text: string): number {
-  const match = /^\d+/.exec(text.trim());
-  return match === null ? 0 : Number(match[0]);
+  return Math.max(0, Number.parseInt(text, 10) || 0);
 }
 
 /** Returns a value from a file of `name value` lines. */
 export function fieldIn(text: string, name: string): number {
-  const line = text.split("\n").find((one) => one.startsWith(`${name} `));
-  return line === undefined ? 0 : numberIn(line.slice(name.length + 1));
+  const at = `\n${text}`.indexOf(`\n${name} `);
+  return at < 0 ? 0 : numberIn(text.slice(at + name.length));
 }
 
 function sumOf(text: string, pattern: RegExp): number {
