@@ -2,6 +2,7 @@
  * HTTP, TCP and gRPC probes over the machine's network. Certificates are not verified, because a probe checks
  * health and not identity.
  */
+import { isErrno } from "../../linux/files.ts";
 import { asCause, causeText } from "../../model/causes/cause.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NetworkAction, ProbeResult, Prober } from "../../ports/prober.ts";
@@ -10,12 +11,8 @@ import { probeGrpc } from "./grpc-health.ts";
 import { startingQueries } from "./starting-queries.ts";
 import { probeTcp } from "./tcp-connect.ts";
 
-/** The result for one address. If `isRefused`, nothing listens there, and the next address is tried. */
-interface Attempt extends ProbeResult {
-  readonly isRefused?: boolean;
-}
-
-type Probe = (address: string, signal: AbortSignal) => Promise<Attempt>;
+/** Probes one address. Rejects if the connection fails, and as soon as the signal aborts. */
+type Probe = (address: string, signal: AbortSignal) => Promise<ProbeResult>;
 
 export class NetworkProber implements Prober {
   async probe(
@@ -24,13 +21,18 @@ export class NetworkProber implements Prober {
     signal: AbortSignal,
   ): Promise<ProbeResult> {
     const probeAddress = probeFor(action);
-    let last: ProbeResult = { isHealthy: false, detail: causeText("no-address") };
-    for (const address of addresses) {
-      const attempt = await withinSignal(probeAddress(address, signal), signal);
-      last = { isHealthy: attempt.isHealthy, detail: attempt.detail };
-      if (attempt.isRefused !== true) break;
-    }
-    return last;
+    for (const address of addresses)
+      try {
+        return await probeAddress(address, signal);
+      } catch (error) {
+        if (signal.aborted) return { isHealthy: false, detail: causeText("probe-aborted") };
+        if (!isErrno(error, "ECONNREFUSED", "ConnectionRefused"))
+          return { isHealthy: false, detail: asCause(errorMessage(error).split("\n")[0] ?? "") };
+      }
+    return {
+      isHealthy: false,
+      detail: causeText(addresses.length > 0 ? "connection-refused" : "no-address"),
+    };
   }
 }
 
@@ -52,39 +54,25 @@ function probeFor(action: NetworkAction): Probe {
   }
 }
 
-/** Resolves with the attempt's result, or with a timeout result as soon as `signal` aborts. */
-function withinSignal(attempt: Promise<Attempt>, signal: AbortSignal): Promise<Attempt> {
-  const timedOut: Attempt = { isHealthy: false, detail: causeText("probe-aborted") };
-  return new Promise((resolve) => {
-    const onAbort = (): void => resolve(timedOut);
-    if (signal.aborted) onAbort();
-    signal.addEventListener("abort", onAbort, { once: true });
-    void attempt
-      .catch((error: unknown) => (signal.aborted ? timedOut : failureOf(error)))
-      .then(resolve)
-      .finally(() => signal.removeEventListener("abort", onAbort));
-  });
-}
-
 /**
  * How much of a response body is read, as in the kubelet. Closing without reading would disconnect the server
  * mid-response, and make it log an error for each probe.
  */
 const bodyBytesMax = 10 * 1024;
 const redirectsMax = 9;
+const defaultHeaders = { "user-agent": "muster-probe", connection: "close" };
 
 async function probeHttp(
   action: Extract<NetworkAction, { readonly kind: "http" }>,
   url: string,
   signal: AbortSignal,
   redirectsLeft = redirectsMax,
-): Promise<Attempt> {
+): Promise<ProbeResult> {
   const response = await fetch(url, {
-    headers: {
-      "user-agent": "muster-probe",
-      connection: "close",
-      ...Object.fromEntries(new Headers(action.headers)),
-    },
+    headers:
+      Object.keys(action.headers).length === 0
+        ? defaultHeaders
+        : { ...defaultHeaders, ...Object.fromEntries(new Headers(action.headers)) },
     redirect: "manual",
     keepalive: false,
     // The agent's HTTP proxy is for registries, and cannot reach this machine's replicas.
@@ -93,11 +81,7 @@ async function probeHttp(
     tls: { rejectUnauthorized: false },
     signal,
   });
-  let bytes = 0;
-  for await (const chunk of response.body ?? []) {
-    bytes += chunk.length;
-    if (bytes > bodyBytesMax) break;
-  }
+  await discardBody(response);
   const { status } = response;
   const detail = causeText("http-status", { status });
   const location =
@@ -111,12 +95,14 @@ async function probeHttp(
   return { isHealthy: status >= 200 && status < 400, detail };
 }
 
-const refusals: ReadonlySet<unknown> = new Set(["ECONNREFUSED", "ConnectionRefused"]);
-
-function failureOf(error: unknown): Attempt {
-  const code = error instanceof Error && "code" in error ? error.code : undefined;
-  if (refusals.has(code))
-    return { isHealthy: false, detail: causeText("connection-refused"), isRefused: true };
-  const message = errorMessage(error);
-  return { isHealthy: false, detail: asCause(message.split("\n")[0] ?? "") };
+async function discardBody(response: Response): Promise<void> {
+  const { headers } = response;
+  // A stream is expensive to create, so a body of a known, small size is read at once.
+  if (Number(headers.get("content-length") ?? Infinity) <= bodyBytesMax && !headers.has("transfer-encoding"))
+    return void (await response.arrayBuffer());
+  let bytes = 0;
+  for await (const chunk of response.body ?? []) {
+    bytes += chunk.length;
+    if (bytes > bodyBytesMax) break;
+  }
 }

@@ -45,16 +45,18 @@ export class InstanceProbes {
   async probe(action: ProbeAction | Hook | StartingQuery, target: ProbeTarget): Promise<ProbeResult> {
     const { clock } = this.#ports;
     const abort = new AbortController();
-    const cancel = clock.at(clock.now() + target.timeoutMs, () => abort.abort());
-    target.signal?.addEventListener("abort", () => abort.abort(), { signal: abort.signal });
-    const timedOut = new Promise<ProbeResult>((resolve) => {
-      const onTimeout = (): void =>
-        resolve({ isHealthy: false, detail: causeText("probe-timeout", { ms: target.timeoutMs }) });
-      abort.signal.addEventListener("abort", onTimeout, { once: true });
-    });
+    const { promise: result, resolve, reject } = Promise.withResolvers<ProbeResult>();
+    const timeOut = (): void => {
+      resolve({ isHealthy: false, detail: causeText("probe-timeout", { ms: target.timeoutMs }) });
+      abort.abort();
+    };
+    const cancel = clock.at(clock.now() + target.timeoutMs, timeOut);
+    target.signal?.addEventListener("abort", timeOut);
     try {
-      return await Promise.race([this.#run(action, target, abort.signal), timedOut]);
+      this.#run(action, target, abort.signal).then(resolve, reject);
+      return await result;
     } catch (error) {
+      abort.abort();
       return {
         isHealthy: false,
         detail:
@@ -62,7 +64,7 @@ export class InstanceProbes {
       };
     } finally {
       cancel();
-      abort.abort();
+      target.signal?.removeEventListener("abort", timeOut);
     }
   }
 
