@@ -26,6 +26,7 @@ export async function withInheritablePredecessors(
   cohort: CohortRef,
 ): Promise<CohortRef> {
   const { groupsBefore = [], ...alone } = cohort;
+  if (groupsBefore.length === 0) return alone;
   const held = new Map(
     promiseTable
       .entries()

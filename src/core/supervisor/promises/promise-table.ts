@@ -44,6 +44,8 @@ export class PromiseTable {
   readonly #instances = new Map<PromiseId, Instance>();
   /** Promises of each slot, in order of admission. */
   readonly #slots = new Map<string, Set<PromiseId>>();
+  /** The row of `summary` for each entry. Entries are immutable. */
+  readonly #rows = new WeakMap<PromiseEntry, HeldPromise>();
   readonly #tombstones: Tombstones;
   /** Ids of all released promises that are still known, as table entries or as tombstones. */
   readonly #released = new Set<PromiseId>();
@@ -364,9 +366,12 @@ export class PromiseTable {
   summary(): readonly HeldPromise[] {
     const held: HeldPromise[] = [];
     const snapshots = new Set<string>();
-    for (const { entry } of this.#instances.values())
-      if (entry.phase !== "stopped")
-        held.push(withSnapshotMemory(heldPromise(entry), entry.terms, snapshots));
+    for (const { entry } of this.#instances.values()) {
+      if (entry.phase === "stopped") continue;
+      const row = this.#rows.get(entry) ?? heldPromise(entry);
+      this.#rows.set(entry, row);
+      held.push(withSnapshotMemory(row, entry.terms, snapshots));
+    }
     return held;
   }
 

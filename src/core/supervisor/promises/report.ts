@@ -17,7 +17,7 @@ import {
 } from "./instance.ts";
 import type { PromiseEntry, PromiseEntryView, ContainerEntry, HeldContainer } from "../protocol.ts";
 import type { SupervisorOptions } from "../options.ts";
-import { partPhaseOf } from "../containers/part.ts";
+import { partPhaseOf, type Part } from "../containers/part.ts";
 import { isAsleepOrWaking } from "../../../model/deployment/sleep.ts";
 import { timeoutReason } from "../sleep/listening.ts";
 import { awaitsPorts } from "../sleep/stages.ts";
@@ -101,11 +101,22 @@ function contentOf(entry: PromiseEntry): string {
   return JSON.stringify({ ...reportOf(entry), seq: 0 });
 }
 
-/**
- * Returns a read-only view of a promise. While a container is being restarted, the view has the exited
- * container's ID, because that container has the logs.
- */
+/** The last view of each entry, with the container states that it shows. Entries and states are immutable. */
+const views = new WeakMap<PromiseEntry, { view: PromiseEntryView; states: readonly Part["state"][] }>();
+
+/** Returns a read-only view of a promise. */
 export function viewOf(instance: Instance): PromiseEntryView {
+  const { entry, parts, sleep, sessions } = instance;
+  let last = views.get(entry);
+  if (last === undefined || last.states.some((state, index) => state !== parts[index]?.state)) {
+    last = { view: createView(instance), states: parts.map(({ state }) => state) };
+    views.set(entry, last);
+  }
+  return sleep?.stage === "awake" ? { ...last.view, uses: sleep.uses, hasSession: sessions > 0 } : last.view;
+}
+
+/** While a container is being restarted, the view has the ID of the exited container, which has the logs. */
+function createView(instance: Instance): PromiseEntryView {
   const { entry, parts } = instance;
   const { terms, cohort, desired, releaseReason, reported, reloading } = entry;
   const containers = parts.map((part): HeldContainer => {
@@ -126,10 +137,6 @@ export function viewOf(instance: Instance): PromiseEntryView {
     containers,
     report: reportOf(entry),
     ...omitUndefined({ reported, reloading }),
-    ...(instance.sleep?.stage === "awake" && {
-      uses: instance.sleep.uses,
-      hasSession: instance.sessions > 0,
-    }),
   };
   return releaseReason === undefined ? view : { ...view, releaseReason };
 }
