@@ -108,6 +108,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
       this.#isStarted !== (input.kind === "start"),
       "the supervisor's first input is start, and it is sent only once",
     );
+    if (input.kind === "probed") return this.#probed(input, now);
     this.#apply(input, now);
     this.#advance(now);
     return this.#effects.inOrder();
@@ -169,7 +170,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     return this.#table.released;
   }
 
-  #apply(input: SupervisorInput, now: Instant): void {
+  #apply(input: Exclude<SupervisorInput, Input<"probed">>, now: Instant): void {
     const effects = this.#effects;
     switch (input.kind) {
       case "start":
@@ -199,8 +200,6 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
         return this.#stepDone(input, now);
       case "step-failed":
         return this.#stepFailed(input, now);
-      case "probed":
-        return this.#probed(input, now);
       case "leased":
         return this.#leased(input);
       case "renew-lease":
@@ -376,22 +375,15 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     }
   }
 
-  #probed(input: Input<"probed">, now: Instant): void {
-    this.#pass.probeEnded();
+  /** Runs a pass only if a replica or a timer is due, or if another probe may be queued. */
+  #probed(input: Input<"probed">, now: Instant): readonly SupervisorEffect[] {
+    const wasAtLimit = this.#pass.probeEnded();
     const instance = this.#table.instances.get(input.promise);
-    const part = instance?.parts.find(({ name }) => name === input.container);
-    if (instance === undefined || part === undefined) return;
-    instance.needsVisit = true;
-    if (part.state.kind === "none" || runIdOf(instance, part) !== input.containerId) return;
-    const before = entryOf(instance, part).ready;
-    const wasEnding = part.ending !== undefined;
-    probed(instance, part, input, now);
-    const { promise, container } = input;
-    const cause = causeText("probed", { purpose: input.purpose, result: input.detail });
-    const { ready } = entryOf(instance, part);
-    if (ready !== before) this.#effects.event({ name: "readiness", promise, container, ready, cause });
-    if (part.ending !== undefined && !wasEnding)
-      this.#effects.event({ name: "ending", promise, container, cause });
+    const dueAt = instance === undefined ? now : probed(instance, input, this.#effects, now);
+    if (instance !== undefined) instance.wakeAt = Math.min(instance.wakeAt ?? dueAt, dueAt);
+    this.#wakeAt(dueAt);
+    if (wasAtLimit || (this.#deadline ?? now) <= now) this.#advance(now);
+    return this.#effects.inOrder();
   }
 
   #leased({ promise, ...grant }: Input<"leased">): void {

@@ -7,8 +7,15 @@ import { causeText } from "../../../model/causes/cause.ts";
 import { isHealthCheck } from "../../../model/container/health-check.ts";
 import type { Probes } from "../../../model/container/probe.ts";
 import type { Instant } from "../../machine.ts";
+import type { Effects } from "../effects.ts";
 import { beginStop } from "../containers/exits.ts";
-import { updateContainerEntry, entryOf, setPartMessage, type Instance } from "../promises/instance.ts";
+import {
+  updateContainerEntry,
+  entryOf,
+  runIdOf,
+  setPartMessage,
+  type Instance,
+} from "../promises/instance.ts";
 import type { SupervisorInput, ProbePurpose } from "../protocol.ts";
 import type { Part, ProbeRun } from "../containers/part.ts";
 import { isWarm } from "../containers/warm-start.ts";
@@ -139,8 +146,29 @@ export function probeBegun(instance: Instance, part: Part, run: ProbeRun, now: I
   run.nextAt = now + periodOf(instance, part, run, now);
 }
 
-/** Applies a probe result. The caller has checked that the result belongs to the container's current run. */
-export function probed(instance: Instance, part: Part, result: Probed, now: Instant): void {
+/**
+ * Applies a probe result, unless it belongs to an earlier run of the container. Returns the time at which the
+ * instance must be reconciled. Most results change only a counter, so that time is usually the next probe's.
+ */
+export function probed(instance: Instance, result: Probed, effects: Effects, now: Instant): Instant {
+  const { promise, container } = result;
+  const part = instance.parts.find(({ name }) => name === container);
+  if (part === undefined || part.state.kind === "none" || runIdOf(instance, part) !== result.containerId)
+    return now;
+  const { entry } = instance;
+  const wasReady = entryOf(instance, part).ready;
+  const wasEnding = part.ending !== undefined;
+  countResult(instance, part, result, now);
+  if (instance.entry === entry && part.ending === undefined && instance.sleep === undefined)
+    return nextProbeAt(instance, part) ?? now;
+  const cause = causeText("probed", { purpose: result.purpose, result: result.detail });
+  const { ready } = entryOf(instance, part);
+  if (ready !== wasReady) effects.event({ name: "readiness", promise, container, ready, cause });
+  if (part.ending !== undefined && !wasEnding) effects.event({ name: "ending", promise, container, cause });
+  return now;
+}
+
+function countResult(instance: Instance, part: Part, result: Probed, now: Instant): void {
   const run = part.probes.find(({ purpose }) => purpose === result.purpose);
   if (run === undefined || !run.isInFlight) return;
   run.isInFlight = false;
@@ -162,6 +190,26 @@ export function probed(instance: Instance, part: Part, result: Probed, now: Inst
   if (result.snapshotFailure !== undefined)
     setPartMessage(instance, part, causeText("warm-start-failed", { error: result.snapshotFailure }));
   if (isHealthCheck(run.purpose, run.probe)) run.nextAt = now + periodOf(instance, part, run, now);
+  else if (run.successes >= run.probe.successThreshold) run.nextAt = batchedAt(run);
+}
+
+const batchIntervalsMs = [1_000, 500, 250, 100];
+
+/**
+ * Rounds the time of a passing network probe down, so that the node wakes once for several probes. The batch
+ * interval divides the period, so only the first period is shorter, by less than a tenth. Commands are not
+ * batched, because their processes would compete for the CPU.
+ */
+function batchedAt({ nextAt, probe: { action, periodMs } }: ProbeRun): Instant {
+  const intervalMs = batchIntervalsMs.find((ms) => periodMs % ms === 0 && ms * 10 <= periodMs);
+  return intervalMs === undefined || action.kind === "exec" ? nextAt : nextAt - (nextAt % intervalMs);
+}
+
+function nextProbeAt(instance: Instance, part: Part): Instant | undefined {
+  let at: Instant | undefined;
+  for (const { isInFlight, nextAt } of activeProbes(instance, part))
+    if (!isInFlight && nextAt < (at ?? Infinity)) at = nextAt;
+  return at;
 }
 
 function succeeded(instance: Instance, part: Part, purpose: ProbePurpose): void {

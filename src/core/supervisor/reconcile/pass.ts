@@ -60,8 +60,9 @@ export class ReconcilePass {
     this.#limits.end(step);
   }
 
-  probeEnded(): void {
-    this.#probes--;
+  /** Returns whether the concurrency limit of probes had been reached. */
+  probeEnded(): boolean {
+    return this.#probes-- >= this.#options.probesMax;
   }
 
   freeze(roleOf: RoleOf, now: Instant): void {
@@ -105,6 +106,7 @@ export class ReconcilePass {
    */
   #canProceed({ isQueued, queuedFor, entry }: Instance): boolean {
     if (!isQueued) return false;
+    if (queuedFor === "probe") return this.#probes < this.#options.probesMax;
     return queuedFor === undefined || this.#limits.allows(queuedFor, entry.terms.deployment, this.#now);
   }
 
@@ -285,7 +287,7 @@ export class ReconcilePass {
         continue;
       }
       if (this.#probes >= this.#options.probesMax && !isUrgent(instance)) {
-        enqueue(instance, undefined);
+        enqueue(instance, "probe");
         return;
       }
       this.#probes++;
@@ -348,7 +350,7 @@ function runOf(instance: Instance, part: Part): ContainerRun {
  * Marks an instance as waiting for `lane`, or for something else if `lane` is undefined. An instance that
  * waits for several things is reconciled in every pass.
  */
-function enqueue(instance: Instance, lane: Lane | undefined): void {
+function enqueue(instance: Instance, lane: Lane | "probe" | undefined): void {
   instance.queuedFor = instance.isQueued && instance.queuedFor !== lane ? undefined : lane;
   instance.isQueued = true;
 }
