@@ -1,6 +1,7 @@
 /** Schemas of the messages between the members of a Raft group, and of log entries on disk. */
 import * as v from "valibot";
 import { bytesSchema, countSchema, groupIdSchema, idSchema } from "../schemas/scalars.ts";
+import { byKind } from "../schemas/by-kind.ts";
 
 const membersSchema = v.pipe(v.array(idSchema), v.maxLength(64));
 
@@ -15,7 +16,7 @@ const confChangeSchema = v.object({
   context: bytesSchema,
 });
 
-export const entrySchema = v.variant("kind", [
+export const entrySchema = byKind([
   v.object({ kind: v.literal("normal"), term: countSchema, index: countSchema, data: bytesSchema }),
   v.object({
     kind: v.literal("conf-change"),
@@ -48,7 +49,7 @@ export const hardStateSchema = v.object({
 
 const envelope = { from: idSchema, to: idSchema, term: countSchema };
 
-export const messageSchema = v.variant("kind", [
+export const messageSchema = byKind([
   v.object({
     ...envelope,
     kind: v.picklist(["vote", "pre-vote"]),

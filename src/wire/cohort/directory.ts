@@ -1,6 +1,7 @@
 /** Schemas of directory messages. The schemas of the records are in the directory's table of record kinds. */
 import * as v from "valibot";
 import { countSchema, idSchema, nameSchema, textSchema } from "../schemas/scalars.ts";
+import { byKind } from "../schemas/by-kind.ts";
 
 export const namespaceEntrySchema = v.object({
   name: nameSchema,
@@ -80,7 +81,7 @@ export function directoryMessageSchemaOf<Kind extends string, Record>(
   const copies = v.pipe(v.array(copy), v.maxLength(listMax));
   const digests = v.pipe(v.array(digest), v.maxLength(listMax));
   const sequence = countSchema;
-  return v.variant("kind", [
+  return byKind([
     v.object({ kind: v.literal("store"), sequence, copies }),
     v.object({ kind: v.literal("stored"), sequence, digests, newer: copies }),
     v.object({ kind: v.literal("claim"), sequence, record }),

@@ -47,6 +47,7 @@ import { obstacleOf } from "../views/obstacles.ts";
 import { chainFields, checkpointSchema, historyOriginSchema } from "../schemas/history-chain.ts";
 import { warningsSchema } from "../schemas/warnings.ts";
 import { stopReservations } from "../../model/deployment/disruption.ts";
+import { byKind } from "../schemas/by-kind.ts";
 
 export const requestIdLengthMax = 64;
 export const requestIdSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(requestIdLengthMax));
@@ -220,7 +221,7 @@ export const userChangeSchema = v.variant("kind", [
   v.object(deleteChange),
 ]);
 
-export const cohortCommandSchema = v.variant("kind", [
+export const cohortCommandSchema = byKind([
   v.object({ ...declareChange, ...request }),
   v.object({ ...scaleChange, ...request }),
   v.object({ ...restartChange, ...request }),

@@ -11,72 +11,63 @@ export const depthMax = 64;
 
 /** Returns undefined if `bytes` hold exactly one permitted value, and otherwise the error and its offset. */
 export function findStructureError(bytes: Uint8Array): string | undefined {
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const size = bytes.byteLength;
   let at = 0;
-  // Number of values remaining on each open level. A map's keys count too, and `keyed` marks the levels that
-  // are maps.
-  const left: number[] = [1];
-  const keyed: boolean[] = [false];
-  while (left.length > 0) {
-    const level = left.length - 1;
-    const remaining = left[level] ?? 0;
+  // The number of values that remain in the innermost array or map. A map's keys count too.
+  let remaining = 1;
+  let isMap = false;
+  const outer: { readonly remaining: number; readonly isMap: boolean }[] = [];
+  for (;;) {
     if (remaining === 0) {
-      left.pop();
-      keyed.pop();
+      const level = outer.pop();
+      if (level === undefined) break;
+      ({ remaining, isMap } = level);
       continue;
     }
     if (at >= size) return `the data is truncated at byte ${at}`;
-    const expectsKey = keyed[level] === true && remaining % 2 === 0;
-    left[level] = remaining - 1;
     const tag = bytes[at] ?? 0;
-    if (expectsKey && !isTextTag(tag)) return `the map key at byte ${at} is not a string`;
-    const layout = layoutOf(tag);
+    if (isMap && (remaining & 1) === 0 && !isTextTag(tag)) return `the map key at byte ${at} is not a string`;
+    remaining -= 1;
+    const layout = layouts[tag];
     if (layout === undefined) return `the MessagePack type at byte ${at} is not allowed`;
     const header = 1 + layout.lengthBytes;
     if (at + header > size) return `the data is truncated at byte ${at}`;
-    const count = layout.count ?? readLength(view, at + 1, layout.lengthBytes);
-    if (layout.kind === "undefined" && bytes[at + 1] !== 0)
+    let count = layout.count;
+    for (let next = at + 1; next < at + header; next++) count = count * 256 + (bytes[next] ?? 0);
+    if (tag === undefinedTag && bytes[at + 1] !== 0)
       return `the MessagePack type at byte ${at} is not allowed`;
     at += header;
-    if (layout.kind === "array" || layout.kind === "map") {
-      const values = layout.kind === "map" ? count * 2 : count;
-      // Each value takes at least one byte, so a larger count is invalid and would only waste memory.
-      if (values > size - at) return `the length before byte ${at} exceeds the remaining data`;
-      if (left.length > depthMax) return `the data is nested more than ${depthMax} levels deep at byte ${at}`;
-      left.push(values);
-      keyed.push(layout.kind === "map");
-    } else {
-      if (count > size - at) return `the length before byte ${at} exceeds the remaining data`;
+    const values = layout.kind === "map" ? count * 2 : count;
+    // Each value takes at least one byte, so a larger count is invalid and would only waste memory.
+    if (values > size - at) return `the length before byte ${at} exceeds the remaining data`;
+    if (layout.kind === "scalar") {
       at += count;
+      continue;
     }
+    if (outer.length >= depthMax) return `the data is nested more than ${depthMax} levels deep at byte ${at}`;
+    outer.push({ remaining, isMap });
+    remaining = values;
+    isMap = layout.kind === "map";
   }
   return at === size ? undefined : `${size - at} unexpected bytes follow the end of the value`;
 }
 
+/** fixext 1 of type 0 is msgpackr's encoding of undefined, and the only extension allowed. */
+const undefinedTag = 0xd4;
+
 interface Layout {
-  readonly kind: "scalar" | "array" | "map" | "undefined";
+  readonly kind: "scalar" | "array" | "map";
   /** Bytes of the length field after the tag. */
   readonly lengthBytes: 0 | 1 | 2 | 4;
-  /** Number of payload bytes or elements, if the tag itself encodes that number. */
-  readonly count?: number;
+  /** Number of payload bytes or elements, or 0 if a length field follows the tag. */
+  readonly count: number;
 }
 
 function isTextTag(tag: number): boolean {
   return (tag >= 0xa0 && tag <= 0xbf) || (tag >= 0xd9 && tag <= 0xdb);
 }
 
-function readLength(view: DataView, at: number, bytes: 0 | 1 | 2 | 4): number {
-  if (bytes === 1) return view.getUint8(at);
-  if (bytes === 2) return view.getUint16(at);
-  return bytes === 4 ? view.getUint32(at) : 0;
-}
-
 const layouts: readonly (Layout | undefined)[] = Array.from({ length: 256 }, (_, tag) => describe(tag));
-
-function layoutOf(tag: number): Layout | undefined {
-  return layouts[tag];
-}
 
 function describe(tag: number): Layout | undefined {
   const scalar = (count: number): Layout => ({ kind: "scalar", lengthBytes: 0, count });
@@ -91,13 +82,13 @@ function describe(tag: number): Layout | undefined {
       return scalar(0);
     case 0xc4:
     case 0xd9:
-      return { kind: "scalar", lengthBytes: 1 };
+      return { kind: "scalar", lengthBytes: 1, count: 0 };
     case 0xc5:
     case 0xda:
-      return { kind: "scalar", lengthBytes: 2 };
+      return { kind: "scalar", lengthBytes: 2, count: 0 };
     case 0xc6:
     case 0xdb:
-      return { kind: "scalar", lengthBytes: 4 };
+      return { kind: "scalar", lengthBytes: 4, count: 0 };
     case 0xca:
     case 0xce:
     case 0xd2:
@@ -112,17 +103,16 @@ function describe(tag: number): Layout | undefined {
     case 0xcd:
     case 0xd1:
       return scalar(2);
-    // fixext 1 of type 0 is msgpackr's encoding of undefined, and the only extension allowed.
-    case 0xd4:
-      return { kind: "undefined", lengthBytes: 0, count: 2 };
+    case undefinedTag:
+      return scalar(2);
     case 0xdc:
-      return { kind: "array", lengthBytes: 2 };
+      return { kind: "array", lengthBytes: 2, count: 0 };
     case 0xdd:
-      return { kind: "array", lengthBytes: 4 };
+      return { kind: "array", lengthBytes: 4, count: 0 };
     case 0xde:
-      return { kind: "map", lengthBytes: 2 };
+      return { kind: "map", lengthBytes: 2, count: 0 };
     case 0xdf:
-      return { kind: "map", lengthBytes: 4 };
+      return { kind: "map", lengthBytes: 4, count: 0 };
     default:
       return undefined;
   }
