@@ -363,7 +363,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
 
   /**
    * Starts the cohort. If this node will lead, the first awards are sent before the first log entries are
-   * durable. The leader later sends the same awards again and handles the responses.
+   * durable. The leader resends an award unless a status report or a refusal arrives.
    */
   #begin(lead: NodeId): void {
     if (lead === this.#self && this.#elected === undefined) this.#effects.push({ kind: "award" });

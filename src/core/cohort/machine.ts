@@ -38,6 +38,8 @@ export interface CohortSetup {
   readonly calendar?: Calendar;
   /** Without a hash function, the history gets no hash chain. */
   readonly sha256?: Sha256;
+  /** Whether this node bootstrapped the cohort, and has sent the awards of the initial state. */
+  readonly hasSentFirstAwards?: boolean;
   /** Adding this to an Instant gives the wall clock, in milliseconds since 1970. */
   readonly wallOffsetMs: number;
 }
@@ -53,6 +55,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   readonly #calendar: Calendar;
   readonly #sha256: Sha256 | undefined;
   readonly #options: CohortOptions;
+  readonly #hasSentFirstAwards: boolean;
   readonly #proposals = new Proposals();
   readonly #waiting = new Set<string>();
   #state: CohortState | undefined;
@@ -78,6 +81,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     this.#self = setup.self;
     this.#state = state;
     this.#sha256 = setup.sha256;
+    this.#hasSentFirstAwards = setup.hasSentFirstAwards === true;
     this.#policy = setup.policy;
     this.#calendar = setup.calendar ?? noCalendar;
     this.#wallOffsetMs = setup.wallOffsetMs;
@@ -202,7 +206,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     this.#leader = undefined;
     if (input.role === "follower") return;
     this.#leader = new CohortLeader(
-      { self: this.#self, term: input.term },
+      { self: this.#self, term: input.term, hasSentFirstAwards: this.#hasSentFirstAwards },
       {
         policy: this.#policy,
         calendar: this.#calendar,

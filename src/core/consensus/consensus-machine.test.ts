@@ -487,3 +487,18 @@ test("a log dump includes a new entry at once, but counts it as committed only w
   deliver(members, 0);
   expect(a.machine.dumpLog().decided).toBe(index + 1);
 });
+
+test("followers learn from a heartbeat of a commit that skips the broadcast, and of other commits at once", () => {
+  const members = group(["a", "b", "c"]);
+  const [a, b] = members as [TestMember, TestMember];
+  a.step({ kind: "campaign" }, 0);
+  deliver(members, 0);
+  a.step({ kind: "propose", data: bytes("urgent") }, 0);
+  a.step({ kind: "propose", data: bytes("routine"), skipsCommitBroadcast: true }, 0);
+  deliver(members, 0);
+  expect([a.applied().at(-1), b.applied().at(-1)]).toEqual(["routine", "urgent"]);
+
+  a.step({ kind: "timeout" }, heartbeatTicks * tickMs);
+  deliver(members, heartbeatTicks * tickMs);
+  expect(b.applied()).toEqual(a.applied());
+});

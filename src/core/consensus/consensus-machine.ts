@@ -185,7 +185,10 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
         else this.#refuseMessage(input.from, input.message.kind);
         return;
       case "propose":
-        this.#reportDrop(input, raw.propose({ kind: "normal", data: input.data }));
+        this.#reportDrop(
+          input,
+          raw.propose({ kind: "normal", data: input.data }, input.skipsCommitBroadcast),
+        );
         return;
       case "propose-conf-change":
         this.#reportDrop(input, raw.propose({ kind: "conf-change", change: input.change }));

@@ -9,9 +9,9 @@ export type ConsensusInput =
   | { readonly kind: "message"; readonly from: MemberId; readonly message: Message }
   /**
    * Appends `data` if this member is the leader. The caller identifies its proposal by the contents of
-   * `data`.
+   * `data`. With `skipsCommitBroadcast`, followers learn of the commit from the next append or heartbeat.
    */
-  | { readonly kind: "propose"; readonly data: Uint8Array }
+  | { readonly kind: "propose"; readonly data: Uint8Array; readonly skipsCommitBroadcast?: boolean }
   | { readonly kind: "propose-conf-change"; readonly change: ConfChange }
   /** All persist effects with a `sequence` up to `upTo` are durable. */
   | { readonly kind: "persisted"; readonly upTo: number }

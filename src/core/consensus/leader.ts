@@ -20,14 +20,18 @@ import { finishTransferIfReady, endTransfer } from "./transfer.ts";
 const snapshotAgeMax = 10;
 
 /** Appends and replicates a proposal. Returns the reason for a refusal, or undefined on success. */
-export function proposeAsLeader(raft: RaftState, proposal: Proposal): Refusal | undefined {
+export function proposeAsLeader(
+  raft: RaftState,
+  proposal: Proposal,
+  skipsCommitBroadcast = false,
+): Refusal | undefined {
   if (!raft.tracker.progress.has(raft.id)) return "removed";
   if (raft.transferTarget !== undefined) return "transferring";
   if (proposal.kind === "conf-change") {
     const refusal = checkConfChange(raft, proposal.change.changes.length === 0);
     if (refusal !== undefined) return refusal;
   }
-  if (!raft.appendProposals([proposal])) return "too-many";
+  if (!raft.appendProposals([proposal], skipsCommitBroadcast)) return "too-many";
   if (proposal.kind === "conf-change") raft.pendingConfIndex = raft.log.lastIndex;
   broadcastAppend(raft);
   return undefined;
@@ -78,12 +82,18 @@ function handleAppendResponse(raft: RaftState, progress: Progress, response: App
     // follower caught up without the pending snapshot.
     progress.becomeReplicate();
   }
-  if (maybeCommit(raft)) broadcastAppend(raft);
-  else if (from !== raft.id && progress.canBumpCommit(raft.log.committed)) maybeSendAppend(raft, from, true);
+  if (maybeCommit(raft)) for (const member of raft.tracker.members) sendCommit(raft, member);
+  else if (progress.canBumpCommit(raft.log.committed)) sendCommit(raft, from);
   if (from === raft.id) return;
   // The response may have freed room for several messages in the in-flight window.
   while (maybeSendAppend(raft, from, false)) continue;
   finishTransferIfReady(raft, from);
+}
+
+/** Sends the commit index in a message of its own, unless the newly committed entries can wait for a heartbeat. */
+function sendCommit(raft: RaftState, to: MemberId): void {
+  const sentCommit = raft.tracker.progress.get(to)?.sentCommit ?? 0;
+  if (to !== raft.id) maybeSendAppend(raft, to, sentCommit < raft.commitBroadcastIndex);
 }
 
 /**

@@ -104,6 +104,8 @@ export class RaftState {
   transferTarget: MemberId | undefined;
   /** Index of the last configuration change in the log that may still be unapplied. */
   pendingConfIndex = 0;
+  /** Index of the leader's last entry whose commit the followers must learn without delay. */
+  commitBroadcastIndex = 0;
   uncommittedBytes = 0;
 
   outbox: Message[] = [];
@@ -222,7 +224,7 @@ export class RaftState {
   }
 
   /** Appends to the leader's own log. Returns false if the uncommitted size limit would be exceeded. */
-  appendProposals(proposals: readonly Proposal[]): boolean {
+  appendProposals(proposals: readonly Proposal[], skipsCommitBroadcast = false): boolean {
     const bytes = proposals.reduce((sum, proposal) => sum + payloadBytes(proposal), 0);
     const isOverLimit = this.uncommittedBytes + bytes > this.options.uncommittedBytesMax;
     if (this.uncommittedBytes > 0 && bytes > 0 && isOverLimit) return false;
@@ -231,6 +233,7 @@ export class RaftState {
     this.log.append(
       proposals.map((proposal, i): Entry => ({ ...proposal, term: this.term, index: first + i })),
     );
+    if (!skipsCommitBroadcast) this.commitBroadcastIndex = this.log.lastIndex;
     this.respondToAppend(this.id, this.log.lastIndex);
     return true;
   }

@@ -166,11 +166,11 @@ export class RawNode {
     raft.resetElectionTimeout();
   }
 
-  propose(proposal: Proposal): Refusal | undefined {
+  propose(proposal: Proposal, skipsCommitBroadcast = false): Refusal | undefined {
     const { role, leader } = this.#raft;
     if (role === "leader") {
       wake(this.#raft);
-      return proposeAsLeader(this.#raft, proposal);
+      return proposeAsLeader(this.#raft, proposal, skipsCommitBroadcast);
     }
     return leader === undefined ? "no-leader" : "not-leader";
   }

@@ -270,7 +270,7 @@ class BootstrapNode {
 
   /** Sends the first awards early, on behalf of the cohort's first leader. */
   #award(): void {
-    const { peers, logger } = this.#ports;
+    const { peers, cohortMembers, logger } = this.#ports;
     // In a recovery, the new leader takes care of the existing promises.
     if (this.#request.left !== undefined) return;
     const { state, record } = defined(this.#initialState, "the initial state");
@@ -286,9 +286,16 @@ class BootstrapNode {
       ...omitUndefined({ place, sleep, private: state.spec.private }),
     };
     for (const [node, promises] of firstAwards(state))
-      peers.call(node, methods.award, { cohort, promises }, bootstrapTimeoutMs).catch((error: unknown) => {
-        logger.debug("failed to send an initial award", { node, error: String(error) });
-      });
+      peers
+        .call(node, methods.award, { cohort, promises }, bootstrapTimeoutMs)
+        .then(async (results) => {
+          // The leader learns of an admitted replica from its first status report.
+          if (results.some(({ refusal }) => refusal !== undefined))
+            (await cohortMembers.joined(group))?.feed({ kind: "award-answer", node, results });
+        })
+        .catch((error: unknown) => {
+          logger.debug("failed to send an initial award", { node, error: String(error) });
+        });
   }
 
   #lead(node: NodeId): void {

@@ -32,12 +32,18 @@ import type { Problem } from "../../model/problems/problem.ts";
 import type { InstanceReport } from "../../model/cohort/promise.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { encode } from "../../wire/encoding/codec.ts";
 import { calendar } from "../../model/jobs/calendar.ts";
 import { logConflict } from "./history/conflict-log.ts";
 import { logConsensus } from "./raft/event-logging.ts";
 import { EventHub } from "./history/event-hub.ts";
-import { commandOf, confChangeOf, persistWrites, proposalOf, stateOf } from "./raft/log-encoding.ts";
+import {
+  commandOf,
+  confChangeOf,
+  persistWrites,
+  proposalOf,
+  stateOf,
+  proposeInput,
+} from "./raft/log-encoding.ts";
 import { MemberRole } from "./raft/member-role.ts";
 import { isPastBootstrap, survivingStateOf, type SurvivingState } from "./raft/surviving-state.ts";
 import { GroupPeers } from "./liveness/group-peers.ts";
@@ -149,6 +155,7 @@ export class CohortMember {
         policy: ports.policy,
         calendar,
         sha256: sha256Hex,
+        hasSentFirstAwards: options.isBootstrapping && options.record.founder === options.self,
         wallOffsetMs: ports.clock.wallMs() - ports.clock.now(),
       },
       defaultCohortOptions,
@@ -482,7 +489,7 @@ export class CohortMember {
   #runCohortEffect(effect: CohortEffect): void {
     switch (effect.kind) {
       case "propose":
-        this.#consensusLane.feed({ kind: "propose", data: encode(effect.command) });
+        this.#consensusLane.feed(proposeInput(effect.command));
         return;
       case "propose-conf-change":
         this.#consensusLane.feed({ kind: effect.kind, change: confChangeOf(effect.change, effect.proposal) });

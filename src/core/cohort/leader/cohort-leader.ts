@@ -74,6 +74,7 @@ export class CohortLeader {
   readonly #unknown: UnknownNodes;
   /** The order matters: a controller sees the proposals and queued calls of the controllers before it. */
   readonly #controllers: readonly Controller[];
+  readonly #hasSentFirstAwards: boolean;
   #isSettled = false;
   #inquiriesEndAt: Instant | undefined;
   #publishedVersion = 0;
@@ -81,7 +82,7 @@ export class CohortLeader {
   #deadline: Instant | undefined;
 
   constructor(
-    who: { readonly self: NodeId; readonly term: number },
+    who: { readonly self: NodeId; readonly term: number; readonly hasSentFirstAwards: boolean },
     ports: {
       readonly policy: PlacementPolicy;
       readonly calendar: Calendar;
@@ -93,6 +94,7 @@ export class CohortLeader {
   ) {
     this.self = who.self;
     this.term = who.term;
+    this.#hasSentFirstAwards = who.hasSentFirstAwards;
     this.#options = options;
     this.#proposals = ports.proposals;
     this.#unknown = new UnknownNodes(who.self);
@@ -359,6 +361,7 @@ export class CohortLeader {
     this.#leases.begin(step, this.term);
     // No node can hold a promise before the first leader's term.
     const isFirst = this.term === bootstrapTerm && step.state.relations === undefined;
+    if (!this.#isSettled && isFirst && this.#hasSentFirstAwards) this.#pendingCalls.firstAwardsSent(step);
     if (!this.#isSettled && !isFirst) {
       this.#inquireAll(step);
       this.#inquiriesEndAt = step.now + this.#options.briefingMs;

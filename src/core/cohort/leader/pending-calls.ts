@@ -54,6 +54,11 @@ export class PendingCalls {
     this.#inquiries.delete(node);
   }
 
+  /** Records that the awards of the initial state have been sent, so that they are only resent when overdue. */
+  firstAwardsSent(step: LeaderStep): void {
+    this.#due(step, this.#awards, [...step.state.promises.values()]);
+  }
+
   isInquiring(node: NodeId): boolean {
     return this.#toInquire.has(node) || this.#inquiries.has(node);
   }

@@ -86,6 +86,10 @@ export class HeartbeatBatcher {
       deliver(from, group, { kind: "heartbeat-response", ...envelope, term, readSequence, ...restOf(rests) });
   }
 
+  get healthyPeers(): ReadonlySet<NodeId> {
+    return this.#watch.healthy;
+  }
+
   /** Rechecks peer health after a membership change. */
   fleetChanged(): void {
     this.#watch.check();

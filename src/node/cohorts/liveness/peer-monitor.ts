@@ -29,7 +29,7 @@ const probeIntervalMs = 620;
 const keepaliveWindowMs = 10_000;
 export const keepaliveIntervalMs = 500;
 const minCheckIntervalMs = 250;
-/** Interval for refreshing the set of peers. A new group may have to wait this long before it can quiesce. */
+/** Interval for refreshing the set of peers. A group with a new peer may wait this long to quiesce. */
 const peerRefreshMs = 5_000;
 
 export interface PeerMonitorPorts {
@@ -77,6 +77,10 @@ export class PeerMonitor {
     const { clock } = this.#ports;
     this.#postedAt.set(from, clock.now());
     if (!this.#isClosed) this.#timer ??= clock.at(clock.now() + minCheckIntervalMs, () => this.check());
+  }
+
+  get healthy(): ReadonlySet<NodeId> {
+    return this.#healthy;
   }
 
   /** Records a message sent to a peer, which makes a keepalive unnecessary. */

@@ -4,7 +4,7 @@ import type { CohortCommand } from "../../../core/cohort/log/commands.ts";
 import type { VoterChange } from "../../../core/cohort/messages.ts";
 import type { CohortState } from "../../../core/cohort/state.ts";
 import { decodeState, encodeState } from "../../../core/cohort/state-codec.ts";
-import type { ConsensusEffect, PersistEffect } from "../../../core/consensus/effect.ts";
+import type { ConsensusEffect, PersistEffect, ConsensusInput } from "../../../core/consensus/effect.ts";
 import type { Entry, Snapshot, ConfChange, MemberChange } from "../../../core/consensus/entry.ts";
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { StoreWrite } from "../../../ports/store.ts";
@@ -20,6 +20,19 @@ const proposalSchema = v.object({ proposal: v.number() });
 export function commandOf(entry: Entry): CohortCommand | undefined {
   if (entry.kind !== "normal" || entry.data.byteLength === 0) return undefined;
   return decodeAs(cohortCommandSchema, entry.data);
+}
+
+/** The frequent commands on which only the leader acts. A broadcast of each commit would double their messages. */
+const routineKinds: ReadonlySet<CohortCommand["kind"]> = new Set([
+  "award",
+  "answer",
+  "report",
+  "break",
+  "released",
+]);
+
+export function proposeInput(command: CohortCommand): ConsensusInput {
+  return { kind: "propose", data: encode(command), skipsCommitBroadcast: routineKinds.has(command.kind) };
 }
 
 export function stateOf(snapshot: Snapshot): CohortState {

@@ -24,7 +24,11 @@ export class RaftTransport {
     this.#inbox = new ConsensusInbox({ ...ports, now: () => clock.now() });
     this.#beats = new HeartbeatBatcher({
       ...ports,
-      deliver: (from, group, beat) => this.#inbox.deliver(from, group, [beat]),
+      deliver: (from, group, beat) => {
+        // A new group needs the health of its peers before it can quiesce.
+        ports.cohortMembers.get(group)?.peers.watched(this.#beats.healthyPeers);
+        this.#inbox.deliver(from, group, [beat]);
+      },
     });
   }
 
