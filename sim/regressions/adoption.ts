@@ -7,8 +7,8 @@ export const adoption: readonly Regression[] = [
     patches: [
       {
         file: "core/cohort/scheduling/reinstatement.ts",
-        original: "isWanted && mayReinstate(state, promise)",
-        replacement: "false",
+        original: "return stays;",
+        replacement: "return false;",
       },
     ],
     testFile: "./src/core/cohort/scheduling/reinstatement.test.ts",

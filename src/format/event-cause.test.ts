@@ -135,11 +135,13 @@ test("text from users and programs stays unchanged", () => {
 
 test.each(["a kind of a newer release", "constructor"])("unknown text of %s stays unchanged", (kind) => {
   const event = { kind, cause: "something new" } as HistoryEvent;
-  expect([formatKind(event.kind), formatCause(event)]).toEqual([kind, "something new"]);
+  expect([formatKind(event), formatCause(event)]).toEqual([kind, "something new"]);
 });
 
 test("no kind's label is a retired word, except the verb of a user's change", () => {
-  expect(historyKinds.map(formatKind).filter((label) => retired.test(label))).toEqual(["declared"]);
+  expect(
+    historyKinds.map((kind) => formatKind({ kind, cause: "" })).filter((label) => retired.test(label)),
+  ).toEqual(["declared"]);
 });
 
 test.each(["a: ", "a ", "restart 1: ", "may have run halfway: ", "version 1 has failed, "])(

@@ -77,7 +77,12 @@ export function formatShortage(line: string): string {
     .join("; ");
 }
 
+/** Returns whether the event ends a replacement, because the replica that it was to replace is back. */
+export function isCancellation({ kind, cause }: Pick<HistoryEvent, "kind" | "cause">): boolean {
+  return kind === "broken" && isCause(cause, "original-returned", "slot-taken");
+}
+
 /** Returns the label of an event's kind in text output. */
-export function formatKind(kind: HistoryEvent["kind"]): string {
-  return kindLabels.get(kind) ?? kind;
+export function formatKind(event: Pick<HistoryEvent, "kind" | "cause">): string {
+  return isCancellation(event) ? "cancelled" : (kindLabels.get(event.kind) ?? event.kind);
 }

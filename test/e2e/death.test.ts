@@ -219,14 +219,13 @@ describe.skipIf(missing.length > 0)("failures", () => {
         `    moved after ${movedMs} ms, single again ${Math.round(performance.now() - healedAt)} ms after healing`,
       );
       await fleet.untilAllAlive();
-      // After five seconds alone, the victim recovers the deployment from quorum loss. Its older replicas
-      // then displace their successors.
+      // The victim's replicas have no probes, so they displace replacements that have only just started.
       const running = namesOf(fleet.containers("web"));
       const stayed = kept
         .filter(({ container }) => running.includes(container))
         .map(({ replica }) => replica);
       if (stayed.length > 0)
-        expect(await fleet.text(witness, "events", "web")).toContain("an older replica has the same slot");
+        expect(await fleet.text(witness, "events", "web")).toMatch(/cancelled .*(older|original) replica/);
       // The victim's view of the others as dead must not affect nodes that stayed connected.
       expect(namesOf(runningBut(victim))).toEqual(
         namesOf(others.filter(({ replica }) => !stayed.includes(replica))),

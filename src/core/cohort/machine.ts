@@ -331,6 +331,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     const voters = this.#config === undefined || this.#config.joint ? state.voters : this.#config.voters;
     return {
       now,
+      wallMs: this.#wallMs(now),
       state,
       fleet,
       cohort: {

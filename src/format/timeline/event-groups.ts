@@ -1,5 +1,6 @@
 /** Groups history events into incidents, and computes each event's time offset. */
 import type { HistoryEvent } from "../../model/cohort/event.ts";
+import { isCancellation } from "../event-cause.ts";
 import { beginsUpdate, isNodeLoss } from "./causes.ts";
 
 /** A gap of this length between two events ends an incident. */
@@ -95,6 +96,7 @@ class EventGroupBuilder {
     if (quiet < pauseMs || (this.#isMoving && !causes.has(kind))) return true;
     if (quiet >= waitMs) return false;
     if (isNodeLoss(event)) return heardMs <= this.#first.atMs && (this.#hasDeath || this.#isOfLeading);
+    if (isCancellation(event)) return this.#hasDeath || quiet < quietMs;
     if (causes.has(kind)) return this.#isUpdating && (kind === "replacing" || kind === "updated");
     const isAwaited = this.#awaited.has(replica) && (beginnings.has(kind) || arrivals.has(kind));
     return quiet < quietMs || this.#isUpdating || isAwaited;

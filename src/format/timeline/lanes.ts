@@ -1,4 +1,6 @@
 /** Computes each replica's states over the course of an incident. */
+import { isCause } from "../../model/causes/parse.ts";
+import { isCancellation } from "../event-cause.ts";
 import { sanitize } from "../../model/sanitize.ts";
 import { hasEndedBadly, isStoppedForData } from "./causes.ts";
 import type { Lane, NodeNames, Segment } from "./incident.ts";
@@ -35,7 +37,14 @@ export function lanesOf(moments: readonly TimedEvent[], names: NodeNames): reado
     .toSorted((a, b) => a.replica - b.replica);
 }
 
-function stateOf(moment: TimedEvent): Segment["state"] | undefined {
+function stateOf(moment: TimedEvent, previous: TimedEvent | undefined): Segment["state"] | undefined {
+  if (isCancellation(moment)) return undefined;
+  // A replica that has kept running gets no new `running` event.
+  if (
+    moment.kind === "promised" &&
+    (isCause(moment.cause, "node-returned") || (previous && isCancellation(previous)))
+  )
+    return "running";
   if (isStoppedForData(moment)) return "ended";
   return hasEndedBadly(moment) ? "failing" : states.get(moment.kind);
 }
@@ -43,8 +52,8 @@ function stateOf(moment: TimedEvent): Segment["state"] | undefined {
 function stretchesOf(moments: readonly TimedEvent[], names: NodeNames, spanMs: number): readonly Segment[] {
   const begun: (Omit<Segment, "untilMs" | "words"> & Pick<TimedEvent, "index">)[] = [];
   let promise: string | undefined;
-  for (const moment of moments) {
-    const state = stateOf(moment);
+  for (const [at, moment] of moments.entries()) {
+    const state = stateOf(moment, moments[at - 1]);
     if (state === undefined) continue;
     // Ignore the release of an old promise by a node that came back. That release does not affect the
     // replica's current instance.
@@ -52,8 +61,13 @@ function stretchesOf(moments: readonly TimedEvent[], names: NodeNames, spanMs: n
       continue;
     ({ promise } = moment);
     // For a replica with probes, one status report produces both a `running` and an `unready` event. Keep
-    // only the latter.
-    if (moment.kind === "unready" && begun.at(-1)?.index === moment.index) begun.pop();
+    // only the latter. The same applies to a reinstated replica that no longer runs.
+    if (
+      begun.at(-1)?.state === "running" &&
+      begun.at(-1)?.index === moment.index &&
+      (moment.kind === "unready" || isCause(moments[at - 1]?.cause, "node-returned"))
+    )
+      begun.pop();
     const last = begun.at(-1);
     const nodeName = moment.node === undefined ? "" : sanitize(names(moment.node));
     if (last?.state === state && last.nodeName === nodeName) continue;

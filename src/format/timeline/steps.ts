@@ -5,7 +5,7 @@ import { sanitize } from "../../model/sanitize.ts";
 import { previousExit, formatExit, isDeath, causeDetail, isStoppedForData } from "./causes.ts";
 import type { NodeNames, Step } from "./incident.ts";
 import { lastSeenAfterMs, type TimedEvent } from "./event-groups.ts";
-import { formatCause, formatKind } from "../event-cause.ts";
+import { formatCause, formatKind, isCancellation } from "../event-cause.ts";
 import { wordedFor } from "../volume-names.ts";
 
 /**
@@ -55,6 +55,7 @@ export function formatStep(event: HistoryEvent, names: NodeNames): string {
     case "voter-removed":
       return `${node} is no longer a voter`;
     case "broken":
+      if (isCancellation(event)) return `the replacement of ${replica} on ${node} is cancelled${why}`;
       if (isCause(event.cause, "volume-left")) return `${replica} stopped on ${node}: ${formatCause(event)}`;
       return `${replica} on ${node} is lost: ${isDeath(event) ? `${node} is dead` : formatCause(event)}`;
     case "awarded":
@@ -117,7 +118,7 @@ export function formatStep(event: HistoryEvent, names: NodeNames): string {
     default: {
       // Changes by users, and event kinds from newer releases.
       const about = [
-        formatKind(event.kind),
+        formatKind(event),
         event.replica === undefined ? "" : replica,
         event.node === undefined ? "" : `on ${node}`,
         event.by === undefined ? "" : `by ${event.by}`,

@@ -243,7 +243,7 @@ function formatEvent(event: HistoryEvent, names: NodeNames, isNamed: boolean): s
     new Date(event.atMs).toISOString(),
     ...(isNamed ? [withVolumeNames(event.deployment).padEnd(16)] : []),
     `${event.epoch}.${event.index}`.padEnd(6),
-    formatKind(event.kind).padEnd(13),
+    formatKind(event).padEnd(13),
     actor.padEnd(8),
     [about.join(" "), wordedFor(event.deployment, cause)].filter((part) => part !== "").join(": "),
   ];

@@ -18,6 +18,8 @@ export interface GroupConfig {
 
 export interface LeaderStep {
   readonly now: Instant;
+  /** Wall clock, milliseconds since 1970. */
+  readonly wallMs: number;
   readonly state: CohortState;
   readonly fleet: KnownFleet;
   readonly cohort: CohortRef;

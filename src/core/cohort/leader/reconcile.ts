@@ -44,7 +44,7 @@ export interface Pace {
    * omitted, no replica has a lease.
    */
   readonly isLeased?: (promise: PromiseId) => boolean;
-  /** The empty slots that wait for their turn to start. */
+  /** The empty slots that wait for their turn to start, or for the node of their last replica. */
   readonly waiting?: ReadonlySet<number>;
 }
 

@@ -19,7 +19,7 @@ import type { Preparation } from "../scheduling/preparation.ts";
 import { reconcile } from "./reconcile.ts";
 import { observationsOf, type Observations } from "../versions/observations.ts";
 import { ReplacementController } from "../versions/replacement-controller.ts";
-import { successorSlot } from "../versions/replacements.ts";
+import { awaitedOriginals, successorSlot } from "../versions/replacements.ts";
 import { isAvailable, isOccupying, type PromiseRecord, isServing } from "../state.ts";
 import { Trial } from "../versions/trial.ts";
 import { earlier, type Controller, type LeaderStep } from "./leader-step.ts";
@@ -101,7 +101,9 @@ export class ReplicaController implements Controller {
       parallel: trial.isProven ? parallelOf(spec.update ?? {}, about) : 1,
       isWatched: trial.isWatched,
       isLeased: step.isLeased,
-      waiting: this.#starts.waiting(step.state, step.isLost, step.now),
+      waiting: this.#starts
+        .waiting(step.state, step.isLost, step.now)
+        .union(awaitedOriginals(step.state, step.isLost)),
     };
     this.#waitFor(this.#starts);
     const wanted = reconcile(step.state, step.isLost, pace);
@@ -118,7 +120,8 @@ export class ReplicaController implements Controller {
     this.#waitFor(balance);
     if (move !== undefined && step.state.replacements.size === 0)
       scheduler.expect(successorSlot(step.state), move.to);
-    const leaving = move === undefined ? toGo : new Map([...toGo, [move.promise, move.reason] as const]);
+    const leaving = new Map([...reinstatement.outages.moves(step), ...toGo]);
+    if (move !== undefined) leaving.set(move.promise, move.reason);
     this.#succession.advance(step, pace, { isInVain, toGo: leaving, disruptions: this.#parts.disruptions });
     if (!step.isInFlight("release")) {
       for (const { promises, reason } of wanted.releases) step.propose({ kind: "release", promises, reason });

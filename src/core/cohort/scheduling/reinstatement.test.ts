@@ -42,9 +42,10 @@ test("a replica that is gone or stopping is not reinstated", () => {
   expect(response(back(), "stopping").takeEffects("release")).toMatchObject([{ promises: ["g/2"] }]);
 });
 
-test("an unresponsive node does not block rescheduling, and its replica is then released", () => {
+test("an unresponsive node does not block rescheduling, and its replica is released once the replacement runs", () => {
   const harness = back().offers({ a: 1, b: 0 });
   expect(harness.places()).toContain("g/3 1@a awarded");
+  harness.report("a", "g/3", 1, "running");
   expect(harness.takeEffects("release")).toMatchObject([{ promises: ["g/2"] }]);
 });
 

@@ -1,7 +1,6 @@
 /**
- * Reinstates the replicas of a node that was declared dead and returns while their slots are still free. A
- * slot stays free if the slot's data is on that node, if the slot is bound to that node, or if no other node
- * had capacity. Restarting these replicas would only cause an outage, so they keep running.
+ * Reinstates the replicas of a node that was declared dead and returns while their slots are still free, or
+ * before their replacements are ready. Stopping these replicas would only cause an outage.
  */
 import { isCordonTolerated } from "../fleet.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
@@ -14,17 +13,24 @@ import type { LeaderStep } from "../leader/leader-step.ts";
 import { isFilling } from "./filling.ts";
 import { slotsByDataNode } from "./data-nodes.ts";
 import { isOutdated } from "../versions/kept-versions.ts";
+import { ShortOutages } from "./short-outages.ts";
 
 type State = Pick<
   CohortState,
   "status" | "spec" | "templateHash" | "rollout" | "promises" | "homes" | "copies"
 >;
 
-/**
- * Returns whether the promise is broken, its slot is empty, and the slot could be awarded to the same node
- * with the same version.
- */
+/** Returns whether a `gone-on` entry applies to the promise. Every release must give the same result. */
 export function mayReinstate(state: State, promise: PromiseRecord): boolean {
+  return fitsSlot(state, promise) && occupantOf(state, promise) === undefined;
+}
+
+function occupantOf({ promises }: State, { replica }: PromiseRecord): PromiseRecord | undefined {
+  return promises.values().find((other) => other.replica === replica && isOccupying(other));
+}
+
+/** Returns whether the promise is broken, and its slot could be awarded to the same node with the same version. */
+function fitsSlot(state: State, promise: PromiseRecord): boolean {
   const { node, replica, templateHash } = promise;
   // A job's replica is never reinstated, because the run has already counted that attempt as lost.
   if (workloadOf(state.spec).kind === "job") return false;
@@ -36,12 +42,12 @@ export function mayReinstate(state: State, promise: PromiseRecord): boolean {
     state.rollout?.former.some((one) => one.templateHash === templateHash) === true;
   return (
     (templateHash === state.templateHash || isKept || isFilling(state, templateHash)) &&
-    slotsByDataNode(state, [replica]).bound.every((slot) => slot.node === node) &&
-    !state.promises.values().some((other) => other.replica === replica && isOccupying(other))
+    slotsByDataNode(state, [replica]).bound.every((slot) => slot.node === node)
   );
 }
 
 export class Reinstatement {
+  readonly outages = new ShortOutages();
   /**
    * The nodes' reports on broken promises, from inquiries. Undefined means that the replica is gone or
    * stopping.
@@ -68,9 +74,12 @@ export class Reinstatement {
    * Finds the broken promises to reinstate, unless their nodes report the replicas as gone. These promises
    * are not released in the meantime.
    */
-  findCandidates({ state, fleet }: LeaderStep): void {
-    for (const id of this.#reported.keys())
-      if (state.promises.get(id)?.stage !== "broken") this.#reported.delete(id);
+  findCandidates(step: LeaderStep): void {
+    const { state, fleet } = step;
+    for (const id of this.#reported.keys()) {
+      const promise = state.promises.get(id);
+      if (promise?.stage !== "broken" || step.isLost(promise.node)) this.#reported.delete(id);
+    }
     const { place, replicas } = state.spec;
     this.#candidates = [...state.promises.values()].filter((promise) => {
       const node = isOccupying(promise) ? undefined : fleet.alive.get(promise.node);
@@ -83,7 +92,14 @@ export class Reinstatement {
           (node.isLeaving !== true || isCordonTolerated(node, place)) &&
           !state.promises.values().some((one) => one.node === node.id && isOccupying(one))
         : isWantedSlot(state, promise.replica);
-      return isWanted && mayReinstate(state, promise);
+      const [replacement, report] = [occupantOf(state, promise), this.#reported.get(promise.id)];
+      const stays =
+        isWanted &&
+        fitsSlot(state, promise) &&
+        (replacement === undefined || this.outages.keepsOriginal(step, promise, replacement, report));
+      // The leader now releases the replica, which outdates the report.
+      if (!stays && report !== undefined) this.#reported.set(promise.id, undefined);
+      return stays;
     });
   }
 
@@ -101,12 +117,17 @@ export class Reinstatement {
       ({ id, replica }) => this.#reported.has(id) && isWantedSlot(step.state, replica),
     );
     if (!step.isInFlight("gone-on"))
-      for (const [node, promises] of Map.groupBy(going, (promise) => promise.node))
+      for (const [node, promises] of Map.groupBy(going, (promise) => promise.node)) {
+        for (const promise of promises) {
+          const replacement = occupantOf(step.state, promise);
+          if (replacement !== undefined) this.outages.cancel(step, promise, replacement);
+        }
         step.propose({
           kind: "gone-on",
           node,
           reports: promises.flatMap(({ id }) => this.#reported.get(id) ?? []),
         });
+      }
     const kept = isEverywhere(step.state.spec.place) ? this.#candidates : going;
     return new Set(kept.map(({ replica }) => replica));
   }

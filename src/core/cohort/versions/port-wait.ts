@@ -11,7 +11,7 @@ import type { LeaderStep } from "../leader/leader-step.ts";
  * The longest wait for a port. With the trial period that follows (trial.ts), an update whose port never
  * opens still finishes within the CLI's one-minute wait.
  */
-const portWaitMsMax = 30_000;
+export const portWaitMsMax = 30_000;
 
 /**
  * Returns the port wait for an award. Only a replica that replaces another replica waits. In a new

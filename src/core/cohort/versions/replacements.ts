@@ -59,16 +59,33 @@ export function replacementSteps(
     else if (isOwnSlot(state, promise.replica) && !state.replacements.has(promise.replica))
       steps.begin.push(promise);
   }
+  const awaited = awaitedOriginals(state, isLost);
   for (const [slot, successor] of state.replacements) {
     const [old, next] = [bySlot.get(slot), bySlot.get(successor)];
     const isServed =
       next !== undefined &&
       isAvailable(next) &&
       (next.templateHash !== state.templateHash || (isTried && isWatched(next)));
+    if (old === undefined && awaited.has(slot) && !isServed) continue;
     if (old === undefined || !isServing(old) || isServed) steps.done.push(slot);
     else if (!isOutdated(state, old) && !isGoing(old)) steps.kept.push(slot);
   }
   return steps;
+}
+
+/**
+ * Returns the slots whose ready replica lost its node during a replacement. Such a slot stays open and empty,
+ * because the node may return before the successor serves.
+ */
+export function awaitedOriginals(state: CohortState, isLost: (node: NodeId) => boolean): ReadonlySet<number> {
+  const slots = new Set<number>();
+  for (const old of state.promises.values()) {
+    const successor = state.replacements.get(old.replica);
+    if (successor === undefined || !old.ready || (isOccupying(old) && !isLost(old.node))) continue;
+    const next = servingAt(state, successor);
+    if (next === undefined || !isOutdated(state, next)) slots.add(old.replica);
+  }
+  return slots;
 }
 
 export function stopsFirst({ templates, spec }: CohortState, { templateHash }: PromiseRecord): boolean {
@@ -133,6 +150,6 @@ function endReplacement(draft: Draft, slot: number): void {
   draft.emptyOtherwise = Math.min(draft.emptyOtherwise, slotsWithout(draft, isServing));
 }
 
-function servingAt(draft: Draft, slot: number): PromiseRecord | undefined {
-  return [...draft.promises.values()].find((promise) => promise.replica === slot && isServing(promise));
+function servingAt({ promises }: Pick<CohortState, "promises">, slot: number): PromiseRecord | undefined {
+  return promises.values().find((promise) => promise.replica === slot && isServing(promise));
 }

@@ -89,7 +89,7 @@ function watchOf(
   };
 }
 
-function isProbed({ spec }: CohortState): boolean {
+export function isProbed({ spec }: CohortState): boolean {
   return spec.template.containers.some(
     ({ probes }) => probes.readiness !== undefined || probes.startup !== undefined,
   );

@@ -165,6 +165,8 @@ export const cohortRows = {
     stored: "another replica has run in its place for longer",
     shown: "an older replica has the same slot",
   },
+  "original-returned": "the original replica on {node} is back",
+  "node-flapping": "node {node} has had repeated outages",
   "no-spare-capacity": {
     stored: "there is no room for another one beside it",
     shown: "no capacity for an extra replica",

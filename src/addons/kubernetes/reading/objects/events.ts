@@ -103,7 +103,7 @@ export const eventsOf = memoized((state: DeploymentState): readonly KubernetesOb
 });
 
 function causeOf(event: HistoryEvent): Cause {
-  const kind = formatKind(event.kind);
+  const kind = formatKind(event);
   const reason =
     reasons.get(event.kind) ??
     kind.replace(/(?:^|[- ])(\w)/g, (_all, letter: string) => letter.toUpperCase());
