@@ -4,7 +4,10 @@
  */
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { runcEnvironment } from "../../src/adapters/runtimes/oci/runtime-program.ts";
 import { run } from "./measure.ts";
+
+export const bareCgroup = "/muster-bench-bare";
 
 interface OciConfig {
   readonly process: { readonly args: readonly string[] };
@@ -38,17 +41,17 @@ export class BareSubject {
       : join(bundle.directory, bundle.config.root.path);
   }
 
-  #bundle(id: string, command: readonly string[]): string {
+  #bundle(id: string, command: readonly string[], root = this.#root): string {
     const bundle = join(this.#directory, id);
     mkdirSync(bundle, { recursive: true });
     this.#ids.add(id);
     const config = {
       ...this.#config,
       process: { ...this.#config.process, args: command, terminal: false },
-      root: { ...this.#config.root, path: this.#root },
+      root: { ...this.#config.root, path: root },
       linux: {
         ...this.#config.linux,
-        cgroupsPath: `/muster-bench-bare/${id}`,
+        cgroupsPath: `${bareCgroup}/${id}`,
         namespaces: this.#config.linux.namespaces.map(({ type }) => ({ type })),
       },
     };
@@ -64,11 +67,12 @@ export class BareSubject {
    * Returns a function that calls `runc run --detach`. The bundle is created beforehand, so that it is not
    * timed.
    */
-  prepared(id: string, command: readonly string[]): () => Promise<void> {
-    const bundle = this.#bundle(id, command);
+  prepared(id: string, command = this.#config.process.args, root = this.#root): () => Promise<void> {
+    const bundle = this.#bundle(id, command, root);
     return async () => {
       const child = Bun.spawn([...this.#runc, "run", "--detach", "--bundle", bundle, id], {
         stdio: ["ignore", "ignore", "ignore"],
+        env: { ...runcEnvironment, PATH: process.env["PATH"] },
       });
       if ((await child.exited) !== 0) throw new Error(`runc run ${id} failed`);
     };
@@ -91,7 +95,7 @@ export class BareSubject {
         ],
         {
           cwd: bundle,
-          env: { PATH: process.env["PATH"] ?? "/usr/sbin:/usr/bin", _OCI_SYNCPIPE: "3" },
+          env: { ...runcEnvironment, PATH: process.env["PATH"] ?? "/usr/sbin:/usr/bin", _OCI_SYNCPIPE: "3" },
           stdio: ["ignore", "ignore", "ignore", "pipe"],
         },
       );

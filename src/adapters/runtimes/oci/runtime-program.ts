@@ -40,6 +40,8 @@ export interface RuntimeProgram {
 const ownInput = 'if [ /proc/self/fd/0 -ef /dev/null ]; then : | "$@"; else exec "$@"; fi';
 const withoutUnified = `umount "$0" && ${ownInput}`;
 
+export const runcEnvironment = { GOMAXPROCS: "1" } as const;
+
 const versionTimeoutMs = 10_000;
 
 /** Finds a program on the search path. */
@@ -72,7 +74,7 @@ export function runtimeProgram(name: string, tree: CgroupTree, locate: Locate): 
     command: commandOf(family, path, { tree, unshare }),
     // GOMAXPROCS is set only for runc. The runsc binary also runs gVisor's kernel, which would be limited to
     // one CPU.
-    environment: family === "runc" ? { GOMAXPROCS: "1" } : {},
+    environment: family === "runc" ? runcEnvironment : {},
     hasVisibleProcess: !isSandbox,
     hasStartGate: family === "runc",
     knowsRecursiveReadOnly: family === "runc" || family === "crun",
