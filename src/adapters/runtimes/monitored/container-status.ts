@@ -57,6 +57,8 @@ export function containerStatus(
 }
 
 function readExitCode(paths: BundlePaths): number | undefined {
+  // The file is usually missing, and a failed read costs an exception.
+  if (!existsSync(paths.exit)) return undefined;
   const text = readIfExists(paths.exit)?.trim();
   return text !== undefined && /^\d{1,3}$/.test(text) ? Number(text) : undefined;
 }
@@ -92,8 +94,8 @@ export class StatusReader {
     const seen = this.#running.get(id);
     if (seen !== undefined && this.#isUnchanged(seen, paths)) return seen.status;
     const status = containerStatus(id, paths, tree, cgroup);
-    const conmonPid = readPid(paths.conmonPid);
-    if (status?.phase === "running" && status.pid !== undefined && conmonPid !== undefined)
+    const conmonPid = status?.phase === "running" ? readPid(paths.conmonPid) : undefined;
+    if (status?.pid !== undefined && conmonPid !== undefined)
       this.#running.set(id, { status, pid: status.pid, conmonPid, atMs: this.#now() });
     else this.#running.delete(id);
     return status;

@@ -50,11 +50,12 @@ export async function tearDown(
   const pid = readPid(paths.pid);
   if (pid === undefined) await killInterruptedCreate(paths, clock);
   else await killProcess(pid, container, clock);
-  if (cgroupProcesses(tree, cgroup).length > 0) killCgroup(tree, cgroup);
+  const isEmpty = () => cgroupProcesses(tree, cgroup).length === 0;
+  const wasEmpty = isEmpty();
+  if (!wasEmpty) killCgroup(tree, cgroup);
   // cgroup v1 delivers SIGKILL to a frozen process only after the thaw.
   thawCgroup(tree, cgroup);
-  const isEmpty = () => cgroupProcesses(tree, cgroup).length === 0;
-  if (!(await waitUntil(clock, isEmpty)))
+  if (!wasEmpty && !(await waitUntil(clock, isEmpty)))
     throw new Error(`the processes of container ${id} did not exit after SIGKILL`);
   // Wait for conmon, which records the exit in directories that are removed below.
   await stopMonitor(id, paths, clock);
@@ -71,10 +72,12 @@ export async function removeUnusedVolumes(
   directories: RuntimeDirectories,
   cache: BundleMetas,
 ): Promise<void> {
+  const volumes = listIds(directories.volumes);
+  if (volumes.length === 0) return;
   const metas = listIds(directories.containers).map((id) => cache.read(bundlePaths(directories, id)));
   if (metas.includes(undefined)) return;
   const kept = new Set(metas.map((meta) => meta?.volumes));
-  for (const id of listIds(directories.volumes))
+  for (const id of volumes)
     if (!kept.has(id)) await rm(join(directories.volumes, id), { recursive: true, force: true });
 }
 

@@ -71,23 +71,23 @@ export function isContainerId(id: string): boolean {
 }
 
 export function bundlePaths(directories: RuntimeDirectories, id: string): BundlePaths {
-  const directory = join(directories.containers, id);
+  const directory = `${directories.containers}/${id}`;
   return {
     directory,
-    meta: join(directory, "meta.json"),
-    config: join(directory, "config.json"),
-    upper: join(directory, "upper"),
-    work: join(directory, "work"),
-    merged: join(directory, "merged"),
-    pid: join(directory, "pid"),
-    conmonPid: join(directory, "conmon.pid"),
-    started: join(directory, "started"),
-    log: join(directory, "log"),
-    files: join(directory, "files"),
-    secrets: join(directory, "secrets"),
-    ended: join(directory, "ended"),
-    scratchFull: join(directory, "scratch-full"),
-    exit: join(directories.exits, id),
+    meta: `${directory}/meta.json`,
+    config: `${directory}/config.json`,
+    upper: `${directory}/upper`,
+    work: `${directory}/work`,
+    merged: `${directory}/merged`,
+    pid: `${directory}/pid`,
+    conmonPid: `${directory}/conmon.pid`,
+    started: `${directory}/started`,
+    log: `${directory}/log`,
+    files: `${directory}/files`,
+    secrets: `${directory}/secrets`,
+    ended: `${directory}/ended`,
+    scratchFull: `${directory}/scratch-full`,
+    exit: `${directories.exits}/${id}`,
   };
 }
 

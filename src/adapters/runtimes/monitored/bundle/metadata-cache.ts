@@ -1,4 +1,5 @@
 /** Cache of each container's `meta.json`, which never changes after creation. */
+import { existsSync } from "node:fs";
 import { readMeta, type BundleMeta, type BundlePaths } from "./layout.ts";
 
 export class BundleMetas {
@@ -7,7 +8,7 @@ export class BundleMetas {
   /** Returns the metadata, or undefined if it is missing or corrupt. */
   read(paths: BundlePaths): BundleMeta | undefined {
     const known = this.#known.get(paths.directory);
-    if (known !== undefined) return known;
+    if (known !== undefined || !existsSync(paths.meta)) return known;
     const meta = readMeta(paths);
     if (meta !== undefined) this.#known.set(paths.directory, meta);
     return meta;

@@ -136,23 +136,25 @@ export function removeNodeCgroup(tree: CgroupTree, group: string): void {
   for (const mount of tree.mounts) removeIfEmpty(`${mount}${nodesGroup}`);
 }
 
-function removeIfEmpty(path: string): void {
+/** Returns whether the cgroup is gone. */
+function removeIfEmpty(path: string): boolean {
   try {
-    rmdirSync(path);
+    if (existsSync(path)) rmdirSync(path);
+    return true;
   } catch (error) {
     if (!isErrno(error, "ENOENT", "EBUSY", "ENOTEMPTY")) throw error;
+    return isErrno(error, "ENOENT");
   }
 }
 
 function removeGroup(path: string): boolean {
+  if (removeIfEmpty(path)) return true;
   try {
     for (const entry of readdirSync(path, { withFileTypes: true }))
       if (entry.isDirectory() && !removeGroup(`${path}/${entry.name}`)) return false;
-    rmdirSync(path);
-    return true;
+    return removeIfEmpty(path);
   } catch (error) {
     if (isErrno(error, "ENOENT")) return true;
-    if (isErrno(error, "EBUSY", "ENOTEMPTY")) return false;
     throw error;
   }
 }

@@ -13,6 +13,8 @@ import type { CgroupTree } from "./cgroups.ts";
 export class MigrationLock {
   readonly #unified: string | undefined;
   #isWarming = false;
+  /** The `cgroup.procs` that listed the agent. The file also lists every conmon, so it is read only once. */
+  #checkedPath: string | undefined;
 
   constructor({ unified }: CgroupTree) {
     this.#unified = unified;
@@ -28,8 +30,9 @@ export class MigrationLock {
       const path = `${this.#unified}${own}/cgroup.procs`;
       const pid = String(process.pid);
       // In a cgroup namespace, the mount can have another root, and the path then names a different cgroup.
-      const members = readFileSync(path, "utf8").split("\n");
-      if (members.includes(pid)) await writeFile(path, pid);
+      if (path !== this.#checkedPath && !readFileSync(path, "utf8").split("\n").includes(pid)) return;
+      this.#checkedPath = path;
+      await writeFile(path, pid);
     } catch {
       // The container still starts, after the usual wait.
     } finally {
