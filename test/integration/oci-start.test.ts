@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
-import { closeSync, existsSync, openSync, readdirSync, readFileSync, readSync } from "node:fs";
+import { closeSync, existsSync, openSync, readdirSync, readFileSync, readSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { readCgroupTree } from "../../src/adapters/runtimes/monitored/cgroups/cgroups.ts";
 import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun, containerPrograms } from "./machine-needs.ts";
@@ -87,5 +88,31 @@ describe.if(runsHere)("starting through runc's exec.fifo", () => {
       (await runtime.list()).find(({ phase }) => phase === "exited"),
     );
     expect(status).toMatchObject({ id: "one", exitCode: 137 });
+  });
+
+  /** Starts and removes a container through a script named `runc`, and returns the subcommands that it ran. */
+  async function runcCalls(beforeCreate = ":"): Promise<readonly string[]> {
+    const { root, cgroupParent } = rig.options;
+    const script = `echo $2 >>${root}/calls; [ $2 = create ] && ${beforeCreate}; exec ${Bun.which("runc")} "$@"`;
+    writeFileSync(join(root, "runc"), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+    const cgroups = () => readCgroupTree().mounts.filter((one) => existsSync(`${one}${cgroupParent}/two`));
+    await runtime.create({ ...rig.spec("two", forever), runtime: join(root, "runc") });
+    await runtime.start("two");
+    expect(cgroups()).not.toEqual([]);
+    await runtime.remove("two");
+    expect(cgroups()).toEqual([]);
+    expect(readdirSync(join(root, "runtime"))).toEqual(["one"]);
+    return readFileSync(join(root, "calls"), "utf8").trim().split("\n");
+  }
+
+  test("runc runs once in a container's life, and no state or cgroup remains", async () => {
+    expect(await runcCalls()).toEqual(["create"]);
+  });
+
+  test("a poststop hook that a wrapper has added runs at the removal", async () => {
+    const mark = join(rig.options.root, "stopped");
+    const hooks = JSON.stringify({ poststop: [{ path: Bun.which("touch"), args: ["touch", mark] }] });
+    expect(await runcCalls(`sed -i 's|^{|{"hooks":${hooks},|' config.json`)).toEqual(["create", "delete"]);
+    expect(existsSync(mark)).toBe(true);
   });
 });

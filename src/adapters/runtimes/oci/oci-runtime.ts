@@ -64,7 +64,7 @@ export class OciContainers implements ContainerKind {
     this.#migrationLock = new MigrationLock(place.tree);
     this.#bundles = new Bundles(place, log, options);
     this.#commands = new RuntimeCommands(
-      { machine: this.#bundles.machine, metas, log },
+      { machine: this.#bundles.machine, metas, tree: place.tree, log },
       { stateDirectory: directories.runtime, defaultRuntimes: options.runtimePaths },
     );
     // Report a missing default runtime now, instead of at the first create.
@@ -138,7 +138,7 @@ export class OciContainers implements ContainerKind {
   }
 
   async release(container: MonitoredContainer): Promise<void> {
-    await this.#commands.deleteState(container.id, container.paths);
+    await this.#commands.deleteState(container);
     await this.#bundles.release(container);
   }
 

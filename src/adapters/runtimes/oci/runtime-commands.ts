@@ -1,11 +1,14 @@
 /** Runs OCI runtime commands (`start`, `kill`, `delete`), using the runtime that created each container. */
 import { readdirSync, rmSync } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
+import { readIfExists } from "../../../linux/files.ts";
 import { runProgram, type ProgramResult } from "../../../linux/run-program.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { BundleMetas } from "../monitored/bundle/metadata-cache.ts";
 import type { BundlePaths } from "../monitored/bundle/layout.ts";
+import { removeCgroup, type CgroupTree } from "../monitored/cgroups/cgroups.ts";
+import type { MonitoredContainer } from "../monitored/container-kind.ts";
 import { SIGKILL, livesWithArgument, processesWithArgument, sendSignal } from "../../../linux/processes.ts";
 import type { Machine } from "./machine.ts";
 import type { RuntimeProgram } from "./runtime-program.ts";
@@ -14,6 +17,7 @@ import { GateReader, openStartGate } from "./start-gate.ts";
 export interface RuntimeCommandsPorts {
   readonly machine: Pick<Machine, "program">;
   readonly metas: BundleMetas;
+  readonly tree: CgroupTree;
   readonly log: Logger;
 }
 
@@ -102,12 +106,28 @@ export class RuntimeCommands {
     return result;
   }
 
-  /** Deletes the runtime's own state for a container. */
-  async deleteState(id: string, paths: BundlePaths): Promise<void> {
+  /** Deletes the runtime's own state for a container whose processes have exited. */
+  async deleteState(container: MonitoredContainer): Promise<void> {
+    const { id, paths } = container;
     this.#gateReaders.get(id)?.abandon();
     this.#gateReaders.delete(id);
-    await this.#deleteFiles(id, paths);
+    if (!this.#deleteForRunc(container)) await this.#deleteFiles(id, paths);
     if (!this.#started.delete(id)) this.#killStaleStart(id, paths);
+  }
+
+  /**
+   * Removes the cgroup and the state directory, which is all that `runc delete` does without hooks. Returns false
+   * if the runtime has to run: it is not runc, a wrapper has added a hook, or the cgroup is still in use.
+   */
+  #deleteForRunc({ id, paths, cgroup }: MonitoredContainer): boolean {
+    const directory = join(this.#options.stateDirectory, id);
+    if (basename(this.#ports.metas.read(paths)?.runtime ?? "") !== "runc") return false;
+    // crun, which may be installed as `runc`, has no such file.
+    const state = readIfExists(`${directory}/state.json`);
+    if (state === undefined || state.includes('"poststop":[{')) return false;
+    if (!removeCgroup(this.#ports.tree, cgroup)) return false;
+    rmSync(directory, { recursive: true, force: true });
+    return true;
   }
 
   async #deleteFiles(id: string, paths: BundlePaths): Promise<void> {

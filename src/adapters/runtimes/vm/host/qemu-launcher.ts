@@ -20,10 +20,10 @@ export class QemuLauncher {
   readonly #machine: Machine;
   readonly #commands: RuntimeCommands;
 
-  constructor({ metas, directories }: HostState, machine: Machine, log: Logger) {
+  constructor({ metas, directories, tree }: HostState, machine: Machine, log: Logger) {
     this.#machine = machine;
     this.#commands = new RuntimeCommands(
-      { machine, metas, log },
+      { machine, metas, tree, log },
       { stateDirectory: directories.runtime, defaultRuntimes: ociRuntimeDefaults.runtimePaths },
     );
   }
@@ -53,8 +53,8 @@ export class QemuLauncher {
       throw describeFailure(id, "start", stderr);
   }
 
-  async release({ id, paths }: MonitoredContainer): Promise<void> {
-    await this.#commands.deleteState(id, paths);
-    this.#machine.mounts.unmount(vmPaths(paths).run);
+  async release(container: MonitoredContainer): Promise<void> {
+    await this.#commands.deleteState(container);
+    this.#machine.mounts.unmount(vmPaths(container.paths).run);
   }
 }
