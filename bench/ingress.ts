@@ -4,7 +4,7 @@
  * to the same backend replica.
  *
  * The workloads are GETs, POSTs of 1 KiB and uploads (PUT) of 1 MiB. The ingress opens a new backend
- * connection for each request with a body, and the other proxies do not.
+ * connection for each upload, and the other proxies do not. The exit code is 1 if a ratio is below its minimum.
  *
  * Run as root: `bun bench/ingress.ts [--rounds 30] [--seconds 1] [--only get|post|upload]`.
  */
@@ -29,18 +29,18 @@ const { values } = parseArgs({
 });
 const host = "shop.example.org";
 const uploadHost = "upload.example.org";
-/** Minimum GET throughput of the ingress, as a fraction of that of the `hand` configuration. */
-const minThroughputRatio = 0.9;
 
 interface Workload {
   readonly name: string;
   readonly method: string;
   readonly bodyBytes: number;
+  /** Minimum throughput of the ingress, as a fraction of that of the `hand` configuration. */
+  readonly minRatio?: number;
 }
 
 const workloads: readonly Workload[] = [
-  { name: "get", method: "GET", bodyBytes: 0 },
-  { name: "post", method: "POST", bodyBytes: 1024 },
+  { name: "get", method: "GET", bodyBytes: 0, minRatio: 0.9 },
+  { name: "post", method: "POST", bodyBytes: 1024, minRatio: 0.8 },
   { name: "upload", method: "PUT", bodyBytes: 1024 * 1024 },
 ].filter(({ name }) => name === (values.only ?? name));
 if (workloads.length === 0) throw new Error("--only takes get, post or upload");
@@ -153,8 +153,10 @@ async function compare(workload: Workload): Promise<void> {
     const shares = rounds[name].map(({ perSecond }, at) => (rounds.entrance[at]?.perSecond ?? 0) / perSecond);
     const [low, share, high] = [0.25, 0.5, 0.75].map((at) => quantile(shares, at).toFixed(2));
     console.log(`    the ingress has ${share} of that throughput; interquartile range: ${low} to ${high}`);
-    if (workload.name === "get" && name === "hand" && Number(share) < minThroughputRatio)
-      process.exitCode = 1;
+    if (name !== "hand" || workload.minRatio === undefined) continue;
+    const isMet = Number(share) >= workload.minRatio;
+    console.log(`    the minimum of ${workload.minRatio} is ${isMet ? "met" : "missed"}`);
+    if (!isMet) process.exitCode = 1;
   }
 }
 

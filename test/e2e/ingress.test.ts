@@ -11,6 +11,7 @@ import { rounds } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { mustRun } from "./binary.ts";
 import { IngressLab, missingForIngress, proxyByHand, selfSigned, defaultProxyTag } from "./ingress-lab.ts";
+import { leaseMs } from "../../src/addons/ingress/haproxy/client-pools.ts";
 import { linesOf, siteManifest, visitsDuring } from "./ingress/client-load.ts";
 
 const missing = missingForIngress();
@@ -86,7 +87,11 @@ describe.skipIf(missing.length > 0)("the ingress in a lab of three", () => {
         await lab.untilServed(second, machines);
       },
     );
-    const fresh = failures.filter(({ beganMs }) => beganMs >= diedMs);
+    // A keep-alive client may hold a lease on a connection to the dead machine.
+    const fresh = failures.filter(
+      ({ beganMs, way, what }) =>
+        beganMs >= diedMs + (way !== "fresh" && /POST.* 502/.test(what) ? leaseMs : 0),
+    );
     console.log(
       `${JSON.stringify(done)}; ${failures.length - fresh.length} lost under way; slowest ${Math.round(longestMs)} ms`,
     );

@@ -40,12 +40,12 @@ core.register_filter("body_limit", Limit, function(limit) return limit end)
 `;
 
 /** Returns settings for the `global` section. */
-export const filterSettings = (directory: string): readonly string[] => [
+export const luaSettings = (directory: string, files: readonly string[]): readonly string[] => [
   ".if feature(LUA)",
   ".if version_atleast(3.2)",
   "tune.lua.bool-sample-conversion normal",
   ".endif",
-  `lua-load-per-thread ${directory}/${filterFile}`,
+  ...files.map((file) => `lua-load-per-thread ${directory}/${file}`),
   ".endif",
 ];
 

@@ -10,14 +10,16 @@ import { pathEnd, type Cors } from "../../../model/ingress/site-values.ts";
 import type { Listening } from "../listening.ts";
 import { connectionLogRules, requestLogRules } from "./access-log.ts";
 import { bufferOptions, bufferSettings } from "./buffers.ts";
+import { leaseRules, takeLeaseRules } from "./client-pools.ts";
 import { errorPageSettings, pageOrText } from "./error-pages.ts";
 import { clientRules, forwardingRules, isHttps, toHttps } from "./forwarding.ts";
+import { noResponseFile, noResponseRules } from "./no-response.ts";
 import { guesses, guessesRules, passwordRules } from "./passwords.ts";
 import { closeSilently, keywordSetting, poolRules } from "./pools.ts";
 import { checkSettings, connectingOptions } from "./servers.ts";
 import type { ProxySettings } from "./settings.ts";
 import { aclOf, respondWith, section, when } from "./syntax.ts";
-import { bodyLimitRules, filterSettings } from "./body-limit.ts";
+import { bodyLimitRules, filterFile, luaSettings } from "./body-limit.ts";
 
 /** Files in the directory that the proxy and the controller share. */
 export const fileNames = {
@@ -66,7 +68,7 @@ export function argumentsOf(directory: string, startFile: string): readonly stri
   return ["-W", "-db", "-S", `${directory}/${fileNames.master},mode,600`, "-f", startFile, "-f", directory];
 }
 
-export const plainRules: readonly string[] = [toHttps];
+export const plainRules: readonly string[] = [toHttps, ...noResponseRules, ...leaseRules];
 
 /**
  * Backend settings for TCP mode. They override the options in the `defaults` section that require HTTP mode.
@@ -99,7 +101,7 @@ function settingsSections({
       ...keywordSetting,
       ...checkSettings,
       ...bufferSettings(addedBytes),
-      ...filterSettings(directory),
+      ...luaSettings(directory, [filterFile, noResponseFile]),
     ]),
     section("defaults", [
       "mode http",
@@ -169,6 +171,7 @@ export function baseConfigOf(options: BaseConfigOptions): string {
       ...clientRules(listening),
       ...routingRules(lookUp),
       ...challengeRules(lookUp),
+      ...takeLeaseRules,
       ...forwardingRules(listening),
       ...poolRules,
       `use_backend ${fixedBackends.successor} if { stopping } { str(${replacedKey}),${lookUp} -m found }`,
@@ -292,7 +295,7 @@ export function backendRules(site: Site, id: string): readonly string[] {
     case "redirect":
       return [...accessRules(site), `http-request redirect location ${site.to}%[pathq] code 308`];
     case "web":
-      return [...accessRules(site), ...proxyingRules(site, id)];
+      return [...accessRules(site), ...proxyingRules(site, id), ...noResponseRules];
     case "tls":
       return [
         ...tcpBackend,

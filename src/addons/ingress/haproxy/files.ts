@@ -1,5 +1,6 @@
 /** Renders the desired state as the files that HAProxy reads on a start or reload. */
 import type { Backend, Certificate, Entry, DesiredState } from "../desired-state.ts";
+import { noResponseFile, noResponseSource } from "./no-response.ts";
 import { fileNames, fixedBackends } from "./configuration.ts";
 import { pageFile } from "./error-pages.ts";
 import { checkingRule, backendPlaceholder } from "./passwords.ts";
@@ -45,6 +46,7 @@ export function filesOf(
   return new Map([
     [filterFile, filterSource],
     ...[...wanted.base.pages].map(([status, html]) => [pageFile(status), html] as const),
+    [noResponseFile, noResponseSource(directory, wanted.base.pages)],
     ...certificates.map(({ file, pem }) => [file, `${pem.trim()}\n`] as const),
     [fileNames.certificates, certificates.map((one) => `${listLine(directory, one)}\n`).join("")],
     [fileNames.map, entries.join("")],

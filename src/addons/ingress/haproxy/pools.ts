@@ -12,8 +12,12 @@
  * HAProxy cannot disable reuse per request, but it keeps idle connections in named pools. These requests use
  * a separate pool, which stays empty because they get `Connection: close`. HTTP/2 replicas neither get nor
  * need that header, because each request has its own stream.
+ *
+ * The exception is a small request with a lease, which uses a pool of its own client (see client-pools.ts).
  */
-const isIdempotent = "{ method GET HEAD OPTIONS PUT DELETE }";
+import { hasLease } from "./client-pools.ts";
+
+export const isIdempotent = "{ method GET HEAD OPTIONS PUT DELETE }";
 
 /**
  * An HTTP/2 request can have a body without Content-Length or Transfer-Encoding. That case is safe: HAProxy
@@ -24,8 +28,8 @@ const hasBody = "{ req.hdr(content-length) -m reg [1-9] } or { req.hdr(transfer-
 /** Frontend rules. `add-header`, unlike `set-header`, preserves a request's `Connection: upgrade`. */
 export const poolRules: readonly string[] = [
   `http-request disable-l7-retry unless ${isIdempotent}`,
-  `http-request set-var(txn.pool) str(once) if !${isIdempotent} or ${hasBody}`,
-  "http-request add-header Connection close if { var(txn.pool) -m found }",
+  `http-request set-var(txn.pool) var(txn.lease,once) if ${hasLease} or !${isIdempotent} or ${hasBody}`,
+  `http-request add-header Connection close if { var(txn.pool) -m found } !${hasLease}`,
 ];
 
 /**
