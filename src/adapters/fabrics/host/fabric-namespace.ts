@@ -10,7 +10,7 @@ import { defined } from "../../../model/assert.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";
 import { fabricTable, fabricTableRules } from "./fabric-table.ts";
 import type { FabricVeth } from "./fabric-veth.ts";
-import { restoreSysctls, writeSysctl } from "./kernel/sysctls.ts";
+import { WatchedSysctls, writeSysctl } from "./kernel/sysctls.ts";
 import type { NetworkCalls } from "../../../linux/network/network-syscalls.ts";
 import { NeighbourMisses, type NeighbourMiss } from "./kernel/neighbour-misses.ts";
 import { NetlinkSocket, netlinkFamily } from "../../../linux/network/netlink.ts";
@@ -87,6 +87,7 @@ export class FabricNamespace implements FabricSide {
    * an earlier generation are unusable.
    */
   number = 0;
+  readonly #sysctls = new WatchedSysctls(settings);
   #inside: Inside | undefined;
   #isWritten: Promise<unknown> | undefined;
   #removal: Promise<void> = Promise.resolve();
@@ -169,7 +170,8 @@ export class FabricNamespace implements FabricSide {
 
   /** Restores the sysctls. Returns a description of each one that had changed. */
   restoreSettings(): readonly string[] {
-    return this.#open() === undefined ? [] : this.within(() => restoreSysctls(settings));
+    if (this.#open() === undefined || this.#sysctls.areIntact()) return [];
+    return this.within(() => this.#sysctls.restore());
   }
 
   /**
@@ -191,6 +193,8 @@ export class FabricNamespace implements FabricSide {
   }
 
   close(): void {
+    this.#sysctls.close();
+    this.#ports.veth.close();
     this.#inside?.routing.close();
     this.#inside?.changes.close();
     this.#inside?.table.close();

@@ -11,7 +11,7 @@ import { vethIpv4, machineMark, uplink } from "./fabric-table.ts";
 import type { OverlayAddresses } from "./overlay-addresses.ts";
 import { addVethPair } from "./kernel/veth-pair.ts";
 import { deleteLink, setUp } from "./kernel/links.ts";
-import { restoreSysctls } from "./kernel/sysctls.ts";
+import { WatchedSysctls } from "./kernel/sysctls.ts";
 import { type NetlinkSocket, netlinkFlag } from "../../../linux/network/netlink.ts";
 import { interfaceGroup, vethAddresses, machineLink } from "./kernel-names.ts";
 import {
@@ -84,6 +84,7 @@ interface SetupStep {
 export class FabricVeth {
   readonly #ports: FabricVethPorts;
   readonly #key: string;
+  readonly #sysctls: WatchedSysctls;
   /** Name of the host's end of the pair. */
   readonly link: string;
 
@@ -91,6 +92,9 @@ export class FabricVeth {
     this.#ports = ports;
     this.#key = options.key;
     this.link = machineLink(options.key);
+    this.#sysctls = new WatchedSysctls(
+      machineSettings.map(([name, value]) => [name.replace("LINK", this.link), value]),
+    );
   }
 
   /** True if the host's end exists, even if it is left over from a removed fabric. */
@@ -126,8 +130,12 @@ export class FabricVeth {
    * Restores the sysctls of the host's end, if it exists. Returns a description of each one that had changed.
    */
   restoreSettings(): readonly string[] {
-    if (!this.exists) return [];
-    return restoreSysctls(machineSettings.map(([name, value]) => [name.replace("LINK", this.link), value]));
+    return this.#sysctls.areIntact() || !this.exists ? [] : this.#sysctls.restore();
+  }
+
+  /** Closes the files of the sysctls, until the next `restoreSettings`. */
+  close(): void {
+    this.#sysctls.close();
   }
 
   /** Deletes the pair. Blocks for about 40 ms. */

@@ -1,5 +1,5 @@
 /** Network sysctls, mainly the ones that enable IP forwarding. */
-import { existsSync, readFileSync, readdirSync, writeFileSync } from "node:fs";
+import { closeSync, existsSync, openSync, readFileSync, readSync, readdirSync, writeFileSync } from "node:fs";
 
 const settings = "/proc/sys/net";
 
@@ -8,15 +8,48 @@ export function writeSysctl(name: string, value: string): void {
   writeFileSync(`${settings}/${name}`, value);
 }
 
-/** Writes the sysctls that differ, in order. Returns them in the form `ipv4/ip_forward=1`. */
-export function restoreSysctls(
-  wanted: readonly (readonly [name: string, value: string])[],
-): readonly string[] {
-  return wanted.flatMap(([name, value]) => {
-    if (readSysctl(name) === value) return [];
-    writeSysctl(name, value);
-    return `${name}=${value}`;
-  });
+/** Sysctls that are checked every few seconds. Their files stay open, because opening costs more than reading. */
+export class WatchedSysctls {
+  readonly #wanted: readonly (readonly [name: string, value: string])[];
+  readonly #files: { readonly fd: number; readonly text: string }[] = [];
+  readonly #buffer = Buffer.alloc(32);
+
+  constructor(wanted: readonly (readonly [name: string, value: string])[]) {
+    this.#wanted = wanted;
+  }
+
+  /** Returns true if the sysctls still have the values from `restore`. Works from any network namespace. */
+  areIntact(): boolean {
+    const buffer = this.#buffer;
+    const read = (fd: number): string =>
+      buffer.toString("latin1", 0, readSync(fd, buffer, 0, buffer.length, 0));
+    try {
+      return (
+        this.#files.length === this.#wanted.length && this.#files.every(({ fd, text }) => read(fd) === text)
+      );
+    } catch {
+      // The sysctl's interface was deleted.
+      return false;
+    }
+  }
+
+  /**
+   * Writes the sysctls that differ in this thread's network namespace, in order. Returns them in the form
+   * `ipv4/ip_forward=1`.
+   */
+  restore(): readonly string[] {
+    this.close();
+    return this.#wanted.flatMap(([name, value]) => {
+      this.#files.push({ fd: openSync(`${settings}/${name}`, "r"), text: `${value}\n` });
+      if (readSysctl(name) === value) return [];
+      writeSysctl(name, value);
+      return `${name}=${value}`;
+    });
+  }
+
+  close(): void {
+    for (const { fd } of this.#files.splice(0)) closeSync(fd);
+  }
 }
 
 /**
