@@ -60,6 +60,7 @@ function probeFor(action: NetworkAction): Probe {
  */
 const bodyBytesMax = 10 * 1024;
 const redirectsMax = 9;
+const ok: ProbeResult = { isHealthy: true, detail: causeText("http-status", { status: 200 }) };
 const defaultHeaders = { "user-agent": "muster-probe", connection: "close" };
 
 async function probeHttp(
@@ -83,6 +84,7 @@ async function probeHttp(
   });
   await discardBody(response);
   const { status } = response;
+  if (status === 200) return ok;
   const detail = causeText("http-status", { status });
   const location =
     status >= 300 && status < 400 && action.followRedirects && response.headers.get("location");

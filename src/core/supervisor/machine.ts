@@ -375,14 +375,14 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     }
   }
 
-  /** Runs a pass only if a replica or a timer is due, or if another probe may be queued. */
+  /** Runs a pass only if a replica or a timer is due. */
   #probed(input: Input<"probed">, now: Instant): readonly SupervisorEffect[] {
-    const wasAtLimit = this.#pass.probeEnded();
+    this.#pass.probeEnded(this.#effects, now);
     const instance = this.#table.instances.get(input.promise);
     const dueAt = instance === undefined ? now : probed(instance, input, this.#effects, now);
     if (instance !== undefined) instance.wakeAt = Math.min(instance.wakeAt ?? dueAt, dueAt);
     this.#wakeAt(dueAt);
-    if (wasAtLimit || (this.#deadline ?? now) <= now) this.#advance(now);
+    if ((this.#deadline ?? now) <= now) this.#advance(now);
     return this.#effects.inOrder();
   }
 

@@ -12,8 +12,8 @@ function running(probe: Partial<Probe>, names = ["app"]): Harness {
 }
 
 test.each([
-  ["a passing probe joins a batch, and then keeps its period", {}, true, [730, 5_500, 10_500]],
-  ["a short period has a short batch interval", { periodMs: 1_000 }, true, [730, 1_700, 2_700]],
+  ["a passing probe joins a batch, and then keeps its period", {}, true, [730, 5_000, 10_000]],
+  ["a short period has a short batch interval", { periodMs: 1_000 }, true, [730, 1_600, 2_600]],
   ["a period that no batch interval divides is exact", { periodMs: 5_010 }, true, [730, 5_740, 10_750]],
   ["the period of a failing probe is exact", {}, false, [730, 5_730, 10_730]],
   ["a command joins no batch", { action: { kind: "exec", command: ["true"] } }, true, [730, 5_730, 10_730]],
@@ -44,10 +44,12 @@ test("a probe result causes a pass and a new view only if it changes the replica
   ]);
 });
 
-test("a probe beyond the concurrency limit starts when another probe ends", () => {
+test("a probe beyond the concurrency limit starts when another probe ends, without a pass", () => {
   const { probesMax } = supervisorDefaults;
   const names = Array.from({ length: probesMax + 1 }, (_unused, index) => `c${index}`);
   const harness = running({ initialDelayMs: 500 }, names).at(500);
   expect(harness.requested.filter((line) => line.startsWith("probe"))).toHaveLength(probesMax);
+  using run = spyOn(ReconcilePass.prototype, "run");
   expect(harness.probed("c0", "liveness", true).requested).toEqual([`probe liveness c${probesMax}`]);
+  expect(run).not.toHaveBeenCalled();
 });

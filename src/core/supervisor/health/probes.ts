@@ -158,9 +158,12 @@ export function probed(instance: Instance, result: Probed, effects: Effects, now
   const { entry } = instance;
   const wasReady = entryOf(instance, part).ready;
   const wasEnding = part.ending !== undefined;
-  countResult(instance, part, result, now);
-  if (instance.entry === entry && part.ending === undefined && instance.sleep === undefined)
-    return nextProbeAt(instance, part) ?? now;
+  const run = part.probes.find(({ purpose }) => purpose === result.purpose);
+  if (run === undefined || !run.isInFlight) return now;
+  countResult(instance, part, run, result, now);
+  // A sleep step, or another probe of a warm container, may be waiting for this probe to end.
+  const isAwaited = instance.sleep !== undefined || (!wasReady && isWarm(instance, part));
+  if (instance.entry === entry && part.ending === undefined && !isAwaited) return run.nextAt;
   const cause = causeText("probed", { purpose: result.purpose, result: result.detail });
   const { ready } = entryOf(instance, part);
   if (ready !== wasReady) effects.event({ name: "readiness", promise, container, ready, cause });
@@ -168,9 +171,7 @@ export function probed(instance: Instance, result: Probed, effects: Effects, now
   return now;
 }
 
-function countResult(instance: Instance, part: Part, result: Probed, now: Instant): void {
-  const run = part.probes.find(({ purpose }) => purpose === result.purpose);
-  if (run === undefined || !run.isInFlight) return;
+function countResult(instance: Instance, part: Part, run: ProbeRun, result: Probed, now: Instant): void {
   run.isInFlight = false;
   if (part.state.kind !== "running" || part.ending !== undefined) return;
   if (run.isExcused === true && !result.isHealthy) return;
@@ -193,23 +194,16 @@ function countResult(instance: Instance, part: Part, result: Probed, now: Instan
   else if (run.successes >= run.probe.successThreshold) run.nextAt = batchedAt(run);
 }
 
-const batchIntervalsMs = [1_000, 500, 250, 100];
+const batchIntervalsMs = [2_000, 1_000, 500, 200, 100];
 
 /**
  * Rounds the time of a passing network probe down, so that the node wakes once for several probes. The batch
- * interval divides the period, so only the first period is shorter, by less than a tenth. Commands are not
+ * interval divides the period, so only the first period is shorter, by less than a fifth. Commands are not
  * batched, because their processes would compete for the CPU.
  */
 function batchedAt({ nextAt, probe: { action, periodMs } }: ProbeRun): Instant {
-  const intervalMs = batchIntervalsMs.find((ms) => periodMs % ms === 0 && ms * 10 <= periodMs);
+  const intervalMs = batchIntervalsMs.find((ms) => periodMs % ms === 0 && ms * 5 <= periodMs);
   return intervalMs === undefined || action.kind === "exec" ? nextAt : nextAt - (nextAt % intervalMs);
-}
-
-function nextProbeAt(instance: Instance, part: Part): Instant | undefined {
-  let at: Instant | undefined;
-  for (const { isInFlight, nextAt } of activeProbes(instance, part))
-    if (!isInFlight && nextAt < (at ?? Infinity)) at = nextAt;
-  return at;
 }
 
 function succeeded(instance: Instance, part: Part, purpose: ProbePurpose): void {

@@ -122,7 +122,7 @@ export interface Instance {
    * Set if the instance waits only for the concurrency limit of this class of operations. Undefined if a
    * queued instance waits for anything else; such an instance is reconciled after every input.
    */
-  queuedFor: Lane | "probe" | undefined;
+  queuedFor: Lane | undefined;
   /** The time at which the current sequence of steps first waited for a concurrency limit. */
   queuedSince: Instant | undefined;
   /** The time at which the instance must be reconciled again. */

@@ -47,6 +47,8 @@ export class ReconcilePass {
   readonly #limits: StepLimits;
   /** The number of probes in flight, including probes of containers that are gone. */
   #probes = 0;
+  /** The instances with a probe that waits for `probesMax`, in order of arrival. */
+  readonly #probeQueue = new Set<Instance>();
   #now: Instant = 0;
   #roleInFreeze: RoleOf = () => undefined;
 
@@ -60,9 +62,16 @@ export class ReconcilePass {
     this.#limits.end(step);
   }
 
-  /** Returns whether the concurrency limit of probes had been reached. */
-  probeEnded(): boolean {
-    return this.#probes-- >= this.#options.probesMax;
+  /** Starts the probe that has waited longest for the concurrency limit. */
+  probeEnded(effects: Effects, now: Instant): void {
+    this.#now = now;
+    this.#probes--;
+    for (const instance of this.#probeQueue) {
+      if (this.#probes >= this.#options.probesMax) return;
+      this.#probeQueue.delete(instance);
+      if (this.#roleInFreeze(instance.entry.terms) !== "writer")
+        for (const part of instance.parts) this.#probe(instance, part, effects);
+    }
   }
 
   freeze(roleOf: RoleOf, now: Instant): void {
@@ -106,7 +115,6 @@ export class ReconcilePass {
    */
   #canProceed({ isQueued, queuedFor, entry }: Instance): boolean {
     if (!isQueued) return false;
-    if (queuedFor === "probe") return this.#probes < this.#options.probesMax;
     return queuedFor === undefined || this.#limits.allows(queuedFor, entry.terms.deployment, this.#now);
   }
 
@@ -287,8 +295,8 @@ export class ReconcilePass {
         continue;
       }
       if (this.#probes >= this.#options.probesMax && !isUrgent(instance)) {
-        enqueue(instance, "probe");
-        return;
+        this.#probeQueue.add(instance);
+        continue;
       }
       this.#probes++;
       probeBegun(instance, part, run, this.#now);
@@ -350,7 +358,7 @@ function runOf(instance: Instance, part: Part): ContainerRun {
  * Marks an instance as waiting for `lane`, or for something else if `lane` is undefined. An instance that
  * waits for several things is reconciled in every pass.
  */
-function enqueue(instance: Instance, lane: Lane | "probe" | undefined): void {
+function enqueue(instance: Instance, lane: Lane | undefined): void {
   instance.queuedFor = instance.isQueued && instance.queuedFor !== lane ? undefined : lane;
   instance.isQueued = true;
 }
