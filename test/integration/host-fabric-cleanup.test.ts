@@ -2,7 +2,7 @@
  * Tests that the host fabric cleans up and leaves other state alone: after crashes, next to other software,
  * and under load.
  */
-import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, spyOn, test } from "bun:test";
 import { mkdirSync, readFileSync, readdirSync, readlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { HostFabric } from "../../src/adapters/fabrics/host/host-fabric.ts";
@@ -12,6 +12,8 @@ import type { PortSpec } from "../../src/model/deployment/spec.ts";
 import { FabricError, type Endpoint, type Fabric } from "../../src/ports/fabric.ts";
 import { createRng } from "../../src/core/rng.ts";
 import { isLong, runSeed } from "../rounds.ts";
+import { PacketFilter } from "../../src/adapters/fabrics/host/kernel/packet-filter.ts";
+import { NetlinkSocket } from "../../src/linux/network/netlink.ts";
 import { waitFor } from "../wait-for.ts";
 import { makeFabricRig, openNetwork, quiet, run, type FabricRig } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
@@ -139,6 +141,39 @@ describe.if(runsHere)("host fabric cleanup", () => {
       await Promise.all([fabric.list(), overlay.join(place), fabric.list()]);
       await fabric.close();
       expect(await leftovers(rig.options.statePath)).toEqual([]);
+    }
+  });
+
+  test("the replicas of a dead node share one conntrack dump, and so do concurrent detaches", async () => {
+    const { fabric, overlay } = openNetwork(rig.options);
+    try {
+      await overlay.join({ node: "10".repeat(16), fleetPrefix: "fd123456", block: "10.208.4.0/23" });
+      const replicas = [1, 2, 3].map((replica) => ({
+        replica,
+        node: "20".repeat(16),
+        ipv4: `10.208.6.1${replica}`,
+        ipv6: `fd12:3456:7::${replica}`,
+      }));
+      const service = {
+        deployment: "ab".repeat(16),
+        name: "shop/web",
+        ipv6: "fd12:3456:7::ffff:ffff",
+        ports: [],
+      };
+      await overlay.setService({ ...service, replicas });
+      await overlay.setService({ ...service, replicas: [] });
+      using dumps = spyOn(NetlinkSocket.prototype, "pages");
+      for (const { ipv6 } of replicas) await overlay.closeConnections([ipv6]);
+      expect(dumps.mock.calls.filter(([what]) => what.includes("lost replicas"))).toHaveLength(1);
+
+      for (const { replica, ipv6 } of replicas)
+        await fabric.attach({ id: `web-${replica}`, owner: "shop/web", ipv6, ports: [web] });
+      using deletions = spyOn(PacketFilter.prototype, "deleteReplicaConntrack");
+      await Promise.all(replicas.map(({ replica }) => fabric.detach(`web-${replica}`)));
+      expect(deletions.mock.calls.map(([addresses]) => addresses.length)).toEqual([6]);
+    } finally {
+      await overlay.leave();
+      await fabric.close();
     }
   });
 
@@ -276,6 +311,7 @@ describe.if(runsHere)("host fabric cleanup", () => {
     await run("ip", "link", "add", `${interfacePrefix}mine`, "type", "veth");
     const before = await leftovers(rig.options.statePath);
     await Promise.all([1, 2, 3].map((last) => attach(`web-${last}`, last)));
+    await rig.fabric.close();
     const next = rig.open();
     for (const { id } of await next.list()) await next.detach(id);
     expect(await leftovers(rig.options.statePath)).toEqual(before);

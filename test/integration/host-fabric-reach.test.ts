@@ -215,7 +215,7 @@ describe.if(runsHere)("host fabric reachability", () => {
     else console.warn(`not looked at, for this kernel does not show them: ${connectionsPath}`);
   });
 
-  test("only a replica's conntrack entries are deleted, also with the method for kernels before 6.11", async () => {
+  test("only a replica's conntrack entries are deleted, both from a small and from a large table", async () => {
     const outside = await parties.addNeighbour();
     const [a, b] = [await attach("a", 1, published), await attach("b", 2)];
     await parties.serve(a.networkNamespace, 80, "a");
@@ -236,11 +236,11 @@ describe.if(runsHere)("host fabric reachability", () => {
       expect(known()).toEqual([true, true, true, true]);
     };
     await connect();
-    filter.deleteReplicaConntrack(a.ipv4, a.ipv6);
+    filter.deleteReplicaConntrack([a.ipv4, a.ipv6]);
     expect(known()).toEqual([false, false, true, true]);
     await connect();
-    filter.deleteConntrackSingly(2, ipv4Bytes(a.ipv4));
-    expect(known()).toEqual([false, true, true, true]);
+    filter.deleteReplicaConntrack([a.ipv4, a.ipv6], 0);
+    expect(known()).toEqual([false, false, true, true]);
     socket.close();
     filter.close();
     libc.close();

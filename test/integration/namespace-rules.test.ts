@@ -181,6 +181,28 @@ describe.if(runsHere).each(["auto", "on"] as const)(
       }
     });
 
+    test.if(encryption === "auto")(
+      "an attach and a detach give the same elements as a full update",
+      async () => {
+        const machine = defined(rig.machines[0], "a machine");
+        const elements = async (): Promise<readonly string[]> => {
+          const text = await rig.in(machine.fabric, "nft", "list table inet muster-10101010-rules");
+          return text.split(/\s*[,{}\n]\s*/).toSorted();
+        };
+        const ipv6 = replicaAddress(fleetPrefix, deploymentIdOf("shop", "web"), 1);
+        await setService("data/far", ["shop/web"]);
+        const before = await elements();
+        await machine.fabricCall("attach", { id: "second", owner: "shop/web, replica 1", ipv6, ports: [] });
+        const attached = await elements();
+        expect(attached.length).toBeGreaterThan(before.length);
+        await machine.overlayCall("setPrivateDeployments", []);
+        expect(await elements()).toEqual(attached);
+        await machine.fabricCall("detach", "second");
+        expect(await elements()).toEqual(before);
+        await setService("data/far");
+      },
+    );
+
     test("an alias maps TCP and UDP ports, and allowed ports refer to the target", async () => {
       const setAlias = async (name: string, target: number, hasAllPorts = false): Promise<string> => {
         const { replicas } = defined(services.get(name), "a service");

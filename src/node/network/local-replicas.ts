@@ -4,11 +4,11 @@
  */
 import type { Instant } from "../../core/machine.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
-import type { DeploymentId, DeploymentName } from "../../model/ids.ts";
+import type { DeploymentId, DeploymentName, PromiseId } from "../../model/ids.ts";
 import { replicaAddress } from "../../model/network/address.ts";
 import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
 import { claimedPlaces } from "../../model/network/port-claims.ts";
-import { formatHostPort, type HostPort } from "../../model/network/host-port.ts";
+import type { HostPort } from "../../model/network/host-port.ts";
 import { isEverywhere } from "../../model/scheduling/constraints.ts";
 import { portsOf, resolversOf } from "../../model/deployment/template.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
@@ -19,21 +19,26 @@ import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
  */
 const rememberedMs = 60_000;
 
-interface SeenPort {
-  readonly deployment: DeploymentId;
-  readonly place: HostPort;
-  readonly seenAt: Instant;
+interface Replica {
+  readonly terms: PromiseTerms;
+  readonly ipv6: string;
+  ipv4: string | undefined;
+  isReady: boolean;
+  isEverywhere: boolean;
 }
 
-/** The data of a replica that depends only on its terms and its address. */
-interface Replica {
-  readonly key: string;
-  readonly namespace: string;
-  readonly ipv4: string | undefined;
-  readonly ipv6: string;
-  /** Undefined if the replica uses the host's resolvers. */
-  readonly resolvers: OwnResolvers | undefined;
-  readonly ports: readonly { readonly key: string; readonly place: HostPort }[];
+/** What is remembered of a replica that has stopped, or whose terms have changed. */
+interface RecentReplica {
+  readonly deployment: DeploymentId;
+  readonly ports: readonly HostPort[];
+  readonly until: Instant;
+}
+
+export interface ReplicaChanges {
+  /** The deployments whose ready local replicas changed, or that started or stopped running on every node. */
+  readonly changed: ReadonlySet<DeploymentId>;
+  /** The fixed ports of the current and recent replicas, for each deployment whose ports may have changed. */
+  readonly ports: ReadonlyMap<DeploymentId, readonly HostPort[]>;
 }
 
 export interface OwnResolvers {
@@ -45,16 +50,12 @@ export interface OwnResolvers {
 export class OwnReplicas {
   readonly #promiseTable: Pick<PromiseTableDriver, "entries">;
   readonly #fleetPrefix: string;
-  #ready: ReadonlySet<string> = new Set();
-  #everywhere: ReadonlySet<DeploymentId> = new Set();
-  /** The time at which each deployment last had a replica on this node. */
-  readonly #seenAt = new Map<DeploymentId, Instant>();
-  readonly #seenPorts = new Map<string, SeenPort>();
-  readonly #byTerms = new WeakMap<PromiseTerms, Replica>();
-  #replicas: readonly Replica[] = [];
-  /** Both are built on first use after a change. */
+  readonly #replicas = new Map<PromiseId, Replica>();
+  #recent: RecentReplica[] = [];
+  /** Built on first use after a change. */
   #byAddress: ReadonlyMap<string, Replica> | undefined;
-  #publishedPorts: ReadonlyMap<DeploymentId, readonly HostPort[]> | undefined;
+  /** Also has an empty list for a deployment with only recent replicas. */
+  readonly #byDeployment = new Map<DeploymentId, readonly Replica[]>();
 
   constructor(promiseTable: Pick<PromiseTableDriver, "entries">, fleetPrefix: string) {
     this.#promiseTable = promiseTable;
@@ -66,16 +67,7 @@ export class OwnReplicas {
    * covers the gap while a replica is replaced.
    */
   get deployments(): ReadonlySet<DeploymentId> {
-    return new Set(this.#seenAt.keys());
-  }
-
-  /** The fixed ports that the current and recent replicas on this node publish. */
-  get publishedPorts(): ReadonlyMap<DeploymentId, readonly HostPort[]> {
-    if (this.#publishedPorts !== undefined) return this.#publishedPorts;
-    const places = new Map<DeploymentId, HostPort[]>();
-    for (const { deployment, place } of this.#seenPorts.values())
-      places.getOrInsert(deployment, []).push(place);
-    return (this.#publishedPorts = places);
+    return new Set(this.#byDeployment.keys());
   }
 
   /** Returns the deployments that are private according to a promise that is newer than their endpoints. */
@@ -92,94 +84,98 @@ export class OwnReplicas {
   }
 
   isReady(deployment: DeploymentId, replica: number): boolean {
-    return this.#ready.has(`${deployment}/${replica}`);
+    return this.#of(deployment).some((one) => one.isReady && one.terms.replica === replica);
   }
 
   /** Returns whether the deployment has a ready replica here and runs one replica on every node. */
   isEverywhere(deployment: DeploymentId): boolean {
-    return this.#everywhere.has(deployment);
+    return this.#of(deployment).some((one) => one.isEverywhere);
   }
 
   /** Returns the namespace of the replica with this address. */
   namespaceAt(address: string): string | undefined {
-    return this.#replicaAt(address)?.namespace;
+    return this.#termsAt(address)?.namespace;
   }
 
   /**
    * Returns the upstream resolvers of the replica with this address. Undefined means the host's resolvers.
    */
   resolversAt(address: string): OwnResolvers | undefined {
-    return this.#replicaAt(address)?.resolvers;
+    const terms = this.#termsAt(address);
+    if (terms === undefined) return undefined;
+    const addresses = resolversOf(terms.template);
+    return (
+      addresses && { client: `${terms.namespace}/${terms.template.oneOff?.from ?? terms.name}`, addresses }
+    );
   }
 
   /** Returns whether this node has a replica in the namespace. */
   hasNamespace(namespace: string): boolean {
-    return this.#replicas.some((one) => one.namespace === namespace);
+    return this.#replicas.values().some(({ terms }) => terms.namespace === namespace);
   }
 
-  /**
-   * Re-reads the promise table. Returns the deployments whose ready local replicas changed, or that started
-   * or stopped running on every node. A deployment for which `isDeleted` holds gets no grace period.
-   */
-  refresh(now: Instant, isDeleted?: (deployment: DeploymentId) => boolean): ReadonlySet<DeploymentId> {
-    const ready = new Set<string>();
-    const everywhere = new Set<DeploymentId>();
-    const replicas: Replica[] = [];
-    this.#seenAt.forEach((seenAt, deployment) => {
-      if (now >= seenAt + rememberedMs || isDeleted?.(deployment) === true) this.#seenAt.delete(deployment);
-    });
+  /** Re-reads the promise table. A deployment for which `isDeleted` holds gets no grace period. */
+  refresh(now: Instant, isDeleted?: (deployment: DeploymentId) => boolean): ReplicaChanges {
+    const [changed, resized] = [new Set<DeploymentId>(), new Set<DeploymentId>()];
+    const gone = new Set(this.#replicas.values());
     for (const { terms, report, cohort } of this.#promiseTable.entries()) {
-      const { deployment } = terms;
       if (report.phase === "stopped") continue;
-      this.#seenAt.set(deployment, now);
-      const replica = this.#replicaOf(terms, report.network?.ipv4);
-      replicas.push(replica);
-      for (const { key, place } of replica.ports) {
-        if (!this.#seenPorts.has(key)) this.#publishedPorts = undefined;
-        this.#seenPorts.set(key, { deployment, place, seenAt: now });
-      }
-      if (report.phase !== "running" || !report.ready) continue;
-      ready.add(replica.key);
-      if (isEverywhere(cohort.place)) everywhere.add(deployment);
+      const known = this.#replicas.get(terms.id);
+      const replica = known?.terms === terms ? known : this.#add(terms);
+      if (!gone.delete(replica)) resized.add(terms.deployment);
+      const isReady = report.phase === "running" && report.ready;
+      const everywhere = isReady && isEverywhere(cohort.place);
+      if (isReady !== replica.isReady || everywhere !== replica.isEverywhere) changed.add(terms.deployment);
+      replica.ipv4 = report.network?.ipv4;
+      replica.isReady = isReady;
+      replica.isEverywhere = everywhere;
     }
-    this.#seenPorts.forEach(({ seenAt }, key) => {
-      if (now < seenAt + rememberedMs) return;
-      this.#seenPorts.delete(key);
-      this.#publishedPorts = undefined;
-    });
-    const changed = [...ready.symmetricDifference(this.#ready)];
-    const placementChanged = everywhere.symmetricDifference(this.#everywhere);
-    this.#ready = ready;
-    this.#everywhere = everywhere;
-    this.#replicas = replicas;
+    for (const replica of gone) {
+      const { id, deployment } = replica.terms;
+      if (this.#replicas.get(id) === replica) this.#replicas.delete(id);
+      this.#byDeployment.set(
+        deployment,
+        this.#of(deployment).filter((one) => one !== replica),
+      );
+      this.#recent.push({ deployment, ports: placesOf(replica), until: now + rememberedMs });
+      if (replica.isReady) changed.add(deployment);
+    }
+    const isKept = ({ deployment, until }: RecentReplica): boolean =>
+      now < until && isDeleted?.(deployment) !== true;
+    for (const one of this.#recent) if (!isKept(one)) resized.add(one.deployment);
+    if (resized.size > 0) this.#recent = this.#recent.filter(isKept);
+    const ports = new Map<DeploymentId, readonly HostPort[]>();
+    for (const id of resized) {
+      const recent = this.#recent.filter(({ deployment }) => deployment === id);
+      ports.set(id, [...recent.flatMap((one) => one.ports), ...this.#of(id).flatMap(placesOf)]);
+      if (recent.length + this.#of(id).length === 0) this.#byDeployment.delete(id);
+    }
     this.#byAddress = undefined;
-    return new Set(changed.map((key) => key.slice(0, key.indexOf("/")))).union(placementChanged);
+    return { changed, ports };
   }
 
-  #replicaAt(address: string): Replica | undefined {
-    this.#byAddress ??= new Map(
-      this.#replicas.flatMap((one) => [one.ipv6, one.ipv4 ?? one.ipv6].map((own) => [own, one] as const)),
-    );
-    return this.#byAddress.get(address);
-  }
-
-  #replicaOf(terms: PromiseTerms, ipv4: string | undefined): Replica {
-    const known = this.#byTerms.get(terms);
-    if (known !== undefined && known.ipv4 === ipv4) return known;
-    const { deployment, namespace, template } = terms;
-    const addresses = resolversOf(template);
-    const replica = {
-      key: `${deployment}/${terms.replica}`,
-      namespace,
-      ipv4,
-      ipv6: replicaAddress(this.#fleetPrefix, deployment, terms.replica),
-      resolvers: addresses && { client: `${namespace}/${template.oneOff?.from ?? terms.name}`, addresses },
-      ports: claimedPlaces(portsOf(template)).map((place) => ({
-        key: `${deployment} ${formatHostPort(place)} ${place.local}`,
-        place,
-      })),
-    };
-    this.#byTerms.set(terms, replica);
+  #add(terms: PromiseTerms): Replica {
+    const ipv6 = replicaAddress(this.#fleetPrefix, terms.deployment, terms.replica);
+    const replica = { terms, ipv6, ipv4: undefined, isReady: false, isEverywhere: false };
+    this.#replicas.set(terms.id, replica);
+    this.#byDeployment.set(terms.deployment, [...this.#of(terms.deployment), replica]);
     return replica;
   }
+
+  #of(deployment: DeploymentId): readonly Replica[] {
+    return this.#byDeployment.get(deployment) ?? [];
+  }
+
+  #termsAt(address: string): PromiseTerms | undefined {
+    this.#byAddress ??= new Map(
+      this.#replicas
+        .values()
+        .flatMap((one) => [one.ipv6, one.ipv4 ?? one.ipv6].map((own) => [own, one] as const)),
+    );
+    return this.#byAddress.get(address)?.terms;
+  }
+}
+
+function placesOf({ terms }: Replica): readonly HostPort[] {
+  return claimedPlaces(portsOf(terms.template));
 }

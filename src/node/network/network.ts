@@ -433,13 +433,14 @@ export class Network {
     const before = discovery.isPartial ? this.#replicas.deployments : undefined;
     // The follower of a deleted deployment polls the directory.
     const isDeleted = (id: DeploymentId) => discovery.isPartial && this.#services.endpoints(id) === undefined;
-    this.#services.mark(this.#replicas.refresh(clock.now(), isDeleted));
+    const { changed, ports } = this.#replicas.refresh(clock.now(), isDeleted);
+    this.#services.mark(changed);
     for (const deployment of before?.symmetricDifference(this.#replicas.deployments) ?? []) {
       endpointsDriver[before?.has(deployment) === true ? "unfollow" : "follow"](deployment);
       this.#publish(deployment);
     }
     this.#listened.promiseTableChanged();
-    this.#services.mark(this.#published.runHere(this.#replicas.publishedPorts));
+    this.#services.mark(this.#published.runHere(ports));
   }
 
   async #syncFleet(): Promise<void> {

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { writeIfChanged } from "../../../linux/files.ts";
 import { commandName } from "../../../model/problems/advice-text.ts";
 import type { Logger } from "../../../ports/logger.ts";
-import type { EndpointRecord } from "./endpoints/endpoint-records.ts";
+import { addressesOf, type EndpointRecord } from "./endpoints/endpoint-records.ts";
 import { dropTable, elementsOf, nodeTableRules, publicationSets, type NftTableOptions } from "./nft-table.ts";
 import type { PacketFilter } from "./kernel/packet-filter.ts";
 import { changesTo } from "./services/managed-elements.ts";
@@ -45,6 +45,7 @@ export class NodeTable {
    * returns them.
    */
   readonly #withdrawn = new Set<string>();
+  readonly #staleAddresses: string[] = [];
   #written: Promise<void> | undefined;
   #stoppingChains = "";
 
@@ -90,11 +91,13 @@ export class NodeTable {
     this.#withdrawn.add(record.id);
     await this.#ensure();
     await this.#sync(`withdraw ports of ${record.owner}`, record);
-    this.#deleteConntrack(record, (filter) => {
-      if (record.ports.some(({ published }) => published !== undefined))
-        for (const ipv4 of new Set([record.ipv4, record.fleetIpv4 ?? record.ipv4]))
-          filter.deleteReplicaConntrack(ipv4, record.ipv6);
-    });
+    if (record.ports.every(({ published }) => published === undefined)) return;
+    // Endpoints that are withdrawn in the same turn of the event loop share one scan of the conntrack table.
+    this.#staleAddresses.push(...addressesOf(record));
+    await new Promise(setImmediate);
+    const addresses = this.#staleAddresses.splice(0);
+    if (addresses.length > 0)
+      this.#deleteConntrack(record, (filter) => filter.deleteReplicaConntrack(addresses));
   }
 
   /**

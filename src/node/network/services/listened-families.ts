@@ -10,7 +10,7 @@ import { endpointIdOf } from "../../../core/supervisor/containers/container-ids.
 import type { Instant } from "../../../core/machine.ts";
 import { addressFamilies, type AddressFamily } from "../../../model/network/endpoints.ts";
 import type { PromiseId } from "../../../model/ids.ts";
-import type { PortSpec } from "../../../model/deployment/spec.ts";
+import type { PortSpec, RuntimeSettings } from "../../../model/deployment/spec.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { ContainerRuntime } from "../../../ports/container-runtime.ts";
@@ -39,6 +39,10 @@ const coalesceFraction = 1 / 2;
 interface Watched {
   readonly endpoint: string;
   readonly ports: readonly PortSpec[];
+  /** Whether a container has the privileges to remove its addresses. */
+  readonly isNetworkAdmin: boolean;
+  /** The families in which the replica had an address when they were last read. */
+  held?: readonly AddressFamily[];
   /** The families found by the last poll. */
   seen: string;
   pauseMs: number;
@@ -47,7 +51,7 @@ interface Watched {
 
 export class ListenedFamilies {
   readonly #ports: ListenedFamiliesPorts;
-  #watched = new Map<PromiseId, Watched>();
+  readonly #watched = new Map<PromiseId, Watched>();
   #cancel = (): void => {};
   #isClosed = false;
 
@@ -58,21 +62,23 @@ export class ListenedFamilies {
   /** Updates the set of watched replicas after a change to the promise table. */
   promiseTableChanged(): void {
     const now = this.#ports.clock.now();
-    const watched = new Map<PromiseId, Watched>();
+    const gone = new Set(this.#watched.keys());
+    const sizeBefore = gone.size;
     for (const { terms, report } of this.#ports.promiseTable.entries()) {
       if (report.phase !== "running" || !report.ready || report.network === undefined) continue;
       if (report.sleep !== undefined) continue;
-      const known = this.#watched.get(terms.id) ?? {
+      if (gone.delete(terms.id)) continue;
+      this.#watched.set(terms.id, {
         endpoint: endpointIdOf(terms),
         ports: portsOf(terms.template),
+        isNetworkAdmin: [...terms.template.initContainers, ...terms.template.containers].some(isNetworkAdmin),
         seen: "",
         pauseMs: firstIntervalMs,
         pollAt: now,
-      };
-      watched.set(terms.id, known);
+      });
     }
-    this.#watched = watched;
-    this.#schedule();
+    for (const promise of gone) this.#watched.delete(promise);
+    if (gone.size > 0 || this.#watched.size !== sizeBefore) this.#schedule();
   }
 
   close(): void {
@@ -97,7 +103,9 @@ export class ListenedFamilies {
       watched.pollAt = now + watched.pauseMs;
       try {
         const { fabric } = this.#ports;
-        const held = await fabric.families(watched.endpoint);
+        const isStale = watched.isNetworkAdmin || watched.pauseMs === maxIntervalMs;
+        if (isStale || watched.held === undefined) watched.held = await fabric.families(watched.endpoint);
+        const { held } = watched;
         // If the replica has an address in only one family, use that family and ignore the replica's sockets.
         // The sockets can mislead, because binding to the IPv6 wildcard succeeds even without an IPv6
         // address.
@@ -136,6 +144,10 @@ export class ListenedFamilies {
     if (network === undefined || (network.families ?? addressFamilies).join() === seen) return;
     this.#ports.promiseTable.familiesSeen(promise, families);
   }
+}
+
+function isNetworkAdmin({ privileged, capabilities }: RuntimeSettings): boolean {
+  return privileged === true || capabilities.add.some((one) => one === "NET_ADMIN" || one === "ALL");
 }
 
 /**

@@ -35,7 +35,7 @@ export class PortTable {
   readonly #claimants = new Map<DeploymentId, PortClaimant>();
   /** Claimants by port number and protocol, regardless of address. */
   readonly #byPort = new Map<string, Set<DeploymentId>>();
-  #runsHere: ReadonlyMap<DeploymentId, readonly HostPort[]> = new Map();
+  readonly #runsHere = new Map<DeploymentId, readonly HostPort[]>();
 
   /**
    * Sets a deployment's claims, or removes them if `claimant` is undefined. Returns the other deployments
@@ -61,14 +61,17 @@ export class PortTable {
   }
 
   /**
-   * Sets the ports that this node's own replicas publish. Returns the deployments whose ports on this node
-   * may have changed.
+   * Sets the ports that this node's own replicas of some deployments publish. Returns the deployments whose
+   * ports on this node may have changed.
    */
   runHere(places: ReadonlyMap<DeploymentId, readonly HostPort[]>): ReadonlySet<DeploymentId> {
-    if (places === this.#runsHere) return new Set();
-    const all = new Set([...places.keys(), ...this.#runsHere.keys()]);
-    const changed = [...all].filter((id) => !Bun.deepEquals(places.get(id), this.#runsHere.get(id)));
-    this.#runsHere = places;
+    const changed = [...places.keys()].filter(
+      (id) => !Bun.deepEquals(places.get(id), this.#runsHere.get(id) ?? []),
+    );
+    for (const [id, own] of places) {
+      if (own.length === 0) this.#runsHere.delete(id);
+      else this.#runsHere.set(id, own);
+    }
     const keys = changed.flatMap((id) => keysOf(this.#claimants.get(id)));
     const shared = keys.flatMap((key) => [...(this.#byPort.get(key) ?? [])]);
     return new Set(shared);

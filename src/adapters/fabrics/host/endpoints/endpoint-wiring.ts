@@ -12,7 +12,7 @@ import type { FabricVeth } from "../fabric-veth.ts";
 import { addressBytes } from "../../../../linux/network/addresses.ts";
 import { addVethPair } from "../kernel/veth-pair.ts";
 import { moveLink, setUp } from "../kernel/links.ts";
-import { writeSysctl } from "../kernel/sysctls.ts";
+import { restoreSysctls, writeSysctl } from "../kernel/sysctls.ts";
 import type { NetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 import { NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import type { NetworkNamespaces } from "../kernel/network-namespace.ts";
@@ -38,8 +38,6 @@ const loopbackIndex = 1;
 
 /** Sysctls that are set in a new namespace before any interface is added. */
 const replicaSettings: readonly (readonly [string, string])[] = [
-  ["ipv6/conf/all/disable_ipv6", "0"],
-  ["ipv6/conf/default/disable_ipv6", "0"],
   // Addresses are computed and unique, so duplicate address detection would only waste a second.
   ["ipv6/conf/default/accept_dad", "0"],
   ["ipv6/conf/default/router_solicitations", "0"],
@@ -123,6 +121,8 @@ export class EndpointWiring {
   wire(record: EndpointRecord, mtuBytes: number): void {
     const { libc, machine, namespaces, veth } = this.#ports;
     const replica = namespaces.create(record.networkNamespace, () => {
+      // A write to `disable_ipv6` spins while the RTNL lock is busy, so write only if necessary.
+      restoreSysctls(["all", "default"].map((link) => [`ipv6/conf/${link}/disable_ipv6`, "0"]));
       const settings = record.networkMode === "host" ? forwardingSysctls : [];
       for (const [name, value] of [...replicaSettings, ...settings]) writeSysctl(name, value);
       return new NetlinkSocket(libc);

@@ -3,11 +3,11 @@
  * spawning `nft`.
  */
 import { constants } from "node:os";
-import { cString, SystemCallError } from "../../../../linux/libc.ts";
+import { cString, hasErrno } from "../../../../linux/libc.ts";
 import { openNetworkCalls, type NetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 import type { BlockingChain } from "../../../../model/network/network-views.ts";
 import type { HostPort } from "../../../../model/network/host-port.ts";
-import { addressBytes, ipv4Bytes, ipv6Bytes } from "../../../../linux/network/addresses.ts";
+import { addressBytes } from "../../../../linux/network/addresses.ts";
 import { isForwarding, blockingChains } from "./forward-chains.ts";
 import {
   NetlinkSocket,
@@ -34,6 +34,8 @@ const getChain = (tables << 8) | 4;
 const getRule = (tables << 8) | 7;
 const getGeneration = (tables << 8) | 16;
 const getElement = (tables << 8) | 13;
+/** IPCTNL_MSG_CT_GET_STATS. */
+const getStatistics = (1 << 8) | 5;
 const tupleOfOriginal = 1;
 const tupleOfReply = 2;
 const connectionStatus = 3;
@@ -117,32 +119,43 @@ export class PacketFilter {
   }
 
   /**
-   * Deletes the conntrack entries of connections to a replica. Later packets follow the current rules or are
-   * rejected.
+   * Deletes the conntrack entries of connections through published ports to these addresses of replicas. Later
+   * packets follow the current rules or are rejected.
+   *
+   * Each request makes the kernel scan all hash buckets, which takes milliseconds. Up to `dumpMax` entries,
+   * one dump for all addresses is therefore cheaper than a filtered request for each.
    */
-  deleteReplicaConntrack(ipv4: string, ipv6: string): void {
-    const source = attribute(tupleOfReply, attribute(1, attribute(1, ipv4Bytes(ipv4))));
+  deleteReplicaConntrack(addresses: readonly string[], dumpMax = 5_000): void {
+    const statistics = this.#socket.query(
+      "count conntrack entries",
+      getStatistics,
+      family(familyUnspecified),
+    );
+    const count = (statistics && findAttribute(statistics, headerBytes, 1)?.readUInt32BE(0)) ?? Infinity;
+    if (count === 0) return;
+    // The kernel's filter inverts the comparison of IPv6 addresses (ctnetlink_filter_match_tuple, observed in
+    // 6.18), so IPv6 always needs the dump.
+    const isIpv4Done =
+      count > dumpMax && addresses.every((one) => one.includes(":") || this.#deleteByFilter(one));
+    const version = family(isIpv4Done ? familyV6 : familyUnspecified);
+    const replicas = new Set(addresses.map((address) => addressBytes(address).toString("hex")));
+    const translated = attribute(connectionStatus, Buffer.from([0, 0, 0, destinationTranslated]));
+    for (const message of this.#socket.list("list conntrack entries", getConnection, version, translated))
+      if (replicas.has(replicaOf(message))) this.#delete("delete a conntrack entry of a replica", message);
+  }
+
+  /** Returns false before Linux 6.11, where a delete request removes one entry or all of them. */
+  #deleteByFilter(ipv4: string): boolean {
+    const source = attribute(tupleOfReply, attribute(1, attribute(1, addressBytes(ipv4))));
     const filter = attribute(nestedFilter, attribute(filterOfReply, uint32(matchSource)));
     const what = "delete conntrack entries of a replica";
     try {
       this.#socket.change(what, deleteConnection, 0, family(familyV4), source, filter);
+      return true;
     } catch (error) {
-      // Before Linux 6.11, a delete request has no filter: it removes one entry or all of them.
-      if (!(error instanceof SystemCallError) || error.errno !== constants.errno.EINVAL) throw error;
-      this.deleteConntrackSingly(familyV4, ipv4Bytes(ipv4));
+      if (hasErrno(error, constants.errno.EINVAL)) return false;
+      throw error;
     }
-    // Delete IPv6 entries one by one, because the kernel's filter inverts the comparison of IPv6 addresses
-    // (ctnetlink_filter_match_tuple, observed in 6.18).
-    this.deleteConntrackSingly(familyV6, ipv6Bytes(ipv6));
-  }
-
-  /** Deletes, one by one, the conntrack entries with DNAT to a replica's address. */
-  deleteConntrackSingly(version: typeof familyV4 | typeof familyV6, address: Uint8Array): void {
-    const what = "list conntrack entries of a replica";
-    const replica = Buffer.from(address).toString("hex");
-    const translated = attribute(connectionStatus, Buffer.from([0, 0, 0, destinationTranslated]));
-    for (const message of this.#socket.list(what, getConnection, family(version), translated))
-      if (replicaOf(message) === replica) this.#delete("delete a conntrack entry of a replica", message);
   }
 
   /**
@@ -178,7 +191,7 @@ export class PacketFilter {
       this.#socket.change(what, type, flags, ...body);
     } catch (error) {
       // The entry has expired in the meantime.
-      if (!(error instanceof SystemCallError) || error.errno !== constants.errno.ENOENT) throw error;
+      if (!hasErrno(error, constants.errno.ENOENT)) throw error;
     }
   }
 

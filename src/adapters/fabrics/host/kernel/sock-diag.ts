@@ -10,6 +10,8 @@ import type { Protocol } from "../../../../model/network/protocol.ts";
 export const sockDiagFamily = 4;
 
 const getSockets = 20;
+/** TCPDIAG_GETSOCK. Unlike `getSockets`, it lists both families in one scan of the kernel's hash table. */
+const getTcpSockets = 18;
 const destroySocket = 21;
 const headerBytes = 16;
 const addressAt = headerBytes + 8;
@@ -21,19 +23,14 @@ const tcp = 6;
 /** TCP_ESTABLISHED, TCP_FIN_WAIT1 and TCP_FIN_WAIT2: the states in which a socket can wait for data. */
 const receivingStates = (1 << 1) | (1 << 4) | (1 << 5);
 const ipv4MappedPrefix = "00000000000000000000ffff";
-/**
- * Protocol numbers and the socket states that count as listening: TCP_LISTEN, and TCP_CLOSE for unconnected
- * UDP sockets.
- */
-const kinds = [
-  { protocol: "tcp", number: tcp, states: 1 << 10 },
-  { protocol: "udp", number: 17, states: 1 << 7 },
-] as const;
+const udp = 17;
+/** The socket states that count as listening: TCP_LISTEN, and TCP_CLOSE for unconnected UDP sockets. */
+const listeningStates = { tcp: 1 << 10, udp: 1 << 7 } as const;
 
 interface SocketInfo {
   readonly protocol: Protocol;
-  readonly family: (typeof families)[number];
-  /** The message with its header, valid until the next request. */
+  readonly family: number;
+  /** The message with its header. */
   readonly message: Buffer;
 }
 
@@ -46,16 +43,23 @@ function requestOf(family: number, protocol: number, states: number): Buffer {
   return request;
 }
 
-function* dumpSockets(
+function dumpSockets(
   socket: NetlinkSocket,
   protocols: readonly Protocol[] = ["tcp", "udp"],
-): Generator<SocketInfo, void> {
-  for (const { protocol, number, states } of kinds.filter((kind) => protocols.includes(kind.protocol)))
-    for (const family of families) {
-      const request = requestOf(family, number, states);
-      for (const message of socket.list("list listening sockets", getSockets, request))
-        yield { protocol, family, message };
-    }
+): readonly SocketInfo[] {
+  const what = "list listening sockets";
+  // A struct inet_diag_req has the states after the socket ID.
+  const tcpRequest = Buffer.alloc(60);
+  tcpRequest.writeUInt32LE(listeningStates.tcp, 52);
+  return [...new Set(protocols)].flatMap((protocol) => {
+    const messages =
+      protocol === "tcp"
+        ? socket.list(what, getTcpSockets, tcpRequest)
+        : families.flatMap((family) =>
+            socket.list(what, getSockets, requestOf(family, udp, listeningStates.udp)),
+          );
+    return messages.map((message) => ({ protocol, family: message.readUInt8(headerBytes), message }));
+  });
 }
 
 /** The port follows the socket's family, state, timer and retransmission fields. */
@@ -83,7 +87,7 @@ export function portsInUse(
 }
 
 export function listenersOf(socket: NetlinkSocket, protocols: readonly Protocol[]): readonly Listener[] {
-  return [...dumpSockets(socket, protocols)].map(({ protocol, family, message }) => {
+  return dumpSockets(socket, protocols).map(({ protocol, family, message }) => {
     const reached = family === 2 ? familiesOfIpv4(message) : familiesOfIpv6(message);
     return { port: portOf(message), protocol, families: reached };
   });

@@ -54,6 +54,9 @@ export class LostConnections {
   async close(ports: CloseConnectionsPorts, addresses: readonly string[]): Promise<void> {
     const { clock, log, kernel, records } = ports;
     const lost = new Set(addresses.map(hexOf));
+    // Closing a netfilter socket blocks until the kernel has freed recently deleted nftables elements.
+    if ([...lost].every((address) => this.#known.get(address)?.length === 0))
+      return this.invalidate(addresses);
     const conntrack = kernel.space.openNetlink(netlinkFamily.netfilter);
     try {
       const found = this.#lookUp(conntrack, lost) ?? (await this.#dump(ports, conntrack, lost));
