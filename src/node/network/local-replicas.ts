@@ -27,7 +27,7 @@ interface Replica {
   isEverywhere: boolean;
 }
 
-/** What is remembered of a replica that has stopped, or whose terms have changed. */
+/** A replica that has stopped, or whose terms have changed. */
 interface RecentReplica {
   readonly deployment: DeploymentId;
   readonly ports: readonly HostPort[];
