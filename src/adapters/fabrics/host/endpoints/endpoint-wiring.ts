@@ -12,7 +12,7 @@ import type { FabricVeth } from "../fabric-veth.ts";
 import { addressBytes } from "../../../../linux/network/addresses.ts";
 import { addVethPair } from "../kernel/veth-pair.ts";
 import { moveLink, setUp } from "../kernel/links.ts";
-import { restoreSysctls, writeSysctl } from "../kernel/sysctls.ts";
+import { readSysctl, writeSysctl } from "../kernel/sysctls.ts";
 import type { NetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 import { NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import type { NetworkNamespaces } from "../kernel/network-namespace.ts";
@@ -122,7 +122,8 @@ export class EndpointWiring {
     const { libc, machine, namespaces, veth } = this.#ports;
     const replica = namespaces.create(record.networkNamespace, () => {
       // A write to `disable_ipv6` spins while the RTNL lock is busy, so write only if necessary.
-      restoreSysctls(["all", "default"].map((link) => [`ipv6/conf/${link}/disable_ipv6`, "0"]));
+      for (const name of ["ipv6/conf/all/disable_ipv6", "ipv6/conf/default/disable_ipv6"])
+        if (readSysctl(name) !== "0") writeSysctl(name, "0");
       const settings = record.networkMode === "host" ? forwardingSysctls : [];
       for (const [name, value] of [...replicaSettings, ...settings]) writeSysctl(name, value);
       return new NetlinkSocket(libc);

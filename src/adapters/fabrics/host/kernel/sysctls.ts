@@ -81,6 +81,6 @@ function isSet(name: string): boolean {
   return readSysctl(name) === "1";
 }
 
-function readSysctl(name: string): string {
+export function readSysctl(name: string): string {
   return readFileSync(`${settings}/${name}`, "utf8").trim();
 }
