@@ -43,6 +43,7 @@ const grantedMax = 4_096;
 export class Claims {
   readonly #claimMs: number;
   readonly #waitMs: number;
+  /** In order of expiry. */
   readonly #granted = new Map<string, { readonly record: DirectoryRecord; readonly endsAt: Instant }>();
   readonly #pending = new Map<number, PendingClaim>();
   leewayMs = 0;
@@ -58,8 +59,11 @@ export class Claims {
     const first = this.#granted.get(refText(record));
     if (first !== undefined && first.endsAt > now && isRival(first.record, record))
       return { record: first.record, isPublished: false };
-    if (this.#granted.size >= grantedMax)
-      for (const [id, { endsAt }] of this.#granted) if (endsAt <= now) this.#granted.delete(id);
+    for (const [id, { endsAt }] of this.#granted) {
+      if (endsAt > now) break;
+      this.#granted.delete(id);
+    }
+    this.#granted.delete(refText(record));
     if (this.#granted.size < grantedMax)
       this.#granted.set(refText(record), { record, endsAt: now + this.#claimMs });
     return { record, isPublished: false };

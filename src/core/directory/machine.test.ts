@@ -55,3 +55,45 @@ test("after a pause, a get waits only one more timeout", () => {
   replies({ kind: "timeout" }, 60_000);
   expect(replies({ kind: "timeout" }, 60_000 + directoryDefaults.getTimeoutMs)).toHaveLength(1);
 });
+
+/** Reads an index on n1, where each node has the given number of tombstones. */
+function readIndex(counts: Readonly<Record<string, number>>) {
+  const index = { kind: "index", key: ref.key } as const;
+  const machines = new Map<string, DirectoryMachine>();
+  for (const [id, length] of Object.entries(counts)) {
+    const tombstone = { id: ref.key, epoch: 1, version: 1, lineage: "a", isPresent: false };
+    const entries = Array.from({ length }, (_, at) => ({ ...tombstone, name: `web-${1_000 + at}` }));
+    const machine = new DirectoryMachine({ id, rng: createRng(1) }, directoryDefaults);
+    machine.step({ kind: "start", records: [{ ...index, entries }] }, 0);
+    machine.step({ kind: "members-changed", live: Object.keys(counts) }, 0);
+    machines.set(id, machine);
+  }
+  const senders: string[] = [];
+  let reply: object | undefined;
+  const step = (id: string, input: DirectoryInput): void => {
+    for (const effect of machines.get(id)?.step(input, 0) ?? []) {
+      if (effect.kind === "reply")
+        reply = { size: effect.record?.entries.length, from: effect.respondents.toSorted() };
+      if (effect.kind !== "send") continue;
+      if (effect.message.kind === "found" && effect.message.copy !== undefined) senders.push(id);
+      step(effect.to, { kind: "message", from: id, message: effect.message });
+    }
+  };
+  step("n1", { kind: "get", requestId: 1, ref: index });
+  return { reply, senders, sizes: [...machines.values()].map((one) => one.held(index)?.entries.length) };
+}
+
+test("a get of a large record transfers no copy if all copies are equal", () => {
+  expect(readIndex({ n1: 200, n2: 200, n3: 200 })).toMatchObject({
+    reply: { size: 200, from: ["n1", "n2", "n3"] },
+    senders: [],
+  });
+});
+
+test("a get of a large record transfers the copy that differs, and repairs the others", () => {
+  expect(readIndex({ n1: 200, n2: 200, n3: 201 })).toEqual({
+    reply: { size: 201, from: ["n1", "n2", "n3"] },
+    senders: ["n3"],
+    sizes: [201, 201, 201],
+  });
+});

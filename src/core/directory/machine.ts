@@ -29,7 +29,7 @@ import {
   type RecordRef,
 } from "./record.ts";
 import { digestOf, Replicator } from "./replicator.ts";
-import { sizeOf } from "./record-store.ts";
+import { hashOf, sizeOf } from "./record-store.ts";
 import { boundedPage } from "./page-size.ts";
 
 interface Put {
@@ -51,7 +51,10 @@ interface Get {
   readonly requestId: number;
   readonly ref: RecordRef;
   readonly waitingFor: Set<NodeId>;
-  /** The response of each directory node. */
+  /** The local copy whose hash was sent, and the nodes that have the same copy. */
+  readonly known: DirectoryRecord | undefined;
+  readonly sameOn: NodeId[];
+  /** The response of each other directory node. */
   readonly responses: Map<NodeId, Copy | undefined>;
   endsAt: Instant;
 }
@@ -190,8 +193,13 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     const sequence = this.#replicator.nextSequence();
     const waitingFor = this.#otherDirectoryNodes(ref.key);
     const endsAt = now + this.#options.getTimeoutMs + this.#leewayMs;
-    this.#gets.set(sequence, { requestId, ref, waitingFor, responses: new Map(), endsAt });
-    for (const to of waitingFor) this.#outbox.send(to, { kind: "fetch", sequence, ref });
+    // An index may have thousands of tombstones, so the other nodes send a large record only if it differs.
+    const held = this.#replicator.get(ref);
+    const large = held !== undefined && sizeOf(held.record) > eagerHashEntriesMax ? held : undefined;
+    const known = large?.record;
+    this.#gets.set(sequence, { requestId, ref, waitingFor, known, sameOn: [], responses: new Map(), endsAt });
+    for (const to of waitingFor)
+      this.#outbox.send(to, { kind: "fetch", sequence, ref, ...(large && { knownHash: hashOf(large) }) });
   }
 
   #handleMessage(from: NodeId, message: DirectoryMessage, now: Instant): void {
@@ -211,6 +219,8 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
         return this.#claims.release(message.record);
       case "fetch": {
         const held = this.#replicator.get(message.ref);
+        if (held !== undefined && message.knownHash !== undefined && hashOf(held) === message.knownHash)
+          return this.#outbox.send(from, { kind: "found", sequence: message.sequence, isSameCopy: true });
         const copy = held === undefined ? undefined : this.#replicator.copyOf(held, now);
         return this.#outbox.send(from, { kind: "found", sequence: message.sequence, copy });
       }
@@ -260,6 +270,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
   #found(from: NodeId, message: MessageOf<"found">): void {
     const get = this.#gets.get(message.sequence);
     if (get === undefined || !get.waitingFor.delete(from)) return;
+    if (message.isSameCopy === true) return void get.sameOn.push(from);
     const { copy } = message;
     const isOther = copy !== undefined && refText(copy.record) !== refText(get.ref);
     const fault =
@@ -296,10 +307,12 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
   #finishGet(get: Get, now: Instant): void {
     const copies = [...get.responses.values()].filter((copy) => copy !== undefined);
     const held = this.#replicator.get(get.ref);
-    if (held !== undefined) copies.push(this.#replicator.copyOf(held, now));
+    const own = held?.record ?? get.known;
     let newest: DirectoryRecord | undefined;
     for (const { record } of copies) newest = newest === undefined ? record : mergeRecords(newest, record);
-    if (newest !== undefined) {
+    if (own !== undefined) newest = newest === undefined ? own : mergeRecords(newest, own);
+    if (newest !== undefined && get.responses.size > 0) {
+      if (held !== undefined) copies.push(this.#replicator.copyOf(held, now));
       // Merge each copy separately instead of merging `newest`, because only the copies carry the age of
       // their tombstones.
       if (this.directoryNodesOf(get.ref.key).includes(this.#id)) {
@@ -308,15 +321,16 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
       this.#repair(get, newest, copies);
     }
     const isComplete = get.waitingFor.size === 0;
-    const respondents = [this.#id, ...get.responses.keys()];
+    const respondents = [this.#id, ...get.sameOn, ...get.responses.keys()];
     this.#outbox.push({ kind: "reply", requestId: get.requestId, record: newest, isComplete, respondents });
   }
 
   /** Read repair: sends all copies found to the directory nodes that returned a stale copy or none. */
   #repair(get: Get, newest: DirectoryRecord, copies: readonly Copy[]): void {
     const hash = recordHash(newest);
-    for (const [id, copy] of get.responses) {
-      if (copy !== undefined && recordHash(copy.record) === hash) continue;
+    for (const id of [...get.sameOn, ...get.responses.keys()]) {
+      const record = get.sameOn.includes(id) ? get.known : get.responses.get(id)?.record;
+      if (record !== undefined && recordHash(record) === hash) continue;
       this.#outbox.send(id, { kind: "store", sequence: this.#replicator.nextSequence(), copies });
     }
   }

@@ -46,8 +46,19 @@ export type DirectoryMessage =
     }
   /** The sender withdraws its claim, so another node may create the record. */
   | { readonly kind: "unclaim"; readonly record: DirectoryRecord }
-  | { readonly kind: "fetch"; readonly sequence: number; readonly ref: RecordRef }
-  | { readonly kind: "found"; readonly sequence: number; readonly copy?: Copy | undefined }
+  /** If the receiver's copy has the hash `knownHash`, the response has `isSameCopy` instead of the copy. */
+  | {
+      readonly kind: "fetch";
+      readonly sequence: number;
+      readonly ref: RecordRef;
+      readonly knownHash?: string;
+    }
+  | {
+      readonly kind: "found";
+      readonly sequence: number;
+      readonly copy?: Copy | undefined;
+      readonly isSameCopy?: true;
+    }
   /**
    * Anti-entropy: digests of the sender's records that the receiver should also store. With `range`, the list
    * is complete for refs in (after, through] in text order, so the receiver also returns records that the

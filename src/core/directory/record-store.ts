@@ -5,31 +5,30 @@ import type { Copy } from "./protocol.ts";
 import {
   difference,
   entryOf,
+  equalEntryIn,
   hasTombstones,
   entriesMax,
   isChangedBy,
   mergeRecords,
-  namesOf,
   overlap,
   recordHash,
   refText,
-  tombstoneTexts,
+  tombstonesOf,
   withoutTombstones,
   type DirectoryRecord,
   type RecordRef,
 } from "./record.ts";
 
+/** Each deleted deployment leaves one of these for a day, so it has no Map or Set of its own. */
 export interface StoredRecord {
   record: DirectoryRecord;
   /** Cached hash of the record, computed on demand by `hashOf`. */
   hash: string | undefined;
-  /** The earliest known creation time of each tombstone on any node, by entry name. */
-  readonly goneSince: Map<string, Instant>;
   /** Tombstones created before this time were evicted early, and are not accepted again. */
   forgottenUntil: Instant;
   directoryNodes: readonly NodeId[];
   /** Nodes that confirmed having an identical copy. */
-  readonly confirmed: Set<NodeId>;
+  confirmed: readonly NodeId[];
 }
 
 /** The result of a merge. `before` is undefined if the record is new. */
@@ -57,7 +56,9 @@ export class RecordStore {
   readonly #tombstoneMs: number;
   readonly #directoryNodesOf: (key: string) => readonly NodeId[];
   readonly #held = new Map<string, StoredRecord>();
-  readonly #withTombstones = new Set<string>();
+  readonly #withTombstones = new Set<StoredRecord>();
+  /** The earliest known creation time of each tombstone on any node. */
+  readonly #goneSince = new WeakMap<object, Instant>();
 
   constructor(tombstoneMs: number, directoryNodesOf: (key: string) => readonly NodeId[]) {
     this.#tombstoneMs = tombstoneMs;
@@ -77,8 +78,9 @@ export class RecordStore {
   }
 
   remove(ref: RecordRef): void {
+    const held = this.get(ref);
+    if (held !== undefined) this.#withTombstones.delete(held);
     this.#held.delete(refText(ref));
-    this.#withTombstones.delete(refText(ref));
   }
 
   /**
@@ -94,12 +96,11 @@ export class RecordStore {
       const fresh: StoredRecord = {
         record: incoming,
         hash: undefined,
-        goneSince: new Map(),
         forgottenUntil: -Infinity,
         directoryNodes: this.#directoryNodesOf(incoming.key),
-        confirmed: new Set(),
+        confirmed: [],
       };
-      updateTombstoneAges(fresh, undefined, copy, now);
+      this.#updateTombstoneAges(fresh.record, undefined, copy, now);
       this.#held.set(text, fresh);
       this.#trackTombstones(fresh);
       return { held: fresh, hasChanged: true, before: undefined };
@@ -107,33 +108,32 @@ export class RecordStore {
     const before = known.record;
     const hasChanged = incoming !== undefined && isChangedBy(before, incoming);
     if (hasChanged) known.record = mergeRecords(before, incoming);
-    updateTombstoneAges(known, before, copy, now);
+    this.#updateTombstoneAges(known.record, before, copy, now);
     if (!hasChanged) return { held: known, hasChanged, before };
     known.hash = undefined;
-    known.confirmed.clear();
+    known.confirmed = [];
     this.#trackTombstones(known);
     return { held: known, hasChanged, before };
   }
 
   /** Returns a copy to send, limited to the entries whose names occur in `about`. */
-  copyOf({ record: held, goneSince }: StoredRecord, now: Instant, about = held): Copy {
+  copyOf({ record: held }: StoredRecord, now: Instant, about = held): Copy {
     const record = about === held ? held : overlap(held, about);
-    const gone = Array.from(tombstoneTexts(record).keys(), (name) => ({
-      name,
-      forMs: Math.max(0, now - (goneSince.get(name) ?? now)),
-    }));
+    const gone = this.#agesOf(record, now);
     return { record, gone };
   }
 
   /** Drops expired tombstones. */
   sweep(now: Instant): Swept {
+    const isExpired = (entry: object): boolean =>
+      now - (this.#goneSince.get(entry) ?? now) >= this.#tombstoneMs;
     const gone: StoredRecord[] = [];
     const changed: { held: StoredRecord; dropped: DirectoryRecord }[] = [];
-    for (const text of this.#withTombstones) {
-      const held = this.#held.get(text);
-      if (held === undefined) continue;
-      const expired = new Set(evictOldestTombstones(held));
-      for (const [name, since] of held.goneSince) if (since + this.#tombstoneMs <= now) expired.add(name);
+    for (const held of this.#withTombstones) {
+      if (sizeOf(held.record) < evictionStartSize && !held.record.entries.some(isExpired)) continue;
+      const ages = this.#agesOf(held.record, now);
+      const expired = new Set(evictOldestTombstones(held, ages, now));
+      for (const { name, forMs } of ages) if (forMs >= this.#tombstoneMs) expired.add(name);
       if (expired.size === 0) continue;
       const rest = withoutTombstones(held.record, expired);
       if (rest === undefined) {
@@ -144,8 +144,7 @@ export class RecordStore {
       const dropped = difference(held.record, rest);
       held.record = rest;
       held.hash = undefined;
-      for (const name of expired) held.goneSince.delete(name);
-      held.confirmed.clear();
+      held.confirmed = [];
       this.#trackTombstones(held);
       changed.push({ held, dropped });
     }
@@ -166,9 +165,34 @@ export class RecordStore {
   }
 
   #trackTombstones(held: StoredRecord): void {
-    const text = refText(held.record);
-    if (hasTombstones(held.record)) this.#withTombstones.add(text);
-    else this.#withTombstones.delete(text);
+    if (hasTombstones(held.record)) this.#withTombstones.add(held);
+    else this.#withTombstones.delete(held);
+  }
+
+  #agesOf(record: DirectoryRecord, now: Instant): Copy["gone"] {
+    return tombstonesOf(record).map(({ name, entry }) => ({
+      name,
+      forMs: Math.max(0, now - (this.#goneSince.get(entry) ?? now)),
+    }));
+  }
+
+  /**
+   * Updates the creation time of each tombstone named in `copy`, to the earliest time that either the local
+   * record or the copy has for that same tombstone.
+   */
+  #updateTombstoneAges(
+    record: DirectoryRecord,
+    before: DirectoryRecord | undefined,
+    copy: Copy,
+    now: Instant,
+  ): void {
+    const reportedSince = new Map(copy.gone.map(({ name, forMs }) => [name, now - forMs]));
+    for (const { name, entry } of tombstonesOf(overlap(record, copy.record))) {
+      const remoteSince = equalEntryIn(copy.record, entry) && reportedSince.get(name);
+      const local = before && equalEntryIn(before, entry);
+      const localSince = local && this.#goneSince.get(local);
+      this.#goneSince.set(entry, Math.min(now, remoteSince ?? now, localSince ?? now));
+    }
   }
 }
 
@@ -187,13 +211,13 @@ const ageErrorMs = 1_000;
  * evicts. To let the copies converge, a tombstone within `ageErrorMs` of the newest evicted one is accepted
  * again from a peer.
  */
-function evictOldestTombstones(held: StoredRecord): readonly string[] {
+function evictOldestTombstones(held: StoredRecord, ages: Copy["gone"], now: Instant): readonly string[] {
   const size = sizeOf(held.record);
   if (size < evictionStartSize) return [];
-  const oldest = [...held.goneSince].toSorted(([, a], [, b]) => a - b).slice(0, size - evictionTargetSize);
+  const oldest = ages.toSorted((a, b) => b.forMs - a.forMs).slice(0, size - evictionTargetSize);
   const last = oldest.at(-1);
-  if (last !== undefined) held.forgottenUntil = last[1] - ageErrorMs;
-  return oldest.map(([name]) => name);
+  if (last !== undefined) held.forgottenUntil = now - last.forMs - ageErrorMs;
+  return oldest.map(({ name }) => name);
 }
 
 export function sizeOf(record: DirectoryRecord): number {
@@ -202,30 +226,4 @@ export function sizeOf(record: DirectoryRecord): number {
 
 function hasName(record: DirectoryRecord, name: string): boolean {
   return entryOf(record, name) !== undefined;
-}
-
-/**
- * Updates the creation time of each tombstone named in `copy`, to the earliest time that either the local
- * record or the copy has for that same tombstone.
- */
-function updateTombstoneAges(
-  { record, goneSince }: StoredRecord,
-  before: DirectoryRecord | undefined,
-  copy: Copy,
-  now: Instant,
-): void {
-  const reportedSince = new Map(copy.gone.map(({ name, forMs }) => [name, now - forMs]));
-  const texts = tombstoneTexts(overlap(record, copy.record));
-  const ofCopy = tombstoneTexts(copy.record);
-  const ofBefore = before === undefined ? undefined : tombstoneTexts(overlap(before, copy.record));
-  for (const name of namesOf(copy.record)) {
-    const text = texts.get(name);
-    if (text === undefined) {
-      goneSince.delete(name);
-      continue;
-    }
-    const remoteSince = ofCopy.get(name) === text ? reportedSince.get(name) : undefined;
-    const localSince = ofBefore?.get(name) === text ? goneSince.get(name) : undefined;
-    goneSince.set(name, Math.min(now, remoteSince ?? now, localSince ?? now));
-  }
 }

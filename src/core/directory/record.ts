@@ -102,7 +102,7 @@ export function entryOf<K extends RecordKind>(
   return entry !== undefined && kinds[record.kind].name(entry) === name ? entry : undefined;
 }
 
-export function namesOf<K extends RecordKind>({ kind, entries }: DirectoryRecord<K>): readonly string[] {
+function namesOf<K extends RecordKind>({ kind, entries }: DirectoryRecord<K>): readonly string[] {
   return entries.map(kinds[kind].name);
 }
 
@@ -175,15 +175,22 @@ export function withoutTombstones<K extends RecordKind>(
   return entries.length === 0 ? undefined : recordOf(record, entries);
 }
 
-/**
- * Returns the canonical text of each tombstone by name, to check whether two copies have the same tombstone.
- */
-export function tombstoneTexts<K extends RecordKind>({
+export function tombstonesOf<K extends RecordKind>({
   kind,
   entries,
-}: DirectoryRecord<K>): ReadonlyMap<string, string> {
+}: DirectoryRecord<K>): readonly { readonly name: string; readonly entry: Entries[K] }[] {
   const gone = entries.filter((entry) => isTombstone(kind, entry));
-  return new Map(gone.map((entry) => [kinds[kind].name(entry), textOf(kind, entry)]));
+  return gone.map((entry) => ({ name: kinds[kind].name(entry), entry }));
+}
+
+/** Returns the record's entry that has the same canonical text as `entry`. */
+export function equalEntryIn<K extends RecordKind>(
+  record: DirectoryRecord<K>,
+  entry: Entries[K],
+): Entries[K] | undefined {
+  const { kind } = record;
+  const own = entryOf(record, kinds[kind].name(entry));
+  return own === entry || (own !== undefined && textOf(kind, own) === textOf(kind, entry)) ? own : undefined;
 }
 
 function isTombstone<K extends RecordKind>(kind: K, entry: Entries[K]): boolean {
@@ -214,6 +221,7 @@ const texts = new WeakMap<object, string>();
 
 function textOf<K extends RecordKind>(kind: K, entry: Entries[K]): string {
   const text = texts.get(entry) ?? kinds[kind].text(entry);
-  texts.set(entry, text);
+  // The tombstone of a cohort record is large, and is rarely hashed again.
+  if (kind !== "charter" || !isTombstone(kind, entry)) texts.set(entry, text);
   return text;
 }

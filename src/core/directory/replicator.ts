@@ -112,7 +112,7 @@ export class Replicator {
     const present = new Set(this.#live);
     for (const held of this.#store.all()) {
       held.directoryNodes = this.directoryNodesOf(held.record.key);
-      for (const id of held.confirmed) if (!present.has(id)) held.confirmed.delete(id);
+      held.confirmed = held.confirmed.filter((id) => present.has(id));
       this.#review(held);
     }
     // Contact new directory nodes immediately. A new directory node fetches each missing record from the
@@ -163,8 +163,8 @@ export class Replicator {
 
   confirm(by: NodeId, digest: Digest): void {
     const held = this.#store.get(digest);
-    if (held === undefined || held.confirmed.has(by) || hashOf(held) !== digest.hash) return;
-    held.confirmed.add(by);
+    if (held === undefined || held.confirmed.includes(by) || hashOf(held) !== digest.hash) return;
+    held.confirmed = held.confirmed.concat(by);
     this.#review(held);
   }
 
@@ -239,7 +239,7 @@ export class Replicator {
    */
   #review(held: StoredRecord): void {
     const ref = refOf(held.record);
-    if (held.directoryNodes.some((id) => id !== this.#parts.id && !held.confirmed.has(id))) {
+    if (held.directoryNodes.some((id) => id !== this.#parts.id && !held.confirmed.includes(id))) {
       this.#unsettled.set(refText(ref), ref);
       return;
     }
@@ -255,7 +255,7 @@ export class Replicator {
       const held = this.#store.get(ref);
       if (held === undefined) continue;
       for (const id of held.directoryNodes) {
-        if (id === this.#parts.id || held.confirmed.has(id)) continue;
+        if (id === this.#parts.id || held.confirmed.includes(id)) continue;
         const page = pages.get(id) ?? [];
         pages.set(id, page);
         if (page.length < this.#options.batch) page.push(digestOf(held));

@@ -87,8 +87,18 @@ export function directoryMessageSchemaOf<Kind extends string, Record>(
     v.object({ kind: v.literal("claim"), sequence, record }),
     v.object({ kind: v.literal("claimed"), sequence, record, isPublished: v.boolean() }),
     v.object({ kind: v.literal("unclaim"), record }),
-    v.object({ kind: v.literal("fetch"), sequence, ref }),
-    v.object({ kind: v.literal("found"), sequence, copy: v.optional(copy) }),
+    v.object({
+      kind: v.literal("fetch"),
+      sequence,
+      ref,
+      knownHash: v.exactOptional(v.pipe(v.string(), v.maxLength(64))),
+    }),
+    v.object({
+      kind: v.literal("found"),
+      sequence,
+      copy: v.optional(copy),
+      isSameCopy: v.exactOptional(v.literal(true)),
+    }),
     v.object({
       kind: v.literal("compare"),
       digests,

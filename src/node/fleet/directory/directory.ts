@@ -166,10 +166,7 @@ export class Directory {
     if (!discovery.isPartial || this.#isClosed) return;
     this.#cancelSubscribe ??= clock.at(clock.now() + subscribeDelayMs, () => {
       this.#cancelSubscribe = undefined;
-      discovery.subscribe(
-        "directory",
-        new Set(this.heldRecords().flatMap(({ deleted, voters }) => (deleted ? [] : voters))),
-      );
+      discovery.subscribe("directory", new Set(this.heldRecords().flatMap(({ voters }) => voters)));
     });
   }
 
@@ -240,13 +237,15 @@ export class Directory {
     return this.heldEntries({ kind: "charter", key: deployment })[0];
   }
 
-  /** Returns the deployment records for which this node is a directory node. */
+  /** Returns the cohort records for which this node is a directory node, without tombstones. */
   heldRecords(): readonly CohortRecord[] {
     const { self } = this.#ports.peers;
     return this.#machine
       .records()
       .flatMap((record) => entriesIn("charter", record))
-      .filter(({ deployment }) => this.#machine.directoryNodesOf(deployment).includes(self));
+      .filter(
+        ({ deployment, deleted }) => !deleted && this.#machine.directoryNodesOf(deployment).includes(self),
+      );
   }
 
   /** Returns true if the local copy of the namespace's index has no capacity for another deployment. */
