@@ -158,12 +158,22 @@ export async function* mergeStreams(
   onCancel?: () => void,
 ): AsyncIterable<OutputChunk> {
   const readers = { stdout: child.stdout.getReader(), stderr: child.stderr.getReader() };
-  const read = (stream: OutputChunk["stream"]) =>
-    readers[stream].read().then(({ value }) => ({ stream, data: value }));
-  const pending = new Map([
-    ["stdout", read("stdout")],
-    ["stderr", read("stderr")],
-  ]);
+  // `Promise.race` would keep every chunk in memory for as long as the other stream is silent.
+  const finished: Promise<{
+    readonly stream: OutputChunk["stream"];
+    readonly data: Uint8Array | undefined;
+  }>[] = [];
+  let wake = (): void => {};
+  const read = (stream: OutputChunk["stream"]): void => {
+    const reading = readers[stream].read().then(({ value }) => ({ stream, data: value }));
+    const finish = (): void => {
+      finished.push(reading);
+      wake();
+    };
+    reading.then(finish, finish);
+  };
+  read("stdout");
+  read("stderr");
   let emptyPolls = 0;
   const poll = (): void => {
     if (!isOver()) return;
@@ -173,15 +183,20 @@ export async function* mergeStreams(
     void readers.stderr.cancel();
     onCancel?.();
   };
-  while (pending.size > 0) {
-    // Poll only while there is nothing to read, so that a slow reader loses no output.
-    const polling = setInterval(poll, pollIntervalMs);
-    const { stream, data } = await Promise.race(pending.values()).finally(() => clearInterval(polling));
-    if (data === undefined) {
-      pending.delete(stream);
+  for (let open = 2; open > 0;) {
+    const next = finished.shift();
+    if (next === undefined) {
+      // Poll only while there is nothing to read, so that a slow reader loses no output.
+      const polling = setInterval(poll, pollIntervalMs);
+      await new Promise<void>((resolve) => (wake = resolve));
+      clearInterval(polling);
       continue;
     }
-    pending.set(stream, read(stream));
-    yield { stream, data };
+    const { stream, data } = await next;
+    if (data === undefined) open -= 1;
+    else {
+      read(stream);
+      yield { stream, data };
+    }
   }
 }
