@@ -223,7 +223,7 @@ export function initialState(
     { ...base, ...(hadCopies && { hadCopies }), ...omitUndefined({ priorLeaseMs }) },
     omitUndefined({ left, hasBegun }),
   );
-  const { snapshot } = bootstrapState(voters, encode(encodeState(state)));
+  const { snapshot } = bootstrapState(voters, encode(encodeState(state)).slice());
   return { record, state, snapshot: defined(snapshot, "a bootstrap snapshot") };
 }
 

@@ -30,7 +30,8 @@ const packr = new Packr({
 
 /**
  * Encodes a value. Throws WireError `unencodable` for non-plain data (dates, symbols, big integers,
- * non-string keys), and `too-large` above the size limit.
+ * non-string keys), and `too-large` above the size limit. The result is a view of a buffer that many results
+ * share, so a caller that keeps it for long must copy it.
  */
 export function encode(value: unknown): Uint8Array {
   const bytes = pack(value);

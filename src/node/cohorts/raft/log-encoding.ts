@@ -32,7 +32,11 @@ const routineKinds: ReadonlySet<CohortCommand["kind"]> = new Set([
 ]);
 
 export function proposeInput(command: CohortCommand): ConsensusInput {
-  return { kind: "propose", data: encode(command), skipsCommitBroadcast: routineKinds.has(command.kind) };
+  return {
+    kind: "propose",
+    data: encode(command).slice(),
+    skipsCommitBroadcast: routineKinds.has(command.kind),
+  };
 }
 
 export function stateOf(snapshot: Snapshot): CohortState {
@@ -44,7 +48,7 @@ export function stateIn(data: Uint8Array): CohortState {
 }
 
 export function snapshotDataOf(state: CohortState): Uint8Array {
-  return encode(encodeState(state));
+  return encode(encodeState(state)).slice();
 }
 
 /** Returns the ID (`proposal`) that the cohort state machine gave to a proposal that Raft dropped. */
@@ -66,7 +70,7 @@ export function confChangeOf(change: VoterChange, proposal: number): ConfChange 
     ...change.promote.map((member): MemberChange => ({ kind: "add-voter", member })),
     ...change.remove.map((member): MemberChange => ({ kind: "remove", member })),
   ];
-  return { transition: "auto", changes, context: encode({ proposal }) };
+  return { transition: "auto", changes, context: encode({ proposal }).slice() };
 }
 
 /** Returns the store writes for a Raft persist effect. */
