@@ -2,7 +2,7 @@
  * Spools an image archive from a pipe or connection to a temporary file, because loading an archive needs
  * random access.
  */
-import { mkdtemp, open, rm, statfs } from "node:fs/promises";
+import { lstat, mkdtemp, open, readdir, rm, statfs } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pipeline } from "node:stream";
@@ -16,6 +16,10 @@ import { ProblemError } from "../../model/problems/problem.ts";
 const spoolBytesMax = 64_000_000_000;
 /** Maximum fraction of the free disk space to use, because other processes write to the same disk. */
 const shareMax = 0.9;
+const prefix = "muster-load-";
+const fileName = "archive.tar";
+/** A file without a write for this long belongs to a process that was killed. */
+const abandonedMs = 6 * 3_600_000;
 const tarHeaderBytes = 512;
 const diskSpaceHint =
   "give the path of the archive on the agent's machine instead, or set TMPDIR to a directory with more free space";
@@ -35,9 +39,10 @@ export async function spool(chunks: AsyncIterable<Uint8Array>, label: string): P
     const message = `${label} could not be written to ${tmpdir()}: ${error.message}`;
     throw new ProblemError({ code: "internal", message, next: diskSpaceHint }, { cause: error });
   };
-  const directory = await mkdtemp(join(tmpdir(), "muster-load-")).catch(notWritten);
+  await removeAbandoned();
+  const directory = await mkdtemp(join(tmpdir(), prefix)).catch(notWritten);
   const remove = (): Promise<void> => rm(directory, { recursive: true, force: true });
-  const path = join(directory, "archive.tar");
+  const path = join(directory, fileName);
   try {
     const { bavail, bsize } = await statfs(directory);
     const bytesMax = Math.min(spoolBytesMax, bavail * bsize * shareMax);
@@ -48,6 +53,18 @@ export async function spool(chunks: AsyncIterable<Uint8Array>, label: string): P
     notWritten(error);
   }
   return { path, [Symbol.asyncDispose]: remove };
+}
+
+async function removeAbandoned(): Promise<void> {
+  const names = (await readdir(tmpdir()).catch(() => [])).filter((name) => name.startsWith(prefix));
+  await Promise.allSettled(
+    names.map(async (name) => {
+      const directory = join(tmpdir(), name);
+      const [{ uid }, { mtimeMs }] = [await lstat(directory), await lstat(join(directory, fileName))];
+      if (uid === process.getuid?.() && Date.now() - mtimeMs > abandonedMs)
+        await rm(directory, { recursive: true });
+    }),
+  );
 }
 
 /** Decompresses zstd on arrival. The image store would need a second temporary file for that. */
