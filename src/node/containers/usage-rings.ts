@@ -12,8 +12,10 @@ import {
 } from "../../model/usage/past-usage.ts";
 import type { ContainerUsageView, NodeUsageView } from "../../model/usage/usage.ts";
 
-/** Maximum number of ring buffers. Each takes 2.8 KiB. */
+/** Maximum number of ring buffers. Each takes up to 2.8 KiB. */
 export const ringsMax = 4_000;
+/** A ring starts with this many steps, because it stays for an hour even if its container ran for seconds. */
+const initialSteps = 8;
 
 type ContainerKey = Omit<ContainerPast, keyof PastFigures>;
 export type Reading = Pick<NodeUsageView, "atMs" | "machine" | "containers">;
@@ -23,7 +25,7 @@ class Ring {
    * CPU and memory of each step, interleaved. NaN means unknown. A 32-bit float is precise enough: it
    * represents any multiple of 4 KiB up to 64 GiB exactly.
    */
-  readonly #samples = new Float32Array(2 * pastSteps).fill(NaN);
+  #samples = new Float32Array(2 * initialSteps).fill(NaN);
   readonly #first: number;
   last: number;
 
@@ -32,9 +34,14 @@ class Ring {
   }
 
   put(step: number, cpuMillis: number, memoryBytes: number): void {
+    if (step - this.#first >= initialSteps && this.#samples.length < 2 * pastSteps) {
+      const initial = this.#samples;
+      this.#samples = new Float32Array(2 * pastSteps).fill(NaN);
+      this.#samples.set(initial);
+    }
     for (let missed = Math.max(this.last + 1, step - pastSteps); missed < step; missed++)
-      this.#samples.set([NaN, NaN], 2 * (missed % pastSteps));
-    this.#samples.set([cpuMillis, memoryBytes], 2 * (step % pastSteps));
+      this.#samples.set([NaN, NaN], this.#indexOf(missed));
+    this.#samples.set([cpuMillis, memoryBytes], this.#indexOf(step));
     this.last = step;
   }
 
@@ -47,10 +54,14 @@ class Ring {
     const column = (offset: number) =>
       Array.from({ length: until - first + 1 }, (_, index) => {
         const step = first + index;
-        const figure = step > this.last ? NaN : (this.#samples[2 * (step % pastSteps) + offset] ?? NaN);
+        const figure = step > this.last ? NaN : (this.#samples[this.#indexOf(step) + offset] ?? NaN);
         return Number.isNaN(figure) ? null : Math.round(figure);
       });
     return { cpuMillis: column(0), memoryBytes: column(1) };
+  }
+
+  #indexOf(step: number): number {
+    return 2 * ((step - this.#first) % pastSteps);
   }
 }
 

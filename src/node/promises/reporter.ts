@@ -28,6 +28,8 @@ export interface ReporterPorts {
 }
 
 const callTimeoutMs = 1_000;
+/** The number of cohorts whose leader is remembered. For the others, a voter names the leader. */
+const leadersMax = 1_024;
 
 interface Outgoing {
   cohort: CohortRef;
@@ -60,7 +62,9 @@ export class Reporter {
 
   /** Records a cohort's leader, as learned from an award, a release or an acknowledgement. */
   learnLeader(group: GroupId, leader: NodeId): void {
-    this.#leaders.set(group, leader);
+    this.#leaders.delete(group);
+    const [oldest = group] = this.#leaders.set(group, leader).keys();
+    if (this.#leaders.size > leadersMax) this.#leaders.delete(oldest);
   }
 
   async #send(outgoing: Outgoing): Promise<void> {
@@ -94,7 +98,7 @@ export class Reporter {
           callTimeoutMs,
         );
         if (response.kind === "taken") {
-          this.#leaders.set(group, next);
+          this.learnLeader(group, next);
           return true;
         }
         if (response.kind === "unknown-group") unknownCount += 1;
