@@ -15,6 +15,7 @@ import { removeCgroups } from "../src/lab/cgroups.ts";
 import { DockerSubject } from "./node/docker-subject.ts";
 import { cpuShare, median, run, until, memoryUsageOf } from "./node/measure.ts";
 import { MusterSubject } from "./node/muster-subject.ts";
+import { printRatio } from "./node/report.ts";
 
 const { values } = parseArgs({
   options: {
@@ -91,8 +92,12 @@ try {
   const alone = [];
   for (const { name, binary } of builds) alone.push(await started(binary, `${name}-alone`));
   await Bun.sleep(settleMs);
-  for (const [index, { name }] of builds.entries())
-    print(`${name}, idle agent, RSS`, [memoryUsageOf(alone[index]?.daemons() ?? []).rssMiB], "MiB");
+  const [rss = NaN, rssBefore] = alone.map((agent) => memoryUsageOf(agent.daemons()).rssMiB);
+  print("muster, idle agent, RSS", [rss], "MiB");
+  if (rssBefore !== undefined) {
+    print("before, idle agent, RSS", [rssBefore], "MiB");
+    printRatio("RSS, muster to before", rss / rssBefore, "at most", 1.05);
+  }
   if (docker !== undefined)
     print("dockerd and containerd, idle, RSS", [memoryUsageOf(docker.daemons()).rssMiB], "MiB");
   await docker?.close();

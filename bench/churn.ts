@@ -1,0 +1,120 @@
+/**
+ * Checks that the agents' memory and disk usage level off. Run as root: `bun bench/churn.ts [--count 2000]
+ * [--binary dist/muster]`.
+ *
+ * A round creates and deletes one service, runs one job and opens one exec session. The rounds go through the
+ * API of all three machines of a lab.
+ */
+import { readdirSync, readFileSync } from "node:fs";
+import { resolve } from "node:path";
+import { parseArgs } from "node:util";
+import { defined } from "../src/model/assert.ts";
+import { createAndDelete, declare, execCat, keyOf, runJob, untilReady } from "./churn/operations.ts";
+import { binaryPath } from "../test/e2e/binary.ts";
+import { Fleet } from "../test/e2e/fleet.ts";
+import { cpuMsOf, median, memoryUsageOf } from "./node/measure.ts";
+import { printRatio } from "./node/report.ts";
+
+const { values } = parseArgs({
+  options: { binary: { type: "string", default: binaryPath }, count: { type: "string", default: "2000" } },
+});
+const steps = 10;
+const roundsPerStep = Number(values.count) / steps;
+if (!Number.isInteger(roundsPerStep) || roundsPerStep < 1)
+  throw new Error(`--count must be a positive multiple of ${steps}, not ${values.count}`);
+const concurrency = 6;
+const machines = ["n1", "n2", "n3"];
+const server = "trap 'exit 0' TERM; echo serving | tee /tmp/index.html; httpd -f -h /tmp & wait";
+
+const programs = Object.fromEntries(machines.map((machine) => [machine, resolve(values.binary)]));
+const fleet = await Fleet.up("churn", machines.length, { programs });
+try {
+  const agents = machines.map(agentOf);
+  const first = fleet.client("n1");
+  await declare(first, keyOf("shell"), { image: fleet.image, replicas: machines.length });
+  await untilReady(first, keyOf("shell"));
+  for (let worker = 0; worker < concurrency; worker++)
+    await declare(first, keyOf(`job-${worker}`), { image: fleet.image, command: ["echo", "done"], job: {} });
+
+  printRow([
+    "rounds",
+    "CPU ms a round",
+    "RSS MiB",
+    "descriptors",
+    "threads",
+    "mounts",
+    "disk MiB",
+    "old logs MiB",
+    "files",
+  ]);
+  const rows = [];
+  for (let step = 0; step < steps; step++) rows.push(await measureStep(agents, step * roundsPerStep));
+  const [half, end] = [defined(rows[steps / 2 - 1], "the middle row"), defined(rows.at(-1), "the last row")];
+  console.log("At the end, compared with half of the rounds, for the agent with the highest ratio:");
+  const ratio = (of: keyof typeof end): number =>
+    Math.max(...end[of].map((one, at) => one / (half[of][at] ?? NaN)));
+  printRatio("RSS", ratio("rss"), "at most", 1.05);
+  console.log(`  disk: ${ratio("disk").toFixed(3)}, and ${ratio("withoutLogs").toFixed(3)} without old logs`);
+} finally {
+  await fleet.down();
+}
+
+function agentOf(machine: string): number {
+  const isAgent = (pid: number): boolean => readFileSync(`/proc/${pid}/comm`, "utf8") !== "nsenter\n";
+  return defined(fleet.agentPids(machine).find(isAgent), `the agent of ${machine}`);
+}
+
+async function runRound(round: number, worker: number): Promise<void> {
+  const client = fleet.client(`n${1 + (worker % machines.length)}`);
+  const service = { image: fleet.image, command: ["sh", "-c", server] };
+  await Promise.all([
+    createAndDelete(client, keyOf(`service-${round}`), 10_000 + (round % 20_000), service),
+    runJob(client, keyOf(`job-${worker}`)),
+    execCat(client, keyOf("shell"), round % machines.length),
+  ]);
+}
+
+/** Runs the rounds of one step, and prints its row. The RSS is a median, because each garbage collection changes it. */
+async function measureStep(agents: readonly number[], firstRound: number) {
+  const samples = agents.map((): number[] => []);
+  const cpuBefore = agents.map((pid) => cpuMsOf([pid]));
+  let next = firstRound;
+  await Promise.all(
+    Array.from({ length: concurrency }, async (_, worker) => {
+      while (next < firstRound + roundsPerStep) {
+        await runRound(next++, worker).catch((error: unknown) => {
+          console.error(`a round failed: ${String(error)}`);
+          process.exitCode = 1;
+        });
+        if (worker === 0) agents.forEach((pid, at) => samples[at]?.push(memoryUsageOf([pid]).rssMiB));
+      }
+    }),
+  );
+  const rss = samples.map(median);
+  const disk = machines.map((machine) => du(machine, "-k") / 1024);
+  const withoutLogs = machines.map((machine) => du(machine, "-k", "--exclude=old-logs") / 1024);
+  const columns = [
+    [next],
+    agents.map((pid, at) => (cpuMsOf([pid]) - (cpuBefore[at] ?? 0)) / roundsPerStep),
+    rss,
+    agents.map((pid) => readdirSync(`/proc/${pid}/fd`).length),
+    agents.map((pid) => readdirSync(`/proc/${pid}/task`).length),
+    agents.map((pid) => readFileSync(`/proc/${pid}/mounts`, "utf8").trim().split("\n").length),
+    disk,
+    disk.map((total, at) => total - (withoutLogs[at] ?? NaN)),
+    machines.map((machine) => du(machine, "--inodes")),
+  ];
+  printRow(columns.map((figures) => figures.map(Math.round).join(" ")));
+  return { rss, disk, withoutLogs };
+}
+
+/** Returns the total of a data directory. Ignores the exit code, which is 1 if a file vanishes meanwhile. */
+function du(machine: string, ...flags: readonly string[]): number {
+  return Number.parseInt(
+    Bun.spawnSync(["du", "-sx", ...flags, fleet.dataDirectory(machine)]).stdout.toString(),
+  );
+}
+
+function printRow(cells: readonly string[]): void {
+  console.log(cells.map((cell, at) => cell.padStart(at === 0 ? 6 : 15)).join(" "));
+}
