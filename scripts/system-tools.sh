@@ -1,6 +1,6 @@
 # Installs the programs that agents and labs need, and with `with_tests=yes` or `with_packaging=yes` also those for that task. Needs root.
 # They come from Debian and (for the Kubernetes tests) conda-forge. Most servers are only unpacked into .tools.
-# check.sh and demo.sh source this file after setup.sh.
+# check.sh, demo.sh and bench/peers.sh source this file after setup.sh.
 
 # busybox must be statically linked, because the test images contain no C library.
 has_static_busybox() { has busybox && ! head -c 4096 "$(command -v busybox)" | grep -q ld-linux; }
@@ -289,8 +289,8 @@ fi
 [ "${with_tests:-no}" = no ] || has prometheus || unpack_program prometheus prometheus
 [ "${with_tests:-no}" = no ] || has prometheus-node-exporter || unpack_program prometheus-node-exporter prometheus-node-exporter
 [ "${with_tests:-no}" = no ] || has nats-server || unpack_program nats-server nats-server usr/sbin/nats-server
-# The tests start containerd and Docker only in private namespaces.
-if [ "${with_tests:-no}" = yes ]; then
+# The tests and benchmarks start containerd and Docker only in private namespaces.
+install_docker() {
   { has containerd && has ctr; } || unpack_program containerd containerd usr/bin/{containerd,containerd-shim-runc-v2,ctr}
   if ! has dockerd; then
     refresh_apt
@@ -301,7 +301,17 @@ if [ "${with_tests:-no}" = yes ]; then
   fi
   # From Debian 13, the client is a separate package.
   has docker || unpack_program docker-cli docker
-fi
+}
+[ "${with_tests:-no}" = no ] || install_docker
+
+# Installs the orchestrators that bench/peers.ts measures.
+install_peers() {
+  has socat || install_packages socat
+  install_docker
+  install_from_conda peers "nomad etcd kube-apiserver kube-controller-manager kube-scheduler kubelet" \
+    nomad=1.11.3 etcd=3.4.16 kubernetes-server=1.34.3 kubernetes-node=1.34.3
+}
+[ "${with_tests:-no}" = no ] || [ "${LONG:-0}" = 0 ] || install_peers
 # Installing the package would create an account, host keys and a service. The tests run sshd only inside lab machines.
 if [ "${with_tests:-no}" = yes ] && ! has sshd; then
   unpack_program openssh-server sshd usr/sbin/sshd usr/lib/openssh/sshd-session usr/lib/openssh/sshd-auth
