@@ -273,14 +273,16 @@ function routingRules(lookUp: string): readonly string[] {
     // The default site replaces `txn.host` only if it exists, so that unknown hosts keep their flags.
     `http-request set-var(txn.host) str(*) if !routed !{ ssl_fc } { str(*/),${lookUp} -m found }`,
     `${find} unless routed`,
-    "acl marked var(txn.to) -m sub +",
+    // The variable saves a search of the string in each rule below.
+    "http-request set-var(txn.marked) bool(true) if { var(txn.to) -m sub + }",
+    "acl marked var(txn.marked) -m found",
     `http-request set-var(txn.lenient) 'path,${lenient.join(",")}' if marked`,
     `http-request set-var(txn.mark) 'str(~),concat(,txn.host,),concat(,txn.lenient,),regsub("[?#].*",""),concat(${pathEnd},,),${lookUp}' if marked`,
     "acl clear var(txn.to),field(2,+),strcmp(txn.mark) -m int eq 0",
     "acl decoded var(txn.lenient) -m beg /",
     "acl tricky var(txn.lenient) -m reg '/[.][.]?([/?#]|$)'",
     "acl tricky path -m reg %(25)*00",
-    `${respondWith(400, "the request path is ambiguous")} if marked !clear or marked !decoded or marked tricky`,
+    `${respondWith(400, "the request path is ambiguous")} unless !marked or clear decoded !tricky`,
   ];
 }
 
