@@ -414,7 +414,7 @@ export class HostOverlay implements Overlay {
       await this.#joinTunnel(tunnel, place);
       if (this.#problem === undefined) await this.#configureTunnel(tunnel);
     }
-    for (const deployment of this.#lingering.deployments) this.#linger(deployment, []);
+    for (const deployment of this.#lingering.expire(this.#services)) this.#route(deployment);
     if (this.#problem !== undefined) return [];
     const repairs = await tunnel.repair();
     offload.poll(this.#peers.map(({ node }) => nodeAddress(place.fleetPrefix, node, "fabric")));

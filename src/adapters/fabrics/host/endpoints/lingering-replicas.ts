@@ -7,14 +7,18 @@ import type { Clock } from "../../../../ports/clock.ts";
 import type { OverlayReplica } from "../../../../ports/overlay.ts";
 
 const lingerMs = 3_600_000;
+/** Only the most recently removed services keep their routes for the whole hour. */
+const removedServicesMax = 256;
+const shortLingerMs = 120_000;
 
 interface Lingering {
   readonly replica: OverlayReplica;
-  readonly until: number;
+  readonly since: number;
 }
 
 export class LingeringReplicas {
   readonly #clock: Clock;
+  /** In the order of the last update. */
   readonly #left = new Map<DeploymentId, readonly Lingering[]>();
 
   constructor(ports: { readonly clock: Clock }) {
@@ -35,7 +39,7 @@ export class LingeringReplicas {
   }
 
   /**
-   * Records the replicas that were removed from the deployment's service, and drops expired entries. `before`
+   * Records the replicas that were removed from the deployment's service. `before`
    * and `present` are the previous and current replicas.
    */
   update(
@@ -46,13 +50,30 @@ export class LingeringReplicas {
     const now = this.#clock.now();
     const left = [
       ...(this.#left.get(deployment) ?? []),
-      ...before.map((replica) => ({ replica, until: now + lingerMs })),
+      ...before.map((replica) => ({ replica, since: now })),
     ];
     // If an address has moved to another node, the newest entry wins.
     const byAddress = new Map(left.map((one) => [one.replica.ipv6, one]));
     for (const { ipv6 } of present) byAddress.delete(ipv6);
-    const remaining = [...byAddress.values()].filter(({ until }) => until > now);
-    if (remaining.length === 0) this.#left.delete(deployment);
-    else this.#left.set(deployment, remaining);
+    this.#left.delete(deployment);
+    if (byAddress.size > 0) this.#left.set(deployment, [...byAddress.values()]);
+  }
+
+  /** Drops expired replicas, and returns their deployments. `services` has the services that still exist. */
+  expire(services: Pick<ReadonlySet<DeploymentId>, "has">): readonly DeploymentId[] {
+    const now = this.#clock.now();
+    const excess = new Set(
+      this.deployments.filter((one) => !services.has(one)).slice(0, -removedServicesMax),
+    );
+    const changed: DeploymentId[] = [];
+    for (const [deployment, left] of this.#left) {
+      const keptMs = excess.has(deployment) ? shortLingerMs : lingerMs;
+      const remaining = left.filter(({ since }) => now < since + keptMs);
+      if (remaining.length === left.length) continue;
+      changed.push(deployment);
+      if (remaining.length === 0) this.#left.delete(deployment);
+      else this.#left.set(deployment, remaining);
+    }
+    return changed;
   }
 }
