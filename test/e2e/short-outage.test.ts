@@ -15,7 +15,7 @@ describe.if(isLong && missing.length === 0)("a replica that starts slowly", () =
   const replicas = () => lab.fleet.containers("slow").map(({ machine, pids }) => ({ machine, pid: pids[0] }));
 
   beforeAll(async () => {
-    lab = await IngressLab.up("short-outage", 3);
+    lab = await IngressLab.up("short-outage", 3, { productionTimers: false });
     const { image } = lab.fleet;
     await Promise.all([lab.pushProxy(), lab.point(host)]);
     await lab.fleet.text("n1", "add", "ingress", "mail=ann@example.org", ...lab.authorityParameters);

@@ -3,6 +3,7 @@
  * accept connections.
  */
 import { causeText, joinCauses, truncateCause } from "../../model/causes/cause.ts";
+import { isCause } from "../../model/causes/parse.ts";
 import { callersOf } from "../../model/deployment/programs.ts";
 import type { ContainerReport } from "../../model/cohort/promise.ts";
 import { replicasMax } from "../../model/deployment/spec.ts";
@@ -32,7 +33,7 @@ export function endpointsOf(state: CohortState): DeploymentEndpoints {
   const replicas: ReplicaEndpoint[] = [];
   if (status === "active")
     for (const promise of state.promises.values())
-      if (isRunning(promise)) replicas.push(endpointOf(promise, state));
+      if (isRunning(promise) || isHandingBack(state, promise)) replicas.push(endpointOf(promise, state));
   return {
     deployment,
     namespace: spec.namespace,
@@ -56,6 +57,17 @@ export function endpointsOf(state: CohortState): DeploymentEndpoints {
     ...omitUndefined({ volumeNodes: volumeNodesOf(state) }),
     replicas: replicas.sort((a, b) => a.replica - b.replica),
   };
+}
+
+/**
+ * Returns whether the last log entry has cancelled this ready replacement. The next entry reinstates the original,
+ * and clients would be refused in between.
+ */
+function isHandingBack({ history, index }: CohortState, { id, stage, ready }: PromiseRecord): boolean {
+  // A recovered cohort has its whole history at the first index.
+  if (stage !== "broken" || !ready || history.at(-1)?.kind !== "broken") return false;
+  const event = history.findLast((one) => one.index !== index || one.promise === id);
+  return event?.index === index && isCause(event.cause, "original-returned");
 }
 
 /**

@@ -118,10 +118,8 @@ export class Reinstatement {
     );
     if (!step.isInFlight("gone-on"))
       for (const [node, promises] of Map.groupBy(going, (promise) => promise.node)) {
-        for (const promise of promises) {
-          const replacement = occupantOf(step.state, promise);
-          if (replacement !== undefined) this.outages.cancel(step, promise, replacement);
-        }
+        const replacements = promises.flatMap((promise) => occupantOf(step.state, promise) ?? []);
+        if (replacements.length > 0) this.outages.cancel(step, node, { originals: promises, replacements });
         step.propose({
           kind: "gone-on",
           node,

@@ -3,6 +3,7 @@ import { incidentsOf, outcomeOfDeath } from "../../../format/timeline/incidents.
 import { defined } from "../../../model/assert.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
+import { endpointsOf } from "../endpoints.ts";
 import { running, specOf, type Harness } from "../testing/harness.ts";
 
 const originalStays = ["g/1 0@b promised", "g/2 1@c promised", "g/3 1@a broken"];
@@ -69,6 +70,17 @@ test.each([
 ])("without probes, after %d ms and %d restarts of the original, %s stops", (ms, restarts, loser) => {
   const harness = replaced().report("a", "g/3", 1, "running", justStarted).pass(ms);
   expect(released(returned(harness, { restarts }))).toEqual([loser]);
+});
+
+test("the endpoints change from a running replacement to the original without a gap", () => {
+  const harness = replaced().report("a", "g/3", 1, "running", justStarted);
+  const listed = () =>
+    endpointsOf(defined(harness.machine.state, "a state")).replicas.map(({ node }) => node);
+  harness.holdsLog = true;
+  returned(harness).commit(1);
+  expect([listed(), released(harness)]).toEqual([["b", "a"], []]);
+  harness.commit(1);
+  expect([listed(), released(harness)]).toEqual([["b", "c"], ["g/3"]]);
 });
 
 test("a released replica does not displace a replacement that fails later", () => {

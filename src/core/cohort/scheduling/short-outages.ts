@@ -2,7 +2,7 @@
 import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import { canOverlap, canStartFirst, usesData } from "../../../model/deployment/template.ts";
-import type { PromiseId } from "../../../model/ids.ts";
+import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import type { Instant } from "../../machine.ts";
 import { nodeName } from "../fleet.ts";
@@ -45,12 +45,16 @@ export class ShortOutages {
     return !mustStopFirst(step, original, replacement);
   }
 
-  /** Frees the original's slot. The leader then releases the replacement like any other broken promise. */
-  cancel({ now, fleet, propose }: LeaderStep, original: PromiseRecord, replacement: PromiseRecord): void {
-    const count = (this.#cancelled.get(original.id)?.count ?? 0) + 1;
-    this.#cancelled.set(original.id, { count, at: now });
-    const reason = causeText("original-returned", { node: nodeName(fleet, original.node) });
-    propose({ kind: "break", promises: [replacement.id], reason });
+  /** Frees the originals' slots. The leader then releases the replacements like any other broken promises. */
+  cancel(
+    { now, fleet, propose }: LeaderStep,
+    node: NodeId,
+    { originals, replacements }: Record<"originals" | "replacements", readonly PromiseRecord[]>,
+  ): void {
+    for (const { id } of originals)
+      this.#cancelled.set(id, { count: (this.#cancelled.get(id)?.count ?? 0) + 1, at: now });
+    const reason = causeText("original-returned", { node: nodeName(fleet, node) });
+    propose({ kind: "break", promises: replacements.map(({ id }) => id), reason });
   }
 
   /** Returns the replicas to move off flapping nodes, where no replacement would ever have time to start. */
