@@ -377,12 +377,13 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
 
   /** Runs a pass only if a replica or a timer is due. */
   #probed(input: Input<"probed">, now: Instant): readonly SupervisorEffect[] {
-    this.#pass.probeEnded(this.#effects, now);
+    const wasAtLimit = this.#pass.probeEnded();
     const instance = this.#table.instances.get(input.promise);
     const dueAt = instance === undefined ? now : probed(instance, input, this.#effects, now);
     if (instance !== undefined) instance.wakeAt = Math.min(instance.wakeAt ?? dueAt, dueAt);
     this.#wakeAt(dueAt);
     if ((this.#deadline ?? now) <= now) this.#advance(now);
+    else if (wasAtLimit) this.#pass.startQueuedProbes(this.#effects, now);
     return this.#effects.inOrder();
   }
 

@@ -1,10 +1,13 @@
 import { expect, spyOn, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
+import { asCause } from "../../../model/causes/cause.ts";
 import type { Probe } from "../../../model/container/probe.ts";
+import { SupervisorMachine } from "../machine.ts";
 import { supervisorDefaults } from "../options.ts";
+import type { SupervisorInput } from "../protocol.ts";
 import { ReconcilePass } from "../reconcile/pass.ts";
-import { Harness } from "../testing/harness.ts";
-import { containerOf, probeOf, replicaOf } from "../testing/simulated-terms.ts";
+import { cohort, Harness } from "../testing/harness.ts";
+import { containerOf, probeOf, replicaOf, simulatedTerms } from "../testing/simulated-terms.ts";
 
 function running(probe: Partial<Probe>, names = ["app"]): Harness {
   const probes = { liveness: probeOf(probe) };
@@ -14,11 +17,17 @@ function running(probe: Partial<Probe>, names = ["app"]): Harness {
 test.each([
   ["a passing probe joins a batch, and then keeps its period", {}, true, [730, 5_000, 10_000]],
   ["a short period has a short batch interval", { periodMs: 1_000 }, true, [730, 1_600, 2_600]],
+  [
+    "a batch interval is no longer than the timeout",
+    { initialDelayMs: 1_730, periodMs: 10_000 },
+    true,
+    [1_730, 11_000, 21_000],
+  ],
   ["a period that no batch interval divides is exact", { periodMs: 5_010 }, true, [730, 5_740, 10_750]],
   ["the period of a failing probe is exact", {}, false, [730, 5_730, 10_730]],
   ["a command joins no batch", { action: { kind: "exec", command: ["true"] } }, true, [730, 5_730, 10_730]],
 ] as const)("%s", (_name, probe, isHealthy, times) => {
-  const harness = running({ initialDelayMs: 730, periodMs: 5_000, ...probe });
+  const harness = running({ initialDelayMs: 730, periodMs: 5_000, timeoutMs: 1_000, ...probe });
   harness.feed({ kind: "acked", acks: [harness.report] });
   for (const time of times) {
     expect(harness.machine.deadline()).toBe(time);
@@ -52,4 +61,49 @@ test("a probe beyond the concurrency limit starts when another probe ends, witho
   using run = spyOn(ReconcilePass.prototype, "run");
   expect(harness.probed("c0", "liveness", true).requested).toEqual([`probe liveness c${probesMax}`]);
   expect(run).not.toHaveBeenCalled();
+});
+
+/** Returns the times at which liveness probes stop the replicas, within a minute in which every probe hangs. */
+function stopTimes(replicas: number, probe: Probe): readonly number[] {
+  const template = replicaOf([containerOf("app", { probes: { readiness: probe, liveness: probe } })]);
+  const terms = Array.from({ length: replicas }, (_unused, index) => simulatedTerms(index, index, template));
+  const machine = new SupervisorMachine(supervisorDefaults);
+  const results: { at: number; input: SupervisorInput }[] = [];
+  const stops: number[] = [];
+  const feed = (input: SupervisorInput, now: number): void => {
+    for (const effect of machine.step(input, now)) {
+      if (effect.kind === "probe")
+        results.push({
+          at: now + effect.timeoutMs,
+          input: { ...effect, kind: "probed", isHealthy: false, detail: asCause("timeout") },
+        });
+      if (effect.kind === "event" && effect.event.name === "ending") stops.push(now);
+      if (effect.kind !== "step") continue;
+      const { promise, step, container } = effect;
+      if (step !== "stop")
+        feed(
+          {
+            kind: "step-done",
+            promise,
+            step,
+            networkNamespace: "/netns/1",
+            ...(container && { container: "app" }),
+          },
+          now,
+        );
+    }
+  };
+  feed({ kind: "start", records: [], containers: [], endpoints: [], wallMs: 0 }, 0);
+  feed({ kind: "admit", terms, cohort, wallMs: 0 }, 0);
+  for (let now = 0; now < 60_000; now += 1_000) {
+    feed({ kind: "timeout" }, now);
+    while (results[0]?.at === now) feed(defined(results.shift(), "a result").input, now);
+  }
+  return stops;
+}
+
+test("hanging readiness probes do not starve the liveness probes", () => {
+  const stops = stopTimes(64, probeOf({ periodMs: 5_000, timeoutMs: 2_000 }));
+  // The times are those of a supervisor that runs a pass after every result.
+  expect([stops.length, stops[0], stops.at(-1)]).toEqual([64, 14_000, 54_000]);
 });

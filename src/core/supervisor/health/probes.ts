@@ -198,11 +198,14 @@ const batchIntervalsMs = [2_000, 1_000, 500, 200, 100];
 
 /**
  * Rounds the time of a passing network probe down, so that the node wakes once for several probes. The batch
- * interval divides the period, so only the first period is shorter, by less than a fifth. Commands are not
+ * interval divides the period, so only the first period is shorter, by less than a fifth. The interval also
+ * divides the timeout, so hanging probes overlap no more than without batches. Commands are not
  * batched, because their processes would compete for the CPU.
  */
-function batchedAt({ nextAt, probe: { action, periodMs } }: ProbeRun): Instant {
-  const intervalMs = batchIntervalsMs.find((ms) => periodMs % ms === 0 && ms * 5 <= periodMs);
+function batchedAt({ nextAt, probe: { action, periodMs, timeoutMs } }: ProbeRun): Instant {
+  const intervalMs = batchIntervalsMs.find(
+    (ms) => periodMs % ms === 0 && timeoutMs % ms === 0 && ms * 5 <= periodMs,
+  );
   return intervalMs === undefined || action.kind === "exec" ? nextAt : nextAt - (nextAt % intervalMs);
 }
 

@@ -123,6 +123,8 @@ export interface Instance {
    * queued instance waits for anything else; such an instance is reconciled after every input.
    */
   queuedFor: Lane | undefined;
+  /** Whether a probe is due, and waits for `probesMax`. */
+  hasQueuedProbe: boolean;
   /** The time at which the current sequence of steps first waited for a concurrency limit. */
   queuedSince: Instant | undefined;
   /** The time at which the instance must be reconciled again. */
@@ -166,6 +168,7 @@ export function createInstance(entry: PromiseEntry, reported = ""): Instance {
     needsVisit: true,
     isQueued: false,
     queuedFor: undefined,
+    hasQueuedProbe: false,
     queuedSince: undefined,
     wakeAt: undefined,
     startingReportAt: undefined,

@@ -47,8 +47,6 @@ export class ReconcilePass {
   readonly #limits: StepLimits;
   /** The number of probes in flight, including probes of containers that are gone. */
   #probes = 0;
-  /** The instances with a probe that waits for `probesMax`, in order of arrival. */
-  readonly #probeQueue = new Set<Instance>();
   #now: Instant = 0;
   #roleInFreeze: RoleOf = () => undefined;
 
@@ -62,15 +60,19 @@ export class ReconcilePass {
     this.#limits.end(step);
   }
 
-  /** Starts the probe that has waited longest for the concurrency limit. */
-  probeEnded(effects: Effects, now: Instant): void {
+  /** Returns whether the concurrency limit of probes had been reached. */
+  probeEnded(): boolean {
+    return this.#probes-- >= this.#options.probesMax;
+  }
+
+  /** Starts the probes that wait for the concurrency limit, in the same order as a pass would. */
+  startQueuedProbes(effects: Effects, now: Instant): void {
     this.#now = now;
-    this.#probes--;
-    for (const instance of this.#probeQueue) {
+    for (const instance of this.#ports.table.instances.values()) {
+      if (!instance.hasQueuedProbe || this.#roleInFreeze(instance.entry.terms) === "writer") continue;
       if (this.#probes >= this.#options.probesMax) return;
-      this.#probeQueue.delete(instance);
-      if (this.#roleInFreeze(instance.entry.terms) !== "writer")
-        for (const part of instance.parts) this.#probe(instance, part, effects);
+      instance.hasQueuedProbe = false;
+      for (const part of instance.parts) this.#probe(instance, part, effects);
     }
   }
 
@@ -113,7 +115,8 @@ export class ReconcilePass {
    * Returns true if a queued instance may be able to proceed. The check avoids reconciling every instance on
    * every input while all instances wait for the same concurrency limit.
    */
-  #canProceed({ isQueued, queuedFor, entry }: Instance): boolean {
+  #canProceed({ isQueued, queuedFor, hasQueuedProbe, entry }: Instance): boolean {
+    if (hasQueuedProbe && this.#probes < this.#options.probesMax) return true;
     if (!isQueued) return false;
     return queuedFor === undefined || this.#limits.allows(queuedFor, entry.terms.deployment, this.#now);
   }
@@ -123,6 +126,7 @@ export class ReconcilePass {
     instance.needsVisit = false;
     instance.isQueued = false;
     instance.queuedFor = undefined;
+    instance.hasQueuedProbe = false;
     instance.wakeAt = undefined;
     this.#settle(instance, effects);
     this.#lease(instance, effects);
@@ -295,7 +299,7 @@ export class ReconcilePass {
         continue;
       }
       if (this.#probes >= this.#options.probesMax && !isUrgent(instance)) {
-        this.#probeQueue.add(instance);
+        instance.hasQueuedProbe = true;
         continue;
       }
       this.#probes++;
