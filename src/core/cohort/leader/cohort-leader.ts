@@ -316,7 +316,7 @@ export class CohortLeader {
       this.#pendingCalls.inquire(command.node);
       this.#returns.met(command.node, step.fleet);
     }
-    for (const node of nodesToReload(step.state, command)) this.#pendingCalls.inquire(node);
+    for (const node of nodesToReload(step.state, command, before)) this.#pendingCalls.inquire(node);
     // Query the node, because its reports were not logged while the promise was broken.
     if (command.kind === "gone-on") this.#pendingCalls.inquire(command.node);
     const isMoved = placeText(before.spec.place) !== placeText(step.state.spec.place);

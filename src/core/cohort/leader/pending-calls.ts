@@ -264,14 +264,19 @@ const kindsThatChangeConfigs: ReadonlySet<string> = new Set([
   "awaited",
   "met",
   "answer",
+  "report",
 ]);
 
 /**
  * Returns the nodes that need an inquiry after this entry, because an inquiry also delivers the contents of
  * configs that are reloaded without a restart. A node that has just accepted an award is included, because
- * the award may have carried older contents.
+ * the award may have carried older contents. A status report can take the place of the response to an award.
  */
-export function nodesToReload({ spec, promises }: CohortState, command: CohortCommand): readonly NodeId[] {
+export function nodesToReload(
+  { spec, promises }: CohortState,
+  command: CohortCommand,
+  before: CohortState,
+): readonly NodeId[] {
   const mayChange = kindsThatChangeConfigs.has(command.kind);
   // A rollback restores the own configs of the earlier version.
   const mayChangeOwn = mayChange || command.kind === "undo" || command.kind === "failed";
@@ -280,8 +285,12 @@ export function nodesToReload({ spec, promises }: CohortState, command: CohortCo
     (mayChangeOwn &&
       (spec.template.configSets !== undefined || reloadedOwnConfigs(spec.template).length > 0));
   if (!isNeeded) return [];
+  const isAccepted = ({ id, stage }: PromiseRecord): boolean =>
+    command.kind === "answer"
+      ? command.promised.includes(id)
+      : stage === "promised" && before.promises.get(id)?.stage === "awarded";
   return [...promises.values()]
-    .filter(({ id }) => command.kind !== "answer" || command.promised.includes(id))
+    .filter((promise) => (command.kind !== "answer" && command.kind !== "report") || isAccepted(promise))
     .map(({ node }) => node);
 }
 
