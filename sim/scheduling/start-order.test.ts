@@ -55,3 +55,12 @@ test("after a failover or a power cut, services without a replica and higher pri
   expect(booted.slice(0, 10)).toContain("bulk");
   expect(new Set(booted.slice(18))).toEqual(new Set(["bulk"]));
 });
+
+test("the replicas of a dead node are spread, although all leaders get the same offers", async () => {
+  await bootWorld({ seed: 1, nodes: 3 });
+  for (const name of "abcdefghijklmnopqr") await deploy(name, 1);
+  await world.run(2_000);
+  world.powerOff(world.node(3));
+  expect(await world.until(() => nodesOf("").length === 18, 10_000)).toBe(true);
+  expect(nodesOf("").filter((node) => node === "n1").length).toBeWithin(8, 11);
+});

@@ -7,6 +7,7 @@ import type { FleetApi } from "../api/fleet.ts";
 import type { Members } from "../core/cohort/messages.ts";
 import { supervisorDefaults } from "../core/supervisor/options.ts";
 import { createSpreadPolicy } from "../core/placement/policy.ts";
+import { withRecentAwards } from "./cohorts/recent-awards.ts";
 import { freeOf, smallBlockPromisesMax } from "../core/placement/promise-table.ts";
 import { createRng } from "../core/rng.ts";
 import type { CohortRecord } from "../model/cohort/cohort-record.ts";
@@ -371,7 +372,8 @@ export class Modules {
   }
 
   #createCohortMembers(dependencies: Pick<CohortMembersPorts, "policy" | "fleet">): CohortMembers {
-    const ports = { ...this.ports, ...dependencies, turn: this.turn };
+    const policy = withRecentAwards(dependencies.policy, this.ports.clock);
+    const ports = { ...this.ports, ...dependencies, policy, turn: this.turn };
     return new CohortMembers(
       {
         ...ports,
