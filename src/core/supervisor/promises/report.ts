@@ -195,6 +195,10 @@ export function updateReport(
     !awaitsPorts(instance) &&
     (isAsleepOrWaking(instance.entry) || isReady(instance.entry));
   if (ready !== instance.entry.ready) updateEntry(instance, { ready });
+  if (isOnlyQueued(instance)) {
+    instance.startingReportAt = undefined;
+    return;
+  }
   // Usually nothing has changed. Entries are immutable, so an identity check is enough.
   if (instance.entry === instance.reportedEntry) return;
   const content = contentOf(instance.entry);
@@ -215,6 +219,17 @@ export function updateReport(
   instance.isDirty = true;
   instance.resendAt = now;
   instance.resendDelayMs = 0;
+}
+
+/**
+ * Returns true if a new replica waits for its first start step, so that the reported `admitted` still holds.
+ * The leader needs to know early about a newly resolved tag, and about a replica that may run only once.
+ */
+function isOnlyQueued({ entry, queuedFor, endpoint, ackedSeq }: Instance): boolean {
+  const { terms, seq, phase, containers } = entry;
+  if (seq !== 1 || ackedSeq !== 1 || phase !== "starting" || endpoint !== "none") return false;
+  const isPinned = terms.pins !== undefined || containers.every(({ pin }) => pin === undefined);
+  return isPinned && terms.template.restart !== "never" && queuedFor?.startsWith("start") === true;
 }
 
 function isReady({ phase, containers, terms: { template } }: PromiseEntry): boolean {

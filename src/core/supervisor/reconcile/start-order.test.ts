@@ -119,6 +119,16 @@ test("a stream of urgent starts delays a replica only until it is overdue", () =
   expect(node.now).toBe(overdueAfterMs + 1_000);
 });
 
+test("a wait in the queue causes no report, unless the replica has run before or may run only once", () => {
+  const node = new Node().admit("crashed/0");
+  node.settle();
+  const { template } = simulatedTerms(0, 0, "never");
+  node.admit("slow/0").admit("queued/0").admit("once/0", "normal", { template });
+  node.settle(({ step }) => step === "create");
+  node.crash("crashed/0").wait(1_000);
+  expect(node.machine.entries().map(({ report }) => report.seq)).toEqual([3, 2, 1, 2]);
+});
+
 test("a released replica leaves the queue without a step", () => {
   const node = new Node().admit("a/0").admit("b/0");
   node.settle(({ step }) => step === "create");
