@@ -1,6 +1,9 @@
 import { afterEach, expect, test } from "bun:test";
 import { Semaphore } from "../../src/linux/semaphore.ts";
 import { pause } from "../../src/ports/clock.ts";
+import { decodeAs } from "../../src/wire/encoding/codec.ts";
+import { promiseTableRecordSchema } from "../../src/wire/cohort/promise-table.ts";
+import { isLong } from "../../test/rounds.ts";
 import { bootWorld, closeWorld, world } from "../storage/harness.ts";
 import { deploy, nodesOf } from "./harness.ts";
 
@@ -39,22 +42,25 @@ async function starts(): Promise<string[]> {
   return [...started.values()];
 }
 
-test("after a failover or a power cut, services without a replica and higher priorities start early", async () => {
-  await fill();
-  world.powerOff(world.node(1));
-  const replaced = await starts();
-  expect(new Set(replaced)).toEqual(new Set(["bulk", "high", "single"]));
-  // The first awards find idle nodes, and start at once.
-  expect(new Set(replaced.slice(16))).toEqual(new Set(["bulk"]));
+test.if(isLong)(
+  "after a failover or a power cut, services without a replica and higher priorities start early",
+  async () => {
+    await fill();
+    world.powerOff(world.node(1));
+    const replaced = await starts();
+    expect(new Set(replaced)).toEqual(new Set(["bulk", "high", "single"]));
+    // The first awards find idle nodes, and start at once.
+    expect(new Set(replaced.slice(16))).toEqual(new Set(["bulk"]));
 
-  await world.run(2_000);
-  const { live } = world;
-  for (const node of live) world.powerOff(node);
-  for (const node of live) await world.startAgent(node);
-  const booted = await starts();
-  expect(booted.slice(0, 10)).toContain("bulk");
-  expect(new Set(booted.slice(18))).toEqual(new Set(["bulk"]));
-});
+    await world.run(2_000);
+    const { live } = world;
+    for (const node of live) world.powerOff(node);
+    for (const node of live) await world.startAgent(node);
+    const booted = await starts();
+    expect(booted.slice(0, 10)).toContain("bulk");
+    expect(new Set(booted.slice(18))).toEqual(new Set(["bulk"]));
+  },
+);
 
 test("the replicas of a dead node are spread, although all leaders get the same offers", async () => {
   await bootWorld({ seed: 1, nodes: 3 });
@@ -63,4 +69,20 @@ test("the replicas of a dead node are spread, although all leaders get the same 
   world.powerOff(world.node(3));
   expect(await world.until(() => nodesOf("").length === 18, 10_000)).toBe(true);
   expect(nodesOf("").filter((node) => node === "n1").length).toBeWithin(8, 11);
+});
+
+test("an award is redundant unless it is the first of a service without a ready replica", async () => {
+  await bootWorld({ seed: 1, nodes: 3 });
+  await deploy("web", 3);
+  const flags = async (): Promise<boolean[]> =>
+    (await Promise.all(world.live.map(async ({ store }) => store?.scan("promises") ?? [])))
+      .flat()
+      .map(({ value }) => decodeAs(promiseTableRecordSchema, value))
+      .map((record) => record.kind === "promise" && record.terms.isRedundant === true)
+      .toSorted();
+  expect(await flags()).toEqual([false, true, true]);
+  await world.run(1_000);
+  for (const { node, replica } of world.running()) if (replica === 0) world.powerOff(node);
+  expect(await world.until(() => nodesOf("web").length === 3, 10_000)).toBe(true);
+  expect(await flags()).toEqual([true, true, true]);
 });

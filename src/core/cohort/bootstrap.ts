@@ -97,7 +97,7 @@ export function firstAwards(state: CohortState): ReadonlyMap<NodeId, readonly Pr
   const awards = new Map<NodeId, PromiseTerms[]>();
   for (const promise of state.promises.values()) {
     const terms = awards.get(promise.node) ?? [];
-    terms.push(termsOf(state, promise));
+    terms.push({ ...termsOf(state, promise), ...(awards.size > 0 && { isRedundant: true as const }) });
     awards.set(promise.node, terms);
   }
   return awards;
