@@ -17,11 +17,11 @@ interface Lingering {
 }
 
 export class LingeringReplicas {
-  readonly #clock: Clock;
+  readonly #clock: Pick<Clock, "now">;
   /** In the order of the last update. */
   readonly #left = new Map<DeploymentId, readonly Lingering[]>();
 
-  constructor(ports: { readonly clock: Clock }) {
+  constructor(ports: { readonly clock: Pick<Clock, "now"> }) {
     this.#clock = ports.clock;
   }
 
