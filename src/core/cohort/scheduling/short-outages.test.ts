@@ -95,7 +95,7 @@ test("a replica that a user has replaced does not return", () => {
 });
 
 test("a replica that a drain would stop first does not displace its replacement", () => {
-  const harness = replaced(running({ ...specOf(2), ordinals: "parallel" }));
+  const harness = replaced(running({ ...specOf(2), ordinals: "stable" }));
   expect(released(returned(harness, {}, ["c"]))).toEqual(["g/2"]);
 });
 
