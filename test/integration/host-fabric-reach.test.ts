@@ -1,8 +1,9 @@
 /** Tests of host fabric reachability with real sockets: allowed paths, source addresses and blocked paths. */
-import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, spyOn, test } from "bun:test";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { constants, release, tmpdir } from "node:os";
 import { join } from "node:path";
+import { SystemCallError } from "../../src/linux/libc.ts";
 import { ipv4Bytes, ipv6Bytes } from "../../src/linux/network/addresses.ts";
 import { NetlinkSocket, netlinkFamily } from "../../src/linux/network/netlink.ts";
 import { openNetworkCalls } from "../../src/linux/network/network-syscalls.ts";
@@ -215,7 +216,7 @@ describe.if(runsHere)("host fabric reachability", () => {
     else console.warn(`not looked at, for this kernel does not show them: ${connectionsPath}`);
   });
 
-  test("only a replica's conntrack entries are deleted, both from a small and from a large table", async () => {
+  test("only a replica's conntrack entries are deleted, also with the method for kernels before 6.11", async () => {
     const outside = await parties.addNeighbour();
     const [a, b] = [await attach("a", 1, published), await attach("b", 2)];
     await parties.serve(a.networkNamespace, 80, "a");
@@ -236,10 +237,17 @@ describe.if(runsHere)("host fabric reachability", () => {
       expect(known()).toEqual([true, true, true, true]);
     };
     await connect();
+    // A direct flow has no DNAT. Only a kernel that can delete by filter removes its entry.
+    if (Bun.semver.satisfies(/^\d+\.\d+\.\d+/.exec(release())?.[0] ?? "", ">6.11"))
+      expect(await parties.request(undefined, "udp", a.ipv4, 80)).toStartWith("a ");
     filter.deleteReplicaConntrack([a.ipv4, a.ipv6]);
     expect(known()).toEqual([false, false, true, true]);
     await connect();
-    filter.deleteReplicaConntrack([a.ipv4, a.ipv6], 0);
+    using changes = spyOn(NetlinkSocket.prototype, "change");
+    changes.mockImplementationOnce((what) => {
+      throw new SystemCallError(what, constants.errno.EINVAL);
+    });
+    filter.deleteReplicaConntrack([a.ipv4, a.ipv6]);
     expect(known()).toEqual([false, false, true, true]);
     socket.close();
     filter.close();

@@ -92,7 +92,7 @@ export class NodeTable {
     await this.#ensure();
     await this.#sync(`withdraw ports of ${record.owner}`, record);
     if (record.ports.every(({ published }) => published === undefined)) return;
-    // Endpoints that are withdrawn in the same turn of the event loop share one scan of the conntrack table.
+    // Endpoints that are withdrawn in the same turn of the event loop share one dump of the conntrack table.
     this.#staleAddresses.push(...addressesOf(record));
     await new Promise(setImmediate);
     const addresses = this.#staleAddresses.splice(0);

@@ -34,8 +34,6 @@ const getChain = (tables << 8) | 4;
 const getRule = (tables << 8) | 7;
 const getGeneration = (tables << 8) | 16;
 const getElement = (tables << 8) | 13;
-/** IPCTNL_MSG_CT_GET_STATS. */
-const getStatistics = (1 << 8) | 5;
 const tupleOfOriginal = 1;
 const tupleOfReply = 2;
 const connectionStatus = 3;
@@ -119,24 +117,13 @@ export class PacketFilter {
   }
 
   /**
-   * Deletes the conntrack entries of connections through published ports to these addresses of replicas. Later
-   * packets follow the current rules or are rejected.
-   *
-   * Each request makes the kernel scan all hash buckets, which takes milliseconds. Up to `dumpMax` entries,
-   * one dump for all addresses is therefore cheaper than a filtered request for each.
+   * Deletes the conntrack entries of connections to these addresses of replicas. Later packets follow the current
+   * rules or are rejected. Where the kernel cannot delete by address, one dump finds the entries with DNAT.
    */
-  deleteReplicaConntrack(addresses: readonly string[], dumpMax = 5_000): void {
-    const statistics = this.#socket.query(
-      "count conntrack entries",
-      getStatistics,
-      family(familyUnspecified),
-    );
-    const count = (statistics && findAttribute(statistics, headerBytes, 1)?.readUInt32BE(0)) ?? Infinity;
-    if (count === 0) return;
+  deleteReplicaConntrack(addresses: readonly string[]): void {
     // The kernel's filter inverts the comparison of IPv6 addresses (ctnetlink_filter_match_tuple, observed in
     // 6.18), so IPv6 always needs the dump.
-    const isIpv4Done =
-      count > dumpMax && addresses.every((one) => one.includes(":") || this.#deleteByFilter(one));
+    const isIpv4Done = addresses.every((one) => one.includes(":") || this.#deleteByFilter(one));
     const version = family(isIpv4Done ? familyV6 : familyUnspecified);
     const replicas = new Set(addresses.map((address) => addressBytes(address).toString("hex")));
     const translated = attribute(connectionStatus, Buffer.from([0, 0, 0, destinationTranslated]));
