@@ -2,7 +2,7 @@
  * Tests that the host fabric cleans up and leaves other state alone: after crashes, next to other software,
  * and under load.
  */
-import { afterEach, beforeEach, describe, expect, spyOn, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, mock, spyOn, test } from "bun:test";
 import { mkdirSync, readFileSync, readdirSync, readlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { HostFabric } from "../../src/adapters/fabrics/host/host-fabric.ts";
@@ -13,6 +13,9 @@ import { FabricError, type Endpoint, type Fabric } from "../../src/ports/fabric.
 import { createRng } from "../../src/core/rng.ts";
 import { isLong, runSeed } from "../rounds.ts";
 import { PacketFilter } from "../../src/adapters/fabrics/host/kernel/packet-filter.ts";
+import { runNft } from "../../src/adapters/fabrics/host/nft-table.ts";
+import { NamespaceRules } from "../../src/adapters/fabrics/host/rules/namespace-rules.ts";
+import { openNetworkCalls } from "../../src/linux/network/network-syscalls.ts";
 import { NetlinkSocket } from "../../src/linux/network/netlink.ts";
 import { waitFor } from "../wait-for.ts";
 import { makeFabricRig, openNetwork, quiet, run, type FabricRig } from "./fabric-rig.ts";
@@ -174,6 +177,26 @@ describe.if(runsHere)("host fabric cleanup", () => {
     } finally {
       await overlay.leave();
       await fabric.close();
+    }
+  });
+
+  test("a replica's new address gets isolation rules even if nft fails during the change", async () => {
+    const [libc, nft] = [openNetworkCalls(), mock(runNft)];
+    const openNetlink = (family: number) => new NetlinkSocket(libc, family);
+    const rules = new NamespaceRules({ runNft: nft, openNetlink }, { table: "isolation" });
+    try {
+      const replica = { owner: "shop/web", ipv4: "10.210.0.2", ipv6: addressOf(1) };
+      const readdressed = [{ ...replica, fleetIpv4: "10.208.4.9" }];
+      await rules.write([replica]);
+      await run("nft", "delete table inet isolation");
+      nft.mockImplementation(() => Promise.reject(new Error("nft timed out")));
+      expect(await rules.write(readdressed).catch(String)).toContain("nft timed out");
+      nft.mockImplementation(runNft);
+      await rules.setLocalReplicas(readdressed);
+      expect(await run("nft", "list table inet isolation")).toContain("10.208.4.9");
+    } finally {
+      rules.close();
+      libc.close();
     }
   });
 

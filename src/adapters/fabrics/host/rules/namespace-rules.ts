@@ -38,7 +38,7 @@ export class NamespaceRules {
 
   /** Writes the table, with the elements for this node's replicas. */
   async write(localReplicas: readonly LocalReplica[]): Promise<void> {
-    this.#localReplicas = localReplicas;
+    await this.setLocalReplicas(localReplicas);
     await this.#table.write(ruleTable(this.#name));
     this.#isWritten = true;
     await this.#sync("local replicas");
