@@ -211,6 +211,14 @@ describe.if(runsHere)("balancer", () => {
     expect(await responders()).toEqual(["program"]);
   });
 
+  test("a replica with host networking gets its machine's connections as soon as it is ready", async () => {
+    const ports = [{ container: 8080, published: 8080, protocol: "tcp" }] as const;
+    await balancer.setService({ ...service, replicas: [], ports });
+    await rig.serve(undefined, 8080, "host");
+    await balancer.setService({ ...service, replicas: [await rig.addReplica("a", 0)], ports });
+    expect(namesOf(await rig.caller(undefined).request("tcp 127.0.0.1 8080 1")).join()).toStartWith("host");
+  });
+
   test("rules that another program removed or changed are repaired and reported", async () => {
     const a = await rig.addReplica("a", 0);
     const { ipv4 } = await balancer.setService({ ...service, replicas: [a], ports: publishedAt(8080) });

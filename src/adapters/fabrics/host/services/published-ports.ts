@@ -59,9 +59,15 @@ export class PublishedPorts {
     const elements = portElements(addresses, ports, addressOf);
     if (ports.length === 0) this.#publications.delete(deployment);
     else this.#publications.set(deployment, { elements, ports });
-    // Usually only the replicas have changed. One with host networking may have released a port.
-    const isSame = Bun.deepEquals(before, { elements, ports });
-    if (isSame && this.#table.of(machineSets.held).size === 0) return this.#table.change(what, []);
+    // Usually only the replicas have changed. One with host networking, whose two port numbers are always equal,
+    // may have bound or released a port.
+    const mayUseHost = ports.some(({ published, container }) => published === container);
+    if (
+      !mayUseHost &&
+      this.#table.of(machineSets.held).size === 0 &&
+      Bun.deepEquals(before, { elements, ports })
+    )
+      return this.#table.change(what, []);
     const numbers = new Set([...before.ports, ...ports].map(({ published }) => published));
     const wanted = this.#wanted((one) => one.ports.some(({ published }) => numbers.has(published)));
     const touched = [...before.elements, ...elements].map(({ set, key }) => {
