@@ -10,7 +10,7 @@ import { endpointIdOf } from "../../../core/supervisor/containers/container-ids.
 import type { Instant } from "../../../core/machine.ts";
 import { addressFamilies, type AddressFamily } from "../../../model/network/endpoints.ts";
 import type { PromiseId } from "../../../model/ids.ts";
-import type { PortSpec, RuntimeSettings } from "../../../model/deployment/spec.ts";
+import type { PortSpec } from "../../../model/deployment/spec.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { ContainerRuntime } from "../../../ports/container-runtime.ts";
@@ -39,10 +39,6 @@ const coalesceFraction = 1 / 2;
 interface Watched {
   readonly endpoint: string;
   readonly ports: readonly PortSpec[];
-  /** Whether a container has the privileges to remove its addresses. */
-  readonly isNetworkAdmin: boolean;
-  /** The families in which the replica had an address when they were last read. */
-  held?: readonly AddressFamily[];
   /** The families found by the last poll. */
   seen: string;
   pauseMs: number;
@@ -71,7 +67,6 @@ export class ListenedFamilies {
       this.#watched.set(terms.id, {
         endpoint: endpointIdOf(terms),
         ports: portsOf(terms.template),
-        isNetworkAdmin: [...terms.template.initContainers, ...terms.template.containers].some(isNetworkAdmin),
         seen: "",
         pauseMs: firstIntervalMs,
         pollAt: now,
@@ -103,9 +98,7 @@ export class ListenedFamilies {
       watched.pollAt = now + watched.pauseMs;
       try {
         const { fabric } = this.#ports;
-        const isStale = watched.isNetworkAdmin || watched.pauseMs === maxIntervalMs;
-        if (isStale || watched.held === undefined) watched.held = await fabric.families(watched.endpoint);
-        const { held } = watched;
+        const held = await fabric.families(watched.endpoint);
         // If the replica has an address in only one family, use that family and ignore the replica's sockets.
         // The sockets can mislead, because binding to the IPv6 wildcard succeeds even without an IPv6
         // address.
@@ -144,10 +137,6 @@ export class ListenedFamilies {
     if (network === undefined || (network.families ?? addressFamilies).join() === seen) return;
     this.#ports.promiseTable.familiesSeen(promise, families);
   }
-}
-
-function isNetworkAdmin({ privileged, capabilities }: RuntimeSettings): boolean {
-  return privileged === true || capabilities.add.some((one) => one === "NET_ADMIN" || one === "ALL");
 }
 
 /**
