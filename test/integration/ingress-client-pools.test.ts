@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import { connect as connectH2 } from "node:http2";
 import { connect, type Socket } from "node:net";
-import { leasedBodyBytesMax, leaseMs } from "../../src/addons/ingress/haproxy/client-pools.ts";
+import { smallBodyBytesMax, privatePoolMs } from "../../src/addons/ingress/haproxy/client-pools.ts";
 import { freePorts } from "../contract/free-port.ts";
 import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
@@ -40,6 +40,9 @@ describe.skipIf(!canRun("ingress client pools", ["haproxy"]))("small POSTs", () 
     { host: "a.test", port, redirect: false },
     { host: "limited.test", port, redirect: false, maxBody: "1Mi" },
     { host: "hasty.test", port, redirect: false, timeout: "1s" },
+    { host: "limited.test", path: "/open", port, redirect: false },
+    { host: "guarded.test", port, redirect: false },
+    { host: "guarded.test", path: "/admin", port, redirect: false, addresses: ["192.0.2.0/24"] },
   ];
   const parameters = { "error-page": "<p>{{status}}" };
   const arrivals = new Map<string, Arrival[]>();
@@ -54,7 +57,8 @@ describe.skipIf(!canRun("ingress client pools", ["haproxy"]))("small POSTs", () 
     const isReused = used.has(socket);
     used.add(socket);
     arrivals.get(id)?.push({ socket, address: socket.localAddress, isReused });
-    response.statusCode = path.endsWith("/refuse") ? 403 : 200;
+    response.statusCode = path.endsWith("/refuse") ? 403 : path.endsWith("/malformed") ? 400 : 200;
+    if (path.endsWith("/python")) response.setHeader("Server", "BaseHTTP/0.6 Python/3.11.2");
     request.resume().on("end", () => {
       if (path.endsWith("/crash") || (isReused && path.endsWith("/close"))) socket.destroy();
       else if (!isReused || !path.endsWith("/hang")) response.end("ok");
@@ -108,7 +112,7 @@ describe.skipIf(!canRun("ingress client pools", ["haproxy"]))("small POSTs", () 
     return { text, ...(await arrival()) };
   }
 
-  /** Repeats a POST until it reuses a connection. On a busy machine, a lease may expire before it is used. */
+  /** Repeats a POST until it reuses a connection. On a busy machine, a private pool may expire before it is used. */
   const postReused = (send: Send, how: Post = {}) =>
     waitFor("a POST has reused a connection", async () => {
       for (let n = 0; n < 2; n++) await post(send, { ...how, path: "/", bodyAfter: undefined });
@@ -157,7 +161,7 @@ describe.skipIf(!canRun("ingress client pools", ["haproxy"]))("small POSTs", () 
     test(`large bodies and requests from a proxy get a new connection, with ${client.name}`, async () => {
       const send = client();
       for (const how of [
-        { body: "x".repeat(leasedBodyBytesMax + 1) },
+        { body: "x".repeat(smallBodyBytesMax + 1) },
         { headers: { "X-Forwarded-For": "192.0.2.1" } },
       ]) {
         await postReused(send);
@@ -166,7 +170,28 @@ describe.skipIf(!canRun("ingress client pools", ["haproxy"]))("small POSTs", () 
     });
   }
 
-  test("a late body delays the headers neither with HTTP/1.1 nor without a lease", async () => {
+  test.each<[string, Post]>([
+    ["Python's http.server", { path: "/python" }],
+    ["a host with a protected path", { host: "guarded.test" }],
+  ])("%s gets a new connection for each POST", async (_, how) => {
+    const send = http1();
+    for (let n = 0; n < 6; n++) {
+      const { text, isReused } = await post(send, how);
+      expect([text, isReused]).toEqual(["200 ok", false]);
+    }
+  });
+
+  test("a client stops reusing connections after a replica could not parse its request", async () => {
+    const send = await waitFor("a reused connection has returned 400", async () => {
+      const client = http1();
+      await postReused(client);
+      return (await post(client, { path: "/malformed" })).isReused ? client : undefined;
+    });
+    for (let n = 0; n < 6; n++) expect((await post(send)).isReused).toBe(false);
+    await postReused(http1());
+  });
+
+  test("a late body delays the headers neither with HTTP/1.1 nor without a private pool", async () => {
     expect((await postReused(http1(), { bodyAfter: "arrival" })).text).toBe("200 ok");
     expect((await post(http2(), { bodyAfter: "arrival" })).text).toBe("200 ok");
   });
@@ -179,16 +204,16 @@ describe.skipIf(!canRun("ingress client pools", ["haproxy"]))("small POSTs", () 
     expect((await postReused(http1(), { host: "hasty.test", path: "/hang" })).text).toBe("504 <p>504");
   });
 
-  test("a busy connection is not used after its lease, and is closed", async () => {
+  test("a busy connection is not used after its pool has expired, and is closed", async () => {
     const send = http1();
     const { socket } = await postReused(send);
-    const expiredMs = Date.now() + leaseMs + 1;
+    const expiredMs = Date.now() + privatePoolMs + 1;
     while (Date.now() <= expiredMs) await post(send);
     expect((await post(send)).socket === socket).toBe(false);
     await waitFor("the proxy has closed the connection", () => socket.destroyed);
   });
 
-  test("a lease sends no request to a replica that has left the route", async () => {
+  test("a private pool sends no request to a replica that has left the route", async () => {
     const send = http1();
     const other = (await postReused(send)).address === "127.0.0.1" ? 2 : 1;
     await proxy.serve(sites, [other], parameters);

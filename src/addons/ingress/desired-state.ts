@@ -11,7 +11,7 @@ import type { DeploymentName } from "../../model/ids.ts";
 import type { Route } from "../../model/watch/route.ts";
 import { hostsForwardingChallenges, nothingCertified, passedHosts } from "./certificates/challenges.ts";
 import { addedBytesOf } from "./haproxy/buffers.ts";
-import { leaseRules } from "./haproxy/client-pools.ts";
+import { privatePoolRules } from "./haproxy/client-pools.ts";
 import { backendRules, fixedBackends, flagKey, baseConfigOf, plainRules } from "./haproxy/configuration.ts";
 import type { ErrorPages } from "./haproxy/error-pages.ts";
 import { serverOptions, type BackendServers, type Server } from "./haproxy/servers.ts";
@@ -207,8 +207,8 @@ function backendOf(
   const rules = [...backendRules(site, digest(key)), ...(maySleep ? waitingRules(site, waitMs) : [])];
   // `leastconn` ignores the weights of idle servers.
   if (weights !== undefined) rules.push("balance roundrobin");
-  // A lease selects a backup server. Weights and cookies must select the server, and a sleeping replica has no backup.
-  else if (site.kind === "web" && !site.sticky && !maySleep) rules.push(...leaseRules);
+  // A private pool would override weights and cookies. It also needs a backup server, which a sleeping replica lacks.
+  else if (site.kind === "web" && !site.sticky && !maySleep) rules.push(...privatePoolRules);
   const group = digest(key, deployment, site.kind, accessRestrictionsOf(site));
   const members = claims.map((claim, index) => {
     const weight = weights?.[index];

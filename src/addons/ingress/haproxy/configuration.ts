@@ -10,7 +10,7 @@ import { pathEnd, type Cors } from "../../../model/ingress/site-values.ts";
 import type { Listening } from "../listening.ts";
 import { connectionLogRules, requestLogRules } from "./access-log.ts";
 import { bufferOptions, bufferSettings } from "./buffers.ts";
-import { leaseRules, takeLeaseRules } from "./client-pools.ts";
+import { privatePoolRules, takePoolRules } from "./client-pools.ts";
 import { errorPageSettings, pageOrText } from "./error-pages.ts";
 import { clientRules, forwardingRules, isHttps, toHttps } from "./forwarding.ts";
 import { noResponseFile, noResponseRules } from "./no-response.ts";
@@ -68,7 +68,7 @@ export function argumentsOf(directory: string, startFile: string): readonly stri
   return ["-W", "-db", "-S", `${directory}/${fileNames.master},mode,600`, "-f", startFile, "-f", directory];
 }
 
-export const plainRules: readonly string[] = [toHttps, ...noResponseRules, ...leaseRules];
+export const plainRules: readonly string[] = [toHttps, ...noResponseRules, ...privatePoolRules];
 
 /**
  * Backend settings for TCP mode. They override the options in the `defaults` section that require HTTP mode.
@@ -171,7 +171,7 @@ export function baseConfigOf(options: BaseConfigOptions): string {
       ...clientRules(listening),
       ...routingRules(lookUp),
       ...challengeRules(lookUp),
-      ...takeLeaseRules,
+      ...takePoolRules,
       ...forwardingRules(listening),
       ...poolRules,
       `use_backend ${fixedBackends.successor} if { stopping } { str(${replacedKey}),${lookUp} -m found }`,

@@ -13,9 +13,9 @@
  * a separate pool, which stays empty because they get `Connection: close`. HTTP/2 replicas neither get nor
  * need that header, because each request has its own stream.
  *
- * The exception is a small request with a lease, which uses a pool of its own client (see client-pools.ts).
+ * The exception is a small request that uses a private pool of its client (see client-pools.ts).
  */
-import { hasLease } from "./client-pools.ts";
+import { hasPrivatePool } from "./client-pools.ts";
 
 export const isIdempotent = "{ method GET HEAD OPTIONS PUT DELETE }";
 
@@ -28,8 +28,8 @@ const hasBody = "{ req.hdr(content-length) -m reg [1-9] } or { req.hdr(transfer-
 /** Frontend rules. `add-header`, unlike `set-header`, preserves a request's `Connection: upgrade`. */
 export const poolRules: readonly string[] = [
   `http-request disable-l7-retry unless ${isIdempotent}`,
-  `http-request set-var(txn.pool) var(txn.lease,once) if ${hasLease} or !${isIdempotent} or ${hasBody}`,
-  `http-request add-header Connection close if { var(txn.pool) -m found } !${hasLease}`,
+  `http-request set-var(txn.pool) var(txn.private,once) if ${hasPrivatePool} or !${isIdempotent} or ${hasBody}`,
+  `http-request add-header Connection close if { var(txn.pool) -m found } !${hasPrivatePool}`,
 ];
 
 /**

@@ -10,7 +10,7 @@
 import { parseHost } from "../../../model/ingress/site-values.ts";
 import type { TlsSite, WebSite } from "../../../model/ingress/site.ts";
 import type { BackendStatus } from "../../../model/ingress/status.ts";
-import { leasePoolOptions } from "./client-pools.ts";
+import { privatePoolOptions } from "./client-pools.ts";
 import { idlePoolOptions, briefPoolOptions, poolOptions } from "./pools.ts";
 import { when } from "./syntax.ts";
 import { placeholderServer } from "./waiting.ts";
@@ -75,7 +75,7 @@ export function configuredServers({
 
 /** Returns the two servers of a replica that never sleeps. */
 export function withBackup({ name, options }: Server): readonly ConfiguredServer[] {
-  const backupOptions = options.replace(poolOptions, () => `${poolOptions} ${leasePoolOptions}`);
+  const backupOptions = options.replace(poolOptions, () => `${poolOptions} ${privatePoolOptions}`);
   return [
     { name, options: `${options} ${checkOptions}`, isChecked: true },
     { name: `${name}_backup`, options: `${backupOptions} backup`, isChecked: false },
