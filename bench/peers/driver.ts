@@ -50,6 +50,8 @@ export function jsonClient(unix: string, base: string, headers: Readonly<Record<
     const response = await fetch(base + path, {
       unix,
       method,
+      // A reused connection may lead to a daemon that has restarted since.
+      keepalive: false,
       headers: { "Content-Type": "application/json", ...headers },
       body: body === undefined ? null : body instanceof Blob ? body : JSON.stringify(body),
       // kube-apiserver generates a self-signed certificate.

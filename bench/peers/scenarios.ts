@@ -115,7 +115,8 @@ export class Scenarios {
   }
 
   async #removeAll(): Promise<void> {
-    for (const service of this.#services.splice(0)) await this.#orchestrator.remove(service);
+    for (const service of this.#services.splice(0))
+      await this.#cluster.until(`${service.name} is removed`, () => this.#orchestrator.remove(service));
     await this.#untilComplete();
   }
 
