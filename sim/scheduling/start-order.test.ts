@@ -14,7 +14,7 @@ async function fill(): Promise<void> {
   await bootWorld({
     seed: 1,
     nodes: 3,
-    capacity: { cpuMillis: 64_000, memoryBytes: 2 ** 36 },
+    capacity: { cpuMillis: 4_000, memoryBytes: 2 ** 36 },
     doubles: {
       runtime: (runtime) => {
         const permits = new Semaphore(2);
@@ -85,4 +85,26 @@ test("an award is redundant unless it is the first of a service without a ready 
   for (const { node, replica } of world.running()) if (replica === 0) world.powerOff(node);
   expect(await world.until(() => nodesOf("web").length === 3, 10_000)).toBe(true);
   expect(await flags()).toEqual([true, true, true]);
+});
+
+test.each([
+  [2, 4],
+  [64, 8],
+])("a node with %d cores creates %d containers at a time", async (cores, expected) => {
+  let [active, peak] = [0, 0];
+  const work = async (): Promise<void> => {
+    peak = Math.max(peak, ++active);
+    await pause(world.clock, 500);
+    active--;
+  };
+  await bootWorld({
+    seed: 1,
+    nodes: 1,
+    capacity: { cpuMillis: cores * 1_000, memoryBytes: 2 ** 36 },
+    doubles: {
+      runtime: (runtime) => ({ ...runtime, create: (spec) => work().then(() => runtime.create(spec)) }),
+    },
+  });
+  await deploy("web", 12);
+  expect(peak).toBe(expected);
 });

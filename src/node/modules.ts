@@ -5,7 +5,7 @@
 import { machineHosts } from "../model/fleet/websocket-address.ts";
 import type { FleetApi } from "../api/fleet.ts";
 import type { Members } from "../core/cohort/messages.ts";
-import { supervisorDefaults } from "../core/supervisor/options.ts";
+import { supervisorOptionsFor } from "../core/supervisor/options.ts";
 import { createSpreadPolicy } from "../core/placement/policy.ts";
 import { withRecentAwards } from "./cohorts/recent-awards.ts";
 import { freeOf, smallBlockPromisesMax } from "../core/placement/promise-table.ts";
@@ -362,7 +362,7 @@ export class Modules {
         wantedLeaseMs: ({ voters }) => wantedLeaseMs(this.ports.discovery, this.#options, voters),
         requestLeases: leaseRequests({ ...this.ports, ...questions }),
       },
-      { ...this.#options, node: this.#options.id, supervisor: supervisorDefaults },
+      { ...this.#options, node: this.#options.id, supervisor: supervisorOptionsFor(this.#options.capacity) },
     );
   }
 

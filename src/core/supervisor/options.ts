@@ -88,3 +88,10 @@ export const supervisorDefaults: SupervisorOptions = {
   forgetAfterMs: 3_600_000,
   tombstonesMax: 4_096,
 };
+
+/** Returns the settings for a node's CPU capacity. A larger node runs one start per core, up to `stepsMax`. */
+export function supervisorOptionsFor({ cpuMillis }: { readonly cpuMillis: number }): SupervisorOptions {
+  const { startsMax, stepsMax } = supervisorDefaults;
+  const cores = Math.floor(cpuMillis / 1_000);
+  return { ...supervisorDefaults, startsMax: Math.min(stepsMax, Math.max(startsMax, cores)) };
+}
