@@ -13,15 +13,16 @@ import { overdueAfterMs } from "./start-order.ts";
 const { slowStepMs, stepsMax } = supervisorDefaults;
 const redundant = { isRedundant: true } as const;
 
-/** A supervisor that runs one start step at a time. A promise's ID is `deployment/slot`. */
+/** A supervisor that runs one start step at a time by default. A promise's ID is `deployment/slot`. */
 class Node {
-  readonly machine = new SupervisorMachine({ ...supervisorDefaults, startsMax: 1 });
+  readonly machine: SupervisorMachine;
   readonly disk = new Map<string, PromiseTableRecord>();
   readonly open = new Set<StepEffect>();
   readonly #started = new Map<string, StepEffect>();
   now = 0;
 
-  constructor(records: readonly PromiseTableRecord[] = []) {
+  constructor(records: readonly PromiseTableRecord[] = [], startsMax = 1) {
+    this.machine = new SupervisorMachine({ ...supervisorDefaults, startsMax });
     this.feed({ kind: "start", records, containers: [], endpoints: [], wallMs: 0 });
   }
 
@@ -117,6 +118,23 @@ test("a stream of urgent starts delays a replica only until it is overdue", () =
     node.wait(1_000);
   }
   expect(node.now).toBe(overdueAfterMs + 1_000);
+});
+
+test("a backlog of overdue replicas does not delay a service without a replica", () => {
+  const node = new Node([], supervisorDefaults.startsMax);
+  for (let slot = 0; slot < 40; slot++) node.admit(`bulk/${slot}`, "low", redundant);
+  node.settle(({ step }) => step === "attach");
+  node.wait(overdueAfterMs).admit("db/0");
+  expect(node.settle().indexOf("db/0")).toBeWithin(0, 8);
+});
+
+test("a replica whose time limit is running does not wait for later replicas", () => {
+  const plain = simulatedTerms(0, 0, "never").template;
+  const containers = plain.containers.flatMap((one) => [one, { ...one, name: "second" }]);
+  const node = new Node().admit("job/0", "low", { template: { ...plain, containers, timeLimitMs: 5_000 } });
+  node.settle(({ step }) => step === "start");
+  node.admit("a/0").settle(({ step }) => step === "start");
+  expect(node.settle()).toEqual(["job/0", "job/0", "a/0"]);
 });
 
 test("a wait in the queue causes no report, unless the replica has run before or may run only once", () => {
