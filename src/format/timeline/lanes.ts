@@ -89,7 +89,12 @@ function stretchesOf(moments: readonly TimedEvent[], names: NodeNames, spanMs: n
  */
 export function elapsedMsOf(lanes: readonly Lane[]): number | undefined {
   const ends = lanes
-    .flatMap(({ stretches }) => stretches.at(-1) ?? [])
+    // The return of the original to a slot that is already served does not prolong a failover.
+    .flatMap(
+      ({ stretches }) =>
+        stretches.findLast(({ state }, at) => state !== "running" || stretches[at - 1]?.state !== state) ??
+        [],
+    )
     .filter(({ state }) => state !== "ended");
   if (ends.length === 0 || ends.some(({ state }) => state !== "running")) return undefined;
   return ends.reduce((most, { fromMs }) => Math.max(most, fromMs), 0);
