@@ -42,6 +42,7 @@ export class Proposals {
     const ids = new Set<PromiseId>();
     for (const command of this.#open.values()) {
       if (command.kind === "released") for (const id of command.promises) ids.add(id);
+      if (command.kind === "gone-on") for (const { promise } of command.reports) ids.add(promise);
       if (command.kind !== "answer") continue;
       for (const id of command.promised) ids.add(id);
       for (const { promise } of command.refused) ids.add(promise);

@@ -83,6 +83,23 @@ test("the endpoints change from a running replacement to the original without a 
   expect([listed(), released(harness)]).toEqual([["b", "c"], ["g/3"]]);
 });
 
+test("the original is not released if its replacement becomes ready before the cancellation commits", () => {
+  const harness = replaced().promiseAll();
+  harness.holdsLog = true;
+  returned(harness.report("a", "g/3", 1, "running").pass(100)).commit();
+  expect([harness.places(), released(harness)]).toEqual([originalStays, ["g/3"]]);
+});
+
+test("the original is not released during the cancellation that marks its node as flapping", () => {
+  const harness = running();
+  for (const id of ["g/3", "g/4", "g/5"]) {
+    replaced(harness).report("a", id, 1, "running", justStarted).pass(100).holdsLog = true;
+    returned(harness).members({}).commit().holdsLog = false;
+    expect(released(harness)).toEqual([id]);
+    harness.report("a", id, 2, "stopped").pass(100);
+  }
+});
+
 test("a released replica does not displace a replacement that fails later", () => {
   const harness = returned(replaced().report("a", "g/3", 1, "running"));
   expect(released(harness.report("a", "g/3", 2, "backoff"))).toEqual(["g/2"]);
@@ -116,4 +133,12 @@ test("the timeline shows the replica as back, and the replacement as cancelled",
       .at(-1)
       ?.steps.map(({ words }) => words),
   ).toContain("the replacement of replica 1 on a is cancelled: the original replica on node-c is back");
+});
+
+test("a failover ends when the replacement is ready, even if the original displaces it later", () => {
+  const harness = replaced(running().pass(60_000)).promiseAll().pass(1_000);
+  harness.report("a", "g/3", 1, "running", { sinceMs: 1_061_000 }).pass(15_000);
+  expect(returned(harness).places()).toEqual(originalStays);
+  const { history } = defined(harness.machine.state, "a state");
+  expect(incidentsOf(history, String).at(-1)).toMatchObject({ kind: "death", tookMs: 1_000 });
 });
