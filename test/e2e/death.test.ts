@@ -191,9 +191,10 @@ describe.skipIf(missing.length > 0)("failures", () => {
   const namesOf = (containers: readonly Container[]): readonly string[] =>
     containers.map(({ container }) => container).sort();
 
-  test("a partitioned machine's replicas are rescheduled, and the duplicates are removed after it heals", async () => {
-    await run("web", 3);
-    for (let round = 0; round < rounds(1, 3); round++) {
+  // Each round has a new deployment, because a third outage would move a replica off its machine.
+  for (let round = 1; round <= rounds(1, 3); round++)
+    test(`a partitioned machine's replicas are rescheduled, and the duplicates are removed after it heals (round ${round})`, async () => {
+      await run("web", 3);
       const holders = [...new Set(fleet.containers("web").map((one) => one.machine))];
       const victim = anyOf(holders);
       const witness = anyOf(other(victim));
@@ -230,8 +231,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
       expect(namesOf(runningBut(victim))).toEqual(
         namesOf(others.filter(({ replica }) => !stayed.includes(replica))),
       );
-    }
-  });
+    });
 
   test("a deployment stays deleted when a dead machine returns", async () => {
     await run("gone", 3);
