@@ -198,9 +198,11 @@ function candidatesOf({ state, voters, learners, fleet }: VoterSituation): NodeI
   const holders = new Set<NodeId>();
   for (const promise of state.promises.values()) if (isOccupying(promise)) holders.add(promise.node);
   const inGroup = new Set([...voters, ...learners]);
+  const outside = [...fleet.alive.values()].filter((node) => !inGroup.has(node.id));
+  if (outside.length === 0) return [];
   const protocol = protocolOfState(state);
-  return [...fleet.alive.values()]
-    .filter((node) => !inGroup.has(node.id) && supportsProtocol(node, protocol))
+  return outside
+    .filter((node) => supportsProtocol(node, protocol))
     .sort(
       (a, b) =>
         Number(a.isOutboundOnly === true) - Number(b.isOutboundOnly === true) ||

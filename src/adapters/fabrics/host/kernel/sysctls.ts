@@ -8,14 +8,19 @@ export function writeSysctl(name: string, value: string): void {
   writeFileSync(`${settings}/${name}`, value);
 }
 
+/** A read of `addr_gen_mode` spins while the RTNL lock is busy, so that sysctl is only restored with the others. */
+const isPolled = (name: string): boolean => !name.endsWith("/addr_gen_mode");
+
 /** Sysctls that are checked every few seconds. Their files stay open, because opening costs more than reading. */
 export class WatchedSysctls {
   readonly #wanted: readonly (readonly [name: string, value: string])[];
   readonly #files: { readonly fd: number; readonly text: string }[] = [];
+  readonly #polledCount: number;
   readonly #buffer = Buffer.alloc(32);
 
   constructor(wanted: readonly (readonly [name: string, value: string])[]) {
     this.#wanted = wanted;
+    this.#polledCount = wanted.filter(([name]) => isPolled(name)).length;
   }
 
   /** Returns true if the sysctls still have the values from `restore`. Works from any network namespace. */
@@ -25,7 +30,7 @@ export class WatchedSysctls {
       buffer.toString("latin1", 0, readSync(fd, buffer, 0, buffer.length, 0));
     try {
       return (
-        this.#files.length === this.#wanted.length && this.#files.every(({ fd, text }) => read(fd) === text)
+        this.#files.length === this.#polledCount && this.#files.every(({ fd, text }) => read(fd) === text)
       );
     } catch {
       // The sysctl's interface was deleted.
@@ -40,7 +45,7 @@ export class WatchedSysctls {
   restore(): readonly string[] {
     this.close();
     return this.#wanted.flatMap(([name, value]) => {
-      this.#files.push({ fd: openSync(`${settings}/${name}`, "r"), text: `${value}\n` });
+      if (isPolled(name)) this.#files.push({ fd: openSync(`${settings}/${name}`, "r"), text: `${value}\n` });
       if (readSysctl(name) === value) return [];
       writeSysctl(name, value);
       return `${name}=${value}`;
