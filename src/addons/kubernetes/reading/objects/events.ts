@@ -1,6 +1,6 @@
 /** A deployment's history as Events. */
 import { findCause, isCause } from "../../../../model/causes/parse.ts";
-import { formatCause, formatKind } from "../../../../format/event-cause.ts";
+import { formatCause, formatKind, isCancellation } from "../../../../format/event-cause.ts";
 import { memoized } from "../../../../kubernetes/memoized.ts";
 import type { KubernetesObject } from "../../../../kubernetes/object.ts";
 import type { HistoryEvent } from "../../../../model/cohort/event.ts";
@@ -89,7 +89,13 @@ export const eventsOf = memoized((state: DeploymentState): readonly KubernetesOb
     .filter(({ kind, cause }) => kind !== "unready" || !findCause(cause, "awaiting-hook", "awaiting-probes"))
     // An Event's name must not change when its message is reworded.
     .map(({ reason: _reason, message: _message, ...event }) =>
-      eventOf(event, event.atMs, subjectOf(event), warnings.has(event.kind), causeOf(event)),
+      eventOf(
+        event,
+        event.atMs,
+        subjectOf(event),
+        warnings.has(event.kind) && !isCancellation(event),
+        causeOf(event),
+      ),
     );
   // A claim has no Pod whose status could show the volume's problems.
   const atMs = state.history?.at(-1)?.atMs ?? current.declaredMs;
