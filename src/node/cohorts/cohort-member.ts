@@ -489,7 +489,7 @@ export class CohortMember {
   #runCohortEffect(effect: CohortEffect): void {
     switch (effect.kind) {
       case "propose":
-        this.#consensusLane.feed(proposeInput(effect.command));
+        this.#consensusLane.feed(proposeInput(effect.command, this.state));
         return;
       case "propose-conf-change":
         this.#consensusLane.feed({ kind: effect.kind, change: confChangeOf(effect.change, effect.proposal) });

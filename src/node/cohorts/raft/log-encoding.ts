@@ -31,11 +31,13 @@ const routineKinds: ReadonlySet<CohortCommand["kind"]> = new Set([
   "released",
 ]);
 
-export function proposeInput(command: CohortCommand): ConsensusInput {
+/** An exclusive deployment can stay without a leader for long, and then shows a follower's state, which must not lag. */
+export function proposeInput(command: CohortCommand, state: CohortState | undefined): ConsensusInput {
+  const isExclusive = state?.spec.guarantee !== undefined || state?.spec.template.copies !== undefined;
   return {
     kind: "propose",
-    data: encode(command).slice(),
-    skipsCommitBroadcast: routineKinds.has(command.kind),
+    data: encode(command),
+    skipsCommitBroadcast: routineKinds.has(command.kind) && !isExclusive,
   };
 }
 
