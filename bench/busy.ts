@@ -28,10 +28,10 @@ const [services, rounds] = [Number(values.services), Number(values.rounds)];
 if (!(services >= 10 && services % 10 === 0)) throw new Error("--services must be a positive multiple of 10");
 if (!(rounds >= 1)) throw new Error("--rounds must be at least 1");
 
-/** The time in which all replicas become ready and all cohorts quiesce. */
-const settleMs = 15_000;
+/** The time in which all replicas become ready and the polls of their sockets back off. */
+const settleMs = 30_000;
 /** A multiple of the periods of the probes and of usage sampling. */
-const steadySeconds = 20;
+const steadySeconds = 30;
 
 async function measure(binary: string, count: number): Promise<Sample> {
   await using fleet = await BusyFleet.up(binary, count);

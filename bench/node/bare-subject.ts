@@ -116,6 +116,6 @@ export class BareSubject {
 
   /** Removes the containers that a failed round left behind. */
   async close(): Promise<void> {
-    for (const id of this.#ids) await this.remove(id).catch(() => this.#ids.delete(id));
+    await Promise.all([...this.#ids].map((id) => this.remove(id).catch(() => this.#ids.delete(id))));
   }
 }
