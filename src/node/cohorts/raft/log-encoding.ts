@@ -32,7 +32,7 @@ const routineKinds: ReadonlySet<CohortCommand["kind"]> = new Set([
 ]);
 
 /** An exclusive deployment can stay without a leader for long, and then shows a follower's state, which must not lag. */
-export function proposeInput(command: CohortCommand, state: CohortState | undefined): ConsensusInput {
+export function proposeInput(command: CohortCommand, state?: CohortState): ConsensusInput {
   const isExclusive = state?.spec.guarantee !== undefined || state?.spec.template.copies !== undefined;
   return {
     kind: "propose",
