@@ -36,7 +36,7 @@ export function proposeInput(command: CohortCommand, state?: CohortState): Conse
   const isExclusive = state?.spec.guarantee !== undefined || state?.spec.template.copies !== undefined;
   return {
     kind: "propose",
-    data: encode(command),
+    data: encode(command).slice(),
     skipsCommitBroadcast: routineKinds.has(command.kind) && !isExclusive,
   };
 }
