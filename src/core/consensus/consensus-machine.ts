@@ -207,7 +207,7 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
         raw.suspectLeader();
         return;
       case "watched":
-        raw.watch(input.members);
+        raw.watch(input.members, input.dead);
         return;
       case "transfer-leadership":
         raw.transferLeader(input.to);

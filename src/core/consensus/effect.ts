@@ -32,9 +32,13 @@ export type ConsensusInput =
    * The group members that support quiescence and whose nodes the driver currently sees as healthy. A
    * quiesced group sends no heartbeats and relies on this set instead. The driver sends a new set as soon as
    * one of the nodes is suspect, restarts or stops responding. The driver detects such a failure in less than
-   * an election timeout.
+   * an election timeout. `dead` lists the other nodes that are dead or have left. A group quiesces without them.
    */
-  | { readonly kind: "watched"; readonly members: ReadonlySet<MemberId> }
+  | {
+      readonly kind: "watched";
+      readonly members: ReadonlySet<MemberId>;
+      readonly dead?: ReadonlySet<MemberId>;
+    }
   | { readonly kind: "transfer-leadership"; readonly to: MemberId }
   /**
    * Requests a linearizable read. `context` is returned in "read-ready" or "read-dropped", and must be unique

@@ -12,19 +12,20 @@ import type { Heartbeat, Message } from "./message.ts";
 import type { RaftState } from "./raft-state.ts";
 
 /**
- * Returns whether the leader may quiesce the group (invariant Q1). Every member must have the whole log and
- * be monitored, and the whole log must be committed.
+ * Returns whether the leader may quiesce the group (invariant Q1). Every live member must have the whole log
+ * and be monitored, the live voters must be a quorum, and the whole log must be committed.
  */
 export function canQuiesce(raft: RaftState): boolean {
-  const { log, tracker, reads, watched } = raft;
+  const { log, tracker, reads, watched, dead } = raft;
   const last = log.lastIndex;
   if (raft.role !== "leader" || tracker.isJoint || raft.transferTarget !== undefined) return false;
   if (reads.isWaiting || log.committed !== last || log.applied !== last) return false;
   for (const [member, progress] of tracker.progress) {
+    if (dead.has(member)) continue;
     if (progress.match !== last) return false;
     if (member !== raft.id && (progress.mode !== "replicate" || !watched.has(member))) return false;
   }
-  return true;
+  return tracker.tally(new Map(tracker.members.map((member) => [member, !dead.has(member)]))) === "won";
 }
 
 /**
@@ -40,21 +41,33 @@ export function maybeQuiesceFollower(raft: RaftState, { rests, commit, from }: H
   if (raft.isQuiesced) raft.voteDelayTicks = 0;
 }
 
-/** Quiesces the leader once all other members have confirmed that they are quiesced (invariant Q3). */
+/** Quiesces the leader once all other live members have confirmed that they are quiesced (invariant Q3). */
 export function maybeQuiesceLeader(raft: RaftState): void {
-  const others = [...raft.tracker.progress].filter(([member]) => member !== raft.id);
+  const others = [...raft.tracker.progress].filter(
+    ([member]) => member !== raft.id && !raft.dead.has(member),
+  );
   raft.isQuiesced = others.every(([, progress]) => progress.isQuiesced) && canQuiesce(raft);
 }
 
 /**
- * Replaces the set of monitored members. Wakes this member if the set lacks a peer that this member depends
- * on: every peer for a leader, and the leader for a follower.
+ * Replaces the sets of monitored and of dead members. A follower wakes if its leader is not monitored. A leader
+ * wakes if a live peer is not monitored, or if a peer has died or returned.
  */
-export function watch(raft: RaftState, members: ReadonlySet<MemberId>): void {
+export function watch(raft: RaftState, members: ReadonlySet<MemberId>, dead: ReadonlySet<MemberId>): void {
+  const before = raft.dead;
   raft.watched = members;
-  if (!raft.isQuiesced) return;
-  const needed = raft.role === "leader" ? raft.tracker.members : [raft.leader];
-  if (needed.some((member) => member !== undefined && member !== raft.id && !members.has(member))) wake(raft);
+  raft.dead = dead;
+  if (raft.role !== "leader") {
+    if (raft.leader !== undefined && !members.has(raft.leader)) wake(raft);
+    return;
+  }
+  for (const [member, progress] of raft.tracker.progress) {
+    if (member === raft.id) continue;
+    const isDead = dead.has(member);
+    if (isDead !== before.has(member) || (!isDead && !members.has(member))) wake(raft);
+    // In probe mode, the leader sends one append and then waits for a response.
+    if (isDead && progress.mode === "replicate") progress.becomeProbe();
+  }
 }
 
 /**

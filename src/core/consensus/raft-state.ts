@@ -99,6 +99,8 @@ export class RaftState {
   isQuiesced = false;
   /** Members whose nodes the driver monitors. The driver reports when one of them becomes suspect. */
   watched: ReadonlySet<MemberId> = new Set();
+  /** Members whose nodes the driver considers dead. The driver reports when one of them returns. */
+  dead: ReadonlySet<MemberId> = new Set();
   /** The reason for the current campaign. */
   campaignReason: CampaignReason = "timeout";
   transferTarget: MemberId | undefined;

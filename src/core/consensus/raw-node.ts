@@ -139,8 +139,8 @@ export class RawNode {
    * Sets the members whose nodes the driver monitors. This member quiesces only while the set includes every
    * peer that this member depends on (see quiescence.ts).
    */
-  watch(members: ReadonlySet<MemberId>): void {
-    watch(this.#raft, members);
+  watch(members: ReadonlySet<MemberId>, dead: ReadonlySet<MemberId> = new Set()): void {
+    watch(this.#raft, members, dead);
   }
 
   campaign(reason: CampaignReason): void {

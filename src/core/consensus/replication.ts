@@ -79,7 +79,7 @@ export function broadcastAppend(raft: RaftState): void {
 }
 
 export function broadcastHeartbeat(raft: RaftState): void {
-  const rests = canQuiesce(raft) ? ({ rests: true } as const) : {};
+  const mayQuiesce = canQuiesce(raft);
   for (const to of raft.tracker.members) {
     if (to === raft.id) continue;
     const progress = defined(raft.tracker.progress.get(to), "a member's progress");
@@ -93,7 +93,7 @@ export function broadcastHeartbeat(raft: RaftState): void {
       term: raft.term,
       commit,
       readSequence: raft.reads.newest,
-      ...rests,
+      ...(mayQuiesce && !raft.dead.has(to) && { rests: true }),
     });
     progress.sentCommit = commit;
     progress.isQuiesced = false;

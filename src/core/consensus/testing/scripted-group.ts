@@ -11,7 +11,7 @@
  * - `campaign a`: a campaigns.
  * - `tick 3 a b`: advances the clocks of a and b by 3 ticks.
  * - `dead a b`: reports to b that its leader a is dead.
- * - `watch a b c`: sets the members that every driver monitors.
+ * - `watch a b c`: sets the members that every driver monitors. In `watch a b -c`, c is dead.
  * - `propose a x y`, `change a +d -b`, `read a r`, `transfer a b`: client requests to a.
  * - `settle`: delivers messages until none is left.
  * - `quietly`: like `settle`, but prints only the results, not the messages.
@@ -88,7 +88,9 @@ export class ScriptedGroup {
     join: ([id = ""]) => this.#start(id, joiningState(), ""),
     campaign: ([id]) => this.#nodeOf(id).campaign("timeout"),
     watch: (ids) => {
-      for (const { node } of this.#members.values()) node.watch(new Set(ids));
+      const dead = ids.filter((id) => id.startsWith("-")).map((id) => id.slice(1));
+      for (const { id, node } of this.#members.values())
+        node.watch(new Set(ids), new Set(dead.filter((other) => other !== id)));
     },
     dead: ([leader, ...ids]) => {
       for (const id of ids) {

@@ -241,7 +241,9 @@ export class SimulatedGroup {
       if (reachable.length === member.watched.size && reachable.every((id) => member.watched.has(id)))
         continue;
       member.watched = new Set(reachable);
-      this.#step(member, { kind: "watched", members: member.watched });
+      // An unreachable node is dead or only suspect.
+      const dead = ids.filter((id) => id !== member.id && !reachable.includes(id) && this.#rng.int(2) === 0);
+      this.#step(member, { kind: "watched", members: member.watched, dead: new Set(dead) });
     }
   }
 

@@ -14,6 +14,12 @@ import type { Clock } from "../../../ports/clock.ts";
  */
 const leaderTimeoutMs = 5_000;
 
+/** A peer in neither set is suspect, or has just restarted. */
+export interface PeerHealth {
+  readonly healthy: ReadonlySet<NodeId>;
+  readonly dead: ReadonlySet<NodeId>;
+}
+
 export interface GroupPeersPorts {
   readonly clock: Clock;
   readonly consensus: Pick<ConsensusMachine, "isQuiesced">;
@@ -23,7 +29,7 @@ export interface GroupPeersPorts {
 export class GroupPeers {
   readonly #ports: GroupPeersPorts;
   #ids: readonly NodeId[] = [];
-  #healthy: ReadonlySet<NodeId> | undefined;
+  #health: PeerHealth | undefined;
   #isQuiescent = false;
   /** Time of the last leader message, or of the end of quiescence. */
   #lastLeaderContactAt: number;
@@ -59,13 +65,10 @@ export class GroupPeers {
     this.recordLeaderContact();
   }
 
-  /**
-   * Tells Raft which peers `PeerMonitor` considers healthy. A leader may stop sending heartbeats only to a
-   * healthy peer.
-   */
-  watched(healthy: ReadonlySet<NodeId>): void {
-    if (healthy === this.#healthy) return;
-    this.#healthy = healthy;
-    this.#ports.lane().feed({ kind: "watched", members: healthy });
+  /** Passes the findings of `PeerMonitor` to Raft. A leader may stop sending heartbeats only to these peers. */
+  watched(health: PeerHealth): void {
+    if (health === this.#health) return;
+    this.#health = health;
+    this.#ports.lane().feed({ kind: "watched", members: health.healthy, dead: health.dead });
   }
 }

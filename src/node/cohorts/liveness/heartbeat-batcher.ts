@@ -16,6 +16,7 @@ import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { heartbeatBatchSchema } from "../../../wire/cohort/consensus.ts";
 import { decodeAs } from "../../../wire/encoding/codec.ts";
 import type { Peers } from "../../peers/peers.ts";
+import type { PeerHealth } from "./group-peers.ts";
 import { PeerMonitor, type PeerMonitorPorts } from "./peer-monitor.ts";
 
 export const beatsChannel = "beats";
@@ -86,8 +87,8 @@ export class HeartbeatBatcher {
       deliver(from, group, { kind: "heartbeat-response", ...envelope, term, readSequence, ...restOf(rests) });
   }
 
-  get healthyPeers(): ReadonlySet<NodeId> {
-    return this.#watch.healthy;
+  get peerHealth(): PeerHealth {
+    return this.#watch.health;
   }
 
   /** Rechecks peer health after a membership change. */

@@ -36,7 +36,7 @@ function rig() {
   let last: ReadonlySet<NodeId> | undefined;
   const peers: Pick<GroupPeers, "ids" | "watched"> = {
     ids: [self, a, b],
-    watched: (well) => {
+    watched: ({ healthy: well }) => {
       if (well !== last) told.push([...well]);
       last = well;
     },

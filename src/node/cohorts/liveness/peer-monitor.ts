@@ -13,7 +13,7 @@ import type { NodeId } from "../../../model/ids.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { withEffectiveStatus } from "../../fleet/membership/fleet-state.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
-import type { GroupPeers } from "./group-peers.ts";
+import type { GroupPeers, PeerHealth } from "./group-peers.ts";
 
 /**
  * A peer is unhealthy after this long without a message. The timeout does not exceed an election timeout, so
@@ -54,11 +54,8 @@ export class PeerMonitor {
   /** The last time that a keepalive or heartbeat was sent to each peer. */
   readonly #sentAt = new Map<NodeId, Instant>();
   readonly #bootIds = new Map<NodeId, number | undefined>();
-  /**
-   * The healthy peers. The `Set` object is replaced only when its contents change, so it can be compared by
-   * reference.
-   */
-  #healthy: ReadonlySet<NodeId> = new Set();
+  /** The object is replaced only when its contents change, so it can be compared by reference. */
+  #health: PeerHealth = { healthy: new Set(), dead: new Set() };
   #peers: ReadonlySet<NodeId> = new Set();
   #refreshAt: Instant = 0;
   #timer: (() => void) | undefined;
@@ -79,8 +76,8 @@ export class PeerMonitor {
     if (!this.#isClosed) this.#timer ??= clock.at(clock.now() + minCheckIntervalMs, () => this.check());
   }
 
-  get healthy(): ReadonlySet<NodeId> {
-    return this.#healthy;
+  get health(): PeerHealth {
+    return this.#health;
   }
 
   /** Records a message sent to a peer, which makes a keepalive unnecessary. */
@@ -98,10 +95,12 @@ export class PeerMonitor {
     if (isRefreshDue) this.#refreshPeers();
     const healthy = new Set([...this.#peers].filter((id) => this.#isHealthy(id)));
     const again = Math.min(...Array.from(this.#peers, (id) => (healthy.has(id) ? this.#nextCheckAt(id) : 0)));
+    const dead = new Set([...this.#peers].filter((id) => this.#isDead(id)));
     const hasChanged =
-      healthy.size !== this.#healthy.size || [...healthy].some((id) => !this.#healthy.has(id));
-    if (hasChanged) this.#healthy = healthy;
-    if (hasChanged || isRefreshDue) for (const { peers } of cohortMembers.all()) peers.watched(this.#healthy);
+      healthy.symmetricDifference(this.#health.healthy).size > 0 ||
+      dead.symmetricDifference(this.#health.dead).size > 0;
+    if (hasChanged) this.#health = { healthy, dead };
+    if (hasChanged || isRefreshDue) for (const { peers } of cohortMembers.all()) peers.watched(this.#health);
     if (this.#peers.size > 0)
       this.#timer = clock.at(Math.max(again, clock.now() + minCheckIntervalMs), () => this.check());
   }
@@ -128,6 +127,11 @@ export class PeerMonitor {
   close(): void {
     this.#isClosed = true;
     this.#timer?.();
+  }
+
+  #isDead(id: NodeId): boolean {
+    const status = this.#ports.membership.record(id)?.status;
+    return status === "dead" || status === "left";
   }
 
   #isHealthy(id: NodeId): boolean {

@@ -26,7 +26,7 @@ export class RaftTransport {
       ...ports,
       deliver: (from, group, beat) => {
         // A new group needs the health of its peers before it can quiesce.
-        ports.cohortMembers.get(group)?.peers.watched(this.#beats.healthyPeers);
+        ports.cohortMembers.get(group)?.peers.watched(this.#beats.peerHealth);
         this.#inbox.deliver(from, group, [beat]);
       },
     });
