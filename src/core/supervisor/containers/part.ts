@@ -85,6 +85,10 @@ export interface ProbeRun {
   probe: Probe;
   nextAt: Instant;
   isInFlight: boolean;
+  /** The readiness and liveness probes have the same action, period and timeout. */
+  readonly canShare?: boolean;
+  /** The result of the probe in flight counts for both readiness and liveness. */
+  isShared?: boolean;
   /** The probe in flight overlaps a freeze for a snapshot, so its failure does not count. */
   isExcused?: boolean;
   /** The number of consecutive successes. `failures` is also consecutive. */

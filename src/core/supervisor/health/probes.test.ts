@@ -107,3 +107,49 @@ test("hanging readiness probes do not starve the liveness probes", () => {
   // The times are those of a supervisor that runs a pass after every result.
   expect([stops.length, stops[0], stops.at(-1)]).toEqual([64, 14_000, 54_000]);
 });
+
+/** Returns a replica whose two probes have each passed once, the liveness probe 400 ms after the other. */
+function passedBoth(liveness: Partial<Probe>): Harness {
+  const probes = {
+    readiness: probeOf({ failureThreshold: 1 }),
+    liveness: probeOf({ failureThreshold: 2, initialDelayMs: 400, ...liveness }),
+  };
+  const harness = new Harness(replicaOf([containerOf("app", { probes })])).settle();
+  harness.probed("app", "readiness", true);
+  harness.at(400).probed("app", "liveness", true);
+  expect(probesAt(harness, 400)).toHaveLength(2);
+  return harness;
+}
+
+function probesAt(harness: Harness, time: number): string[] {
+  return harness.at(time).requested.filter((effect) => effect.startsWith("probe"));
+}
+
+test("equal readiness and liveness probes run as one while they pass, and a failure counts once for each", () => {
+  const harness = passedBoth({});
+  for (const [time, isHealthy] of [
+    [1_000, true],
+    [2_000, false],
+  ] as const) {
+    expect(probesAt(harness, time)).toEqual(["probe readiness app"]);
+    harness.probed("app", "readiness", isHealthy);
+    expect(harness.report).toMatchObject({ phase: "running", ready: isHealthy });
+    expect(probesAt(harness, time + 999)).toEqual([]);
+  }
+  expect(probesAt(harness, 3_000)).toEqual(["probe readiness app", "probe liveness app"]);
+  expect(harness.probed("app", "readiness", false).requested.join()).not.toContain("stop");
+  expect(harness.probed("app", "liveness", false).requested.join()).toContain("stop");
+});
+
+test("the failure of a shared probe stops the container in the name of the liveness probe", () => {
+  const harness = passedBoth({ failureThreshold: 1 }).at(1_000);
+  expect(harness.probed("app", "readiness", false).requested.join()).toContain("stop");
+  expect(harness.report.message).toContain("liveness");
+});
+
+test.each([{ periodMs: 900 }, { timeoutMs: 700 }, { action: { kind: "tcp", port: 81 } }] as const)(
+  "a liveness probe with its own %j runs separately",
+  (liveness) => {
+    expect(probesAt(passedBoth(liveness), 1_400)).toEqual(["probe readiness app", "probe liveness app"]);
+  },
+);

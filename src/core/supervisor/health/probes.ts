@@ -5,7 +5,7 @@
  */
 import { causeText } from "../../../model/causes/cause.ts";
 import { isHealthCheck } from "../../../model/container/health-check.ts";
-import type { Probes } from "../../../model/container/probe.ts";
+import type { Probe, Probes } from "../../../model/container/probe.ts";
 import type { Instant } from "../../machine.ts";
 import type { Effects } from "../effects.ts";
 import { beginStop } from "../containers/exits.ts";
@@ -85,6 +85,8 @@ function probesFor(instance: Instance, part: Part): Omit<Probes, "asksImage"> {
 
 function probeRuns(instance: Instance, part: Part, now: Instant): ProbeRun[] {
   const probes = probesFor(instance, part);
+  const keyOf = (probe?: Probe): string => JSON.stringify([probe?.action, probe?.periodMs, probe?.timeoutMs]);
+  const areEqual = keyOf(probes.readiness) === keyOf(probes.liveness);
   return purposes.flatMap((purpose) => {
     const probe = probes[purpose];
     if (probe === undefined) return [];
@@ -94,6 +96,7 @@ function probeRuns(instance: Instance, part: Part, now: Instant): ProbeRun[] {
         probe,
         nextAt: now + (delaysWake(instance, purpose) ? 0 : probe.initialDelayMs),
         isInFlight: false,
+        canShare: areEqual && purpose !== "startup",
         successes: 0,
         failures: 0,
       },
@@ -140,10 +143,20 @@ function periodOf(instance: Instance, part: Part, run: ProbeRun, now: Instant): 
   return Math.max(periodMsMin, Math.min(run.probe.periodMs, isAwaited ? awaitedMs : Infinity));
 }
 
+/** Marks the probe as in flight. Equal readiness and liveness probes run as one while both pass. */
 export function probeBegun(instance: Instance, part: Part, run: ProbeRun, now: Instant): void {
-  run.isInFlight = true;
-  run.isExcused = false;
-  run.nextAt = now + periodOf(instance, part, run, now);
+  const equal = part.probes.filter(({ canShare }) => canShare === true);
+  const isShared =
+    equal.includes(run) &&
+    equal.every(({ successes, isInFlight }) => successes > 0 && !isInFlight) &&
+    entryOf(instance, part).ready &&
+    instance.sleep?.stage !== "waking";
+  for (const begun of isShared ? equal : [run]) {
+    begun.isInFlight = true;
+    begun.isShared = isShared;
+    begun.isExcused = false;
+    begun.nextAt = now + periodOf(instance, part, begun, now);
+  }
 }
 
 /**
@@ -151,10 +164,24 @@ export function probeBegun(instance: Instance, part: Part, run: ProbeRun, now: I
  * instance must be reconciled. Most results change only a counter, so that time is usually the next probe's.
  */
 export function probed(instance: Instance, result: Probed, effects: Effects, now: Instant): Instant {
-  const { promise, container } = result;
-  const part = instance.parts.find(({ name }) => name === container);
+  const part = instance.parts.find(({ name }) => name === result.container);
   if (part === undefined || part.state.kind === "none" || runIdOf(instance, part) !== result.containerId)
     return now;
+  const isShared = part.probes.find(({ purpose }) => purpose === result.purpose)?.isShared === true;
+  const counted: readonly ProbePurpose[] = isShared ? ["readiness", "liveness"] : [result.purpose];
+  return Math.min(
+    ...counted.map((purpose) => applyResult(instance, part, { ...result, purpose }, effects, now)),
+  );
+}
+
+function applyResult(
+  instance: Instance,
+  part: Part,
+  result: Probed,
+  effects: Effects,
+  now: Instant,
+): Instant {
+  const { promise, container } = result;
   const { entry } = instance;
   const wasReady = entryOf(instance, part).ready;
   const wasEnding = part.ending !== undefined;
