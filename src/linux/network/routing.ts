@@ -130,12 +130,10 @@ export function listAddresses(
   socket: NetlinkSocket,
   isWanted: (message: Buffer) => boolean = () => true,
 ): readonly Address[] {
-  const messages = socket.list("list addresses", netlinkType.getAddress, Buffer.alloc(addressHeaderBytes));
+  const messages = dumpAddresses(socket);
   return messages.filter(isWanted).flatMap((message) => {
-    const from = headerBytes + addressHeaderBytes;
-    // On a point-to-point link, the local address is in IFA_LOCAL. IPv6 has only IFA_ADDRESS.
-    const bytes = findAttribute(message, from, 2) ?? findAttribute(message, from, 1);
-    if (bytes === undefined || familyOf(bytes) !== message.readUInt8(headerBytes)) return [];
+    const bytes = localAddressIn(message);
+    if (bytes === undefined) return [];
     const address = `${addressText(bytes)}/${message.readUInt8(headerBytes + 1)}`;
     return { address, link: message.readInt32LE(headerBytes + 4) };
   });
@@ -143,7 +141,18 @@ export function listAddresses(
 
 /** Returns the addresses from `listAddresses` as hexadecimal bytes. */
 export function heldAddresses(socket: NetlinkSocket): ReadonlySet<string> {
-  return new Set(listAddresses(socket).map(({ address }) => parsePrefix(address)[0].toString("hex")));
+  return new Set(dumpAddresses(socket).flatMap((message) => localAddressIn(message)?.toString("hex") ?? []));
+}
+
+function dumpAddresses(socket: NetlinkSocket): readonly Buffer[] {
+  return socket.list("list addresses", netlinkType.getAddress, Buffer.alloc(addressHeaderBytes));
+}
+
+function localAddressIn(message: Buffer): Buffer | undefined {
+  const from = headerBytes + addressHeaderBytes;
+  // On a point-to-point link, the local address is in IFA_LOCAL. IPv6 has only IFA_ADDRESS.
+  const bytes = findAttribute(message, from, 2) ?? findAttribute(message, from, 1);
+  return bytes !== undefined && familyOf(bytes) === message.readUInt8(headerBytes) ? bytes : undefined;
 }
 
 function addressMessage({ address, link }: Address): readonly Buffer[] {

@@ -57,7 +57,7 @@ export function parseField(kind: string, text: string): readonly ParsedCause[] {
 
 /** Returns whether the outermost cause has one of the codes. */
 export function isCause(text: string | undefined, ...codes: readonly CauseCode[]): boolean {
-  if (text === undefined) return false;
+  if (text === undefined || text === "") return false;
   const { code } = parseCause(text);
   return code !== "unknown" && codes.includes(code);
 }
