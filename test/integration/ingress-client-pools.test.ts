@@ -42,7 +42,7 @@ describe.skipIf(!canRun("ingress client pools", ["haproxy"]))("small POSTs", () 
     { host: "hasty.test", port, redirect: false, timeout: "1s" },
     { host: "limited.test", path: "/open", port, redirect: false },
     { host: "guarded.test", port, redirect: false },
-    { host: "guarded.test", path: "/admin", port, redirect: false, addresses: ["192.0.2.0/24"] },
+    { host: "guarded.test", path: "/admin", port: 1, redirect: false, addresses: ["192.0.2.0/24"] },
   ];
   const parameters = { "error-page": "<p>{{status}}" };
   const arrivals = new Map<string, Arrival[]>();
@@ -163,6 +163,7 @@ describe.skipIf(!canRun("ingress client pools", ["haproxy"]))("small POSTs", () 
       for (const how of [
         { body: "x".repeat(smallBodyBytesMax + 1) },
         { headers: { "X-Forwarded-For": "192.0.2.1" } },
+        { headers: { "X-Forwarded-Proto": "https" } },
       ]) {
         await postReused(send);
         for (let n = 0; n < 3; n++) expect((await post(send, how)).isReused).toBe(false);
@@ -178,6 +179,26 @@ describe.skipIf(!canRun("ingress client pools", ["haproxy"]))("small POSTs", () 
     for (let n = 0; n < 6; n++) {
       const { text, isReused } = await post(send, how);
       expect([text, isReused]).toEqual(["200 ok", false]);
+    }
+  });
+
+  test.each([
+    [
+      "another host protects the same replica port",
+      [{ host: "admin.test", port, addresses: ["192.0.2.0/24"] }],
+      {},
+    ],
+    ["the client is a trusted proxy", [], { "trusted-proxies": "127.0.0.0/8" }],
+  ])("each POST gets a new connection if %s", async (_, moreSites, moreParameters) => {
+    const shared = proxy;
+    proxy = new DrivenHaproxy();
+    try {
+      await proxy.serve([...sites, ...moreSites], [1, 2], moreParameters);
+      const send = http1();
+      for (let n = 0; n < 6; n++) expect((await post(send)).isReused).toBe(false);
+    } finally {
+      await proxy.close();
+      proxy = shared;
     }
   });
 

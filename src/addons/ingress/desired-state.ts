@@ -120,9 +120,10 @@ export function claimsOf(
 
 export function desiredStateOf(facts: DesiredStateInputs): DesiredState {
   const { routes, owners, thumbprint, settings = proxySettingsOf({}) } = facts;
+  const isRestricted = restrictedPorts(facts.claims);
   const backends = [...servingClaims(owners, facts.claims)]
     .filter(([owner]) => owner.site.kind !== "closed")
-    .map(([owner, claims]) => backendOf(owner, claims, routes))
+    .map(([owner, claims]) => backendOf(owner, claims, routes, claims.some(isRestricted)))
     .toSorted(
       (a, b) => Number(b.key.includes("*")) - Number(a.key.includes("*")) || (a.key < b.key ? -1 : 1),
     );
@@ -156,6 +157,19 @@ export function desiredStateOf(facts: DesiredStateInputs): DesiredState {
       ]),
     ),
   };
+}
+
+/**
+ * Returns a test for whether any site with access rules leads to a claim's replica port. On a reused connection, a
+ * client could hide a request for that site in a body, and read the response. An invalid site counts for all ports.
+ */
+function restrictedPorts(claims: readonly Claim[]): (claim: Claim) => boolean {
+  const portOf = ({ deployment, site }: Claim): string =>
+    "port" in site ? `${deployment}:${site.port}` : deployment;
+  const ports = new Set(
+    claims.filter(({ site }) => site.kind === "closed" || accessRestrictionsOf(site).length > 0).map(portOf),
+  );
+  return (claim) => ports.has(portOf(claim)) || ports.has(claim.deployment);
 }
 
 function certificatesOf(facts: DesiredStateInputs): readonly Certificate[] {
@@ -197,6 +211,7 @@ function backendOf(
   { deployment, site }: Claim,
   claims: readonly Claim[],
   routes: DesiredStateInputs["routes"],
+  hasRestrictedPort: boolean,
 ): Backend {
   const route = claims.map((one) => routes.get(one.deployment)).find((one) => one?.waitMs !== undefined);
   const replicasOf = (claim: Claim) => routes.get(claim.deployment)?.replicas ?? [];
@@ -208,7 +223,8 @@ function backendOf(
   // `leastconn` ignores the weights of idle servers.
   if (weights !== undefined) rules.push("balance roundrobin");
   // A private pool would override weights and cookies. It also needs a backup server, which a sleeping replica lacks.
-  else if (site.kind === "web" && !site.sticky && !maySleep) rules.push(...privatePoolRules);
+  else if (site.kind === "web" && !site.sticky && !maySleep && !hasRestrictedPort)
+    rules.push(...privatePoolRules);
   const group = digest(key, deployment, site.kind, accessRestrictionsOf(site));
   const members = claims.map((claim, index) => {
     const weight = weights?.[index];

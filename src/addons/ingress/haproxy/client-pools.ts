@@ -22,8 +22,8 @@ export const smallBodyBytesMax = 16 * 1024;
 /** Options of the backup server. Without `pool-low-conn`, unused connections would keep new ones out of the pool. */
 export const privatePoolOptions = "pool-low-conn 1000 pool-purge-delay 100ms";
 
-/** The last four headers indicate a proxy, whose connection carries the requests of many clients. */
-const excludingHeaders = "transfer-encoding|expect|upgrade|x-forwarded-for|x-real-ip|forwarded|via";
+/** The last four patterns indicate a proxy, whose connection carries the requests of many clients. */
+const excludingHeaders = "transfer-encoding|expect|upgrade|x-forwarded-[a-z]+|x-real-ip|forwarded|via";
 const isEligible = "{ var(txn.now) -m found }";
 export const hasPrivatePool = "{ var(txn.private) -m found }";
 /** The conversion to a number stops at the first slash. */
@@ -36,6 +36,8 @@ const isIncomplete =
 export const takePoolRules: readonly string[] = [
   `acl ineligible req.hdr(content-length) -m int gt ${smallBodyBytesMax}`,
   `acl ineligible req.hdr_names -m reg '(^|,)(${excludingHeaders})(,|$)'`,
+  // The client is a trusted proxy (see forwarding.ts).
+  "acl ineligible var(txn.hops) -m found",
   "http-request set-var(txn.now) date(0,ms) if { method POST PUT PATCH } !ineligible",
   // HAProxy itself notices an incomplete body only with HTTP/1 (see pools.ts). The client timeout ends the wait.
   `http-request wait-for-body time 24d if ${isHttp2} ${isEligible} ${isValid} ${isIncomplete}`,
@@ -51,7 +53,7 @@ const mayCreate = [
   // Python's http.server never discards an unread body.
   "!{ res.fhdr(server) -m reg '^\\S+ Python/' }",
   // An unread body could hold a request for a protected path, and the client would get the response. Only a host
-  // with access rules has marks longer than "-".
+  // with access rules has a `txn.mark` longer than "-".
   "!{ var(txn.mark) -m len gt 1 }",
 ].join(" ");
 

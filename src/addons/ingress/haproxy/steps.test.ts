@@ -92,7 +92,7 @@ test("a changed address creates a new server", () => {
 });
 
 test("a protected path is closed until its backend exists", () => {
-  const both = web(["x.test", { host: "x.test", path: "/admin", ...guarded }]);
+  const both = web(["x.test", { host: "x.test", path: "/admin", port: 81, ...guarded }]);
   const { entries, missing } = stepsFor(both, workerOf(web([])), () => true);
   expect([entries?.get("x.test/"), entries?.get("x.test/admin/")].map((to) => to?.split("+")[0])).toEqual([
     "spare-0",
