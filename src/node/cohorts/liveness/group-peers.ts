@@ -14,7 +14,7 @@ import type { Clock } from "../../../ports/clock.ts";
  */
 const leaderTimeoutMs = 5_000;
 
-/** A peer in neither set is suspect, or has just restarted. */
+/** A peer in neither set is suspect or silent, or has just restarted. */
 export interface PeerHealth {
   readonly healthy: ReadonlySet<NodeId>;
   readonly dead: ReadonlySet<NodeId>;
@@ -65,7 +65,7 @@ export class GroupPeers {
     this.recordLeaderContact();
   }
 
-  /** Passes the findings of `PeerMonitor` to Raft. A leader may stop sending heartbeats only to these peers. */
+  /** Passes the peer health to Raft. A leader may stop sending heartbeats only to healthy or dead peers. */
   watched(health: PeerHealth): void {
     if (health === this.#health) return;
     this.#health = health;

@@ -60,7 +60,7 @@ function rig() {
       for (const { callback } of due) callback();
     }
   };
-  return { watch, is, pass, greeted, told, timers: () => timers };
+  return { watch, records, is, pass, greeted, told, timers: () => timers };
 }
 
 test("peers that probe each other need no keepalives, and are healthy until they stop responding", () => {
@@ -137,4 +137,15 @@ test("close leaves no timers running", () => {
   watch.close();
   watch.received(a);
   expect(timers()).toEqual([]);
+});
+
+test("a peer is dead from its death until its return, even if membership has forgotten it", () => {
+  const { watch, records, is } = rig();
+  const dead = (["suspect", "dead", "left", undefined, "alive"] as const).map((status) => {
+    if (status === undefined) records.delete(a);
+    else is(a, { status });
+    watch.check();
+    return [...watch.health.dead];
+  });
+  expect(dead).toEqual([[], [a], [a], [a], []]);
 });

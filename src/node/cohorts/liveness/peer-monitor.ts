@@ -131,6 +131,8 @@ export class PeerMonitor {
 
   #isDead(id: NodeId): boolean {
     const status = this.#ports.membership.record(id)?.status;
+    // Membership forgets a dead node after a while. A partial view also lacks live nodes.
+    if (status === undefined) return this.#ports.discovery?.isPartial !== true;
     return status === "dead" || status === "left";
   }
 
