@@ -141,7 +141,7 @@ test("equal readiness and liveness probes run as one while they pass, and a fail
   expect(harness.probed("app", "liveness", false).requested.join()).toContain("stop");
 });
 
-test("the failure of a shared probe stops the container in the name of the liveness probe", () => {
+test("the failure of a shared probe is reported as a liveness failure when it stops the container", () => {
   const harness = passedBoth({ failureThreshold: 1 }).at(1_000);
   expect(harness.probed("app", "readiness", false).requested.join()).toContain("stop");
   expect(harness.report.message).toContain("liveness");

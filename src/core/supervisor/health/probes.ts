@@ -86,7 +86,9 @@ function probesFor(instance: Instance, part: Part): Omit<Probes, "asksImage"> {
 function probeRuns(instance: Instance, part: Part, now: Instant): ProbeRun[] {
   const probes = probesFor(instance, part);
   const keyOf = (probe?: Probe): string => JSON.stringify([probe?.action, probe?.periodMs, probe?.timeoutMs]);
-  const areEqual = keyOf(probes.readiness) === keyOf(probes.liveness);
+  // The image's health check is never expanded, so the same text may be another command.
+  const areEqual =
+    part.template.probes.asksImage !== true && keyOf(probes.readiness) === keyOf(probes.liveness);
   return purposes.flatMap((purpose) => {
     const probe = probes[purpose];
     if (probe === undefined) return [];
@@ -217,7 +219,8 @@ function countResult(instance: Instance, part: Part, run: ProbeRun, result: Prob
   else if (run.failures >= run.probe.failureThreshold) failed(instance, part, result, now);
   if (result.snapshotFailure !== undefined)
     setPartMessage(instance, part, causeText("warm-start-failed", { error: result.snapshotFailure }));
-  if (isHealthCheck(run.purpose, run.probe)) run.nextAt = now + periodOf(instance, part, run, now);
+  if (isHealthCheck(run.purpose, run.probe) && run.isShared !== true)
+    run.nextAt = now + periodOf(instance, part, run, now);
   else if (run.successes >= run.probe.successThreshold) run.nextAt = batchedAt(run);
 }
 
