@@ -258,6 +258,28 @@ test("a member joins through a snapshot taken on request, becomes a voter, and a
   });
 });
 
+test("a leader keeps no unused snapshot in memory, and takes it again for a lagging follower", () => {
+  const [a, , c, members] = electFirst(["a", "b", "c"]);
+  a.step({ kind: "propose", data: bytes("x") }, 1);
+  deliver(members, 1, ["c"]);
+  const taken = {
+    kind: "snapshot-taken",
+    index: a.machine.status().applied,
+    data: bytes("image"),
+    tailEntries: 0,
+  } as const;
+  a.step(taken, 1);
+  expect(a.stored.snapshot?.data).toEqual(taken.data);
+  const now = heartbeatTicks * tickMs;
+  a.step({ kind: "timeout" }, now);
+  deliver(members, now);
+  expect(a.kinds()).toContain("snapshot-wanted");
+  expect(c.kinds()).not.toContain("restore");
+  a.step(taken, now);
+  deliver(members, now);
+  expect(c.stored.snapshot).toMatchObject({ index: taken.index, data: taken.data });
+});
+
 test("a leader that removes itself steps down and needs no timer", () => {
   const [a, , , members] = electFirst(["a", "b", "c"]);
   const change = {

@@ -308,16 +308,19 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
     for (const { ready } of durable) this.#raw.persisted(ready);
   }
 
-  /** Stores a snapshot and compacts the log. Ignores a snapshot that is not newer than the current one. */
+  /** Stores a snapshot and compacts the log. Ignores a snapshot that adds nothing to the current one. */
   #saveSnapshot(index: number, data: Uint8Array, tailEntries = this.#options.tailEntries): void {
     const { log } = this.#raw;
-    if (index <= log.snapshot.index) return;
+    if (index < log.snapshot.index || (index === log.snapshot.index && log.hasSnapshotData)) return;
+    const isWanted = this.#raw.snapshotWanted.length > 0;
     this.#isSnapshotRequested = false;
     assert(index <= log.applied, "a snapshot covers only applied entries");
     const conf = this.#confs.findLast((known) => known.index <= index)?.conf;
     assert(conf !== undefined, "the configuration at a snapshot's index is known");
     const compactTo = Math.max(index - tailEntries, log.firstIndex - 1);
     const snapshot = this.#raw.saveSnapshot(data, index, conf, compactTo);
+    // Most snapshots are never sent, and each is nearly as large as the state machine.
+    if (!isWanted) log.dropSnapshotData();
     this.#confs = this.#confs.filter((known) => known.index >= index || known.conf === conf);
     this.#effects.push({
       kind: "persist",

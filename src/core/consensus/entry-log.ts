@@ -33,6 +33,7 @@ export class EntryLog {
   #compacted: Position = { index: 0, term: 0 };
   #entries: Entry[] = [];
   #snapshot: Snapshot = { index: 0, term: 0, conf: emptyConfState, data: new Uint8Array(0) };
+  #hasSnapshotData = true;
   #received: Snapshot | undefined;
   #persistFrom: number;
   #committed: number;
@@ -79,6 +80,16 @@ export class EntryLog {
   /** The latest snapshot of the state machine, sent to followers that are too far behind. */
   get snapshot(): Snapshot {
     return this.#snapshot;
+  }
+
+  get hasSnapshotData(): boolean {
+    return this.#hasSnapshotData;
+  }
+
+  /** Frees the snapshot's data in memory. A follower that needs a snapshot then waits for a new one. */
+  dropSnapshotData(): void {
+    this.#snapshot = { ...this.#snapshot, data: new Uint8Array(0) };
+    this.#hasSnapshotData = false;
   }
 
   get hasReceivedSnapshot(): boolean {
@@ -215,6 +226,7 @@ export class EntryLog {
     this.#compacted = { index: snapshot.index, term: snapshot.term };
     this.#entries = [];
     this.#snapshot = snapshot;
+    this.#hasSnapshotData = true;
     this.#received = snapshot;
     this.#committed = snapshot.index;
     this.#persistFrom = snapshot.index + 1;
@@ -233,6 +245,7 @@ export class EntryLog {
     assert(snapshot.index <= this.#applied, "a snapshot holds applied entries only");
     assert(snapshot.index >= this.#snapshot.index, "the snapshot index never decreases");
     this.#snapshot = snapshot;
+    this.#hasSnapshotData = true;
   }
 
   /** Discards entries up to and including `index`. */

@@ -61,7 +61,7 @@ function maybeSendSnapshot(raft: RaftState, to: MemberId, progress: Progress): b
   const snapshot = raft.log.snapshot;
   const { voters, votersOutgoing, learners } = snapshot.conf;
   const knowsReceiver = [voters, votersOutgoing, learners].some((members) => members.includes(to));
-  if (!knowsReceiver || snapshot.index + 1 < raft.log.firstIndex) {
+  if (!knowsReceiver || !raft.log.hasSnapshotData || snapshot.index + 1 < raft.log.firstIndex) {
     raft.snapshotWanted.add(to);
     return false;
   }
