@@ -205,13 +205,18 @@ const fnvPrime = 0x01000193;
  * cryptographic.
  */
 export function recordHash<K extends RecordKind>({ kind, entries }: DirectoryRecord<K>): string {
-  const text = entries.map((entry) => textOf(kind, entry)).join("\n");
   let a = 0x811c9dc5 | 0;
   let b = 0x050c5d1f | 0;
-  for (let i = 0; i < text.length; i++) {
-    const code = text.charCodeAt(i);
-    a = Math.imul(a ^ code, fnvPrime);
-    b = Math.imul(b ^ code, fnvPrime);
+  // The hash covers the entries' texts with newlines between them. Joining them would allocate up to a megabyte.
+  let start = 0;
+  for (const entry of entries) {
+    const text = textOf(kind, entry);
+    for (let i = start; i < text.length; i++) {
+      const code = i < 0 ? 0x0a : text.charCodeAt(i);
+      a = Math.imul(a ^ code, fnvPrime);
+      b = Math.imul(b ^ code, fnvPrime);
+    }
+    start = -1;
   }
   return [a, b].map((hash) => (hash >>> 0).toString(16).padStart(8, "0")).join("");
 }
