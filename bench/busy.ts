@@ -7,6 +7,7 @@ import { parseArgs } from "node:util";
 import { binaryPath } from "../test/e2e/binary.ts";
 import { BusyFleet, type Starts } from "./busy/busy-fleet.ts";
 import { runcAlone } from "./busy/runc-alone.ts";
+import { unlessInterrupted } from "./node/lab.ts";
 import { median } from "./node/measure.ts";
 
 interface Sample {
@@ -20,6 +21,7 @@ const { values } = parseArgs({
   options: {
     baseline: { type: "string" },
     services: { type: "string", default: "100" },
+    "liveness-path": { type: "string", default: "/" },
     rounds: { type: "string", default: "3" },
   },
 });
@@ -35,9 +37,9 @@ const steadySeconds = 30;
 
 async function measure(binary: string, count: number): Promise<Sample> {
   await using fleet = await BusyFleet.up(binary, count);
-  const apply = await fleet.apply();
-  await Bun.sleep(settleMs);
-  const steadyPercent = await fleet.steadyCpu(steadySeconds);
+  const apply = await fleet.apply(values["liveness-path"]);
+  await unlessInterrupted(Bun.sleep(settleMs));
+  const steadyPercent = await unlessInterrupted(fleet.steadyCpu(steadySeconds));
   const failover = await fleet.failOver();
   const runcSeconds = count === services ? (await runcAlone(fleet.bundle(), failover.replicas)).seconds : NaN;
   const sample = { apply, steadyPercent, failover, runcSeconds };

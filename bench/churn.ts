@@ -11,8 +11,8 @@ import { parseArgs } from "node:util";
 import { defined } from "../src/model/assert.ts";
 import { createAndDelete, declare, execCat, keyOf, runJob, untilReady } from "./churn/operations.ts";
 import { binaryPath } from "../test/e2e/binary.ts";
-import { Fleet } from "../test/e2e/fleet.ts";
-import { cpuMsOf, median, memoryUsageOf } from "./node/measure.ts";
+import { labOfThree, unlessInterrupted } from "./node/lab.ts";
+import { cpuMsOf, median, memoryUsageOf, type MemoryUsage } from "./node/measure.ts";
 import { printRatio } from "./node/report.ts";
 
 const { values } = parseArgs({
@@ -26,8 +26,7 @@ const concurrency = 6;
 const machines = ["n1", "n2", "n3"];
 const server = "trap 'exit 0' TERM; echo serving | tee /tmp/index.html; httpd -f -h /tmp & wait";
 
-const programs = Object.fromEntries(machines.map((machine) => [machine, resolve(values.binary)]));
-const fleet = await Fleet.up("churn", machines.length, { programs });
+const fleet = await labOfThree("churn", resolve(values.binary));
 try {
   const agents = machines.map(agentOf);
   const first = fleet.client("n1");
@@ -40,6 +39,7 @@ try {
     "rounds",
     "CPU ms a round",
     "RSS MiB",
+    "anonymous MiB",
     "descriptors",
     "threads",
     "mounts",
@@ -48,12 +48,17 @@ try {
     "files",
   ]);
   const rows = [];
-  for (let step = 0; step < steps; step++) rows.push(await measureStep(agents, step * roundsPerStep));
+  for (let step = 0; step < steps; step++)
+    rows.push(await unlessInterrupted(measureStep(agents, step * roundsPerStep)));
   const [half, end] = [defined(rows[steps / 2 - 1], "the middle row"), defined(rows.at(-1), "the last row")];
   console.log("At the end, compared with half of the rounds, for the agent with the highest ratio:");
   const ratio = (of: keyof typeof end): number =>
     Math.max(...end[of].map((one, at) => one / (half[of][at] ?? NaN)));
-  printRatio("RSS", ratio("rss"), "at most", 1.05);
+  // The kernel may reclaim pages of the executable at any time, which would hide a growing heap.
+  const withoutReclaim = half.rss.map(
+    (rss, at) => 1 + ((end.anonymous[at] ?? NaN) - (half.anonymous[at] ?? NaN)) / rss,
+  );
+  printRatio("RSS", Math.max(ratio("rss"), ...withoutReclaim), "at most", 1.05);
   console.log(`  disk: ${ratio("disk").toFixed(3)}, and ${ratio("withoutLogs").toFixed(3)} without old logs`);
 } finally {
   await fleet.down();
@@ -76,7 +81,7 @@ async function runRound(round: number, worker: number): Promise<void> {
 
 /** Runs the rounds of one step, and prints its row. The RSS is a median, because each garbage collection changes it. */
 async function measureStep(agents: readonly number[], firstRound: number) {
-  const samples = agents.map((): number[] => []);
+  const samples = agents.map((): MemoryUsage[] => []);
   const cpuBefore = agents.map((pid) => cpuMsOf([pid]));
   let next = firstRound;
   await Promise.all(
@@ -86,17 +91,19 @@ async function measureStep(agents: readonly number[], firstRound: number) {
           console.error(`a round failed: ${String(error)}`);
           process.exitCode = 1;
         });
-        if (worker === 0) agents.forEach((pid, at) => samples[at]?.push(memoryUsageOf([pid]).rssMiB));
+        if (worker === 0) agents.forEach((pid, at) => samples[at]?.push(memoryUsageOf([pid])));
       }
     }),
   );
-  const rss = samples.map(median);
+  const rss = samples.map((all) => median(all.map(({ rssMiB }) => rssMiB)));
+  const anonymous = samples.map((all) => median(all.map(({ anonymousMiB }) => anonymousMiB)));
   const disk = machines.map((machine) => du(machine, "-k") / 1024);
   const withoutLogs = machines.map((machine) => du(machine, "-k", "--exclude=old-logs") / 1024);
   const columns = [
     [next],
     agents.map((pid, at) => (cpuMsOf([pid]) - (cpuBefore[at] ?? 0)) / roundsPerStep),
     rss,
+    anonymous,
     agents.map((pid) => readdirSync(`/proc/${pid}/fd`).length),
     agents.map((pid) => readdirSync(`/proc/${pid}/task`).length),
     agents.map((pid) => readFileSync(`/proc/${pid}/mounts`, "utf8").trim().split("\n").length),
@@ -105,7 +112,7 @@ async function measureStep(agents: readonly number[], firstRound: number) {
     machines.map((machine) => du(machine, "--inodes")),
   ];
   printRow(columns.map((figures) => figures.map(Math.round).join(" ")));
-  return { rss, disk, withoutLogs };
+  return { rss, anonymous, disk, withoutLogs };
 }
 
 /** Returns the total of a data directory. Ignores the exit code, which is 1 if a file vanishes meanwhile. */

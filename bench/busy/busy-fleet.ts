@@ -1,7 +1,8 @@
 /** A lab of three whose services each have two replicas, a published port and two HTTP probes. */
 import { allPids, argumentsOf, innerPid, isAlive, parentOf } from "../../src/lab/processes.ts";
 import { defined } from "../../src/model/assert.ts";
-import { Fleet } from "../../test/e2e/fleet.ts";
+import type { Fleet } from "../../test/e2e/fleet.ts";
+import { labOfThree, unlessInterrupted } from "../node/lab.ts";
 import { cpuMsOf, cpuShare } from "../node/measure.ts";
 
 export interface Starts {
@@ -26,12 +27,11 @@ export class BusyFleet implements AsyncDisposable {
   }
 
   static async up(binary: string, services: number): Promise<BusyFleet> {
-    const programs = { n1: binary, n2: binary, n3: binary };
-    return new BusyFleet(await Fleet.up("busy", 3, { programs, productionTimers: true }), services);
+    return new BusyFleet(await labOfThree("busy", binary, { productionTimers: true }), services);
   }
 
   /** Creates all services with one `muster apply`. */
-  apply(): Promise<Starts> {
+  apply(livenessPath = "/"): Promise<Starts> {
     const fleet = this.#fleet;
     const manifests = this.#names.map((name, index) =>
       JSON.stringify({
@@ -40,7 +40,7 @@ export class BusyFleet implements AsyncDisposable {
         replicas: 2,
         command: ["/bin/sh", "-c", server, fleet.name],
         ports: [`${20_000 + index}:80`],
-        probes: { readiness: probe, liveness: probe },
+        probes: { readiness: probe, liveness: { ...probe, http: `80${livenessPath}` } },
       }),
     );
     return this.#measureStarts(2 * this.#names.length, fleet.machines, async () => {
@@ -100,7 +100,7 @@ export class BusyFleet implements AsyncDisposable {
     while (started.length < replicas || started.filter(isAlive).length < replicas) {
       if (performance.now() > startMs + timeoutMs)
         throw new Error(`only ${started.length} of ${replicas} replicas started`);
-      await Bun.sleep(pollMs);
+      await unlessInterrupted(Bun.sleep(pollMs));
       // Reading every process in every poll would slow the fleet down.
       const current = new Set(allPids());
       known = known.intersection(current);

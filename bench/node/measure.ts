@@ -86,6 +86,7 @@ export async function untilProgramsRun(mark: string, count: number, timeoutMs = 
 
 export interface MemoryUsage {
   readonly rssMiB: number;
+  readonly anonymousMiB: number;
   /** Proportional set size: each shared page is divided among the processes that map it. */
   readonly pssMiB: number;
 }
@@ -93,12 +94,14 @@ export interface MemoryUsage {
 export function memoryUsageOf(pids: readonly number[]): MemoryUsage {
   let rss = 0;
   let pss = 0;
+  let anonymous = 0;
   for (const pid of pids) {
     const text = read(`/proc/${pid}/smaps_rollup`);
     rss += Number(/^Rss:\s+(\d+)/m.exec(text)?.[1] ?? 0);
+    anonymous += Number(/^Anonymous:\s+(\d+)/m.exec(text)?.[1] ?? 0);
     pss += Number(/^Pss:\s+(\d+)/m.exec(text)?.[1] ?? 0);
   }
-  return { rssMiB: rss / 1024, pssMiB: pss / 1024 };
+  return { rssMiB: rss / 1024, pssMiB: pss / 1024, anonymousMiB: anonymous / 1024 };
 }
 
 /** Returns `MemAvailable` (proc_meminfo(5)), which also reflects memory that the kernel uses. */
