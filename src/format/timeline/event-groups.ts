@@ -1,5 +1,6 @@
 /** Groups history events into incidents, and computes each event's time offset. */
 import type { HistoryEvent } from "../../model/cohort/event.ts";
+import { isCause } from "../../model/causes/parse.ts";
 import { isCancellation } from "../event-cause.ts";
 import { beginsUpdate, isNodeLoss } from "./causes.ts";
 
@@ -97,6 +98,8 @@ class EventGroupBuilder {
     if (quiet >= waitMs) return false;
     if (isNodeLoss(event)) return heardMs <= this.#first.atMs && (this.#hasDeath || this.#isOfLeading);
     if (isCancellation(event)) return this.#hasDeath || quiet < quietMs;
+    // With `everywhere`, a node's quick return adds its slot again.
+    if (this.#hasDeath && quiet < quietMs && isCause(event.cause, "scaled-to-nodes")) return true;
     if (causes.has(kind)) return this.#isUpdating && (kind === "replacing" || kind === "updated");
     const isAwaited = this.#awaited.has(replica) && (beginnings.has(kind) || arrivals.has(kind));
     return quiet < quietMs || this.#isUpdating || isAwaited;

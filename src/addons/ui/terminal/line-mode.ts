@@ -167,7 +167,7 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
     row.cohortText,
   ].join("; ");
   const removalText = `${label} was deleted.`;
-  const where = is === undefined || is.running === 0 ? "" : ` on ${on.join(", ")}`;
+  const where = is === undefined || is.running === 0 || on.length === 0 ? "" : ` on ${on.join(", ")}`;
   const runs =
     is === undefined
       ? []
