@@ -8,6 +8,7 @@
 import { gunzipSync, gzipSync } from "node:zlib";
 import { MusterClient } from "../src/client/muster-client.ts";
 import { watchFleet } from "../src/client/streams/watch-fleet.ts";
+import { isolate } from "../sim/workloads/exclusive.ts";
 import type { WatchLine, WatchRequest } from "../src/model/watch/stream.ts";
 import { createMemoryNode, type MemoryNode } from "./memory-node.ts";
 import { isLong } from "./rounds.ts";
@@ -113,6 +114,14 @@ export class WatchedFleet {
 
   async powerOn(index: number): Promise<void> {
     await this.#step(`power on n${index}`, ({ world }) => world.startAgent(world.node(index)));
+  }
+
+  async cut(index: number): Promise<void> {
+    await this.#step(`cut n${index} off`, async ({ world }) => isolate(world, world.node(index)));
+  }
+
+  async heal(): Promise<void> {
+    await this.#step("heal", async ({ world }) => world.net.healAll());
   }
 
   /** Opens a watch at the first node. Its first read ends at the first heartbeat after `synced`. */

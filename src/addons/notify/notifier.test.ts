@@ -1,6 +1,6 @@
 /**
- * Tests the notifier against whole fleets: watch events go in, and messages come out. One test simulates its
- * fleet. The others replay recordings in `testdata/`, which `REWRITE=1` regenerates.
+ * Tests the notifier against whole fleets: watch events go in, and messages come out. Two tests simulate their
+ * fleets. The others replay recordings in `testdata/`, which `REWRITE=1` regenerates.
  */
 import { afterEach, expect, test } from "bun:test";
 import { join } from "node:path";
@@ -83,6 +83,22 @@ test("a death that ended while the add-on was down is reported, except on its fi
     "n3 is back",
   ]);
   expect(await beginner.within(1)).toEqual([expect.stringContaining("Muster is monitoring")]);
+});
+
+test("a short cut of the add-on's own node is reported as that node's outage, and its replica as back", async () => {
+  fleet = await WatchedFleet.open({ nodes: 3 });
+  await fleet.muster("apply -f - --wait", "{name: web, image: web, place: {everywhere: true}}");
+  const { within } = await listen();
+  await within(15);
+  await fleet.cut(1);
+  expect(await within(4)).toEqual([]);
+  await fleet.heal();
+  expect(await within(30)).toEqual([
+    "n1 was declared dead, but is back\n  default/web: 1 replica back on n1",
+    "n1 is back",
+  ]);
+  for (const index of [2, 3]) await fleet.powerOff(index);
+  expect((await within(20)).join()).toMatch(/n2 died.*n3 died/s);
 });
 
 test("a flapping node is suppressed until it stays up", async () => {

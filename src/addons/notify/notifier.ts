@@ -87,6 +87,8 @@ export class Notifier {
   readonly #sinceMs: number;
   readonly #reported: Map<string, ReportedState>;
   readonly #waiting = new Map<string, Waiting>();
+  /** The nodes that were dead while this node saw only a minority of the fleet. */
+  readonly #unreachable = new Set<NodeId>();
   /** The time at which the first change of the current batch became due. */
   #dueMs: number | undefined;
 
@@ -119,6 +121,7 @@ export class Notifier {
   /** Returns the next message, if one is due. Call this about once per second, with a fully synced state. */
   step(fleetState: FleetState, nowMs: number): Message | undefined {
     const found = this.#findings(fleetState, nowMs);
+    this.#dropFalseDeaths(fleetState);
     for (const [subject, finding] of found) this.#trackChange(subject, finding, nowMs);
     // A deleted deployment or a removed node is not reported, because a user did that on purpose.
     for (const subject of this.#waiting.keys()) if (!found.has(subject)) this.#waiting.delete(subject);
@@ -165,6 +168,22 @@ export class Notifier {
     this.#dueMs = undefined;
     const names = new Set([...due.keys(), ...deaths.flatMap(({ finding }) => finding.hit ?? [])]);
     return messageOf(items, nowMs, summaryOf(fleetState, names, nowMs));
+  }
+
+  /**
+   * A node that is cut off sees the other nodes die. When they return, their deaths and the resulting problems
+   * are not reported. A death that a cohort has recorded is found again in that cohort's history.
+   */
+  #dropFalseDeaths({ machines }: FleetState): void {
+    const { alive = [], dead = [] } = Object.groupBy(machines.values(), ({ status }) => status);
+    const members = [...machines.values()].filter(({ status }) => status !== "left");
+    if (2 * alive.length < members.length) for (const { id } of dead) this.#unreachable.add(id);
+    for (const id of this.#unreachable) {
+      if (machines.get(id)?.status === "dead") continue;
+      this.#unreachable.delete(id);
+      for (const [subject, { finding }] of this.#waiting)
+        if (subject === id || !finding.isIncident) this.#waiting.delete(subject);
+    }
   }
 
   #findings(state: FleetState, nowMs: number): ReadonlyMap<string, Finding> {
