@@ -2,7 +2,8 @@
 export const agentEnvironment = {
   // The minimum interval in milliseconds between scans for free memory inside partly used pages. By default, a
   // thread scans whenever an idle agent wakes up, which was a quarter of its CPU usage in a fleet of three.
-  MIMALLOC_PURGE_HOLES_MIN_INTERVAL: "30000",
+  // With 30 s, free memory accumulates under churn, and the RSS is about 8 MiB higher.
+  MIMALLOC_PURGE_HOLES_MIN_INTERVAL: "2000",
   // The heap may grow to 1.4 times its live size. The default is 2, and up to 3 with 16 GiB of RAM or more.
   BUN_JSC_smallHeapGrowthFactor: "1.4",
   BUN_JSC_heapGrowthMaxIncrease: "0.4",
