@@ -258,25 +258,42 @@ test("a member joins through a snapshot taken on request, becomes a voter, and a
   });
 });
 
-test("a leader keeps no unused snapshot in memory, and takes it again for a lagging follower", () => {
-  const [a, , c, members] = electFirst(["a", "b", "c"]);
+test("a member keeps no unused snapshot in memory, and takes a new one as the leader of a lagging follower", () => {
+  const [a, b, c, members] = electFirst(["a", "b", "c"]);
   a.step({ kind: "propose", data: bytes("x") }, 1);
   deliver(members, 1, ["c"]);
-  const taken = {
-    kind: "snapshot-taken",
-    index: a.machine.status().applied,
-    data: bytes("image"),
-    tailEntries: 0,
-  } as const;
-  a.step(taken, 1);
-  expect(a.stored.snapshot?.data).toEqual(taken.data);
+  const data = bytes("image");
+  const take = (now: number) =>
+    b.step({ kind: "snapshot-taken", index: b.machine.status().applied, data, tailEntries: 0 }, now);
+  take(1);
+  expect(b.stored.snapshot?.data).toEqual(data);
+  a.step({ kind: "transfer-leadership", to: "b" }, 1);
+  deliver(members, 1, ["c"]);
   const now = heartbeatTicks * tickMs;
-  a.step({ kind: "timeout" }, now);
+  b.step({ kind: "timeout" }, now);
   deliver(members, now);
-  expect(a.kinds()).toContain("snapshot-wanted");
+  expect(b.kinds()).toContain("snapshot-wanted");
   expect(c.kinds()).not.toContain("restore");
-  a.step(taken, now);
+  take(now);
   deliver(members, now);
+  expect(c.stored.snapshot?.data).toEqual(data);
+});
+
+test("a leader takes a snapshot again at the same index for a learner that has lost its log", () => {
+  const [a, , , members] = electFirst(["a", "b", "c"]);
+  const changes = [{ kind: "add-learner", member: "c" }] as const;
+  a.step({ kind: "propose-conf-change", change: { transition: "auto", changes, context: bytes("") } }, 1);
+  deliver(members, 1);
+  const taken = { kind: "snapshot-taken", index: a.machine.status().applied, data: bytes("image") } as const;
+  a.step(taken, 1);
+  const c = (members[2] = new TestMember("c", joiningState(), 1));
+  for (const now of [1, 2].map((beats) => beats * heartbeatTicks * tickMs)) {
+    a.step({ kind: "timeout" }, now);
+    deliver(members, now);
+  }
+  expect(a.kinds()).toContain("snapshot-wanted");
+  a.step(taken, 2 * heartbeatTicks * tickMs);
+  deliver(members, 2 * heartbeatTicks * tickMs);
   expect(c.stored.snapshot).toMatchObject({ index: taken.index, data: taken.data });
 });
 

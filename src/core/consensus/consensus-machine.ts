@@ -320,7 +320,9 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
     const compactTo = Math.max(index - tailEntries, log.firstIndex - 1);
     const snapshot = this.#raw.saveSnapshot(data, index, conf, compactTo);
     // Most snapshots are never sent, and each is nearly as large as the state machine.
-    if (!isWanted) log.dropSnapshotData();
+    const { role, progress } = this.#raw.status();
+    const hasLaggingFollower = role === "leader" && progress.values().some(({ match }) => match < compactTo);
+    if (!isWanted && !hasLaggingFollower) log.dropSnapshotData();
     this.#confs = this.#confs.filter((known) => known.index >= index || known.conf === conf);
     this.#effects.push({
       kind: "persist",
