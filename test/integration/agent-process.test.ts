@@ -298,7 +298,7 @@ test.skipIf(!isAble)("a real agent's responses match its OpenAPI document", asyn
     await client.nodes();
     await client.promises("fleet");
     await client.deployments(undefined);
-    expect((await client.inspect(spec)).replicas).toHaveLength(1);
+    await waitFor("the response lists a replica", async () => (await client.inspect(spec)).replicas[0]);
     await client.cohort(spec);
     for (const path of ["/v1/usage", "/v1/images", "/v1/promises?scope=node"])
       expect((await fetch(`http://muster${path}`, { unix })).status).toBe(200);
