@@ -137,6 +137,33 @@ describe.if(canRun("host fabric repair", networkPrograms))("host fabric repair",
         expect(await parties.request(b.networkNamespace, protocol, address, 80)).toStartWith("a ");
   });
 
+  test("an external change during a repair is repaired by the next one", async () => {
+    await attach("a", 1);
+    const { managed } = rig.fabric;
+    const link = machineLink(rig.options.key);
+    const addresses = () => run("ip", "-4", "-br", "address", "show", "dev", link);
+    const before = await addresses();
+    const damage = () => run("ip", "address", "delete", "169.254.1.1/32", "dev", link);
+    const pending = [damage];
+    await managed.upkeep.run(async () => {
+      await damage();
+      // An extension is repaired after the addresses, and before the routes.
+      managed.register({
+        repair: async () => {
+          await pending.pop()?.();
+          return [];
+        },
+        mtuBytes: () => undefined,
+        replicasChanged: async () => {},
+        close: async () => {},
+      });
+    });
+    await managed.upkeep.reconcile();
+    await managed.upkeep.reconcile();
+    expect(pending).toEqual([]);
+    expect(await addresses()).toBe(before);
+  });
+
   test("external changes are repaired automatically, on the host and in the fabric", async () => {
     const { key, statePath } = rig.options;
     const [a, b] = [await attach("a", 1, [web]), await attach("b", 2)];

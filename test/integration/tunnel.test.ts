@@ -1,5 +1,6 @@
 /** Tests of the tunnel on the real kernel, with three machines on one switch. */
-import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, spyOn, test } from "bun:test";
+import { KernelTables } from "../../src/adapters/fabrics/host/tunnel/kernel-tables.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { deployment, inside, ip, nft, makeTunnelRig, type RigNode, type TunnelRig } from "./tunnel-rig.ts";
@@ -233,6 +234,25 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
     await nft(machine, "flush table inet muster-test");
     await tunnel.join(place);
     expect((await rules())[0]?.split("\n").length).toBe(before[0]?.split("\n").length);
+  });
+
+  test("routes that are deleted during a repair are restored by the next one, and the dumps then stop", async () => {
+    await rig.connect();
+    const [{ tunnel, fabric }] = rig.nodes;
+    await ip(fabric, "route flush dev vx6");
+    const { list } = KernelTables.prototype;
+    using dumps = spyOn(KernelTables.prototype, "list").mockImplementationOnce(function (this: KernelTables) {
+      const found = list.call(this);
+      Bun.spawnSync(["ip", "-n", fabric, "-6", "route", "flush", "dev", "vx6"]);
+      return found;
+    });
+    expect((await tunnel.repair()).join()).toContain("route to 10.208.4.0/23 was gone");
+    expect((await tunnel.repair()).join()).toContain("route to fd12:3456:0:2020");
+    await waitFor("a repair dumps no table", async () => {
+      dumps.mockClear();
+      await tunnel.repair();
+      return dumps.mock.calls.length === 0;
+    });
   });
 
   test("manually deleted state is restored and reported", async () => {

@@ -52,10 +52,7 @@ export interface ManagedFabricPorts {
 
 /** How long the uplink MTU is cached. */
 const uplinkMtuTtlMs = 2_000;
-/**
- * Interval of the full resync. Discarding the netlink notifications of the agent's own repairs may also
- * discard one for an external change. The resync catches such changes.
- */
+/** Interval of the full resync, which catches changes that no netlink notification announces. */
 const resyncIntervalMs = 600_000;
 /** Index of the loopback interface in every namespace. */
 const loopback = 1;
@@ -284,8 +281,8 @@ export class ManagedFabric {
       ...kernel.wiring.repair(this.#ports.records.all(), this.#replicaMtuBytes(kernel)),
       ...this.holds.repairRoutes(),
     ];
-    // Discard the notifications caused by these repairs.
-    kernel.hasChanged();
+    // The notifications of these repairs cause one more comparison. Discarding them would also hide an external
+    // change that happened during the repairs.
     this.#compareAt = this.#ports.clock.now() + resyncIntervalMs;
     return repairs;
   }

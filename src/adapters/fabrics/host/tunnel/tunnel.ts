@@ -260,7 +260,7 @@ export class Tunnel {
     const isRemade = (await this.#encryption?.ensure(this.#mtuBytes)) === true;
     const devices = [
       ...(isRemade && hadKey ? ["the WireGuard link was gone"] : []),
-      ...this.#watch.ignoring(() => this.#ensureDevices(place)),
+      ...this.#ensureDevices(place),
     ];
     if (hadKey !== (this.#encryption?.key !== undefined)) {
       await this.setPeers(this.#advertised, this.#absent);
@@ -271,7 +271,7 @@ export class Tunnel {
     const elements = await this.#filter.repair();
     this.#nat.retryHandshakes();
     if (this.#arePeersSet) await this.#admitPeers();
-    this.#watch.ignoring(() => this.#recheckPaths(place));
+    this.#recheckPaths(place);
     void this.#discovery.reprobe();
     void this.#liveness.beat(place.fleetPrefix);
     void this.#nat.probe(place.fleetPrefix);
@@ -358,8 +358,9 @@ export class Tunnel {
     return isReplicaRoute(entry) ? this.#isSettled : this.#arePeersSet;
   }
 
+  /** Keeps the notifications that arrive meanwhile, because another program may still be changing entries. */
   #sweep(): readonly string[] {
-    const repairs = this.#watch.ignoring(() => this.#entries.repair((entry) => this.#isOurs(entry)));
+    const repairs = this.#entries.repair((entry) => this.#isOurs(entry));
     this.#watch.settle();
     return repairs;
   }
