@@ -40,7 +40,9 @@ describe.skipIf(!canRun("ingress client pools", ["haproxy"]))("small POSTs", () 
     { host: "a.test", port, redirect: false },
     { host: "limited.test", port, redirect: false, maxBody: "1Mi" },
     { host: "hasty.test", port, redirect: false, timeout: "1s" },
-    { host: "limited.test", path: "/open", port, redirect: false },
+    { host: "partial.test", path: "/open", port, redirect: false },
+    { host: "split.test", port, redirect: false },
+    { host: "split.test", path: "/metrics", port: 1, redirect: false },
     { host: "guarded.test", port, redirect: false },
     { host: "guarded.test", path: "/admin", port: 1, redirect: false, addresses: ["192.0.2.0/24"] },
   ];
@@ -174,6 +176,8 @@ describe.skipIf(!canRun("ingress client pools", ["haproxy"]))("small POSTs", () 
   test.each<[string, Post]>([
     ["Python's http.server", { path: "/python" }],
     ["a host with a protected path", { host: "guarded.test" }],
+    ["a host that routes only one path", { host: "partial.test", path: "/open" }],
+    ["a host that routes one path elsewhere", { host: "split.test" }],
   ])("%s gets a new connection for each POST", async (_, how) => {
     const send = http1();
     for (let n = 0; n < 6; n++) {

@@ -52,9 +52,9 @@ const mayCreate = [
   "!{ var(sess.misparsed) -m found }",
   // Python's http.server never discards an unread body.
   "!{ res.fhdr(server) -m reg '^\\S+ Python/' }",
-  // An unread body could hold a request for a protected path, and the client would get the response. Only a host
-  // with access rules has a `txn.mark` longer than "-".
-  "!{ var(txn.mark) -m len gt 1 }",
+  // The host has no path routes. An unread body could otherwise hold a request for a protected or unrouted path,
+  // and the client would get the response.
+  "!{ var(txn.marked) -m found }",
 ].join(" ");
 
 /** Rules for the backend of a site with private pools. Reuse is safe only with the Lua action of no-response.ts. */
