@@ -52,8 +52,8 @@ const mayCreate = [
   "!{ var(sess.misparsed) -m found }",
   // Python's http.server never discards an unread body.
   "!{ res.fhdr(server) -m reg '^\\S+ Python/' }",
-  // The host has no path routes. An unread body could otherwise hold a request for a protected or unrouted path,
-  // and the client would get the response.
+  // A host with path routes gets no pool, because an unread body could hold a request for a protected or unrouted
+  // path, and the client would get the response.
   "!{ var(txn.marked) -m found }",
 ].join(" ");
 
