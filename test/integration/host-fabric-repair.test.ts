@@ -1,12 +1,12 @@
 /** Tests of host fabric repair: migrating links of the first release, and undoing external changes. */
-import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, spyOn, test } from "bun:test";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { HostFabric } from "../../src/adapters/fabrics/host/host-fabric.ts";
 import { machineLink, replicaLink } from "../../src/adapters/fabrics/host/kernel-names.ts";
 import type { PortSpec } from "../../src/model/deployment/spec.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
-import { waitFor } from "../wait-for.ts";
+import { notYet, waitFor } from "../wait-for.ts";
 import { makeFabricRig, quiet, run, type FabricRig } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { NetworkParties } from "./network-parties.ts";
@@ -137,11 +137,11 @@ describe.if(canRun("host fabric repair", networkPrograms))("host fabric repair",
         expect(await parties.request(b.networkNamespace, protocol, address, 80)).toStartWith("a ");
   });
 
-  test("an external change during a repair is repaired by the next one", async () => {
+  test("an external change during a repair is undone by the next cycle, and the comparisons then stop", async () => {
     await attach("a", 1);
     const { managed } = rig.fabric;
     const link = machineLink(rig.options.key);
-    const addresses = () => run("ip", "-4", "-br", "address", "show", "dev", link);
+    const addresses = () => run("ip", "-4", "-o", "address", "show", "dev", link);
     const before = await addresses();
     const damage = () => run("ip", "address", "delete", "169.254.1.1/32", "dev", link);
     const pending = [damage];
@@ -162,6 +162,26 @@ describe.if(canRun("host fabric repair", networkPrograms))("host fabric repair",
     await managed.upkeep.reconcile();
     expect(pending).toEqual([]);
     expect(await addresses()).toBe(before);
+    using comparisons = spyOn(managed.kernel().wiring, "repair");
+    await waitFor("a cycle compares no routes", async () => {
+      comparisons.mockClear();
+      await managed.upkeep.reconcile();
+      return comparisons.mock.calls.length === 0;
+    });
+  });
+
+  test.each([
+    ["the order of the IPv4 addresses", "address delete 169.254.1.2/32", "-4 -o address show"],
+    ["the source of the IPv6 routes", "-6 address flush scope global", "-6 route show proto static"],
+  ])("the repair of an address also restores %s", async (_, damage, query) => {
+    await attach("a", 1);
+    const ip = (words: string) => run("ip", ...words.split(" "), "dev", machineLink(rig.options.key));
+    const before = await ip(query);
+    await ip(damage);
+    await waitFor("the link is as before", async () => {
+      const after = await ip(query);
+      return after === before || notYet(after);
+    });
   });
 
   test("external changes are repaired automatically, on the host and in the fabric", async () => {

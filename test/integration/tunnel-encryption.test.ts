@@ -252,6 +252,13 @@ describe.if(canRun("WireGuard tunnel encryption", [...networkPrograms, "wg", "wi
       expect(await after[0]?.repair()).toEqual(["the WireGuard link was gone"]);
       expect(await ping(first, second.replica.ipv6)).toBe(true);
       expect(await after[0]?.repair()).toEqual([]);
+
+      await inside(first.fabric, "ip", "link", "set", `${first.machine.slice(0, 6)}w1`, "down");
+      await after[0]?.repair();
+      expect(await inside(first.fabric, "ip", "link", "show", "up")).toContain(
+        `${first.machine.slice(0, 6)}w1`,
+      );
+      await waitFor("packets pass again", () => ping(first, second.replica.ipv6, 1));
     });
   },
 );

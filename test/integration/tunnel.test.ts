@@ -236,7 +236,7 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
     expect((await rules())[0]?.split("\n").length).toBe(before[0]?.split("\n").length);
   });
 
-  test("routes that are deleted during a repair are restored by the next one, and the dumps then stop", async () => {
+  test("routes that are deleted during a repair are restored by the next cycle, and the dumps then stop", async () => {
     await rig.connect();
     const [{ tunnel, fabric }] = rig.nodes;
     await ip(fabric, "route flush dev vx6");

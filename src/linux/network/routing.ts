@@ -233,14 +233,18 @@ export function deleteListedRoute(socket: NetlinkSocket, listed: ListedRoute): v
   );
 }
 
-/** Returns a route's identity: family, type, table, destination, metric, link and next hop. */
+/**
+ * Returns a route's identity: family, type, table, destination, metric, link, next hop and preferred source. When
+ * an IPv6 address is deleted, the kernel keeps the routes that had it as their source, but clears that field.
+ */
 export function listedKey(listed: ListedRoute): string {
   const at = (offset: number): number => listed.readUInt8(headerBytes + offset);
   const table = numberIn(listed, 15) ?? at(4);
   const metric = numberIn(listed, 6) ?? (at(0) === familyV6 ? metricV6 : 0);
   const via = valueIn(listed, 5) ?? valueIn(listed, 18)?.subarray(2);
   const to = valueIn(listed, 1)?.toString("hex") ?? "";
-  return [at(0), at(7), table, `${to}/${at(1)}`, metric, numberIn(listed, 4), via?.toString("hex")].join(" ");
+  const path = [numberIn(listed, 4), via?.toString("hex"), valueIn(listed, 7)?.toString("hex")];
+  return [at(0), at(7), table, `${to}/${at(1)}`, metric, ...path].join(" ");
 }
 
 /** Returns the key that `listedKey` gives this route once it is installed. */

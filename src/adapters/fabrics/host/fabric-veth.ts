@@ -189,20 +189,32 @@ export class FabricVeth {
   #hostSteps(link: number): readonly SetupStep[] {
     const { machine, place } = this.#ports;
     const fleetAddresses = place()?.machine;
-    const addresses = [
-      `${hop.machine}/64`,
-      `${vethAddresses(this.#key).machine}/128`,
-      // The kernel uses the first IPv4 address as the source of the host's own packets.
-      `${vethIpv4.machine}/32`,
+    const stepOf = (address: string): SetupStep => ({
+      what: `address ${address} of ${this.link}`,
+      add: () => addAddress(machine, { address, link }),
+    });
+    const source = stepOf(`${vethIpv4.machine}/32`);
+    const otherIpv4 = [
       // DNS queries arrive at this address while the fabric does not answer them itself.
       `${replicaGateway.ipv4}/32`,
-      ...(fleetAddresses === undefined ? [] : [`${fleetAddresses.ipv4}/32`, `${fleetAddresses.ipv6}/128`]),
+      ...(fleetAddresses === undefined ? [] : [`${fleetAddresses.ipv4}/32`]),
     ];
     return [
-      ...addresses.map((address) => ({
-        what: `address ${address} of ${this.link}`,
-        add: () => addAddress(machine, { address, link }),
-      })),
+      stepOf(`${hop.machine}/64`),
+      stepOf(`${vethAddresses(this.#key).machine}/128`),
+      {
+        what: source.what,
+        add: () => {
+          source.add();
+          // The kernel masquerades with the link's first IPv4 address, so move the others behind this one.
+          for (const address of otherIpv4) {
+            deleteAddress(machine, { address, link });
+            addAddress(machine, { address, link });
+          }
+        },
+      },
+      ...otherIpv4.map(stepOf),
+      ...(fleetAddresses === undefined ? [] : [stepOf(`${fleetAddresses.ipv6}/128`)]),
       {
         // When the host connects from ::1 to a published port, the replies arrive on this link. The kernel
         // accepts them only if ::1 has a local route on this link.

@@ -358,7 +358,7 @@ export class Tunnel {
     return isReplicaRoute(entry) ? this.#isSettled : this.#arePeersSet;
   }
 
-  /** Keeps the notifications that arrive meanwhile, because another program may still be changing entries. */
+  /** Repairs all entries. Discards no notification, because another program may still be changing entries. */
   #sweep(): readonly string[] {
     const repairs = this.#entries.repair((entry) => this.#isOurs(entry));
     this.#watch.settle();

@@ -90,10 +90,11 @@ export class Wireguard {
     const index = found?.index ?? fabric.link(name)?.index;
     if (index === undefined)
       throw new Error(`the WireGuard interface ${name} disappeared right after it was created`);
-    if (found?.mtuBytes !== mtuBytes) this.resize(index, mtuBytes);
+    if (found?.mtuBytes !== mtuBytes || !found.isUp) this.resize(index, mtuBytes);
     return { index, isNew: found === undefined };
   }
 
+  /** Sets the MTU, and brings the link up. */
   resize(index: number, mtuBytes: number): void {
     const mtu = attribute(linkAttribute.mtu, uint32(mtuBytes));
     setUp(this.#ports.fabric, index, this.#options.link, mtu);
