@@ -407,7 +407,6 @@ export class MemberTable {
     const detection = {
       reason: reasonOf(update.evidence),
       accuser: update.accuser,
-      isOwnVerdict: update.accuser === this.#self.id,
       accusers: suspicion?.accusers ?? 0,
       suspectedForMs: suspicion === undefined ? 0 : now - suspicion.since,
     };

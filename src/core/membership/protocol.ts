@@ -228,7 +228,6 @@ export interface Detection {
   readonly reason: SuspicionReason;
   /** The node that declared the death: the local node, or the member whose update arrived first. */
   readonly accuser: NodeId;
-  readonly isOwnVerdict: boolean;
   /** Number of nodes known to have probed the dead member without success. */
   readonly accusers: number;
   /** Time from the first suspicion seen here to the death, or 0 if there was no suspicion. */
