@@ -34,6 +34,11 @@ export function addressBytes(text: string): Buffer {
   return text.includes(":") ? ipv6Bytes(text) : ipv4Bytes(text);
 }
 
+/** Returns the bytes of an IPv4 or IPv6 address in hexadecimal. */
+export function addressHex(text: string): string {
+  return addressBytes(text).toString("hex");
+}
+
 /** Formats an IPv4 or IPv6 address. IPv6 is in the same form as from `canonicalIpv6`. */
 export function addressText(bytes: Buffer): string {
   if (bytes.length === 4) return bytes.join(".");

@@ -5,7 +5,7 @@
 import { runProgram } from "../../../linux/run-program.ts";
 import { replicaGateway, type Endpoint } from "../../../ports/fabric.ts";
 import type { PortSpec } from "../../../model/deployment/spec.ts";
-import { addressBytes, ipv4Bytes, ipv6Bytes } from "../../../linux/network/addresses.ts";
+import { addressHex, ipv4Bytes, ipv6Bytes } from "../../../linux/network/addresses.ts";
 
 export interface NftTableOptions {
   readonly table: string;
@@ -183,7 +183,7 @@ export function elementsOf(
         put("publish4", key, four + portBytes(container));
         put("publish6", key, six + portBytes(container));
       } else {
-        const at = addressBytes(address).toString("hex") + portBytes(published);
+        const at = addressHex(address) + portBytes(published);
         if (address.includes(":")) put(`${protocol}6`, at, six + portBytes(container));
         else put(`${protocol}4`, at, four + portBytes(container));
       }

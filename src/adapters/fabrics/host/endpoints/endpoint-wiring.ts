@@ -9,7 +9,7 @@ import type { EndpointRecord } from "./endpoint-records.ts";
 import { dockerResolver, internalGroup } from "../fabric-table.ts";
 import type { FabricNamespace } from "../fabric-namespace.ts";
 import type { FabricVeth } from "../fabric-veth.ts";
-import { addressBytes } from "../../../../linux/network/addresses.ts";
+import { addressHex } from "../../../../linux/network/addresses.ts";
 import { addVethPair } from "../kernel/veth-pair.ts";
 import { moveLink, setUp } from "../kernel/links.ts";
 import { readSysctl, writeSysctl } from "../kernel/sysctls.ts";
@@ -94,9 +94,7 @@ export class EndpointWiring {
     const replica = namespaces.within(networkNamespace, () => new NetlinkSocket(libc));
     try {
       const held = heldAddresses(replica);
-      return addressFamilies.filter((family) =>
-        held.has(addressBytes({ ipv4, ipv6 }[family]).toString("hex")),
-      );
+      return addressFamilies.filter((family) => held.has(addressHex({ ipv4, ipv6 }[family])));
     } finally {
       replica.close();
     }

@@ -4,7 +4,7 @@ import { cString, hasErrno } from "../../../../linux/libc.ts";
 import { scrapePort, type AwakeReason } from "../../../../model/deployment/sleep.ts";
 import { pause, type Clock } from "../../../../ports/clock.ts";
 import { addressesOf, type EndpointRecord } from "../endpoints/endpoint-records.ts";
-import { addressBytes, addressText } from "../../../../linux/network/addresses.ts";
+import { addressBytes, addressHex, addressText } from "../../../../linux/network/addresses.ts";
 import {
   getConnection,
   identityOf,
@@ -73,7 +73,7 @@ export class ClientActivity {
     this.#ports = ports;
     this.#socket = ports.space.openNetlink(netlinkFamily.netfilter);
     this.#table = holdTableName(key);
-    this.#probes = Object.values(probeSources(key)).map(hexOf);
+    this.#probes = Object.values(probeSources(key)).map(addressHex);
   }
 
   /** Returns the time since a client's last packet, or Infinity if there was none within `usedTimeoutMs`. */
@@ -101,7 +101,7 @@ export class ClientActivity {
       const listed = { clients: this.#listClients().finally(finish), at: Infinity, tookMs: 0 };
       this.#listed = listed;
     }
-    const addresses = addressesOf(record).map(hexOf);
+    const addresses = addressesOf(record).map(addressHex);
     const reasons = (await this.#listed.clients)
       .filter(({ replica, usedAt = Infinity }) => addresses.includes(replica) && now - usedAt < withinMs)
       .map(({ source, port, usedAt }): AwakeReason => ({
@@ -156,7 +156,7 @@ export class ClientActivity {
   /** Returns true if a client has an open TCP connection to the endpoint. */
   async isConnected(record: EndpointRecord): Promise<boolean> {
     const what = `find the connections of ${record.owner}`;
-    const addresses = addressesOf(record).map(hexOf);
+    const addresses = addressesOf(record).map(addressHex);
     const counts = (connection: Buffer): boolean =>
       addresses.includes(replicaOf(connection)) && this.#isFromClient(connection);
     const identity = this.#found.get(record);
@@ -250,8 +250,4 @@ function isInUse(connection: Buffer): boolean {
   const left = secondsLeftOf(connection);
   const timeout = state === "half-closed" ? halfClosedSeconds : establishedSeconds;
   return left <= shortTimeoutSeconds || timeout - left < silenceSecondsMax;
-}
-
-function hexOf(address: string): string {
-  return addressBytes(address).toString("hex");
 }

@@ -7,7 +7,7 @@ import { replicaGateway } from "../../../../ports/fabric.ts";
 import { addressesOf, type EndpointRecord } from "../endpoints/endpoint-records.ts";
 import { uplink, vethIpv4 } from "../fabric-table.ts";
 import { machineLink, tableName, vethAddresses } from "../kernel-names.ts";
-import { addressBytes } from "../../../../linux/network/addresses.ts";
+import { addressHex } from "../../../../linux/network/addresses.ts";
 import { portBytes, replaceRulesScript } from "../nft-table.ts";
 import type { ElementChange } from "../services/managed-elements.ts";
 import { halfClosedPolicy } from "../services/service-tables.ts";
@@ -163,7 +163,7 @@ export function machineHoldTable(key: string): string {
 export function holdElements(record: EndpointRecord): readonly ElementChange[] {
   const metricsPort = record.hold?.metricsPort;
   return addressesOf(record).flatMap((address) => {
-    const [version, key] = [versionOf(address), addressBytes(address).toString("hex")];
+    const [version, key] = [versionOf(address), addressHex(address)];
     const endpoint = { set: holdSets.endpoints[version], key, value: "" };
     if (metricsPort === undefined) return [endpoint];
     const set = holdSets.scrape[version];

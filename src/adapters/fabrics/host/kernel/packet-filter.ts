@@ -7,7 +7,7 @@ import { cString, hasErrno } from "../../../../linux/libc.ts";
 import { openNetworkCalls, type NetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 import type { BlockingChain } from "../../../../model/network/network-views.ts";
 import type { HostPort } from "../../../../model/network/host-port.ts";
-import { addressBytes } from "../../../../linux/network/addresses.ts";
+import { addressBytes, addressHex } from "../../../../linux/network/addresses.ts";
 import { isForwarding, blockingChains } from "./forward-chains.ts";
 import {
   NetlinkSocket,
@@ -125,7 +125,7 @@ export class PacketFilter {
     // 6.18), so IPv6 always needs the dump.
     const isIpv4Done = addresses.every((one) => one.includes(":") || this.#deleteByFilter(one));
     const version = family(isIpv4Done ? familyV6 : familyUnspecified);
-    const replicas = new Set(addresses.map((address) => addressBytes(address).toString("hex")));
+    const replicas = new Set(addresses.map((address) => addressHex(address)));
     const translated = attribute(connectionStatus, Buffer.from([0, 0, 0, destinationTranslated]));
     for (const message of this.#socket.list("list conntrack entries", getConnection, version, translated))
       if (replicas.has(replicaOf(message))) this.#delete("delete a conntrack entry of a replica", message);

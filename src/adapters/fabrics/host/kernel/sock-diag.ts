@@ -2,7 +2,7 @@
 import type { AddressFamily } from "../../../../model/network/endpoints.ts";
 import type { HostPort } from "../../../../model/network/host-port.ts";
 import type { Listener } from "../../../../ports/fabric.ts";
-import { addressBytes } from "../../../../linux/network/addresses.ts";
+import { addressHex } from "../../../../linux/network/addresses.ts";
 import { findAttribute, type NetlinkRequest, type NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import type { Protocol } from "../../../../model/network/protocol.ts";
 
@@ -81,7 +81,7 @@ export function portsInUse(
   return ({ protocol, port, address }) => {
     const addresses = held.get(`${protocol} ${port}`) ?? [];
     if (address === undefined) return addresses.length > 0;
-    const wanted = addressBytes(address).toString("hex");
+    const wanted = addressHex(address);
     return addresses.some((one) => one === wanted || /^0+$/.test(one));
   };
 }

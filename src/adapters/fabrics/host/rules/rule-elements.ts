@@ -5,7 +5,7 @@
 import { isCaller, portsAllowedTo } from "../../../../model/network/reach.ts";
 import type { DeploymentName } from "../../../../model/ids.ts";
 import type { OverlayService } from "../../../../ports/overlay.ts";
-import { addressBytes } from "../../../../linux/network/addresses.ts";
+import { addressHex } from "../../../../linux/network/addresses.ts";
 import type { EndpointRecord } from "../endpoints/endpoint-records.ts";
 import { allowedMark } from "./sender-mark.ts";
 import { allRuleSets, markOfNamespace, namespaceOf, openSenders, ruleSets } from "./rule-table.ts";
@@ -100,7 +100,7 @@ function guestOf(replica: LocalReplica): Guest {
 
 function addressesOf({ ipv4, ipv6, fleetIpv4 = ipv4 }: Omit<LocalReplica, "owner">): readonly Address[] {
   return [...new Set([ipv4, fleetIpv4, ipv6])].map((address) => ({
-    address: addressBytes(address).toString("hex"),
+    address: addressHex(address),
     version: address === ipv6 ? 1 : 0,
   }));
 }

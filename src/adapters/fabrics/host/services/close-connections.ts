@@ -4,7 +4,7 @@
  * with its own network stack, such as a VM or another machine, then gets a reset for its next keepalive probe.
  */
 import { constants } from "node:os";
-import { addressBytes } from "../../../../linux/network/addresses.ts";
+import { addressHex } from "../../../../linux/network/addresses.ts";
 import { netlinkFamily, type NetlinkRequest, type NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import { errorMessage } from "../../../../model/error-message.ts";
 import { pause, type Clock } from "../../../../ports/clock.ts";
@@ -48,12 +48,12 @@ export class LostConnections {
   /** Call this when addresses may become reachable again. The default is all addresses. */
   invalidate(addresses?: readonly string[]): void {
     if (addresses === undefined) this.#known.clear();
-    else if (this.#known.size > 0) for (const address of addresses) this.#known.delete(hexOf(address));
+    else if (this.#known.size > 0) for (const address of addresses) this.#known.delete(addressHex(address));
   }
 
   async close(ports: CloseConnectionsPorts, addresses: readonly string[]): Promise<void> {
     const { clock, log, kernel, records } = ports;
-    const lost = new Set(addresses.map(hexOf));
+    const lost = new Set(addresses.map(addressHex));
     // Closing a netfilter socket blocks until the kernel has freed recently deleted nftables elements.
     if ([...lost].every((address) => this.#known.get(address)?.length === 0))
       return this.invalidate(addresses);
@@ -63,7 +63,9 @@ export class LostConnections {
       this.invalidate(addresses);
       if (found.length === 0) return;
       const namespaces = new Map(
-        records.flatMap((one) => addressesOf(one).map((address) => [hexOf(address), one.networkNamespace])),
+        records.flatMap((one) =>
+          addressesOf(one).map((address) => [addressHex(address), one.networkNamespace]),
+        ),
       );
       // A local replacement already accepts direct connections at the lost replica's IPv6 address.
       const entries = found.filter(
@@ -94,7 +96,9 @@ export class LostConnections {
     conntrack: NetlinkSocket,
     lost: ReadonlySet<string>,
   ): Promise<readonly Buffer[]> {
-    const found = new Map([...lost, ...unreachable().map(hexOf)].map((one): [string, Buffer[]] => [one, []]));
+    const found = new Map(
+      [...lost, ...unreachable().map(addressHex)].map((one): [string, Buffer[]] => [one, []]),
+    );
     for (const page of conntrack.pages("find connections to lost replicas", getConnection, Buffer.alloc(4))) {
       for (const entry of page) {
         const entries = found.get(replicaOf(entry));
@@ -155,8 +159,4 @@ function tupleOf(entry: Buffer): SocketTuple {
     destination: originalDestinationOf(entry),
     destinationPort: originalPortOf(entry) ?? 0,
   };
-}
-
-function hexOf(address: string): string {
-  return addressBytes(address).toString("hex");
 }

@@ -3,7 +3,7 @@
  * replica's address. Addresses are hexadecimal strings of their bytes, so eight digits mean IPv4.
  */
 import type { OverlayPort, OverlayReplica } from "../../../../ports/overlay.ts";
-import { addressBytes, ipv4Bytes, ipv6Bytes } from "../../../../linux/network/addresses.ts";
+import { addressHex, ipv4Bytes, ipv6Bytes } from "../../../../linux/network/addresses.ts";
 import { portBytes } from "../nft-table.ts";
 import type { ElementChange } from "./managed-elements.ts";
 import { fabricSets, machineSets } from "./service-tables.ts";
@@ -126,7 +126,7 @@ export function portElements(
       if (at !== undefined) {
         const version = at.includes(":") ? 1 : 0;
         const value = hexPair(service)[version] + portBytes(container);
-        const key = addressBytes(at).toString("hex") + portBytes(published);
+        const key = addressHex(at) + portBytes(published);
         return [{ set: machineSets.at[protocol][version], key, value }];
       }
       const key = portKey(protocol, published);
