@@ -3,7 +3,7 @@ import type { Declaration } from "../model/deployment/declaration.ts";
 import { deploymentName } from "../model/deployment/spec.ts";
 import type { DeploymentName } from "../model/ids.ts";
 import type { Composed } from "../manifest/compose/compose.ts";
-import { OpenQuestion, usageError } from "./failures.ts";
+import { OpenQuestion, usageFailure } from "./failures.ts";
 import type { FileObjects, FileMessage } from "../kubernetes/files/file-object.ts";
 import type { KubernetesObject } from "../kubernetes/object.ts";
 import type { DeploymentChange } from "../kubernetes/objects/deployment-change.ts";
@@ -99,7 +99,7 @@ export function asApplication(declared: Declared, application: string): Declared
   const parts = declared.declarations.map(({ spec }) => spec).filter((spec) => !services.has(spec));
   const other = parts.find((spec) => (spec.application ?? application) !== application);
   if (other !== undefined)
-    throw usageError(
+    throw usageFailure(
       `${deploymentName(other)} belongs to the application ${other.application}, not to ${application}`,
       "apply the files of one application at a time",
     );

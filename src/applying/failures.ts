@@ -42,6 +42,6 @@ function messageOf(question: Question): string {
 }
 
 /** Returns a usage error for invalid input from the caller. */
-export function usageError(message: string, next?: string): CommandFailure {
+export function usageFailure(message: string, next?: string): CommandFailure {
   return new CommandFailure({ code: "usage", message, ...omitUndefined({ next }) });
 }

@@ -10,7 +10,7 @@ import type { ComposeHost } from "../manifest/compose/files/compose-host.ts";
 import { manifestProblem } from "../manifest/manifest.ts";
 import { errorCode } from "../model/error-message.ts";
 import type { Declared } from "./declared.ts";
-import { OpenQuestion, usageError } from "./failures.ts";
+import { OpenQuestion, usageFailure } from "./failures.ts";
 import { isLfsPointer } from "./prune-guard.ts";
 import type { InputFile, ReadOptions } from "./formats/format.ts";
 import { groupByFormat } from "./formats/formats.ts";
@@ -70,7 +70,7 @@ export function observedComposeHost(options: ReadOptions, read: string[] = []): 
 
 function refuseLfsPointer(content: Uint8Array, name: string, { isCheckout }: ReadOptions): void {
   if (isCheckout === true && isLfsPointer(new TextDecoder().decode(content.subarray(0, 64))))
-    throw usageError(`${name} is stored in Git LFS, which is not fetched`, "commit it as an ordinary file");
+    throw usageFailure(`${name} is stored in Git LFS, which is not fetched`, "commit it as an ordinary file");
 }
 
 /** Returns the declarations of all sources. Throws if any is invalid. */
@@ -131,7 +131,7 @@ function rootsOf(
 function onDisk(path: string, { folder, within, onAccess }: ReadOptions): string {
   onAccess?.(resolve(folder ?? ".", path));
   if (within !== undefined && !isBelow(resolve(folder ?? ".", path), within))
-    throw usageError(`${path} ${outsideMessage}`);
+    throw usageFailure(`${path} ${outsideMessage}`);
   return folder === undefined ? path : resolve(folder, path);
 }
 
@@ -140,8 +140,8 @@ async function readPath(path: string, options: ReadOptions): Promise<readonly In
   try {
     const isFolder = (await Bun.file(onDisk(path, options)).stat()).isDirectory();
     const names = isFolder ? await manifestsIn(path, [], options) : [path];
-    if (names.length === 0) throw usageError(`${path} contains no .yaml, .yml or .json file`);
-    if (names.length > filesMax) throw usageError(`${path} contains more than ${filesMax} manifests`);
+    if (names.length === 0) throw usageFailure(`${path} contains no .yaml, .yml or .json file`);
+    if (names.length > filesMax) throw usageFailure(`${path} contains more than ${filesMax} manifests`);
     const files: InputFile[] = [];
     for (current of names) {
       const text = await readBounded(onDisk(current, options), current, options);
@@ -151,9 +151,9 @@ async function readPath(path: string, options: ReadOptions): Promise<readonly In
     return files;
   } catch (error) {
     if (errorCode(error) === "ENOENT")
-      throw usageError(`there is no file ${current}`, await nearbyFilesHint(current, options));
+      throw usageFailure(`there is no file ${current}`, await nearbyFilesHint(current, options));
     if (error instanceof Error && "code" in error && typeof error.code === "string")
-      throw usageError(`cannot read ${current}: ${error.message}`);
+      throw usageFailure(`cannot read ${current}: ${error.message}`);
     throw error;
   }
 }
@@ -185,7 +185,7 @@ async function readBounded(
   { signal }: ReadOptions,
 ): Promise<Uint8Array> {
   const bytes = await readAtMost(source, fileBytesMax, signal);
-  if (bytes === undefined) throw usageError(`${name} is larger than 8 MiB`);
+  if (bytes === undefined) throw usageFailure(`${name} is larger than 8 MiB`);
   return bytes;
 }
 
@@ -199,7 +199,7 @@ async function manifestsIn(
   options: ReadOptions,
   visited = new Set<string>(),
 ): Promise<readonly string[]> {
-  if (parents.length > depthMax) throw usageError(`${directory} is more than ${depthMax} directories deep`);
+  if (parents.length > depthMax) throw usageFailure(`${directory} is more than ${depthMax} directories deep`);
   const real = await realpath(onDisk(directory, options));
   // Skip a directory that was already visited. Also skip a symlink to an ancestor directory, which would pull
   // in everything below that ancestor.

@@ -13,7 +13,7 @@ import { composeNames, findFiles, overrideNames } from "../manifest/compose/file
 import type { ComposeHost } from "../manifest/compose/files/compose-host.ts";
 import { formatPlace } from "../manifest/manifest.ts";
 import type { Declared, Key, Coverage } from "./declared.ts";
-import { usageError } from "./failures.ts";
+import { usageFailure } from "./failures.ts";
 import { observedComposeHost, readDeclarations } from "./files.ts";
 import type { ReadOptions } from "./formats/format.ts";
 
@@ -91,7 +91,7 @@ function refuseBrokenLinks(path: string, folder: string, composeHost: ComposeHos
   for (const name of [...composeNames, ...overrideNames]) {
     const file = join(folder, name);
     if (composeHost.stat(file) === undefined && lstatSync(file, { throwIfNoEntry: false }) !== undefined)
-      throw usageError(
+      throw usageFailure(
         `${join(path, name)} is a link that does not point to a file in the repository`,
         "correct or remove the link",
       );
@@ -124,7 +124,7 @@ function refuseOverlap(all: readonly Declared[], groups: readonly (readonly stri
     for (const name of names) {
       const owner = owners.get(name);
       if (owner !== undefined)
-        throw usageError(
+        throw usageFailure(
           `${owner} and ${source} both declare ${name}`,
           "rename one of the two, or make them one Compose project with include",
         );

@@ -10,7 +10,7 @@ import { isBelow } from "../manifest/compose/files/disk.ts";
 import { shownPath } from "../manifest/compose/files/shown-path.ts";
 import { readText } from "../manifest/yaml/decoding.ts";
 import { readSource } from "../manifest/yaml/source.ts";
-import { usageError } from "./failures.ts";
+import { usageFailure } from "./failures.ts";
 import { fieldsOf } from "./formats/format.ts";
 import { formats } from "./formats/formats.ts";
 import type { Key, Coverage } from "./declared.ts";
@@ -43,7 +43,7 @@ export function refuseUnreadPrune(coverage: Coverage | undefined, left: readonly
     const deleteHint = key.name.includes(".")
       ? ""
       : `; if ${name} is no longer wanted, run muster delete ${name}`;
-    throw usageError(
+    throw usageFailure(
       "reason" in unread
         ? `${name} would be deleted, but ${path} ${unread.reason} and may declare it`
         : `${name} would be deleted, but ${path} declares it and is not among the files being applied`,

@@ -3,7 +3,7 @@ import { deploymentName, type DeploymentSpec } from "../model/deployment/spec.ts
 import { omitUndefined } from "../model/omit-undefined.ts";
 import { shortList } from "../model/short-list.ts";
 import type { Declared } from "./declared.ts";
-import { usageError } from "./failures.ts";
+import { usageFailure } from "./failures.ts";
 import { holdersOf } from "../model/storage/held-mounts.ts";
 import { heldVolumeOf } from "../model/storage/volume-holder.ts";
 import { deploymentsIn } from "../model/deployment/declaration.ts";
@@ -64,8 +64,8 @@ function findDeclaration(declarations: readonly Candidate[], name: string): Cand
   const [first, second] = found;
   if (first !== undefined && second === undefined) return first;
   if (first !== undefined)
-    throw usageError(`${name} is ambiguous: it matches ${namesOf(found)}`, "name one of these");
-  throw usageError(`the files declare no ${JSON.stringify(name)}`, `name one of ${namesOf(declarations)}`);
+    throw usageFailure(`${name} is ambiguous: it matches ${namesOf(found)}`, "name one of these");
+  throw usageFailure(`the files declare no ${JSON.stringify(name)}`, `name one of ${namesOf(declarations)}`);
 }
 
 function isVolumeNamed(spec: Candidate["spec"], name: string): boolean {

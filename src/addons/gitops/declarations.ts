@@ -4,7 +4,7 @@
 import { normalize } from "node:path";
 import type { Comparison, Drift } from "../../applying/compare.ts";
 import { objectKeys, type Key } from "../../applying/declared.ts";
-import { usageError } from "../../applying/failures.ts";
+import { usageFailure } from "../../applying/failures.ts";
 import { readProjects, type Projects } from "../../applying/projects.ts";
 import { refuseUnreadPrune } from "../../applying/prune-guard.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -34,16 +34,16 @@ export async function readCommit(
   const where = { folder, within: folder, isCheckout: true, namespace: self.namespace };
   const projects = await readProjects(pathsOf(values), { ...where, farArchitecture, onAccess, signal });
   if (projects.specs.length + (projects.kubernetes?.objects.length ?? 0) === 0)
-    throw usageError("the repository's files declare no deployment");
+    throw usageFailure("the repository's files declare no deployment");
   const objects = objectKeys(projects);
   const foreign = [...projects.specs, ...objects].find(({ namespace }) => namespace !== self.namespace);
   if (foreign !== undefined)
-    throw usageError(
+    throw usageFailure(
       `${deploymentName(foreign)} is not in the namespace ${self.namespace}`,
       "install a separate gitops add-on in each namespace",
     );
   if ([...projects.specs, ...objects.filter((one) => one.isWorkload)].some(({ name }) => name === self.name))
-    throw usageError(
+    throw usageFailure(
       `${deploymentName(self)} has the same name as the GitOps add-on`,
       "rename the deployment",
     );
@@ -58,7 +58,7 @@ export function refuseOtherManager(
 ): void {
   const owner = managerOf({ name, spec: { application } }, views);
   if (owner !== undefined && owner.name !== self.name)
-    throw usageError(
+    throw usageFailure(
       `${name} is already managed by the GitOps add-on ${deploymentName(owner)}`,
       "declare it in only one repository",
     );
@@ -86,7 +86,7 @@ export function removedFrom(
     undeclared.length > 0 &&
     (isPathDropped || deployments.length === owned.length)
   )
-    throw usageError(
+    throw usageFailure(
       `the configured repository, branch and path do not declare ${undeclared.map(({ name }) => name).join(", ")}, which would be deleted`,
       "correct the parameters, or delete these deployments manually",
     );

@@ -1,8 +1,7 @@
 /** Maps errors to exit codes and formats them for the user. */
 import { ProblemError } from "../../model/problems/problem.ts";
-import { OpenQuestion } from "../../applying/failures.ts";
+import { OpenQuestion, usageFailure } from "../../applying/failures.ts";
 import { withoutControlChars } from "../../model/sanitize.ts";
-import { omitUndefined } from "../../model/omit-undefined.ts";
 import {
   AgentUnreachable,
   CommandFailure,
@@ -10,6 +9,8 @@ import {
   type ReportedProblem,
 } from "../../client/failures.ts";
 import { withVolumeNames } from "../../format/volume-names.ts";
+
+export { usageFailure };
 
 /**
  * The exit codes, which are part of the CLI's contract (docs/reference/cli.md). `exec` exits with the code of
@@ -53,10 +54,6 @@ export class RunFailure extends Error {
   constructor(cause: unknown) {
     super("the run has failed", { cause });
   }
-}
-
-export function usageFailure(message: string, next?: string): CommandFailure {
-  return new CommandFailure({ code: "usage", message, ...omitUndefined({ next }) });
 }
 
 export interface FailureReport {
