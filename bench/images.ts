@@ -22,6 +22,7 @@ import {
   startRegistry,
   type TestRegistry,
 } from "../test/integration/registry.ts";
+import { median } from "./node/measure.ts";
 
 const { values } = parseArgs({
   options: {
@@ -164,9 +165,4 @@ function watchLoop(): { stop(): number } {
       return longest;
     },
   };
-}
-
-function median(numbers: readonly number[]): number {
-  const sorted = numbers.toSorted((a, b) => a - b);
-  return sorted[Math.floor(sorted.length / 2)] ?? Number.NaN;
 }

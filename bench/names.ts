@@ -7,6 +7,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { run } from "../test/integration/fabric-rig.ts";
 import { makeNameServerRig } from "../test/integration/name-server-rig.ts";
+import { median } from "./node/measure.ts";
 
 const rounds = 5;
 const seconds = 2;
@@ -61,9 +62,6 @@ async function rate(queryFile: string, server: string, port: number): Promise<nu
     throw new Error(`${server}:${port}: ${codes}`);
   return Number(/per second:\s+([\d.]+)/.exec(output)?.[1]);
 }
-
-const median = (values: readonly number[]): number =>
-  values.toSorted((a, b) => a - b)[values.length >> 1] ?? 0;
 
 try {
   const service = ["10.223.0.7", "fd12:3456::1"].map((one) => `--address=/web.shop.muster.internal/${one}`);

@@ -6,6 +6,7 @@ import { readFileSync } from "node:fs";
 import { serviceAddress } from "../src/model/network/address.ts";
 import type { OverlayReplica, OverlayService } from "../src/ports/overlay.ts";
 import { BalancerRig, fleetPrefix, otherNode } from "../test/integration/balancer-rig.ts";
+import { median } from "./node/measure.ts";
 
 const changes = 400;
 
@@ -24,9 +25,6 @@ function serviceOf(index: number, replicas = 3): OverlayService {
     ports: [],
   };
 }
-
-const median = (values: readonly number[]): number =>
-  values.toSorted((a, b) => a - b)[values.length >> 1] ?? 0;
 
 /**
  * Returns the CPU milliseconds that this process spends on `work`. Unlike wall time, this does not depend on
