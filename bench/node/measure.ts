@@ -31,7 +31,7 @@ export function processesNaming(text: string): readonly number[] {
 }
 
 /** Returns the processes whose last argument is `word`. */
-export function processesEndingWith(word: string): readonly number[] {
+function processesEndingWith(word: string): readonly number[] {
   return allPids().filter((pid) => argumentsOf(pid).at(-1) === word);
 }
 

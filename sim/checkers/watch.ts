@@ -96,16 +96,7 @@ export class WatchClient {
  * Returns a label that identifies an event. The label omits the log index, because recovery after quorum loss
  * rewrites indexes.
  */
-export function labelOf({
-  deployment,
-  epoch,
-  atMs,
-  kind,
-  actor,
-  node,
-  promise,
-  cause,
-}: HistoryEvent): string {
+function labelOf({ deployment, epoch, atMs, kind, actor, node, promise, cause }: HistoryEvent): string {
   return [deployment, epoch, atMs, kind, actor, node, promise, cause].join(" ");
 }
 

@@ -72,7 +72,7 @@ export function formatProblem(
 }
 
 /** Returns the first problem of each kind, with a count of the remaining problems of that kind. */
-export function summary(
+function summary(
   problems: readonly DeploymentProblem[],
   format = formatSymptom,
 ): readonly { readonly problem: DeploymentProblem; readonly what: string }[] {

@@ -64,7 +64,7 @@ export function formatAffected({ members }: CauseGroup): readonly string[] {
   );
 }
 
-export function formatApplicationName({ namespace, application }: ApplicationHealth): string {
+function formatApplicationName({ namespace, application }: ApplicationHealth): string {
   if (application === undefined) return sanitize(`the namespace ${namespace}`);
   return sanitize(application === namespace ? application : `${namespace}/${application}`);
 }

@@ -15,7 +15,7 @@ export interface StoreHarness {
   dispose(): Promise<void>;
 }
 
-export const bigValueBytes = 4 * 1024 * 1024;
+const bigValueBytes = 4 * 1024 * 1024;
 
 export function runStoreSuite(name: string, setup: () => Promise<StoreHarness>): void {
   describe(`store contract: ${name}`, () => {

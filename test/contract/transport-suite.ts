@@ -30,7 +30,7 @@ export interface TransportHarness {
   close(): Promise<void>;
 }
 
-export const deaf: TransportHandlers = {
+const deaf: TransportHandlers = {
   datagram: () => undefined,
   post: () => undefined,
   call: async () => new Uint8Array(),

@@ -26,7 +26,7 @@ import type { Clock } from "../../src/ports/clock.ts";
 import type { OverlayReplica, OverlayService } from "../../src/ports/overlay.ts";
 import { enterFreshNetwork, quiet, run } from "./fabric-rig.ts";
 
-export const ownNode = "1".repeat(32);
+const ownNode = "1".repeat(32);
 export const otherNode = "2".repeat(32);
 export const fleetPrefix = "fd123456";
 const machine = { ipv4: "10.208.2.2", ipv6: nodeAddress(fleetPrefix, ownNode, "machine") };

@@ -37,7 +37,7 @@ export class RealHaproxy {
 }
 
 /** Replica `n` has the address 127.0.0.n. */
-export function replicaAt(n: number): RouteReplica {
+function replicaAt(n: number): RouteReplica {
   return { replica: n, instance: `i-${n}`, node: "n1", ipv4: `127.0.0.${n}`, ipv6: "::1" };
 }
 

@@ -14,7 +14,7 @@ import type { Clock } from "../../src/ports/clock.ts";
 import type { OverlayPeer, OverlayPlace, OverlayReplica } from "../../src/ports/overlay.ts";
 import { ipBatch, quiet, run } from "./fabric-rig.ts";
 
-export const fleetPrefix = "fd123456";
+const fleetPrefix = "fd123456";
 export const deployment = "aaaabbbbccccdddd0000000000000000";
 const table = "muster-test";
 const withoutDad = { "ipv6/conf/default/accept_dad": "0" };
@@ -98,7 +98,7 @@ export async function ip(namespace: string, ...lines: readonly string[]): Promis
   await feed(["ip", "-n", namespace, "-batch", "-"], lines.join("\n"));
 }
 
-export async function feed(command: readonly string[], text: string): Promise<string> {
+async function feed(command: readonly string[], text: string): Promise<string> {
   const child = Bun.spawn([...command], { stdin: Buffer.from(text), stdout: "pipe", stderr: "pipe" });
   const [output, said] = await Promise.all([child.stdout.text(), child.stderr.text()]);
   if ((await child.exited) !== 0) throw new Error(`${command.join(" ")}: ${said.trim()}\n${text}`);

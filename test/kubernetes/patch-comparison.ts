@@ -33,7 +33,7 @@ const allocated = [
 ];
 
 /** Lists the differing fields. An allocated value counts only if Muster has it too. */
-export function differences(ours: unknown, theirs: unknown, path: string = ""): string[] {
+function differences(ours: unknown, theirs: unknown, path: string = ""): string[] {
   if (Bun.deepEquals(ours ?? null, theirs ?? null)) return [];
   if (ours === undefined && allocated.some((pattern) => pattern.test(path))) return [];
   // Go prints this optional field even if it is empty.

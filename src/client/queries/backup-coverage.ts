@@ -141,7 +141,7 @@ function replicaDataOf(view: DeploymentView): readonly CoveredData[] {
  * Returns whether `addOn` is a backup add-on with a repository, whose parameters select the own volumes of `spec`
  * or, if it has none, a shared one. `others` holds the namespace's specs, through which `of` can select a shared volume.
  */
-export function specCovers(
+function specCovers(
   addOn: DeploymentSpec,
   spec: DeploymentSpec,
   others: readonly DeploymentSpec[] = [],

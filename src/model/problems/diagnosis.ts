@@ -86,7 +86,7 @@ export function problemsOf(view: DeploymentView, around: DiagnosisContext): read
  * Returns one problem for each id, oldest first. The text comes from the replica that reported the problem
  * first.
  */
-export function problemsOfReports(
+function problemsOfReports(
   deployment: DeploymentName,
   replicas: readonly ReplicaView[],
 ): readonly DeploymentProblem[] {

@@ -15,7 +15,7 @@ import {
   type Question,
 } from "dns-packet";
 
-export const responseCodes = {
+const responseCodes = {
   fine: 0,
   malformed: 1,
   failed: 2,
@@ -63,8 +63,8 @@ const answerCountAt = 6;
 const pointerToQuestion = Buffer.of(0xc0, headerBytes);
 const plainDatagramBytes = 512;
 /** The UDP payload size that avoids fragmentation on every link (DNS flag day 2020). */
-export const datagramBytesMax = 1_232;
-export const streamBytesMax = 65_535;
+const datagramBytesMax = 1_232;
+const streamBytesMax = 65_535;
 
 const ownOptRecord: OptAnswer = {
   type: "OPT",

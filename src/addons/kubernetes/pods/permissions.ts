@@ -12,7 +12,7 @@ import { specProblem } from "../../../model/permissions/confinement.ts";
 import { StatusError } from "../status-error.ts";
 
 /** A read is used for `freshMs`. While newer reads are slow or fail, as in a failover, it is used for `staleMs`. */
-export const permissionLimits = { freshMs: 1_000, waitMs: 500, staleMs: 60_000 };
+const permissionLimits = { freshMs: 1_000, waitMs: 500, staleMs: 60_000 };
 
 export interface Identity {
   readonly account: Account;

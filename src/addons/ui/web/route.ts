@@ -4,7 +4,7 @@
  */
 import type { Named } from "../page-messages.ts";
 
-export const tabs = ["story", "logs", "shell"] as const;
+const tabs = ["story", "logs", "shell"] as const;
 export type Tab = (typeof tabs)[number];
 
 /**

@@ -68,7 +68,7 @@ export function attachmentsOf(
   return listeners.length === 0 ? "NoMatchingParent" : "NoMatchingListenerHostname";
 }
 
-export function isLocal(reference: Field<{ namespace?: string }>): boolean {
+function isLocal(reference: Field<{ namespace?: string }>): boolean {
   return [undefined, reference.object.namespace].includes(reference.get("namespace").value);
 }
 

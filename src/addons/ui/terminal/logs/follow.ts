@@ -8,7 +8,7 @@ import { entryOf, logLinesMax, type LogEntry } from "./log.ts";
 import { omitUndefined } from "../../../../model/omit-undefined.ts";
 
 /** Maximum number of past lines to load per replica when the page opens. */
-export const logTailMax = 1_000;
+const logTailMax = 1_000;
 const batchMs = 100;
 const retryMs = 2_000;
 

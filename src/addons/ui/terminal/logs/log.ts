@@ -5,7 +5,7 @@ import { formatLogSource } from "../../../../format/log-origin.ts";
 import { span } from "../line.ts";
 
 export const logLinesMax = 10_000;
-export const logLineLengthMax = 4_000;
+const logLineLengthMax = 4_000;
 
 export interface LogEntry {
   /** An ID that is stable while other lines are added and dropped. */
