@@ -11,7 +11,8 @@ export class SafetyChecker {
   readonly #leaders = new Map<number, MemberId>();
   readonly #terms = new Map<MemberId, number>();
   readonly #applied = new Map<number, string>();
-  readonly #appliedTerms = new Map<number, number>();
+  /** The highest commit index of any member, by the term of that member. */
+  readonly #commits = new Map<number, number>();
   readonly #entries = new Map<string, string>();
   #committedIndex = 1;
 
@@ -30,6 +31,7 @@ export class SafetyChecker {
   /** Election safety: at most one leader per term. */
   observe(status: RaftStatus): void {
     this.#committedIndex = Math.max(this.#committedIndex, status.commit);
+    this.#commits.set(status.term, Math.max(this.#commits.get(status.term) ?? 0, status.commit));
     if (status.role !== "leader") return;
     const leader = this.#leaders.get(status.term) ?? status.id;
     assert(leader === status.id, `C1: ${leader} and ${status.id} both lead term ${status.term}`);
@@ -55,7 +57,6 @@ export class SafetyChecker {
     const known = this.#applied.get(entry.index) ?? print;
     assert(known === print, `C5: index ${entry.index} is applied as ${known} and as ${print}`);
     this.#applied.set(entry.index, known);
-    this.#appliedTerms.set(entry.index, entry.term);
   }
 
   /** Checks that a read's index covers all entries that were committed when the read started. */
@@ -64,13 +65,13 @@ export class SafetyChecker {
   }
 
   /**
-   * Leader completeness, checked against applied entries: a new leader's log must extend past all applied
-   * entries of lower terms. Entries of higher terms are excluded, because delayed votes can elect a leader
-   * after a higher term has already begun.
+   * Leader completeness: a new leader's log must extend past all entries that were committed in lower terms.
+   * An entry's own term does not count, because delayed votes can elect a leader after a higher term has
+   * committed that entry.
    */
   #checkCompleteness(status: RaftStatus): void {
-    const earlier = [...this.#appliedTerms].filter(([, term]) => term < status.term);
-    const last = Math.max(1, ...earlier.map(([index]) => index));
+    const earlier = [...this.#commits].filter(([term]) => term < status.term);
+    const last = Math.max(1, ...earlier.map(([, index]) => index));
     assert(
       status.lastIndex > last,
       `C4: the leader of term ${status.term} ends at ${status.lastIndex}, before ${last}`,
