@@ -12,11 +12,11 @@ export function rounds(few: number, many: number): number {
   return isLong ? many * factor : few;
 }
 
-/** Returns one seed per round, starting at 1. `SEED=n` runs only that seed. */
+/** Returns one seed per round, starting at `runSeed`. `SEED=n` runs only that seed. */
 export function seeds(few: number, many: number): number[] {
   const only = process.env["SEED"];
   if (only !== undefined) return [Number(only)];
-  return Array.from({ length: rounds(few, many) }, (_, index) => index + 1);
+  return Array.from({ length: rounds(few, many) }, (_, index) => runSeed + index);
 }
 
 /** The seed of a test's random choices. `./check.sh long` draws a new one and prints it; `RUN_SEED=n` repeats that run. */

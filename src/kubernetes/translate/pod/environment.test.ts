@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { expander } from "../../../model/container/expansion.ts";
 import { containerOf, object, placesOf, specOf, workload } from "../testing/objects.ts";
 import { translate } from "../translate.ts";
-import { rounds } from "../../../../test/rounds.ts";
+import { rounds, runSeed } from "../../../../test/rounds.ts";
 import { entriesOf } from "../../../model/storage/config-set.ts";
 import { mainContainer } from "../../../model/deployment/template.ts";
 import { templateHashOf } from "../../../wire/encoding/digest.ts";
@@ -47,7 +47,7 @@ test("translation and expansion on the node equal an expansion in the order of e
       templateHashOf(template),
     );
   });
-  fc.assert(property, { seed: 1, numRuns: rounds(60, 300) });
+  fc.assert(property, { seed: runSeed, numRuns: rounds(60, 300) });
 });
 
 test("a Secret's value is a secret config, and a ConfigMap's value is literal", () => {
