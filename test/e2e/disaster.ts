@@ -43,23 +43,23 @@ export class Disaster {
   }
 
   async writeFleetFile(): Promise<string> {
-    return type(
-      this.#fleet,
+    return this.#onMachine(
       "n1",
       `export MUSTER_DATA_DIR=$(dirname "$MUSTER_SOCKET")\n${this.#block("muster backup")}`,
     );
   }
 
-  async destroyMachines(): Promise<void> {
-    await this.#fleet.lab("kill", ...oldMachines);
-    for (const machine of oldMachines) await rm(this.#fleet.dataDirectory(machine), { recursive: true });
+  async destroyMachines(machines: readonly string[] = oldMachines): Promise<void> {
+    await this.#fleet.lab("kill", ...machines);
+    for (const machine of machines) await rm(this.#fleet.dataDirectory(machine), { recursive: true });
   }
 
-  async restoreFleet(): Promise<void> {
-    const printed = await this.#onMachine("n4", this.#block("--restore"));
+  async restoreFleet(machines: readonly string[] = newMachines): Promise<void> {
+    const first = defined(machines[0], "a new machine");
+    const printed = await this.#onMachine(first, this.#block("--restore"));
     const command = defined(/muster up .*--join.*/.exec(printed)?.[0], `a join command in: ${printed}`);
-    for (const machine of newMachines.slice(1)) await this.#onMachine(machine, command);
-    await this.#fleet.untilListed("n4", newMachines);
+    for (const machine of machines.slice(1)) await this.#onMachine(machine, command);
+    await this.#fleet.untilListed(first, machines);
   }
 
   #block(words: string): string {

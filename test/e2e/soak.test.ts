@@ -1,20 +1,20 @@
 /**
  * One fleet with every feature, upgraded from the base release and then kept under overlapping faults. The
- * tests build on each other. After the first one, no command changes the fleet.
+ * tests build on each other. Between the first and the last one, no command changes the fleet.
  *
- * Four machines start with the ingress, GitOps and a cron job, and are upgraded one at a time. The fleet then
- * gains a machine behind NAT, a floating IP, a service that scales to zero, a VM, and a Helm release with a
- * replicated PostgreSQL.
+ * Four machines start with the ingress, GitOps, a cron job and a forum, which has a replicated PostgreSQL and
+ * shared uploads. They are upgraded one at a time. The forum then gets replicated uploads and `failover: fast`.
+ * The fleet gains a machine behind NAT, a floating IP, a service that scales to zero, a VM, an ordered
+ * StatefulSet, scheduled backups, and a Helm release with a second PostgreSQL, which has the default failover.
  *
- * Each round begins with a Helm upgrade and a Git commit. Two or three overlapping faults of up to 40 s
- * follow: power cuts that lose unsynced writes, killed or paused agents, partitions, killed containers and
- * drains. Every twelfth round cuts the power of all machines. Clients outside the fleet send HTTPS requests
- * to the floating IP throughout, and insert one row per second.
+ * Each round begins with a Helm upgrade, a Git commit, an update of the StatefulSet, and a release of the forum or
+ * its undo. Two or three overlapping faults of up to 40 s follow: power cuts that lose unsynced writes, killed or
+ * paused agents, partitions, killed containers, drains, and full, slow or hung disks. Every twelfth round cuts the
+ * power of all machines. Clients outside the fleet send HTTPS requests to the floating IP throughout, and write to
+ * each database every two seconds.
  *
- * A write must succeed after each round and in each period of three minutes, and the cron job must run no due
- * time twice. At the end, PostgreSQL has every acknowledged row and two current copies, the last commit and
- * Helm release are live, every service responds, and one machine has the floating IP. `ps` shows no problem,
- * and agrees with the metrics and the running processes.
+ * A write must succeed after each round and in each period of three minutes. The other tests check the settled
+ * fleet. The last one destroys it, and restores its last scheduled backups on new machines.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { release as hostKernel } from "node:os";
@@ -31,6 +31,8 @@ import { ipOn, untilOneHolder } from "./floating-lab.ts";
 import { addressOf, missingForIngress, type IngressLab } from "./ingress-lab.ts";
 import { buildRelease, missingRelease } from "./release-programs.ts";
 import { canReplicate, untilCurrent } from "./replicated-lab.ts";
+import { s3Programs } from "./s3-server.ts";
+import { Backups } from "./soak/backups.ts";
 import { Client } from "./soak/client.ts";
 import { Faults } from "./soak/faults.ts";
 import {
@@ -44,9 +46,12 @@ import { saveLogs } from "./soak/logs.ts";
 import {
   commOf,
   joinBehindNat,
+  members,
   natMachine,
   servers,
+  spares,
   startMachines,
+  untilAllAlive,
   upgradeServers,
 } from "./soak/machines.ts";
 import { floatingAddress, Workloads, type Service } from "./soak/workloads.ts";
@@ -56,10 +61,21 @@ if (!(minutes > 0)) throw new Error("SOAK_MINUTES must be a positive number");
 const failureTimeoutFactor = Number(process.env["SOAK_TIMEOUT_FACTOR"] ?? 1);
 /** The faults of one round last for less than a minute, so each period has several repairs. */
 const periodMs = 180_000;
-const deployments = [
-  ...["default/db", "default/home", "default/sleeper", "default/vm", "default/web"],
-  ...["muster/entrance", "muster/floating-ip", "shop/cron", "shop/gitops", "shop/site"],
-];
+const deployments = Object.entries({
+  default: ["backup", "home", "db", "queue", "sleeper", "vm", "volume--db", "web"],
+  forum: ["app", "backup", "sql", "volume--uploads", "worker"],
+  muster: ["entrance", "floating-ip"],
+  shop: ["cron", "gitops", "site"],
+}).flatMap(([namespace, names]) => names.toSorted().map((name) => `${namespace}/${name}`));
+const replicated = ["default/volume--db", "forum/sql", "forum/volume--uploads"];
+const readRows = "postgresql-check && psql -Atc 'SELECT query FROM visits'";
+/** The places that store each client's queries, by the names of their backups. */
+const stores = [
+  { data: "default/volume:db", client: "book", deployment: "db", read: readRows },
+  { data: "forum/sql", client: "forum", deployment: "forum/sql", read: readRows },
+  { data: "forum/volume:uploads", client: "forum", deployment: "forum/app", read: "cat /data/*.txt" },
+] as const;
+const backedUp = [...stores.map(({ data }) => data), ...[0, 1, 2].map((pod) => `default/queue/${pod}`)];
 
 async function canSoak(): Promise<boolean> {
   const missing = [
@@ -67,7 +83,7 @@ async function canSoak(): Promise<boolean> {
     missingKubernetesClients(),
     (await missingRelease(baseRelease)) ?? [],
   ];
-  const needs = [...missing.flat(), ...vmPrograms, "git", "wg", "wireguard-go"];
+  const needs = [...missing.flat(), ...vmPrograms, ...s3Programs, "fsfreeze", "git", "wg", "wireguard-go"];
   return canRun("the soak test", needs) && canReplicate("the soak test");
 }
 
@@ -79,6 +95,7 @@ describe.skipIf(!isLong || !(await canSoak()))("a fleet with every feature", () 
   let fleet: Fleet;
   let workloads: Workloads;
   let clients: Readonly<Record<Service, Client>>;
+  let backups: Backups;
   let repairedMs = 0;
   const summary = [`seed ${runSeed}, failure timeout factor ${failureTimeoutFactor}`];
   /** Counts the steps that have not passed, which includes a step that timed out. */
@@ -99,6 +116,7 @@ describe.skipIf(!isLong || !(await canSoak()))("a fleet with every feature", () 
     workloads = new Workloads(lab);
     clients = {
       book: new Client(lab, "book", /^hello/),
+      forum: new Client(lab, "forum", /^forum/),
       site: new Client(lab, "site", /^commit/),
       sleeper: new Client(lab, "sleeper", /^sleeper/),
       vm: new Client(lab, "vm", /^\d+\.\d+/),
@@ -108,6 +126,9 @@ describe.skipIf(!isLong || !(await canSoak()))("a fleet with every feature", () 
     await workloads.installOld(program);
     await clients.site.untilPage("commit 1", addressOf("n1"));
     await waitFor("the cron job runs", () => workloads.dueTimes().length > 0);
+    await clients.forum.untilPage("forum old", addressOf("n1"));
+    clients.forum.start(2_000, addressOf("n1"));
+    await clients.forum.untilAcknowledged();
     log("upgrading");
     await workloads.commit();
     await upgradeServers(fleet, settings);
@@ -116,7 +137,33 @@ describe.skipIf(!isLong || !(await canSoak()))("a fleet with every feature", () 
     await joinBehindNat(fleet, settings);
     await workloads.installNew();
     for (const client of Object.values(clients)) await client.untilPage();
-    await untilCurrent(fleet);
+    backups = await Backups.prepare(fleet);
+    await backups.install();
+    for (const name of replicated) await untilCurrent(fleet, name);
+    await clients.forum.stop();
+    summary.push(`during the upgrade, ${clients.forum.summary()}`, ...clients.forum.longGaps());
+  }
+
+  /** Checks that each volume has the writes that were acknowledged before its time in `times`, or all writes. */
+  async function expectWrites(machine: string, times?: ReadonlyMap<string, number>): Promise<void> {
+    for (const name of replicated) await untilCurrent(fleet, name);
+    for (const { data, client, deployment, read } of stores) {
+      const stored = new Set(
+        (await fleet.text(machine, "exec", deployment, "--", "sh", "-c", read)).split("\n"),
+      );
+      const wanted = clients[client].acknowledged.filter(({ atMs }) => atMs < (times?.get(data) ?? Infinity));
+      const lost = wanted.filter(({ query }) => !stored.has(query));
+      summary.push(
+        `${data}${times ? ", restored" : ""}: ${wanted.length} writes acknowledged, ${lost.length} lost`,
+      );
+      expect(wanted).not.toBeEmpty();
+      expect(lost).toEqual([]);
+    }
+  }
+
+  function expectOneVolumePerPod(): void {
+    const pairs = new Set(workloads.queueStarts().map(({ pod, volume }) => `${pod} ${volume}`));
+    expect([...pairs]).toHaveLength(3);
   }
 
   beforeAll(tracked(setUp));
@@ -128,56 +175,75 @@ describe.skipIf(!isLong || !(await canSoak()))("a fleet with every feature", () 
       if (unfinished > 0 && fleet !== undefined)
         log(`the logs are in ${await saveLogs(fleet, deployments, all)}`);
     } finally {
+      await backups?.close();
       await workloads?.close();
       await lab?.down();
     }
   });
 
-  step(`acknowledges writes throughout ${minutes} minutes of faults, commits and Helm upgrades`, async () => {
+  step(`acknowledges writes throughout ${minutes} minutes of faults and releases`, async () => {
     const rng = createRng(runSeed);
     const faults = new Faults(lab, rng, log);
-    const { book, sleeper, ...others } = clients;
-    book.start(1_000);
+    const { book, forum, sleeper, ...others } = clients;
+    const writers = [book, forum];
+    for (const client of writers) client.start(2_000);
     sleeper.start(20_000);
     for (const client of Object.values(others)) client.start(5_000);
     const startMs = Date.now();
     const delays: number[] = [];
     while (Date.now() < startMs + minutes * 60_000) {
-      await workloads.upgradeRelease(`n${1 + rng.int(fleet.machines.length)}`);
+      const machine = `n${1 + rng.int(members.length)}`;
+      await workloads.upgradeRelease(machine);
+      await workloads.updateQueue(machine);
+      await workloads.forum.change(machine);
       await workloads.commit();
       await faults.round();
       repairedMs = Date.now();
       // The next round waits only for a write, and so meets resyncs, merges and rollouts.
-      await book.untilAcknowledged();
+      await Promise.all(writers.map((client) => client.untilAcknowledged()));
       delays.push(secondsSince(repairedMs));
       log(`round ${faults.rounds}: a write succeeded ${delays.at(-1)} s after the last repair`);
     }
+    await workloads.forum.undo("n1");
     const counts = [...Map.groupBy(faults.injected, String)].map(([kind, { length }]) => `${kind} ${length}`);
     delays.sort((a, b) => a - b);
     summary.push(
       `${faults.injected.length} faults in ${faults.rounds} rounds: ${counts.toSorted().join(", ")}`,
       `${workloads.commits} commits, ${workloads.helmVersion - 1} Helm upgrades, ${workloads.helmFailures.length} Helm retries`,
+      `${workloads.forum.undone} undone releases, ${workloads.queueVersion - 1} updates of the StatefulSet`,
+      ...writers.flatMap((client) => client.longGaps()),
       `first write after a round: median ${delays[delays.length >> 1]} s, longest ${delays.at(-1)} s`,
     );
-    const periods = new Set(book.acknowledged.map(({ sentMs }) => Math.floor((sentMs - startMs) / periodMs)));
-    expect(periods.size, "the periods with an acknowledged write").toBe(Math.max(...periods) + 1);
+    for (const { service, acknowledged } of writers) {
+      const all = acknowledged.map(({ sentMs }) => Math.floor((sentMs - startMs) / periodMs));
+      const periods = new Set(all.filter((period) => period >= 0));
+      expect(periods.size, `the periods with a write to ${service}`).toBe(Math.max(...periods) + 1);
+    }
   });
 
-  step("serves the last commit and the last Helm release through every server", async () => {
-    const { commits, helmVersion, repository } = workloads;
-    for (const address of [...servers.map(addressOf), floatingAddress]) {
-      await clients.site.untilPage(`commit ${commits}`, address);
-      await clients.book.untilPage(`hello-${helmVersion} ${helmVersion}`, address);
-    }
-    const applied = new RegExp(
-      `commit ${repository.git("rev-parse", "--short=12", "HEAD")} .* is applied$`,
-      "m",
-    );
-    await waitFor("GitOps reports the last commit", async () => {
-      const { out, errors } = await fleet.on("n1", "gitops", "-n", "shop");
-      return applied.test(out) || notYet(out + errors);
-    });
-  });
+  step(
+    "serves the last commit, the last Helm release and no undone release through every server",
+    async () => {
+      const { commits, helmVersion, repository } = workloads;
+      for (const address of [...servers.map(addressOf), floatingAddress]) {
+        await clients.site.untilPage(`commit ${commits}`, address);
+        await clients.book.untilPage(`hello-${helmVersion} ${helmVersion}`, address);
+        await clients.forum.untilPage("forum wanted", address);
+      }
+      await waitFor("the forum's worker runs the same release", async () => {
+        const { out, errors } = await fleet.on("n1", "exec", "forum/app", "--", "cat", "/data/worker");
+        return out === "wanted\n" || notYet(out + errors);
+      });
+      const applied = new RegExp(
+        `commit ${repository.git("rev-parse", "--short=12", "HEAD")} .* is applied$`,
+        "m",
+      );
+      await waitFor("GitOps reports the last commit", async () => {
+        const { out, errors } = await fleet.on("n1", "gitops", "-n", "shop");
+        return applied.test(out) || notYet(out + errors);
+      });
+    },
+  );
 
   step("serves from the VM and from the machine behind NAT", async () => {
     expect(await clients.vm.untilPage()).not.toBe(hostKernel());
@@ -186,16 +252,17 @@ describe.skipIf(!isLong || !(await canSoak()))("a fleet with every feature", () 
     summary.push(`all pages were current ${secondsSince(repairedMs)} s after the last repair`);
   });
 
-  step("has every acknowledged row, in an intact database with two current copies", async () => {
+  step("has every acknowledged row and upload, in intact databases and with two current copies", async () => {
     await Promise.all(Object.values(clients).map((client) => client.stop()));
-    await untilCurrent(fleet);
-    const inDatabase = (...words: readonly string[]): Promise<string> =>
-      fleet.text("n1", "exec", "db", "--", ...words);
-    const stored = new Set((await inDatabase("psql", "-Atc", "SELECT query FROM visits")).split("\n"));
-    const lost = clients.book.acknowledged.filter(({ query }) => !stored.has(query));
-    summary.push(`${clients.book.acknowledged.length} rows acknowledged, ${lost.length} lost`);
-    expect(lost).toEqual([]);
-    expect(await inDatabase("postgresql-check")).toBe("ok\n");
+    await expectWrites("n1");
+  });
+
+  step("has started and updated the StatefulSet in order, and kept each pod's volume", async () => {
+    const { queueVersion } = workloads;
+    await waitFor("the last update reaches all pods", () => workloads.startOrder(queueVersion).length === 3);
+    const orders = Array.from({ length: queueVersion }, (_, index) => workloads.startOrder(index + 1).join());
+    expect(orders).toEqual(["0,1,2", ...orders.slice(1).fill("2,1,0")]);
+    expectOneVolumePerPod();
   });
 
   step("responds at the floating IP address from exactly one machine", async () => {
@@ -225,8 +292,8 @@ describe.skipIf(!isLong || !(await canSoak()))("a fleet with every feature", () 
   });
 
   step("shows every deployment as healthy, in ps on each machine and in the metrics", async () => {
-    await fleet.untilAllAlive();
-    for (const machine of fleet.machines) {
+    await untilAllAlive(fleet);
+    for (const machine of members) {
       const listing = await untilNone(unhealthyDeployments, fleet, machine);
       expect(listing.map(({ namespace, name }) => `${namespace}/${name}`).toSorted()).toEqual(deployments);
     }
@@ -237,5 +304,33 @@ describe.skipIf(!isLong || !(await canSoak()))("a fleet with every feature", () 
   step("has no stray container or process", async () => {
     await untilNone(strayContainers, fleet);
     await untilNone(strayProcesses, fleet);
+  });
+
+  step("returns on new machines, with every write from before its last scheduled backups", async () => {
+    await waitFor("each volume has a recent backup", async () => {
+      const times = await backups.lastTimes();
+      const sinceMs = Math.max(repairedMs - 360_000, clients.book.acknowledged[0]?.atMs ?? 0);
+      const late = backedUp.filter((data) => (times.get(data) ?? 0) <= sinceMs);
+      return late.length === 0 || notYet(`${late.join()} in ${JSON.stringify([...times])}`);
+    });
+    log(`the logs of the first fleet are in ${await saveLogs(fleet, deployments, Object.values(clients))}`);
+    await backups.destroyFleet();
+    const [lostMs, starts, times] = [Date.now(), workloads.queueStarts().length, await backups.lastTimes()];
+    await backups.restore();
+    await clients.forum.untilPage("forum wanted");
+    await clients.book.untilPage();
+    summary.push(`both applications served again ${secondsSince(lostMs)} s after the loss of all machines`);
+    await expectWrites(spares[0], times);
+    await waitFor("all pods of the StatefulSet start", () => {
+      return (
+        new Set(
+          workloads
+            .queueStarts()
+            .slice(starts)
+            .map(({ pod }) => pod),
+        ).size === 3
+      );
+    });
+    expectOneVolumePerPod();
   });
 });

@@ -5,15 +5,18 @@ import { onSwitch } from "../floating-lab.ts";
 import type { IngressLab } from "../ingress-lab.ts";
 import { floatingAddress, hostOf, type Service } from "./workloads.ts";
 
+const longGapMs = 30_000;
+
 export class Client {
-  /** Each request has a unique query string, which `book` stores as a row before it responds. */
-  readonly acknowledged: { readonly query: string; readonly sentMs: number }[] = [];
+  /** Each request has a unique query string, which `book` and `forum` store before they respond. */
+  readonly acknowledged: { readonly query: string; readonly sentMs: number; readonly atMs: number }[] = [];
   readonly failures: string[] = [];
   readonly service: Service;
   readonly #lab: IngressLab;
   readonly #page: RegExp;
   readonly #pending = new Set<Promise<unknown>>();
   #sent = 0;
+  #startedMs = 0;
   #timer: Timer | undefined;
 
   /** Only a response that matches `page` counts as an acknowledgement. */
@@ -24,9 +27,10 @@ export class Client {
   }
 
   /** Sends requests at a fixed rate, so that the share of successes measures availability. */
-  start(intervalMs: number): void {
+  start(intervalMs: number, address?: string): void {
+    this.#startedMs = Date.now();
     this.#timer = setInterval(() => {
-      const request = this.#record().finally(() => this.#pending.delete(request));
+      const request = this.#record(address).finally(() => this.#pending.delete(request));
       this.#pending.add(request);
     }, intervalMs);
   }
@@ -62,15 +66,30 @@ export class Client {
   }
 
   summary(): string {
-    const times = this.acknowledged.map(({ sentMs }) => sentMs).toSorted((a, b) => a - b);
-    const gapMs = Math.max(0, ...times.map((time, index) => time - (times[index - 1] ?? time)));
-    return `${this.service}: ${times.length} of ${this.#sent} requests succeeded, longest gap ${Math.round(gapMs / 1_000)} s`;
+    const gapMs = Math.max(0, ...this.#gaps().map(({ lengthMs }) => lengthMs));
+    return `${this.service}: ${this.acknowledged.length} of ${this.#sent} requests succeeded, longest gap ${Math.round(gapMs / 1_000)} s`;
   }
 
-  async #record(): Promise<void> {
+  longGaps(): readonly string[] {
+    return this.#gaps()
+      .filter(({ lengthMs }) => lengthMs > longGapMs)
+      .map(
+        ({ fromMs, lengthMs }) =>
+          `${new Date(fromMs).toISOString()} ${this.service} acknowledged nothing for ${Math.round(lengthMs / 1_000)} s`,
+      );
+  }
+
+  /** Returns the periods between the successful requests since the last `start`. */
+  #gaps(): readonly { readonly fromMs: number; readonly lengthMs: number }[] {
+    const sent = this.acknowledged.map(({ sentMs }) => sentMs).filter((sentMs) => sentMs > this.#startedMs);
+    const times = [this.#startedMs, ...sent].toSorted((a, b) => a - b);
+    return times.map((fromMs, index) => ({ fromMs, lengthMs: (times[index + 1] ?? fromMs) - fromMs }));
+  }
+
+  async #record(address?: string): Promise<void> {
     const [query, sentMs] = [`request-${++this.#sent}`, Date.now()];
-    const { code, out, errors } = await this.request(query);
-    if (code === 0 && this.#page.test(out)) this.acknowledged.push({ query, sentMs });
+    const { code, out, errors } = await this.request(query, address);
+    if (code === 0 && this.#page.test(out)) this.acknowledged.push({ query, sentMs, atMs: Date.now() });
     else this.failures.push(`${new Date(sentMs).toISOString()} ${(errors + out).replace(/\s+/g, " ")}`);
   }
 }

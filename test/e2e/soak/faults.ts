@@ -7,7 +7,8 @@ import { waitFor } from "../../wait-for.ts";
 import { retried, type Fleet } from "../fleet.ts";
 import type { IngressLab } from "../ingress-lab.ts";
 import { labOf } from "../replicated-lab.ts";
-import { agentsOn } from "./machines.ts";
+import { agentsOn, members } from "./machines.ts";
+import { fillDisk, hangDisk, slowDisk } from "./sick-disks.ts";
 
 interface Victim {
   readonly machine: string;
@@ -39,6 +40,9 @@ const kinds = {
     for (const pids of labOf(fleet).containersOf(machine).values()) for (const pid of pids) killProcess(pid);
     return async () => {};
   },
+  "full disk": ({ fleet }, { machine }) => fillDisk(fleet, machine),
+  "slow disk": ({ fleet }, { machine }) => slowDisk(fleet, machine),
+  "hung disk": ({ fleet }, { machine }) => hangDisk(fleet, machine),
   drain: async ({ fleet }, { machine }) => {
     const set = (availability: Availability): Promise<unknown> =>
       waitFor(`${machine} is ${availability}`, () =>
@@ -68,7 +72,10 @@ async function partition(fleet: Fleet, side: readonly string[], rest: readonly s
 }
 
 /** A fault hits the machine that runs its target, or a random machine if that one already has a fault. */
-const targets = ["db", "db", "floating-ip", "vm", "gitops", "cron", "web", "home"];
+const targets = [
+  ...["db", "db", "sql", "sql", "app", "app", "queue", "backup"],
+  ...["floating-ip", "vm", "gitops", "cron", "web", "home"],
+];
 const roundsPerBlackout = 12;
 
 export class Faults {
@@ -90,14 +97,14 @@ export class Faults {
   async round(): Promise<void> {
     const { fleet } = this.#lab;
     if (++this.rounds % roundsPerBlackout === 0) {
-      const machines = shuffled(fleet.machines, this.#rng);
+      const machines = shuffled(members, this.#rng);
       return this.#run("blackout", machines.join(), () => cutPower(this.#lab, machines));
     }
     const taken = new Set<string>();
     const faults = Array.from({ length: 2 + this.#rng.int(2) }, () => {
       const [kind, inject] = this.#nextKind();
       const target = defined(targets[this.#rng.int(targets.length)], "a target");
-      const order = shuffled(fleet.machines, this.#rng);
+      const order = shuffled(members, this.#rng);
       const candidates = [...fleet.containers(target).map(({ machine }) => machine), ...order];
       const machine = defined(
         candidates.find((one) => !taken.has(one)),
@@ -126,7 +133,11 @@ export class Faults {
     const [delayMs, durationMs] = [this.#rng.int(15_000), 2_000 + this.#rng.int(38_000)];
     // A later fault meets the fleet's reaction to an earlier one.
     await Bun.sleep(delayMs);
-    this.#log(`${kind} ${place} for ${Math.round(durationMs / 1_000)} s`);
+    const places = ["db", "sql", "app", "floating-ip"].map((name) => {
+      const machines = new Set(this.#lab.fleet.containers(name).map(({ machine }) => machine));
+      return `${name} on ${[...machines].join() || "none"}`;
+    });
+    this.#log(`${kind} ${place} for ${Math.round(durationMs / 1_000)} s (${places.join(", ")})`);
     const repair = await inject();
     this.injected.push(kind);
     // The durations lie on both sides of the agent's grace period and of a lease.

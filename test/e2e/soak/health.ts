@@ -3,17 +3,24 @@ import type { DiagnosedDeployment } from "../../../src/model/problems/diagnosis.
 import { notYet, waitFor } from "../../wait-for.ts";
 import type { Fleet } from "../fleet.ts";
 import { labOf } from "../replicated-lab.ts";
-import { commOf, processesOn } from "./machines.ts";
+import { commOf, members, processesOn } from "./machines.ts";
 
 type Listing = readonly DiagnosedDeployment[];
 type Check = (listing: Listing, fleet: Fleet) => readonly string[] | Promise<readonly string[]>;
 
-/** Waits until a check finds no problem in the output of `muster ps` on a machine, and returns that output. */
+const isVolume = (name: string): boolean => name.startsWith("volume--");
+
+/**
+ * Waits until no backup runs and a check finds no problem in a machine's listing, and returns that listing. The
+ * listing has the output of `muster ps`, and the deployments that mount shared volumes.
+ */
 export function untilNone(check: Check, fleet: Fleet, machine = "n1"): Promise<Listing> {
   return waitFor(`${machine} has no ${check.name}`, async () => {
     const { code, out, errors } = await fleet.on(machine, "ps", "-A", "--json");
     if (code !== 0) return notYet(errors);
-    const listing: Listing = JSON.parse(out);
+    const all = await fleet.client(machine).deployments(undefined);
+    const listing: Listing = [...JSON.parse(out), ...all.filter(({ name }) => isVolume(name))];
+    if (listing.some(({ name }) => name.startsWith("backup-run-"))) return notYet("a backup runs");
     const problems = await check(listing, fleet);
     return problems.length === 0 ? listing : notYet(problems.join("\n"));
   });
@@ -29,12 +36,12 @@ export function unhealthyDeployments(listing: Listing): readonly string[] {
 export async function wrongMetrics(listing: Listing, fleet: Fleet): Promise<readonly string[]> {
   const scrape = async (machine: string): Promise<string> =>
     (await fetch("http://agent/metrics", { unix: labOf(fleet).socketOf(machine) })).text();
-  const text = (await Promise.all(fleet.machines.map(scrape))).join("\n");
+  const text = (await Promise.all(members.map(scrape))).join("\n");
   const exported = text.match(/^muster_(deployment_((desired|running)_replicas|well)|member_dead)\{.*/gm);
   const listed = listing.flatMap(({ namespace, name, desired, running }) =>
-    Object.entries({ desired_replicas: desired, running_replicas: running, well: 1 }).map(
+    Object.entries({ ...(isVolume(name) ? {} : { desired_replicas: desired, running_replicas: running }), well: 1 }).map(
       ([metric, value]) =>
-        `muster_deployment_${metric}{namespace="${namespace}",deployment="${name}"} ${value}`,
+        `muster_deployment_${metric}{namespace="${namespace}",deployment="${name.replace("--", ":")}"} ${value}`,
     ),
   );
   return differences(listed, exported ?? []);
@@ -47,7 +54,7 @@ export function strayContainers(listing: Listing, fleet: Fleet): readonly string
       containers.filter(({ phase }) => phase === "running").map(() => `${nodeName} ${name}-${replica}`),
     ),
   );
-  const running = fleet.machines.flatMap((machine) =>
+  const running = members.flatMap((machine) =>
     [...labOf(fleet).containersOf(machine).keys()].map(
       (id) => `${machine} ${id.replace(/-[0-9a-f]{16}-.*/, "")}`,
     ),
@@ -59,8 +66,9 @@ export function strayContainers(listing: Listing, fleet: Fleet): readonly string
 export function strayProcesses(listing: Listing, fleet: Fleet): readonly string[] {
   const replicas = listing.flatMap((one) => one.replicas);
   const copies = listing.flatMap((one) => one.copies ?? []).flatMap((slot) => slot.copies);
-  return fleet.machines.flatMap((machine) => {
-    const copy = copies.find(({ nodeName }) => nodeName === machine);
+  return members.flatMap((machine) => {
+    const own = copies.filter(({ nodeName }) => nodeName === machine);
+    const primaries = own.filter(({ isPrimary }) => isPrimary).length;
     const containers = labOf(fleet).containersOf(machine);
     const inContainers = new Set([...containers.values()].flat());
     const limits: Readonly<Record<string, number>> = {
@@ -71,8 +79,9 @@ export function strayProcesses(listing: Listing, fleet: Fleet): readonly string[
       "muster-guard": 1,
       "wireguard-go": 1,
       conmon: containers.size,
-      ...(copy && { "qemu-storage-da": 1 }),
-      ...(copy?.isPrimary && { nbdfuse: 1, socat: 2 }),
+      "qemu-storage-da": own.length,
+      nbdfuse: primaries,
+      socat: 2 * primaries,
     };
     const names = processesOn(fleet, machine)
       .filter((pid) => !inContainers.has(pid))

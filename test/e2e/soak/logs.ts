@@ -1,4 +1,4 @@
-/** The evidence of a failed soak test, in a directory that outlives the lab. */
+/** The evidence of a soak test, in a directory that outlives the lab. */
 import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -23,7 +23,9 @@ export async function saveLogs(
     if (await log.exists()) await Bun.write(join(directory, `${machine}.log`), log);
     await saveOutput(`${machine}.ps.json`, machine, "ps", "-A", "--json");
   }
-  for (const name of deployments) await saveOutput(`${name.replace("/", "-")}.events`, "n1", "events", name);
+  const witness = fleet.machines.find((machine) => labOf(fleet).isOn(machine)) ?? "n1";
+  for (const name of deployments)
+    await saveOutput(`${name.replace("/", "-")}.events`, witness, "events", name);
   for (const { service, failures } of clients)
     await Bun.write(join(directory, `${service}.failures`), failures.join("\n"));
   return directory;

@@ -1,4 +1,7 @@
-/** The machines of the soak test: four that start on the base release, and one behind NAT that joins later. */
+/**
+ * The machines of the soak test: four that start on the base release, one behind NAT that joins later, and three
+ * for the final restore.
+ */
 import { readFileSync, readlinkSync } from "node:fs";
 import { join } from "node:path";
 import { readLabFile, writeLabFile } from "../../../src/lab/lab-file.ts";
@@ -12,6 +15,8 @@ import { labOf } from "../replicated-lab.ts";
 
 export const servers = ["n1", "n2", "n3", "n4"];
 export const natMachine = "n5";
+export const members = [...servers, natMachine];
+export const spares = ["n6", "n7", "n8"] as const;
 
 /** Agent settings that the machines get with their upgrade. */
 export interface NewSettings {
@@ -20,10 +25,10 @@ export interface NewSettings {
 }
 
 export function startMachines(program: string): Promise<IngressLab> {
-  return IngressLab.up("soak", servers.length + 1, {
+  return IngressLab.up("soak", members.length + spares.length, {
     programs: Object.fromEntries(servers.map((machine) => [machine, program])),
     nat: [natMachine],
-    empty: [natMachine],
+    empty: [natMachine, ...spares],
     flags: ["--lossy-disks"],
     productionTimers: true,
   });
@@ -46,7 +51,11 @@ export async function joinBehindNat(fleet: Fleet, settings: NewSettings): Promis
   await fleet.lab("exec", natMachine, "--", "muster", "up", "--detach", "--invite", token);
   // Only an agent that the lab starts writes to the lab's log.
   await restartAgent(fleet, natMachine);
-  await fleet.untilAllAlive();
+  await untilAllAlive(fleet);
+}
+
+export async function untilAllAlive(fleet: Fleet): Promise<void> {
+  for (const witness of members) await fleet.untilListed(witness, members);
 }
 
 async function restartAgent(fleet: Fleet, machine: string): Promise<void> {

@@ -5,7 +5,7 @@ import { switchAddress4 } from "../../../src/lab/switch.ts";
 import { GitRepository } from "../../git-repository.ts";
 import { KubernetesApi } from "../../kubernetes-clients.ts";
 import { notYet, waitFor } from "../../wait-for.ts";
-import { mustRun } from "../binary.ts";
+import { binaryPath, mustRun } from "../binary.ts";
 import { databaseImage } from "../database-image.ts";
 import { pushExampleImages } from "../example-images.ts";
 import { registryHost, type Fleet } from "../fleet.ts";
@@ -14,15 +14,16 @@ import { release } from "../guestbook-chart.ts";
 import { defaultProxyTag, type IngressLab } from "../ingress-lab.ts";
 import { labOf } from "../replicated-lab.ts";
 import { drainOnTerm } from "../requests.ts";
+import { Forum } from "./forum.ts";
 import { natMachine, servers } from "./machines.ts";
 
 export const floatingAddress = "10.99.7.7";
-export const services = ["site", "book", "sleeper", "vm", "home"] as const;
+export const services = ["site", "book", "forum", "sleeper", "vm", "home"] as const;
 export type Service = (typeof services)[number];
 export const hostOf = (service: Service): string => `${service}.example.org`;
 
 const image = "busybox:1.37";
-const runsPort = 9000;
+const runsPort = 9001;
 const patience = "--timeout=10m";
 
 /** These settings promise at most one run for each due time. The pause lets faults meet an active run. */
@@ -52,18 +53,22 @@ export class Workloads {
   /** The page of `book` shows the version of its Helm release. */
   helmVersion = 1;
   readonly helmFailures: string[] = [];
+  /** Each pod of `queue` reports its version when it starts. */
+  queueVersion = 1;
   readonly repository: GitRepository;
+  readonly forum: Forum;
   readonly #lab: IngressLab;
   readonly #fleet: Fleet;
   readonly #runsFile: string;
   readonly #daemons: readonly Bun.Subprocess[];
 
-  /** Starts two daemons on the switch: a Git server, and a recorder of the cron job's runs. */
+  /** Starts two daemons on the switch: a Git server, and a recorder of the starts of `cron` and `queue`. */
   constructor(lab: IngressLab) {
     const { fleet } = lab;
     this.#lab = lab;
     this.#fleet = fleet;
     this.repository = new GitRepository(join(fleet.directory, "shop"));
+    this.forum = new Forum(fleet, hostOf("forum"));
     this.#runsFile = join(fleet.directory, "runs");
     writeFileSync(this.#runsFile, "");
     this.#daemons = [
@@ -84,13 +89,13 @@ export class Workloads {
     await Promise.all(this.#daemons.map(({ exited }) => exited));
   }
 
-  /** Installs the ingress and GitOps, with a site and a cron job, through the CLI of the base release. */
+  /** Installs the ingress, the forum, and GitOps with a site and a cron job, through the CLI of the base release. */
   async installOld(program: string): Promise<void> {
     await this.#lab.pushProxy(await defaultProxyTag(program));
     await this.#lab.pushProxy();
     await pushExampleImages(this.#fleet, {
       [`library/${image}`]: { settings: [] },
-      "library/guestbook:1": databaseImage(["postgresql"]),
+      "library/guestbook:1": { ...databaseImage(["postgresql"]), directories: { data: 999, www: 999 } },
       "git:1": { programs: { git: "git" }, settings: [] },
     });
     for (const service of services) await this.#lab.point(hostOf(service), servers);
@@ -100,17 +105,20 @@ export class Workloads {
     await add("entrance", "mail=ann@example.org", ...this.#lab.authorityParameters);
     const source = [`repository=git://${switchAddress4}/shop`, `git-image=${registryHost}/git:1`];
     await add("gitops", "-n", "shop", "every=10s", ...source);
+    await this.forum.install(program, "old");
   }
 
   /** Updates the add-ons, and installs the remaining workloads. */
   async installNew(): Promise<void> {
     for (const addon of ["gitops -n shop", "ingress", `floating-ip address=${floatingAddress}`])
       await this.#fleet.text("n1", "add", ...addon.split(" "), patience);
+    await this.forum.install(binaryPath, "wanted");
     await this.#lab.apply(webServer("sleeper", "sleeper", { scale: { min: 0, idle: "5s" } }));
     await this.#lab.apply(webServer("home", "home", { place: { on: [`node=${natMachine}`] } }));
     await this.#withApi("n1", async (api) => {
       const web = { image: "guestbook:1", replicas: 2, prelude: drainOnTerm, host: hostOf("book") };
-      await api.kubectl(["apply", "-f", join(import.meta.dir, "../testdata/vm.yaml")]);
+      for (const name of ["vm", "queue"])
+        await api.kubectl(["apply", "-f", join(import.meta.dir, `../testdata/${name}.yaml`)]);
       await api.helm(release("install", "default", { ...web, database: true, storageClass: "replicated" }));
     });
   }
@@ -140,9 +148,30 @@ export class Workloads {
     );
   }
 
+  /** Starts a rolling update of the StatefulSet, unless the last one has yet to reach a pod. */
+  async updateQueue(machine: string): Promise<void> {
+    if (this.startOrder(this.queueVersion).length < 3) return;
+    const command = `kubectl set env statefulset/queue VERSION=${++this.queueVersion}`;
+    await waitFor(`${command} succeeds`, async () => {
+      const { code, errors } = await this.#withApi(machine, (api) => api.run(command));
+      return code === 0 || notYet(errors);
+    });
+  }
+
+  queueStarts(): readonly { readonly pod: number; readonly version: number; readonly volume: string }[] {
+    return [...readFileSync(this.#runsFile, "utf8").matchAll(/^queue-(\d) (\d+) (.*)$/gm)].map(
+      ([, pod, version, volume = ""]) => ({ pod: Number(pod), version: Number(version), volume }),
+    );
+  }
+
+  /** Returns the pods of the StatefulSet in the order in which they first ran a version. */
+  startOrder(version: number): readonly number[] {
+    return [...new Set(this.queueStarts().flatMap((start) => (start.version === version ? start.pod : [])))];
+  }
+
   /** Returns the due time of each run that the cron job has started, in Unix seconds. */
   dueTimes(): readonly number[] {
-    return (readFileSync(this.#runsFile, "utf8").match(/\d+/g) ?? []).map(Number);
+    return (readFileSync(this.#runsFile, "utf8").match(/^\d+$/gm) ?? []).map(Number);
   }
 
   #withApi<T>(machine: string, use: (api: KubernetesApi) => Promise<T>): Promise<T> {
