@@ -31,11 +31,16 @@ const specErrorCodes: ReadonlySet<ImageErrorInfo["code"]> = new Set([
 /** Time to wait for a pull before responding with `pulling`, so that a quick pull needs no second request. */
 const pullWaitMs = 400;
 
+interface Pull {
+  error?: unknown;
+  isOver: boolean;
+}
+
 export class Preparations {
   readonly #ports: PreparationsPorts;
   readonly #self: NodeId;
   /** Running pulls, and finished pulls whose result has not been collected yet. */
-  readonly #pulls = new Map<string, { error?: unknown; isOver: boolean }>();
+  readonly #pulls = new Map<string, Pull>();
 
   constructor(ports: PreparationsPorts, self: NodeId) {
     this.#ports = ports;
@@ -52,13 +57,15 @@ export class Preparations {
     const sources = sourcesFor(this.#ports, { namespace, template });
     const access = JSON.stringify([namespace, loginsOf(template)]);
     const needed = new Map<string, Promise<unknown>>();
-    const keys = new Set<string>();
+    // A concurrent request may remove a failed pull from `#pulls`, so each request keeps its own references.
+    const pulls = new Map<string, Pull>();
     for (const container of [...template.initContainers, ...template.containers]) {
       const pin = pinFor(pins, container.image);
       const key = `${container.pull} ${container.image} ${pin?.digest ?? ""} ${access}`;
-      keys.add(key);
-      if (this.#pulls.has(key) || (await hasPinned(sources, container, pin))) continue;
-      const state: { error?: unknown; isOver: boolean } = { isOver: false };
+      if (!this.#pulls.has(key) && (await hasPinned(sources, container, pin))) continue;
+      const state = this.#pulls.get(key) ?? { isOver: false };
+      pulls.set(key, state);
+      if (this.#pulls.has(key)) continue;
       this.#pulls.set(key, state);
       const pulling = ensurePinned(sources, container, pin, new AbortController().signal).then(
         () => void (state.isOver = true),
@@ -67,13 +74,13 @@ export class Preparations {
       needed.set(key, pulling);
     }
     if (needed.size > 0) await Promise.race([Promise.all(needed.values()), pause(clock, pullWaitMs)]);
-    return this.#outcome(keys);
+    return this.#outcome(pulls);
   }
 
-  #outcome(keys: ReadonlySet<string>): PreparationResponse {
-    const states = [...keys].flatMap((key) => this.#pulls.get(key) ?? []);
+  #outcome(pulls: ReadonlyMap<string, Pull>): PreparationResponse {
+    const states = [...pulls.values()];
     if (states.some(({ isOver }) => !isOver)) return { kind: "pulling" };
-    for (const key of keys) this.#pulls.delete(key);
+    for (const [key, state] of pulls) if (this.#pulls.get(key) === state) this.#pulls.delete(key);
     const error = states.find((state) => state.error !== undefined)?.error;
     if (error === undefined) return { kind: "ready" };
     const detail = asCause(errorMessage(error));
