@@ -156,6 +156,7 @@ export type CohortInput =
       readonly kind: "prepare-answer";
       readonly node: NodeId;
       readonly replaces: PromiseId;
+      readonly templateHash: string;
       readonly response: PreparationResponse;
     }
   /**
@@ -306,6 +307,8 @@ export type CohortEffect =
       readonly kind: "prepare";
       readonly to: NodeId;
       readonly replaces: PromiseId;
+      /** Is not sent. The driver returns the hash with the response. */
+      readonly templateHash: string;
       readonly deployment: DeploymentId;
       readonly template: ReplicaTemplate;
       readonly pins?: readonly Pin[];

@@ -75,10 +75,10 @@ async function execute(
       return;
     }
     case "prepare": {
-      const { kind: _kind, to: _to, ...request } = pendingCall;
+      const { kind: _kind, to: _to, templateHash, ...request } = pendingCall;
       const response = await peers.call(node, methods.prepare, request, callTimeoutMs);
       if (request.isStandby !== true)
-        member.feed({ kind: "prepare-answer", node, replaces: pendingCall.replaces, response });
+        member.feed({ kind: "prepare-answer", node, replaces: pendingCall.replaces, templateHash, response });
       return;
     }
     case "award": {

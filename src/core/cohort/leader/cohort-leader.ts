@@ -169,9 +169,9 @@ export class CohortLeader {
     this.#preparation.cancel();
   }
 
-  handlePrepareResponse({ node, replaces, response }: Input<"prepare-answer">): void {
-    this.#preparation.handleResponse(node, replaces, response);
-    this.#copies.handlePrepareResponse(node, replaces, response);
+  handlePrepareResponse({ node, replaces, templateHash, response }: Input<"prepare-answer">): void {
+    this.#preparation.handleResponse(node, replaces, templateHash, response);
+    this.#copies.handlePrepareResponse(node, replaces, templateHash, response);
   }
 
   handleOfferResponse(input: Input<"call-answer">, now: Instant): void {

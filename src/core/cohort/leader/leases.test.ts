@@ -86,8 +86,8 @@ describe("H27: the slot of an exclusive deployment", () => {
     const spec = { ...specOf(1, "web:2"), guarantee: "exclusive" } as const;
     const change = { kind: "declare", spec, templateHash: "web:2", createOnly: false } as const;
     harness.feed({ kind: "request", requestId: "next", change });
-    for (const { to, replaces } of harness.takeEffects("prepare"))
-      harness.feed({ kind: "prepare-answer", node: to, replaces, response: { kind: "ready" } });
+    for (const { to, replaces, templateHash } of harness.takeEffects("prepare"))
+      harness.feed({ kind: "prepare-answer", node: to, replaces, templateHash, response: { kind: "ready" } });
     expect(harness.places()).toEqual(["g/2 0@a releasing"]);
   });
 });

@@ -20,8 +20,8 @@ function updated(): Harness {
 
 function responses(harness: Harness, response: PreparationResponse): readonly string[] {
   const asked = harness.takeEffects("prepare");
-  for (const { to, replaces } of asked)
-    harness.feed({ kind: "prepare-answer", node: to, replaces, response });
+  for (const { to, replaces, templateHash } of asked)
+    harness.feed({ kind: "prepare-answer", node: to, replaces, templateHash, response });
   return asked.map(({ to }) => to);
 }
 
@@ -97,5 +97,15 @@ test("no preparation is due while a release waits to be committed", () => {
   const change: UserChange = { kind: "scale", replicas: 1 };
   harness.feed({ kind: "request", requestId: "scale", change }).commit(1);
   harness.pass(3 * options.resendMs);
+  expect(harness.places()).toEqual(whole);
+});
+
+test("a late response about the previous version stops no replica", () => {
+  const harness = updated();
+  const spec = writing(specOf(2, "web:3"));
+  const change = { kind: "declare", spec, templateHash: "web:3", createOnly: false } as const;
+  harness.feed({ kind: "request", requestId: "again", change });
+  const response = { kind: "ready" } as const;
+  harness.feed({ kind: "prepare-answer", node: "c", replaces: "g/2", templateHash: "web:2", response });
   expect(harness.places()).toEqual(whole);
 });

@@ -62,9 +62,10 @@ export class Preparation {
     this.#request = undefined;
   }
 
-  handleResponse(node: NodeId, replaces: PromiseId, response: PreparationResponse): void {
+  handleResponse(node: NodeId, replaces: PromiseId, hash: string, response: PreparationResponse): void {
     const request = this.#request;
-    if (request?.node === node && request.promise === replaces) this.#response = response;
+    if (request?.node === node && request.promise === replaces && request.templateHash === hash)
+      this.#response = response;
   }
 
   /** Asks the node again immediately, because the user may have fixed the problem. */
@@ -157,6 +158,7 @@ export function prepareEffect(
     kind: "prepare",
     to,
     replaces: id,
+    templateHash,
     deployment,
     template: withoutDocument(spec.template),
     ...pinsField(pins.get(templateHash)),

@@ -41,8 +41,13 @@ export class CopiesController implements Controller {
     for (const { search } of this.#watches.values()) search?.handleResponse(callId, node, response);
   }
 
-  handlePrepareResponse(node: NodeId, replaces: PromiseId, response: PreparationResponse): void {
-    this.#watches.get(keyOf(replaces, node))?.handlePrepareResponse(response);
+  handlePrepareResponse(
+    node: NodeId,
+    replaces: PromiseId,
+    hash: string,
+    response: PreparationResponse,
+  ): void {
+    this.#watches.get(keyOf(replaces, node))?.handlePrepareResponse(hash, response);
   }
 
   fleetChanged(before: KnownFleet | undefined, after: KnownFleet): void {

@@ -58,8 +58,9 @@ class Cohort extends Harness {
     return this;
   }
 
-  ready(node: string): this {
-    return this.feed({ kind: "prepare-answer", node, replaces: "g/1", response: { kind: "ready" } });
+  ready(node: string, replaces = "g/1"): this {
+    const { templateHash } = this.state;
+    return this.feed({ kind: "prepare-answer", node, replaces, templateHash, response: { kind: "ready" } });
   }
 
   refuse(node: string, promise: string): this {
@@ -186,7 +187,7 @@ describe("a slot", () => {
     cohort.send({ kind: "synced", basis: generation(2), node: "c" }).ready("c");
     expect(cohort.places()).toEqual(["g/1 0@b releasing"]);
     cohort.report("b", "g/1", 2, "stopped").refuse("c", "g/2").promiseAll();
-    cohort.feed({ kind: "prepare-answer", node: "c", replaces: "g/3", response: { kind: "ready" } });
+    cohort.ready("c", "g/3");
     expect(cohort.pass(60_000).places()).toEqual(["g/3 0@b promised"]);
   });
 });

@@ -35,6 +35,7 @@ export class SecondaryWatch {
   #wasLost = false;
   /** Identifies the latest `prepare` request. A swap needs a response from after it became possible. */
   #question = "";
+  #templateHash = "";
   #askedAt: Instant = -Infinity;
   #response: PreparationResponse | undefined;
   #deadline: Instant | undefined;
@@ -47,8 +48,8 @@ export class SecondaryWatch {
     return this.#deadline;
   }
 
-  handlePrepareResponse(response: PreparationResponse): void {
-    this.#response = response;
+  handlePrepareResponse(templateHash: string, response: PreparationResponse): void {
+    if (templateHash === this.#templateHash) this.#response = response;
   }
 
   /** Returns the next step to log, if any. */
@@ -94,7 +95,8 @@ export class SecondaryWatch {
     const { state, fleet, now, options } = step;
     const node = fleet.alive.get(record.secondary ?? "");
     if (node === undefined) return;
-    const question = [state.specVersion, node.life, maySwap].join();
+    this.#templateHash = state.templateHash;
+    const question = [state.specVersion, state.templateHash, node.life, maySwap].join();
     if (question !== this.#question)
       [this.#question, this.#response, this.#askedAt] = [question, undefined, -Infinity];
     const { kind = "pulling" } = this.#response ?? {};

@@ -222,8 +222,9 @@ export class World {
         case "ask-unnamed-data":
           return respond({ kind: "unnamed-data-answer", promise: effect.promise, hasData: false });
         case "prepare": {
-          const { replaces } = effect;
-          return respond({ kind: "prepare-answer", node: to.id, replaces, response: { kind: "ready" } });
+          const { replaces, templateHash } = effect;
+          const response = { kind: "ready" } as const;
+          return respond({ kind: "prepare-answer", node: to.id, replaces, templateHash, response });
         }
         case "award":
           return respond({

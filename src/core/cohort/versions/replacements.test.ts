@@ -12,8 +12,8 @@ const whole = ["g/1 0@b promised", "g/2 1@c promised"];
 
 /** Responds to all pending `prepare` requests with `ready`. */
 function prepare(harness: Harness): Harness {
-  for (const { to, replaces } of harness.takeEffects("prepare"))
-    harness.feed({ kind: "prepare-answer", node: to, replaces, response: { kind: "ready" } });
+  for (const { to, replaces, templateHash } of harness.takeEffects("prepare"))
+    harness.feed({ kind: "prepare-answer", node: to, replaces, templateHash, response: { kind: "ready" } });
   return harness;
 }
 

@@ -46,8 +46,8 @@ function started(startMs = 2_000, update: UpdatePolicy = {}): Harness {
 
 /** Applies the change and simulates the node until the new replica is running but not ready. */
 function updated(harness: Harness, change: UserChange): Harness {
-  for (const { to, replaces } of ask(harness, change).takeEffects("prepare"))
-    harness.feed({ kind: "prepare-answer", node: to, replaces, response: { kind: "ready" } });
+  for (const { to, replaces, templateHash } of ask(harness, change).takeEffects("prepare"))
+    harness.feed({ kind: "prepare-answer", node: to, replaces, templateHash, response: { kind: "ready" } });
   report(harness, "stopped");
   if (stateOf(harness).promises.size === 0) harness.offers({ a: 1 });
   return report(harness.promiseAll(), "running", { ready: false });

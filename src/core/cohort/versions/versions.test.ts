@@ -29,8 +29,8 @@ function declare(harness: Harness, image: string, more: Partial<DeploymentSpec> 
 }
 
 function prepare(harness: Harness): Harness {
-  for (const { to, replaces } of harness.takeEffects("prepare"))
-    harness.feed({ kind: "prepare-answer", node: to, replaces, response: { kind: "ready" } });
+  for (const { to, replaces, templateHash } of harness.takeEffects("prepare"))
+    harness.feed({ kind: "prepare-answer", node: to, replaces, templateHash, response: { kind: "ready" } });
   return harness.promiseAll();
 }
 
