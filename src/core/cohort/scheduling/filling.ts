@@ -3,7 +3,7 @@
  * version has passed its trial period, the replica of a dead node restarts in its old version. A bad update
  * therefore costs no capacity, even if nodes die during the update.
  */
-import { type CohortState, isOccupying, isServing } from "../state.ts";
+import { type CohortState, isAvailable, isOccupying, isServing, type PromiseRecord } from "../state.ts";
 import { lastThatRan, mayFail, type FormerVersion } from "../versions/versions.ts";
 import { heldVolumesOf } from "../../../model/storage/guest.ts";
 import { awardedHash } from "../../../model/deployment/spec-version.ts";
@@ -85,6 +85,19 @@ export function nextFilling(
     if (slots.length > 0) return { slots, version: back };
   }
   return { slots: strategy === "recreate" ? [] : missing, version: versionToFill(state) };
+}
+
+/** Returns the state with the version that would replace this replica after the loss of its node. */
+export function withFailoverVersion(state: CohortState, promise: PromiseRecord): CohortState {
+  if (promise.templateHash === state.templateHash) return state;
+  const promises = new Map(state.promises).set(promise.id, { ...promise, stage: "broken" });
+  const { template, templateHash } = nextFilling({ ...state, promises }, [promise.replica], {
+    // A ready replica of the desired version may pass its trial period at any time.
+    isDecided: promises.values().some((one) => one.templateHash === state.templateHash && isAvailable(one)),
+    isBlocked: () => false,
+    isEmptied: () => false,
+  }).version;
+  return { ...state, templateHash, spec: { ...state.spec, template } };
 }
 
 /** Returns the desired version or, while an update is paused, the last version that ran. */

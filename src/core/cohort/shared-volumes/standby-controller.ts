@@ -1,6 +1,7 @@
 /** Makes the secondary of a shared replicated volume keep a user's images, so that a failover needs no registry. */
 import type { Instant } from "../../machine.ts";
 import type { Controller, LeaderStep } from "../leader/leader-step.ts";
+import { withFailoverVersion } from "../scheduling/filling.ts";
 import { prepareEffect } from "../scheduling/preparation.ts";
 import { isServing } from "../state.ts";
 import { followedNodes } from "./volume-nodes.ts";
@@ -22,9 +23,10 @@ export class StandbyController implements Controller {
       this.#repeatAt = undefined;
       return;
     }
-    const request = [node.id, node.life, state.templateHash, state.pins.has(state.templateHash)].join();
+    const failover = withFailoverVersion(state, promise);
+    const request = [node.id, node.life, failover.templateHash, state.pins.has(failover.templateHash)].join();
     if (request === this.#request && now < (this.#repeatAt ?? now)) return;
     [this.#request, this.#repeatAt] = [request, now + options.secondaryCheckMs];
-    step.emit({ ...prepareEffect(state, node.id, promise), isStandby: true });
+    step.emit({ ...prepareEffect(failover, node.id, promise), isStandby: true });
   }
 }

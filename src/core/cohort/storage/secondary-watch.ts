@@ -12,6 +12,7 @@ import type { Instant } from "../../machine.ts";
 import { nodeName } from "../fleet.ts";
 import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import type { PreparationResponse } from "../messages.ts";
+import { withFailoverVersion } from "../scheduling/filling.ts";
 import { prepareEffect } from "../scheduling/preparation.ts";
 import type { PromiseRecord } from "../state.ts";
 import type { SecondaryStep } from "./apply-roles.ts";
@@ -91,10 +92,12 @@ export class SecondaryWatch {
   }
 
   /** Makes the secondary pull the images, and checks regularly that it could still run the replica. */
-  #prepare(step: LeaderStep, { holder, record }: WatchedSlot, maySwap: boolean): void {
-    const { state, fleet, now, options } = step;
+  #prepare(step: LeaderStep, { holder, record, moveReason }: WatchedSlot, maySwap: boolean): void {
+    const { fleet, now, options } = step;
     const node = fleet.alive.get(record.secondary ?? "");
     if (node === undefined) return;
+    // A swap starts the desired version, even while the update is blocked.
+    const state = moveReason === undefined ? withFailoverVersion(step.state, holder) : step.state;
     this.#templateHash = state.templateHash;
     const question = [state.specVersion, state.templateHash, node.life, maySwap].join();
     if (question !== this.#question)
