@@ -128,7 +128,7 @@ export class ReplicaController implements Controller {
       this.#update(step, rollout?.isPaused === true ? undefined : wanted.outdated);
       this.#waitFor(preparation);
     }
-    const isDecided = trial.isProven || scheduler.hasFailed;
+    const isDecided = trial.isProven || (scheduler.hasFailed && !scheduler.awaitsVolume);
     const leased = slotsUnderOldLease(step);
     const empty = wanted.missing.filter((slot) => !kept.has(slot) && !leased.has(slot));
     const filling = nextFilling(step.state, empty, {

@@ -39,7 +39,12 @@ import { matchSlots, pauseLimitMs, withSlots, withData, countOf, leftOf } from "
 import { isPackedSuccessor, withPackedNodes } from "./packing.ts";
 import { isViewTooSmall, mayTakeTime, withinHolderLimit } from "./fleet-search.ts";
 import { backoffMs } from "../../../model/backoff.ts";
-import { userNeedsOf, followedPrimary, isFollowedUnknown } from "../shared-volumes/volume-nodes.ts";
+import {
+  userNeedsOf,
+  followedPrimary,
+  isFollowedUnknown,
+  lacksOnlyVolume,
+} from "../shared-volumes/volume-nodes.ts";
 
 interface Spare {
   readonly callId: number;
@@ -72,6 +77,7 @@ export class Scheduler {
   readonly #preempting = new Map<number, NodeId>();
   /** The reasons why the last round failed. */
   #refused: Reasons | undefined;
+  #awaitsVolume = false;
   /** The search is for a node that serves a floating IP better than the current node, which can keep it. */
   #mustServe = false;
   #deadline: Instant | undefined;
@@ -150,6 +156,11 @@ export class Scheduler {
   /** Whether the last round found too few placements. */
   get hasFailed(): boolean {
     return this.#refused !== undefined;
+  }
+
+  /** Whether the last round failed only because no node was ready with the replica's shared replicated volume. */
+  get awaitsVolume(): boolean {
+    return this.hasFailed && this.#awaitsVolume;
   }
 
   deadline(): Instant | undefined {
@@ -384,6 +395,7 @@ export class Scheduler {
       .map(({ node }): Advice => ({ kind: "uncordon", nodeName: nodeName(step.fleet, node) }));
     // A guest follows the volume's owner, so it does not wait for a lost node.
     const lacksPath = !isGuest(step.state.spec.template) && refusals.some(({ reason }) => reason === "path");
+    this.#awaitsVolume = lacksOnlyVolume(step, refusals);
     this.#refused = noPlace(
       step,
       joined(lacksPath ? awaited(step) : noReasons, { ...noReasons, ...explained, helps }),

@@ -2,11 +2,12 @@
  * The machines of shared replicated volumes. A holder's leader lists them with its endpoints, and the leaders of
  * the volume's users and of the other volumes in its group read them. They are hints: only a node knows its mounts.
  */
+import { isCause } from "../../../model/causes/parse.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { VolumeNodes } from "../../../model/network/endpoints.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
-import type { UserNeeds } from "../../../model/scheduling/offers.ts";
+import type { Refusal, UserNeeds } from "../../../model/scheduling/offers.ts";
 import { heldVolumesOf } from "../../../model/storage/guest.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
 import type { CohortState } from "../state.ts";
@@ -37,6 +38,15 @@ export function followedNodes({ state: { spec }, volumes }: LeaderStep): VolumeN
 /** Returns the only node that is worth asking for a new replica, if that node is known and alive. */
 export function followedPrimary(step: LeaderStep): NodeId | undefined {
   return step.fleet.alive.get(followedNodes(step)?.primary ?? "")?.id;
+}
+
+/** Returns whether a volume's user has to wait for the primary, which has not refused the user's template. */
+export function lacksOnlyVolume(step: LeaderStep, refusals: readonly Refusal[]): boolean {
+  if (heldVolumesOf(step.state.spec.template).length === 0) return false;
+  const primary = followedPrimary(step);
+  return refusals
+    .filter(({ node, reason }) => node === primary && reason !== "unreachable" && reason !== "busy")
+    .every(({ detail }) => isCause(detail, "volume-not-mounted"));
 }
 
 export function isFollowedUnknown(step: LeaderStep): boolean {
