@@ -87,7 +87,7 @@ async function undo(
 ): Promise<void> {
   const { number, cause } = failure;
   await save({ watch: { ...watch, undo: failure } }, true);
-  const options = { from: number, to: number - 1, author: releaseAuthor, cause };
+  const options = { from: number, to: number - 1, mustStart: true, author: releaseAuthor, cause };
   const { plan, refusals } = await undoRelease(client, { ...self, application: self.name }, options).catch(
     (error: unknown) => ({ plan: undefined, refusals: [error] }),
   );

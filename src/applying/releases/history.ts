@@ -19,7 +19,15 @@ export const historyTimeoutMs = 10_000;
 export async function readReleases(client: MusterClient, key: ApplicationKey): Promise<readonly Release[]> {
   const history = await withCurrentOutcome(client, key, (await readHistory(client, key)).history);
   return history.map(
-    ({ deployments, objects, source: _source, byEditor: _by, isAtomic: _is, ...release }) => ({
+    ({
+      deployments,
+      objects,
+      source: _source,
+      byEditor: _by,
+      isAtomic: _is,
+      cannotStart: _cannot,
+      ...release
+    }) => ({
       ...release,
       undoneBy: undoneBy(history, release),
       changed: [...deployments, ...objects].map(({ name }) => name),
@@ -32,17 +40,21 @@ export async function withCurrentOutcome(
   client: MusterClient,
   { namespace }: ApplicationKey,
   history: History,
-  { skipsWatch = false } = {},
+  { isFinal = false } = {},
 ): Promise<History> {
   const last = history.at(-1);
+  const isUndo = last?.undoTo !== undefined;
   // GitOps or a user may still revert an undo that has succeeded.
-  const isCompletedUndo = last?.outcome === "succeeded" && last.undoTo !== undefined;
+  const isCompletedUndo = last?.outcome === "succeeded" && isUndo;
   if (last?.outcome !== "in-progress" && !isCompletedUndo) return history;
   const versions = expectedVersions(namespace, last).map((one) =>
-    skipsWatch ? { ...one, skipsWatch } : one,
+    isFinal && !isUndo ? { ...one, skipsWatch: true, isFinal } : one,
   );
-  const { outcome, cause } =
-    (await readProgress(client, versions, Date.now() - last.atMs).catch(ignoreRefusal)) ?? last;
+  const progress = await readProgress(client, versions, Date.now() - last.atMs).catch(ignoreRefusal);
+  // The image of an undo has run before, and may be on a node that is down.
+  if (progress?.startFailure !== undefined && !isUndo)
+    return history.with(-1, { ...last, outcome: "failed", cause: progress.startFailure, cannotStart: true });
+  const { outcome, cause } = progress ?? last;
   return isCompletedUndo && outcome !== "replaced" ? history : history.with(-1, { ...last, outcome, cause });
 }
 

@@ -17,6 +17,7 @@ import type { Key } from "../declared.ts";
 import { hasFailed } from "../deployments/sequence.ts";
 import { isRunning } from "../deployments/sync-status.ts";
 import type { StoredRelease } from "./stored.ts";
+import type { DeploymentProblem } from "../../model/problems/deployment-problem.ts";
 
 /** The leader's rules for updates. No leader watches a deployment's first version, so this file does. */
 const [watchMsMin, restartsMax] = [10_000, 3];
@@ -31,6 +32,8 @@ export interface ExpectedVersion extends Key {
   readonly templateHash?: string | undefined;
   /** The version only has to be ready, because it has run before or is about to be replaced. */
   readonly skipsWatch?: boolean;
+  /** The next release is about to begin. A version that has run counts, whatever happened to it afterwards. */
+  readonly isFinal?: boolean;
   /** The job is deleted after its success. */
   readonly expires?: boolean | undefined;
 }
@@ -40,6 +43,8 @@ interface Progress {
   readonly cause?: string;
   /** The error that ends a wait. A rollout in progress has one if it is stuck, as for lack of capacity. */
   readonly failure?: Error | undefined;
+  /** Names a new version that cannot start. The rollout continues if its image appears. */
+  readonly startFailure?: string | undefined;
   readonly state?: string;
   readonly isAtWork?: boolean;
 }
@@ -75,6 +80,7 @@ export async function readProgress(
   );
   return (
     all.find(({ outcome }) => outcome === "failed") ??
+    all.find(({ startFailure }) => startFailure !== undefined) ??
     all.find(({ failure }) => failure !== undefined) ??
     all.find(({ isAtWork }) => isAtWork) ??
     all.find(({ outcome }) => outcome !== "succeeded") ?? { outcome: "succeeded" }
@@ -103,7 +109,8 @@ function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined,
     outcome: "replaced",
     failure: new CommandFailure({ code: "conflict", message }),
   };
-  if (view === undefined) return expected.expires === true ? { outcome: "succeeded" } : replaced;
+  const { isFinal = false } = expected;
+  if (view === undefined) return expected.expires === true || isFinal ? { outcome: "succeeded" } : replaced;
   const { name, spec, rollout, job, replicas } = view;
   const { templateHash = rollout?.failure?.templateHash ?? view.templateHash } = expected;
   const nowMs = Date.now();
@@ -117,7 +124,9 @@ function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined,
   const rollback =
     problems.find(({ kind }) => kind === "version-failed") ?? pastFailure(view, { templateHash });
   if (rollback !== undefined) return failed(waitFailure(view, rollback));
-  if (baseHash(templateHash) !== baseHash(view.templateHash)) return replaced;
+  const hasRun = rollout?.former.some((one) => one.templateHash === templateHash && one.outcome === "ran");
+  if (baseHash(templateHash) !== baseHash(view.templateHash))
+    return isFinal && hasRun ? { outcome: "succeeded" } : replaced;
   if (job?.last !== undefined && !isScheduledJob(spec) && hasFailed(view))
     return failed(runFailure(view, job.last));
   const isFirst = rollout?.former.some(({ outcome }) => outcome === "ran") !== true;
@@ -128,11 +137,15 @@ function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined,
       : one.kind === "failed" && one.needs === "person",
   );
   if (crash !== undefined && !isSettled && ageMs < crashAgeMs) return failed(waitFailure(view, crash));
-  if (ageMs >= outageAgeMs && job === undefined && (rollout?.status ?? "done") === "done")
+  if ((isFinal || ageMs >= outageAgeMs) && job === undefined && (rollout?.status ?? "done") === "done")
     return { outcome: "succeeded" };
   const stuck = problems.find(({ kind, needs }) => needs === "person" || kind === "missing");
   if (stuck !== undefined && !(expected.skipsWatch === true && isStopped(spec)))
-    return { ...waiting, failure: waitFailure(view, stuck) };
+    return {
+      ...waiting,
+      failure: waitFailure(view, stuck),
+      startFailure: isSettled ? undefined : startFailureOf(name, stuck),
+    };
   const live = replicas.filter(({ phase }) => !["completed", "broken", "stopped"].includes(phase));
   const isMixed = !isScheduledJob(spec) && live.length > view.desired;
   if (
@@ -147,4 +160,9 @@ function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined,
   return isWatched && live.length > 0 && job === undefined && expected.skipsWatch !== true
     ? { ...waiting, state: `${name}: watching the new replicas` }
     : { outcome: "succeeded" };
+}
+
+function startFailureOf(name: string, { kind }: DeploymentProblem): string | undefined {
+  if (kind === "no-image") return `${name} cannot get its image`;
+  return kind === "cannot-start" ? `${name} cannot start` : undefined;
 }

@@ -126,7 +126,7 @@ async function earlierReleases(
   const exists = [...changes.deployments, ...changes.objects].some(({ before }) => before !== undefined);
   // A concurrent installation may not have created its first deployment yet.
   if (!exists && stored.at(-1)?.outcome !== "incomplete" && !(await hasDeployments(client, key))) return [];
-  if (stored.length > 0) return withCurrentOutcome(client, key, stored, { skipsWatch: true });
+  if (stored.length > 0) return withCurrentOutcome(client, key, stored, { isFinal: true });
   return [{ number: 1, atMs: Date.now(), outcome: "succeeded", deployments: [], objects: [] }];
 }
 

@@ -45,6 +45,8 @@ const releaseSchema = v.object({
   cause: text,
   undoTo: v.optional(count),
   isAtomic: flag,
+  /** The release failed because a new version could not start, as for a missing image. */
+  cannotStart: flag,
   /** An editor has written the document since this release, and so may have altered the entry. */
   byEditor: flag,
   deployments: v.array(
@@ -120,16 +122,24 @@ export function undoneBy(history: History, release: { readonly number: number })
     ?.number;
 }
 
-/** Returns the last earlier release that neither failed nor was undone. After an undo, returns that undo's target. */
+/**
+ * Returns the last earlier release that ran and was not undone, or else the last that did not fail. After an undo,
+ * returns that undo's target.
+ */
 export function defaultTarget(history: History): number {
   const { number = 1, undoTo } = history.at(-1) ?? {};
-  const good = history
+  const candidates = history
     .slice(0, -1)
-    .findLast(
+    .filter(
       (one) =>
         one.outcome !== "failed" && one.outcome !== "incomplete" && undoneBy(history, one) === undefined,
     );
-  return undoTo ?? good?.number ?? number - 1;
+  const failed = history.filter(({ outcome }) => outcome === "failed").map((one) => one.number);
+  // An undo counts even if its rollout did not end, because its content has run before.
+  const good = candidates.findLast(
+    (one) => one.outcome === "succeeded" || (one.undoTo !== undefined && !failed.includes(one.undoTo)),
+  );
+  return undoTo ?? (good ?? candidates.at(-1))?.number ?? number - 1;
 }
 
 /** Drops the oldest releases. If the oldest is the target of an undo, merges the two that follow it instead. */

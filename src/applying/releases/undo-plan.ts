@@ -14,6 +14,8 @@ import { releaseCommand } from "../../format/releases.ts";
 export interface UndoOptions {
   /** The release to return to. 0 stops a first installation. */
   readonly to?: number | undefined;
+  /** Goes further back if `to` could not start. A return to it would leave the undone replicas running. */
+  readonly mustStart?: boolean;
   /** The undo fails with `changed` if another release has followed this one. */
   readonly from?: number | undefined;
   readonly author?: string | undefined;
@@ -90,7 +92,9 @@ export function rangeOf({ namespace, application }: ApplicationKey, history: His
     throw new ProblemError({ code, message: `the application ${namespace}/${application} ${text}`, next });
   };
   const last = history.at(-1) ?? refuse("not-found", "has no recorded release");
-  const { from = last.number, to = defaultTarget(history) } = options;
+  const { from = last.number, to: wanted = defaultTarget(history) } = options;
+  const started = history.findLast(({ number, cannotStart }) => number <= wanted && cannotStart !== true);
+  const to = options.mustStart === true ? (started?.number ?? wanted) : wanted;
   if (history.some(({ number, undoTo }) => number > from && undoTo !== to))
     refuse("changed", `has a newer release than ${from}, so nothing was undone`);
   const stopsAll = to === 0 || history.some(({ number, undoTo }) => number === to && undoTo === 0);

@@ -65,6 +65,7 @@ export async function applyAtomically(
   const lasting = client.uninterrupted();
   const problems = failures.flatMap(reportsOf).map(({ problem }) => problem);
   const undo = {
+    mustStart: true,
     author: options.release?.author,
     cause: causes[problems[0]?.code ?? ""] ?? "the rollout could not finish",
   };

@@ -365,3 +365,26 @@ test("an undo that was awaited stays listed as succeeded while replicas are miss
   await run("scale web 2");
   expect((await outcomes()).at(-1)).toBe("succeeded");
 });
+
+test.each([undo, "--atomic"])("%s skips a release whose image was missing", async (command) => {
+  await run(`${apply} --wait`, service("web", 1));
+  await run(apply, service("web", 2).replace("image: web", "image: absent"));
+  await waitFor("the missing image", async () => (await run("ps")).includes("update is blocked"));
+  await attempt(command === undo ? apply : `${apply} --atomic`, service("web", 3), migration(3, 9));
+  if (command === undo) await run(undo);
+  expect([await versionOf("web"), (await outcomes())[1]]).toEqual(["1", "failed"]);
+});
+
+test.each(["scale web 2", "delete web"])(
+  "a release that ran stays the target of an undo after %s",
+  async (command) => {
+    const web = service("web", 1, "place: {perNode: 1}");
+    await run(`${apply} --wait`, service("db", 1));
+    await run(`${apply} --wait`, service("db", 2), web);
+    await waitFor("the end of the rollout", async () => (await view("web")).rollout?.status === "done");
+    await run(command);
+    await run(apply, service("db", 3));
+    await run(undo);
+    expect(await versionOf("db")).toBe("2");
+  },
+);
