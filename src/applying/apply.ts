@@ -140,6 +140,7 @@ async function applyResolved(
   const areRunning: AreRunning = (more) =>
     (running ??= (options.areRunning ?? waitUntilRunning)(
       [...done.writes, ...more].filter(({ end }) => end === undefined),
+      recorder?.releases ?? [],
     ));
   for (const work of works.toReversed()) {
     // Prune only if every write succeeded, so that a renamed deployment keeps running until its replacement

@@ -12,7 +12,7 @@ import type { SeveralWrites, Step } from "./batch-writes.ts";
 import type { FileMessage } from "../kubernetes/files/file-object.ts";
 import type { Change, Write } from "./changes.ts";
 import type { GitCommit } from "../model/deployment/release.ts";
-import type { Changes } from "./releases/stored.ts";
+import type { Changes, ReleaseKey } from "./releases/stored.ts";
 
 /** The state that a write has reached. `accepted` means that the caller did not wait any further. */
 export type Reached = "accepted" | "running" | "completed" | "gone";
@@ -46,7 +46,7 @@ export interface ApplyOptions {
    * Replaces the default wait for running deployments before pruning. If the function returns false, nothing
    * is pruned, and the caller must report why.
    */
-  readonly areRunning?: AreRunning;
+  readonly areRunning?: (writes: readonly Write[], releases: readonly ReleaseKey[]) => Promise<boolean>;
   /** Resolves all image tags again, and updates deployments whose tags point to new images. */
   readonly pull?: "always";
   /** The digests of images that were just built and loaded, by canonical name. Deployments are updated to them. */

@@ -22,6 +22,7 @@ import { formatDifference, formatOneCopy, formatOutdatedOn } from "./copies-stat
 import type { Symptom, Help, DeploymentProblem } from "../model/problems/deployment-problem.ts";
 import { isHolderName, volumePrefix, wordedFor } from "./volume-names.ts";
 import { formatFreeDisk, formatResourceSymptom } from "./resource-warnings.ts";
+import { closedPortsWarning } from "../model/deployment/closed-ports.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
 
@@ -139,10 +140,12 @@ export function formatStatus(
       [...formatBriefProblems(view, problems, format), ...formatJobStatus(view.job, nowMs)].join("; ") ||
       "no run yet"
     );
+  const warning = closedPortsWarning(view);
   const state = view.desired > 0 && view.running === 0 ? "completed" : formatHealthy(view.replicas);
   return [
     ...(problems.every(isAboutVersions) ? [state] : []),
     ...formatBriefProblems(view, problems, format),
+    ...(warning === undefined ? [] : [formatReason(warning)]),
   ].join("; ");
 }
 

@@ -18,6 +18,7 @@ import { hasFailed } from "../deployments/sequence.ts";
 import { isRunning } from "../deployments/sync-status.ts";
 import type { StoredRelease } from "./stored.ts";
 import type { DeploymentProblem } from "../../model/problems/deployment-problem.ts";
+import { closedPortsWarning } from "../../model/deployment/closed-ports.ts";
 
 /** The leader's rules for updates. No leader watches a deployment's first version, so this file does. */
 const [watchMsMin, restartsMax] = [10_000, 3];
@@ -34,6 +35,8 @@ export interface ExpectedVersion extends Key {
   readonly skipsWatch?: boolean;
   /** The next release is about to begin. A version that has run counts, whatever happened to it afterwards. */
   readonly isFinal?: boolean;
+  /** The earlier version listened, so this one has not succeeded while its ports are closed. */
+  readonly mustListen?: boolean | undefined;
   /** The job is deleted after its success. */
   readonly expires?: boolean | undefined;
 }
@@ -51,8 +54,17 @@ interface Progress {
 
 export function expectedVersions(namespace: string, release: StoredRelease): readonly ExpectedVersion[] {
   const skipsWatch = release.undoTo !== undefined;
-  return release.deployments.flatMap(({ name, templateHash, isPruned, expires }) =>
-    isPruned === true ? [] : { namespace, name, templateHash, skipsWatch, expires },
+  return release.deployments.flatMap(({ name, templateHash, isPruned, expires, before }) =>
+    isPruned === true
+      ? []
+      : {
+          namespace,
+          name,
+          templateHash,
+          skipsWatch,
+          expires,
+          mustListen: !skipsWatch && before?.wasListening,
+        },
   );
 }
 
@@ -137,7 +149,14 @@ function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined,
       : one.kind === "failed" && one.needs === "person",
   );
   if (crash !== undefined && !isSettled && ageMs < crashAgeMs) return failed(waitFailure(view, crash));
-  if ((isFinal || ageMs >= outageAgeMs) && job === undefined && (rollout?.status ?? "done") === "done")
+  const awaitsPort =
+    expected.mustListen === true && ageMs < crashAgeMs && closedPortsWarning(view) !== undefined;
+  if (
+    !awaitsPort &&
+    (isFinal || ageMs >= outageAgeMs) &&
+    job === undefined &&
+    (rollout?.status ?? "done") === "done"
+  )
     return { outcome: "succeeded" };
   const stuck = problems.find(({ kind, needs }) => needs === "person" || kind === "missing");
   if (stuck !== undefined && !(expected.skipsWatch === true && isStopped(spec)))
@@ -150,6 +169,7 @@ function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined,
   const isMixed = !isScheduledJob(spec) && live.length > view.desired;
   if (
     isMixed ||
+    awaitsPort ||
     !isRunning({ ...view, freshness: { ...view.freshness, source: "steward" } }, Infinity, nowMs)
   )
     return { ...waiting, isAtWork: job?.working?.begunMs !== undefined };

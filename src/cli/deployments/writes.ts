@@ -18,6 +18,7 @@ import { shortList } from "../../model/short-list.ts";
 import type { Key } from "../../applying/declared.ts";
 import type { Write, DeploymentWrite } from "../../applying/changes.ts";
 import { formatSubject, isHolderName, withVolumeNames } from "../../format/volume-names.ts";
+import { closedPortsWarning } from "../../model/deployment/closed-ports.ts";
 
 export const waitTimeoutMsDefault = 60_000;
 
@@ -64,9 +65,17 @@ export async function showWrites(
           })),
           missed: [],
         };
+  const warnings = await Promise.all(arrived.map((one) => warningsAfterWait(client, one)));
+  if (flags.json !== true)
+    for (const [at, { write }] of arrived.entries())
+      for (const warning of warnings[at] ?? [])
+        await context.console.writeError(
+          withoutControlChars(`note: ${deploymentName(write.key)}: ${warning}\n`),
+        );
+  const json = arrived.map((one, at) => jsonOf(one, warnings[at]));
   const failures = [...refusals, ...missed.map(({ failure }) => failure)];
   if (arrived.length > 0 || failures.length === 0)
-    await show(context, flags, arrived.map(jsonOf), () => arrived.map(lineOf).map(withVolumeNames).join(""));
+    await show(context, flags, json, () => arrived.map(lineOf).map(withVolumeNames).join(""));
   const failed = missed.map(({ write }) => write.key);
   if (flags.json !== true && failed.length > 0) await printCrashOutput(context, client, failed);
   const undos = (flags.undoCommands ?? []).map(
@@ -79,6 +88,16 @@ export async function showWrites(
     await context.console.writeError(withoutControlChars(`note: skipped: ${someOf(untried)}\n`));
   if (failures.length > 1) throw new SeveralFailures(failures);
   if (failures.length === 1) throw failures[0];
+}
+
+/** Never rejects, because the wait has already succeeded. */
+async function warningsAfterWait(
+  client: MusterClient,
+  { write, reached }: Arrived,
+): Promise<readonly string[]> {
+  if (write.kind !== "deployment" || reached !== "running") return [];
+  const warning = await client.inspect(write.key).then(closedPortsWarning, () => undefined);
+  return warning === undefined ? [] : [warning];
 }
 
 function verifiedState(write: Write): Arrived["reached"] {
@@ -96,7 +115,7 @@ function notesOf({ key, response, notes = [] }: Write): readonly string[] {
   return [...response.notes, ...notes.map((note) => formatNote(key, note))];
 }
 
-function jsonOf({ write }: Arrived): object {
+function jsonOf({ write }: Arrived, warnings: readonly string[] = []): object {
   const { key, response, end } = write;
   return {
     ...(write.kind === "deployment"
@@ -105,7 +124,7 @@ function jsonOf({ write }: Arrived): object {
     namespace: key.namespace,
     name: key.name,
     ...response,
-    notes: notesOf(write),
+    notes: [...notesOf(write), ...warnings],
     ...(end === undefined ? {} : end === "deleted" ? { deleted: true } : end),
   };
 }

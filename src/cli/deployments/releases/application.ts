@@ -82,16 +82,20 @@ export async function waitForReleases(
   keys: readonly ReleaseKey[],
   wait: WaitOptions,
 ): Promise<void> {
+  await waitForVersions(client, await recordedVersions(client, keys), wait);
+  for (const key of keys)
+    await updateRelease(client, key, ({ outcome }) =>
+      outcome === "failed" ? {} : { outcome: "succeeded" },
+    ).catch(ignoreRefusal);
+}
+
+export async function recordedVersions(client: MusterClient, keys: readonly ReleaseKey[]) {
   const versions = keys.map(async (key) =>
     (await readHistory(client, key)).history.flatMap((one) =>
       one.number === key.number ? expectedVersions(key.namespace, one) : [],
     ),
   );
-  await waitForVersions(client, (await Promise.all(versions)).flat(), wait);
-  for (const key of keys)
-    await updateRelease(client, key, ({ outcome }) =>
-      outcome === "failed" ? {} : { outcome: "succeeded" },
-    ).catch(ignoreRefusal);
+  return (await Promise.all(versions)).flat();
 }
 
 export function undoCommand(key: ApplicationKey, to?: number): string {

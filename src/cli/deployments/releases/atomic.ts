@@ -1,7 +1,7 @@
 /** `muster apply --atomic`: waits for a release, and undoes all of it if a part fails. */
 import { apply, type Applied } from "../../../applying/apply.ts";
 import type { Declared } from "../../../applying/declared.ts";
-import type { ApplyOptions, AreRunning } from "../../../applying/kind.ts";
+import type { ApplyOptions } from "../../../applying/kind.ts";
 import { waitForVersions } from "../../../applying/releases/progress.ts";
 import type { ReleaseKey } from "../../../applying/releases/stored.ts";
 import { undoRelease } from "../../../applying/releases/undo.ts";
@@ -15,8 +15,9 @@ import { reportsOf, SeveralFailures, usageFailure } from "../../terminal/failure
 import { printCrashOutput } from "../status/crash-output.ts";
 import { waitWithProgress } from "../wait-with-progress.ts";
 import { waitTimeoutMsDefault, type WriteFlags } from "../writes.ts";
-import { failuresOf, formatUndo, undoCommand, waitForReleases } from "./application.ts";
+import { failuresOf, formatUndo, recordedVersions, undoCommand, waitForReleases } from "./application.ts";
 import { deletesItself } from "../../../model/jobs/job.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
 
 /** The default is longer than that of `--wait`, because a timeout undoes the release. */
 const timeoutMsDefault = 600_000;
@@ -47,13 +48,22 @@ export async function applyAtomically(
     );
     return failures.length === 0;
   };
-  const areRunning: AreRunning = (writes) => {
+  const areRunning: ApplyOptions["areRunning"] = (writes, keys) => {
     const versions = writes.flatMap((one) =>
       one.kind === "deployment"
         ? { ...one.key, templateHash: one.response.templateHash, expires: deletesItself(one.job) }
         : [],
     );
-    return succeeds((wait) => waitForVersions(client, versions, wait));
+    return succeeds(async (wait) => {
+      const listening = (await recordedVersions(client, keys))
+        .filter((one) => one.mustListen)
+        .map(deploymentName);
+      const expected = versions.map((one) => ({
+        ...one,
+        mustListen: listening.includes(deploymentName(one)),
+      }));
+      await waitForVersions(client, expected, wait);
+    });
   };
   const applied = await apply(client, declared, { ...options, areRunning });
   const { releases, refusals, writes } = applied;

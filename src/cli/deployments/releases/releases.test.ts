@@ -212,7 +212,7 @@ test("an operator undoes entries that an editor could have altered with an edito
   expect(await editor.muster(apply, service("web", 3))).toMatchObject({ code: 0 });
   await editor.close();
   await run(apply, ...files(4));
-  await run(undo);
+  await run(`${undo} --to 3`);
   expect((await attempt(`${undo} --to 1`)).errors).toContain("an editor has written the release history");
   expect([await versionOf("web"), await versionOf("agent")]).toEqual(["1", "2"]);
 });
