@@ -29,6 +29,8 @@ import { Progress } from "../../terminal/progress-line.ts";
 import { printNotes, runOperation, type Invocation, formatCopied } from "../snapshots/progress.ts";
 import { awaitUsers, runRestore } from "../snapshots/run-restore.ts";
 import { findAddOns, findBackups, formatTaken, type AddOn, type FoundBackup } from "./list.ts";
+import { dataVolumesOf } from "../../../model/deployment/template.ts";
+import { heldVolumesOf } from "../../../model/storage/guest.ts";
 
 type Consent = Pick<RestoreRequest, "forgetLost">;
 
@@ -52,6 +54,7 @@ export async function restoreBackup(
   const state = await stateOf(client, (await client.deployments(named.namespace)).filter(isKnown));
   const data = canonicalData(state, named);
   const name = formatData(data);
+  refuseSeveralVolumes(state, data);
   refuseLost(state, [data], consent);
   const all = await preferredBackups(invocation, addOns);
   if (data.replica === undefined && all.some(({ of }) => of.name === data.name && (of.replica ?? 0) > 0))
@@ -165,6 +168,17 @@ async function stateOf(client: MusterClient, views: readonly DeploymentView[]): 
     views: views.filter(({ status, spec }) => status === "active" && spec.template.oneOff === undefined),
     liveNodes: live.map(({ id }) => id),
   };
+}
+
+/** A deployment with only shared replicated volumes has no backup under its own name. */
+function refuseSeveralVolumes({ views }: NamespaceState, { namespace, name }: DataRef): void {
+  const template = views.find((view) => view.name === name)?.spec.template;
+  const held = template === undefined || dataVolumesOf(template).length > 0 ? [] : heldVolumesOf(template);
+  if (held.length > 1)
+    throw usageFailure(
+      `${namespace}/${name} uses several replicated volumes, and each has its own backups`,
+      `name one of them: ${held.map((volume) => formatData({ namespace, volume })).join(", ")}`,
+    );
 }
 
 /** The agent would refuse too, but only after the download. */

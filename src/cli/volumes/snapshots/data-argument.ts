@@ -91,12 +91,28 @@ export async function resolveData(
     return data;
   }
   const [{ data, volumes }] = candidates;
-  if (volumes === undefined) return data;
+  if (volumes === undefined) {
+    if (allowsPart) await refuseOwnVolume(client, data);
+    return data;
+  }
   throw new ProblemError({
     code: "not-found",
     message: `no deployment ${formatData(data)} mounts ${joined(volumes)}`,
     next: "muster volume ls lists the volumes",
   });
+}
+
+/** Throws if the name, which no deployment has, is that of a deployment's own volume. */
+async function refuseOwnVolume(client: MusterClient, { namespace, name = "" }: DataRef): Promise<void> {
+  const owners = ((await client.deployments(namespace).catch(ignoreAbsent)) ?? []).filter(
+    (one) => isKnown(one) && dataVolumesOf(one.spec.template).includes(name),
+  );
+  if (owners.length > 0)
+    throw new ProblemError({
+      code: "not-found",
+      message: `${name} is neither a deployment nor a shared volume, but a deployment's own volume`,
+      next: `name the deployment: ${owners.map((one) => `${namespace}/${one.name}`).join(" or ")}`,
+    });
 }
 
 /** Throws if the user has named only some of the volumes that a command would affect. */

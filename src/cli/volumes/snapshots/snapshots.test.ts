@@ -172,3 +172,23 @@ test.each([
 ])("volume %s is a usage error", async (words) => {
   expect((await node.muster(`volume ${words}`)).code).toBe(2);
 });
+
+test("the name of a deployment's own volume leads to that deployment", async () => {
+  const { apply, exitsWith } = commandsIn("own");
+  await apply(db);
+  expect(await exitsWith(1, "volume snapshot data")).toContain("name the deployment: own/db");
+});
+
+test("a restore from a backup lists the replicated volumes of a deployment that has several", async () => {
+  const { run, exitsWith } = commandsIn("forge");
+  const volumes = ["a", "b"].map((one) => `{volume: ${one}, copies: 2, storage: 64Mi}`);
+  const mounts = ["a", "b"].map((one) => `{volume: ${one}, target: /${one}, shared: true}`);
+  await run(
+    "apply -f -",
+    [...volumes, `{name: web, image: web, mounts: [${mounts.join()}]}`].join("\n---\n"),
+  );
+  await run("add backup");
+  expect(await exitsWith(2, "volume restore web --backup latest")).toContain(
+    "name one of them: forge/volume:a, forge/volume:b",
+  );
+});
