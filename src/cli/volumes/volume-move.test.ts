@@ -28,6 +28,7 @@ test("ps suggests a move after a placement change, drain suggests --move-data, a
     expect((await muster("volume ls")).out).toMatch(
       /data +n1 .* old copy: moved to n2\n.*data +n2 .* in use\n$/,
     );
+    expect((await muster("volume ls")).errors).toContain("muster volume rm --old");
     expect(JSON.parse((await muster("volume ls --json")).out)).toMatchObject([{ node: "n2" }]);
     expect(JSON.parse((await muster("volume ls --old --json")).out)).toMatchObject([
       { node: "n1", movedTo: "n2" },

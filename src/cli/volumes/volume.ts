@@ -85,6 +85,10 @@ export function registerVolume(program: Program, context: CliContext): void {
       // looks up a volume's machine could get the machine of an old copy.
       if (options.old === true) await show(context, flags, old, formatVolumes);
       else await show(context, flags, volumes, () => formatVolumes([...volumes, ...old]));
+      if (old.length > 0 && flags.json !== true)
+        await context.console.writeError(
+          "note: most old copies are removed after a week; muster volume rm --old VOLUME, on the copy's machine, removes one now\n",
+        );
       await noteNextPage(context, all);
       if (unreachable.length > 0)
         await context.console.writeError(

@@ -33,9 +33,9 @@ export function formatNote(key: Key, note: Note): string {
     case "stops-first":
       return stopsFirstWarning;
     case "copies-added":
-      return `adding copies stops each replica once, while its data is copied into a volume of ${formatBytes(note.storageBytes)}; that space is reserved on two machines`;
+      return `adding copies stops each replica once, while its data is copied into a volume of ${formatBytes(note.storageBytes)}; that space is reserved on two machines, and storage must leave room beyond the present data`;
     case "volume-replicated":
-      return "all users of the volume stop once, while its data is copied into the replicated volume; its size is reserved on two machines";
+      return "all users of the volume stop once, while its data is copied into the replicated volume; its size is reserved on two machines, and storage must leave room beyond the present data";
     case "volume-made-plain":
       return "all users of the volume stop once, while its data is copied into a plain volume; the data is then on one machine only";
     case "volume-replaced":
