@@ -110,7 +110,7 @@ test.each<[string, string, Given]>([
   ],
   [
     "a migration that is retried",
-    "serving, at risk: migrate has a problem",
+    "serving, at risk: migrate has a problem: keeps restarting (replica 0 on n1)",
     [web, db, watched("migrate", [crashing])],
   ],
   [
@@ -132,7 +132,7 @@ test.each<[string, string, Given]>([
   ],
   [
     "its port taken on one node",
-    "serving, at risk: web has a problem",
+    "serving, at risk: web has a problem: port 80/tcp on n1 is in use by nginx",
     [input(watched("web", [ready], published), taken("n1"))],
   ],
   [

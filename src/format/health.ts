@@ -6,7 +6,8 @@ import { needsAttention, severities, type Health, type RatedDeployment } from ".
 import { sanitize } from "../model/sanitize.ts";
 import { shortList } from "../model/short-list.ts";
 import { joined } from "./counting.ts";
-import { withVolumeNames } from "./volume-names.ts";
+import { withVolumeNames, wordedFor } from "./volume-names.ts";
+import { formatPlainSymptom } from "./deployment-status.ts";
 
 /** Returns a label such as `down` or `serving, at risk`. */
 export function formatSeverity({ severity, serving }: Health): string {
@@ -51,7 +52,11 @@ function formatFault({ view, problems, health }: RatedDeployment): string {
   if (kinds.has("volume-nearly-full"))
     return view.outline.isHolder === true ? "is nearly full" : "has a nearly full volume";
   if (kinds.has("throttled")) return "is throttled";
-  return kinds.has("one-copy") ? "has only one current copy" : "has a problem";
+  if (kinds.has("one-copy")) return "has only one current copy";
+  const [worst] = problems;
+  if (worst === undefined) return "has a problem";
+  const symptom = worst.kind === "reported" ? worst.message : formatPlainSymptom(worst);
+  return `has a problem: ${sanitize(wordedFor(view.name, symptom))}`;
 }
 
 /** Returns one line for each severity among the members, worst first, such as `down: shop/db, shop/web`. */
