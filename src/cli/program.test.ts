@@ -91,6 +91,10 @@ describe("hints for users of other tools", () => {
     expect([code, out]).toEqual([0, (await muster(["scale", "--help"])).out]);
   });
 
+  test("help COMMAND SUBCOMMAND prints the help of the subcommand", async () => {
+    expect(await muster(["help", "volume", "rm"])).toEqual(await muster(["volume", "rm", "--help"]));
+  });
+
   test("help for an unknown command is a usage error", async () => {
     const { code, errors } = await muster(["help", "nonsense"]);
     expect([code, errors]).toEqual([

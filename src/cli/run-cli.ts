@@ -46,7 +46,7 @@ async function runCommand(argv: readonly string[], context: CliContext): Promise
     });
     prepareRemote(program, context);
     await program
-      .parseAsync(insertCommandSeparator(argv, program), { from: "user" })
+      .parseAsync(insertCommandSeparator(withSubcommandHelp(argv, program), program), { from: "user" })
       .catch(async (error: unknown) => {
         // Commander throws with exit code 0 after it handles --help or --version.
         if (!(error instanceof CommanderError) || error.exitCode !== 0) throw error;
@@ -68,6 +68,13 @@ async function runCommand(argv: readonly string[], context: CliContext): Promise
     }
     return exitCodeOf(reports);
   }
+}
+
+/** Turns `help volume rm` into `volume rm --help`, because Commander's `help` reads only one word. */
+function withSubcommandHelp(argv: readonly string[], program: Program): readonly string[] {
+  const [first, group = "", name = ""] = argv;
+  const parent = first === "help" ? program.commands.find((one) => one.name() === group) : undefined;
+  return parent?.commands.some((one) => one.name() === name) === true ? [group, name, "--help"] : argv;
 }
 
 /**

@@ -14,6 +14,7 @@ test.each([
   ["scale api three", "muster: invalid <replicas>: 'three' is not a whole number"],
   ["events api --since 10m", "is not a log index such as 12 or 1.12"],
   ["cohort api", "next: did you mean muster cohort show api?\n"],
+  ["rollback web", "use muster rollout undo NAME"],
   ["cohort ls", "--help lists the commands"],
   ["cohort shwo", "(Did you mean show?)"],
   ["chaos web --kill leadr", "replica, holder, leader, agent, majority, all-but-one."],

@@ -81,6 +81,7 @@ export const otherCommands: ReadonlyMap<string, string> = new Map([
   ["push", "muster image push IMAGE"],
   ["rm", "muster delete NAME"],
   ["rmi", "muster image rm IMAGE"],
+  ["rollback", "muster rollout undo NAME"],
   ["rollout restart", "muster restart NAME"],
   ["save", "muster image save IMAGE -o FILE"],
   ["service", "muster ps"],

@@ -68,7 +68,7 @@ export function suggestExtensionKey(key: string): string | undefined {
   // A key without `muster` in it may belong to another tool: `x-app` is no typo of `x-api`. Such a key
   // matches only the exact name, in singular or plural.
   const name = isPrefixed
-    ? nearest(rest, names)
+    ? (nearest(rest, names) ?? names.find((one) => one === rest.replace(/y$/, "ies")))
     : names.find((one) => one.replace(/s$/, "") === first.replace(/s$/, ""));
   return name === undefined ? undefined : `${prefix}${name}`;
 }
