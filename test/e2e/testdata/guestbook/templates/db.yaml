@@ -44,7 +44,8 @@ spec:
           command: [sh, -ec]
           args:
             - |
-              [ ! -e /data/db ] || exit 0
+              # fsGroup makes the directory group-writable, which PostgreSQL refuses.
+              [ ! -e /data/db ] || exec chmod 700 /data/db
               initdb --auth=trust --no-locale --no-sync --pwfile=/login/password /data/db
               echo 'host all all all scram-sha-256' >> /data/db/pg_hba.conf
               echo 'CREATE TABLE visits (id serial, query text)' | postgres --single -D /data/db postgres
