@@ -75,7 +75,7 @@ const stores = [
   { data: "forum/sql", client: "forum", deployment: "forum/sql", read: readRows },
   { data: "forum/volume:uploads", client: "forum", deployment: "forum/app", read: "cat /data/*.txt" },
 ] as const;
-const backedUp = [...stores.map(({ data }) => data), ...[0, 1, 2].map((pod) => `default/queue/${pod}`)];
+const backedUp = [...stores.map(({ data }) => data), "default/queue", "default/queue/1", "default/queue/2"];
 
 async function canSoak(): Promise<boolean> {
   const missing = [
