@@ -56,7 +56,8 @@ function formatFault({ view, problems, health }: RatedDeployment): string {
   const [worst] = problems;
   if (worst === undefined) return "has a problem";
   const symptom = worst.kind === "reported" ? worst.message : formatPlainSymptom(worst);
-  return `has a problem: ${sanitize(wordedFor(view.name, symptom))}`;
+  // The deployment's own status has the details and the advice.
+  return `has a problem: ${sanitize(wordedFor(view.name, symptom)).split("; ")[0]}`;
 }
 
 /** Returns one line for each severity among the members, worst first, such as `down: shop/db, shop/web`. */
