@@ -1,5 +1,5 @@
 /** Tests of the add-on without restic. The long run has test/integration/backup-repository.test.ts and a lab. */
-import { afterAll, beforeAll, expect, test } from "bun:test";
+import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { userAt } from "../../../test/callers.ts";
 import { programCaller } from "../../model/permissions/program.ts";
@@ -15,6 +15,7 @@ import { Controller } from "./controller.ts";
 import { localDestination, ownSnapshots } from "./destinations.ts";
 import { reportOf } from "./report.ts";
 import { acceptKey, runKey } from "./requests.ts";
+import { withRepository } from "./restic/container.ts";
 import { expired } from "./schedule.ts";
 
 const node = await createMemoryNode();
@@ -234,4 +235,17 @@ test("two add-ons with the same schedule both get a snapshot", async () => {
   const { take } = ownSnapshots(new MusterClient(node.socketPath), self, 5_000, new AbortController().signal);
   const taken = await Promise.all([take(db, "backup"), take(db, "upload")]);
   expect(taken).toMatchObject([{ of: db }, { of: db }]);
+});
+
+test.each([
+  ["cpu", "on"],
+  ["space", "prefer"],
+])("with a %s warning on the controller's node, restic is placed with `%s`", async (kind, field) => {
+  const client = new MusterClient(node.socketPath);
+  const nodes = (await client.nodes()).map((one) => ({ ...one, warnings: [{ kind }] }));
+  spyOn(client, "nodes").mockResolvedValue(nodes);
+  const declare = spyOn(client, "declare").mockRejectedValue(new Error("not started"));
+  const options = { signal: new AbortController().signal, isController: true } as const;
+  await withRepository(client, { self, values: {}, files: [] }, options, async () => {}).catch(String);
+  expect(declare.mock.calls[0]?.[0].place).toEqual({ [field]: [`node=${nodes[0]?.id}`], tolerate: [] });
 });

@@ -107,8 +107,15 @@ async function specOf(
   { node: wanted, snapshot, isController }: ContainerOptions,
 ): Promise<DeploymentSpec> {
   const node = wanted ?? (await client.status()).id;
-  const { taints = [], condition } = (await client.nodes({ node })).find(({ id }) => id === node) ?? {};
-  const isPinned = snapshot !== undefined || (isController === true && condition === undefined);
+  const {
+    taints = [],
+    warnings = [],
+    condition,
+  } = (await client.nodes({ node })).find(({ id }) => id === node) ?? {};
+  // A full disk on the controller's node must not stop the backups of other nodes.
+  const isHealthy =
+    condition === undefined && !warnings.some(({ kind }) => kind === "space" || kind === "inodes");
+  const isPinned = snapshot !== undefined || (isController === true && isHealthy);
   // restic removes a lock at once if the lock has its own host name and no process. That is safe only if no other
   // container has this host name: a controller runs one container at a time, and a node removes the previous one.
   const hostname = `muster-${createHash("sha256")
