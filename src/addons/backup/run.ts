@@ -17,7 +17,8 @@ import {
   type OwnSnapshots,
 } from "./destinations.ts";
 import { reportOf } from "./report.ts";
-import { lineageOf, runPrefix } from "./requests.ts";
+import { ensureLineage } from "./lineage.ts";
+import { runPrefix } from "./requests.ts";
 import { removeLeftoverRuns, withRepository } from "./restic/container.ts";
 import { withoutSecrets } from "./restic/keys.ts";
 
@@ -72,7 +73,7 @@ async function controllerOf(running: RunContext, held: HeldLock): Promise<Contro
   const { repository, password, keys, of, except, schedule, within = "" } = values;
   const withinMs = Number.parseInt(within, 10) * (within.endsWith("m") ? 60_000 : 1_000);
   const snapshots = ownSnapshots(client, self, withinMs, signal);
-  const lineage = await lineageOf(client, self);
+  const lineage = await ensureLineage(client, self);
   const destination = createHash("sha256")
     .update(repository ?? "")
     .digest("hex")

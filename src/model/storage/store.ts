@@ -27,6 +27,9 @@ export const pauseKey = "muster.pause";
 /** The only key whose value viewers may read, unless the value is secret. */
 export const publicStatusKey = "muster.status";
 
+/** The restore of a fleet omits this key, so that a program can tell the restored fleet from the original. */
+export const lineageKey = "muster.lineage";
+
 /** The key that `muster remove` writes last to an add-on's store. Only operators may write this key. */
 export const removalMarkerKey = "muster.removed";
 

@@ -9,6 +9,7 @@ import { countMissingVoters } from "../../core/cohort/voters.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { ok, refused } from "../../model/outcome.ts";
 import {
+  lineageKey,
   storeKeyOf,
   storeName,
   valueBytesMax,
@@ -172,10 +173,12 @@ export class Stores implements StoresApi {
   };
 
   /**
-   * Recreates a store from a backup in the epoch after its saved one, with all values in the first snapshot.
+   * Recreates a store from a backup in the epoch after its saved one, with its values in the first snapshot.
    */
   restore({ epoch, version, values: saved, ...store }: SavedStore) {
-    const values = saved.map((one) => ({ ...one, content: Buffer.from(one.content, "base64") }));
+    const values = saved
+      .filter(({ key }) => key !== lineageKey)
+      .map((one) => ({ ...one, content: Buffer.from(one.content, "base64") }));
     return this.route.create(store, { saved: { epoch, state: { version, values } } });
   }
 

@@ -18,7 +18,7 @@ export interface Backup {
   readonly volumes: readonly string[];
   /** The subset of `volumes` that belongs to the namespace. */
   readonly sharedVolumes: readonly string[];
-  /** The name and the lineage of the add-on's deployment, and the node that had the data. */
+  /** The name and the lineage of the add-on, and the node that had the data. */
   readonly addOn: string;
   readonly lineage: string;
   readonly node: string;

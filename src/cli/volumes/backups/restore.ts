@@ -1,5 +1,6 @@
 /** `muster volume restore --backup`: downloads a backup into a snapshot, and restores that snapshot. */
-import { acceptData, lineageOf } from "../../../addons/backup/requests.ts";
+import { readLineage } from "../../../addons/backup/lineage.ts";
+import { acceptData } from "../../../addons/backup/requests.ts";
 import { withRepository } from "../../../addons/backup/restic/container.ts";
 import { shortBackupId } from "../../../addons/backup/restic/repository.ts";
 import {
@@ -153,7 +154,9 @@ async function preferredBackups(
   addOns: readonly AddOn[],
 ): Promise<readonly FoundBackup[]> {
   const all = await findBackups(client, context, addOns);
-  const lineages = await Promise.all(addOns.map(({ self }) => lineageOf(client, self).catch(ignoreRefusal)));
+  const lineages = await Promise.all(
+    addOns.map(({ self }) => readLineage(client, self).catch(ignoreRefusal)),
+  );
   const own = all.filter(({ lineage }) => lineages.includes(lineage));
   if (own.length > 0 && own[0] !== all[0])
     await printNotes(context, flags, [
