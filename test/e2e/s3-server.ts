@@ -2,6 +2,7 @@
  * An off-site backup repository for labs: rclone's S3 server on the lab's switch, which outlives the machines,
  * and an image with Debian's restic. The objects are on a tmpfs that only the server has mounted.
  */
+import { existsSync, readdirSync, statSync } from "node:fs";
 import { mkdir, statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { inNamespace, switchAddress4 } from "../../src/lab/switch.ts";
@@ -69,6 +70,13 @@ export class S3Server implements AsyncDisposable {
   restic(...args: readonly string[]): Promise<string> {
     const flags = ["--no-cache", "--repo", this.repository, "--password-file", this.passwordFile];
     return mustRun(this.#onSwitch("restic", ...flags, ...args), { ...keys, NO_PROXY: "*", no_proxy: "*" });
+  }
+
+  /** Returns the time at which each of restic's locks was written. */
+  lockTimes(): readonly number[] {
+    const directory = `/proc/${this.#server?.pid}/root${this.#objects}/backups/locks`;
+    const names = existsSync(directory) ? readdirSync(directory) : [];
+    return names.flatMap((name) => statSync(join(directory, name), { throwIfNoEntry: false })?.mtimeMs ?? []);
   }
 
   /** Leaves only this much room. The default is enough for restic's lock files. */

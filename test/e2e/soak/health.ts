@@ -39,7 +39,10 @@ export async function wrongMetrics(listing: Listing, fleet: Fleet): Promise<read
   const text = (await Promise.all(members.map(scrape))).join("\n");
   const exported = text.match(/^muster_(deployment_((desired|running)_replicas|well)|member_dead)\{.*/gm);
   const listed = listing.flatMap(({ namespace, name, desired, running }) =>
-    Object.entries({ ...(isVolume(name) ? {} : { desired_replicas: desired, running_replicas: running }), well: 1 }).map(
+    Object.entries({
+      ...(isVolume(name) ? {} : { desired_replicas: desired, running_replicas: running }),
+      well: 1,
+    }).map(
       ([metric, value]) =>
         `muster_deployment_${metric}{namespace="${namespace}",deployment="${name.replace("--", ":")}"} ${value}`,
     ),
