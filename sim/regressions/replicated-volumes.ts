@@ -17,6 +17,12 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["planned restart", "core/cohort/storage/early-break.ts", "=== restartLeaseMs", "=== 0"],
   ],
   "./sim/storage/copy-damage.test.ts": [
+    [
+      "through a swap",
+      `${node}/verifier.ts`,
+      "this.#response !== undefined && this.#response.",
+      "this.#response?.",
+    ],
     ["truncated as its link breaks", machine, 'this.#enter("prove")', 'this.#enter("begin")'],
     [
       "truncated in use",
@@ -115,12 +121,6 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["cannot record", "core/supervisor/machine.ts", "this.#leaseFailed(input, now)", "undefined"],
   ],
   "./src/cli/volumes/volume-verify.test.ts": [
-    [
-      "a drain and down",
-      `${node}/verifier.ts`,
-      "this.#response !== undefined && this.#response.",
-      "this.#response?.",
-    ],
     ["a drain and down", "client/waiting/drained.ts", "includes(own.nodeName)", 'includes("")'],
     ["a drain and down", "node/requests/shutdown/hand-over-copies.ts", "differing !== undefined", "false"],
   ],

@@ -334,6 +334,16 @@ test("a copy that is known to differ survives a crash of the primary, and a move
   expect([copyKindsOn(secondary), hasFile(secondary, "first")]).toEqual([["copy"], true]);
 });
 
+test("copies that differ both stay current through a swap of their roles", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary] = rolesOf(fleet);
+  copyOn(primary).image.write("data/first", "changed");
+  await verify(fleet);
+  await fleet.request((agent) => agent.fleet.availabilities.set(primary.name, "draining"));
+  await fleet.world.run(15_000);
+  await settlesOn(fleet, [secondary, primary], 0);
+});
+
 test("a write that a slow link has not delivered yet is no difference", async () => {
   await using fleet = await startWithGate("digests", { ofVerification: true });
   const { primary, world } = fleet;

@@ -5,6 +5,7 @@ import { releaseWaitMs } from "../../src/adapters/replicated-disks/qemu/tools.ts
 import { programOutput } from "../../src/linux/run-program.ts";
 import { diskPrograms, qemuPair } from "../contract/qemu-disk-machine.ts";
 import { id, rejection, type DiskPair } from "../contract/replicated-disks-suite.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
 
 /** Starts a pair, and leaves it with nothing to sync. */
@@ -62,6 +63,7 @@ if (canRun("syncs of replicated disks", diskPrograms)) {
     process.kill(Number(pid), "SIGSTOP");
     const unmount = pair.a.disks.unmount(id);
     pair.b.pauseServer(false);
+    await waitFor("the unmount has ended its own sync", () => !pair.a.primary.has("mounted"));
     // The sync outlasts the time that an unmount gives other users of the file system.
     await Promise.race([unmount, Bun.sleep(releaseWaitMs + 1_000)]);
     process.kill(Number(pid), "SIGCONT");
