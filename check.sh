@@ -168,7 +168,7 @@ in_background() {
   local kind=$1 name=$2 niceness=0
   shift 2
   # Only root can restore the priority later.
-  ! is_root || niceness=10
+  ! is_root || niceness=7
   say "$name: in the background"
   # With job control, the subshell and its children get a process group of their own.
   set -m
@@ -228,7 +228,8 @@ run() {
     # Builds the binary for the other CPU architecture, and runs it in an emulator.
     cross) step cross bun run scripts/build.ts --target "$other" ;;
     # The leading ./ makes each argument a path. Without it, bun test uses a filter that also matches files elsewhere.
-    unit) suite unit "${bun_test[@]}" --parallel${unit_workers:+=$unit_workers} --no-isolate ./src ./examples ;;
+    # In short tests, the last tier of the JIT compiler costs more time than it saves.
+    unit) BUN_JSC_useFTLJIT=$((${LONG:-0} > 0)) suite unit "${bun_test[@]}" --parallel${unit_workers:+=$unit_workers} --no-isolate ./src ./examples ;;
     house) suite house "${bun_test[@]}" ./test/*.test.ts ./test/releases ;;
     simulation) in_background suite simulation "${bun_test[@]}" --aot ./sim ;;
     fleets) in_background step fleets bun --no-orphans scripts/fleets.ts ;;

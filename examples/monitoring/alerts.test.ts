@@ -331,7 +331,9 @@ function expectAlerts(expected: Readonly<Record<string, Timeline>>, more: object
     const file = join(directory, "stories.yml");
     const tests = Object.entries(expected).map((one) => ({ ...testOf(one), ...more }));
     writeFileSync(file, JSON.stringify({ rule_files: [rulesPath], evaluation_interval: "15s", tests }));
-    const ran = Bun.spawnSync(["promtool", "test", "rules", file]);
+    // With the defaults, Go's garbage collector takes a third of promtool's time.
+    const env = { ...process.env, GOGC: "1000", GOMAXPROCS: "1" };
+    const ran = Bun.spawnSync(["promtool", "test", "rules", file], { env });
     expect(ran.stderr.toString()).toBe("");
     expect(ran.exitCode).toBe(0);
   } finally {
