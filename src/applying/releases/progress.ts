@@ -149,11 +149,13 @@ function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined,
       : one.kind === "failed" && one.needs === "person",
   );
   if (crash !== undefined && !isSettled && ageMs < crashAgeMs) return failed(waitFailure(view, crash));
+  // The rollout of a first version counts as done from the start.
+  const isOver = isFinal && (!isFirst || view.running > 0);
   const awaitsPort =
     expected.mustListen === true && ageMs < crashAgeMs && closedPortsWarning(view) !== undefined;
   if (
     !awaitsPort &&
-    (isFinal || ageMs >= outageAgeMs) &&
+    (isOver || ageMs >= outageAgeMs) &&
     job === undefined &&
     (rollout?.status ?? "done") === "done"
   )

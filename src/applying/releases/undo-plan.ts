@@ -93,8 +93,7 @@ export function rangeOf({ namespace, application }: ApplicationKey, history: His
   };
   const last = history.at(-1) ?? refuse("not-found", "has no recorded release");
   const { from = last.number, to: wanted = defaultTarget(history) } = options;
-  const started = history.findLast(({ number, cannotStart }) => number <= wanted && cannotStart !== true);
-  const to = options.mustStart === true ? (started?.number ?? wanted) : wanted;
+  const to = options.mustStart === true ? startableTarget(history, wanted) : wanted;
   if (history.some(({ number, undoTo }) => number > from && undoTo !== to))
     refuse("changed", `has a newer release than ${from}, so nothing was undone`);
   const stopsAll = to === 0 || history.some(({ number, undoTo }) => number === to && undoTo === 0);
@@ -102,6 +101,18 @@ export function rangeOf({ namespace, application }: ApplicationKey, history: His
   if (history[0]?.number !== to + 1 && !history.slice(0, -1).some(({ number }) => number === to))
     refuse("not-found", to === last.number ? `is already at release ${to}` : `has no release ${to}`);
   return { from: last.number, to };
+}
+
+/** Skips the releases that could not start, unless that would undo further deployments or objects. */
+function startableTarget(history: History, wanted: number): number {
+  const namesOf = ({ deployments, objects }: History[number]): readonly string[] =>
+    [...deployments, ...objects].map(({ name }) => name);
+  const undone = new Set(history.filter(({ number }) => number > wanted).flatMap(namesOf));
+  const target = history.findLast(
+    (one) =>
+      one.number <= wanted && !(one.cannotStart === true && namesOf(one).every((name) => undone.has(name))),
+  );
+  return target?.number ?? wanted;
 }
 
 async function dataLossOf(

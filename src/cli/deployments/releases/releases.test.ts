@@ -388,3 +388,19 @@ test.each(["scale web 2", "delete web"])(
     expect(await versionOf("db")).toBe("2");
   },
 );
+
+test("a release has failed if its new deployment never got its image", async () => {
+  await run(`${apply} --wait`, service("db", 1));
+  await run(apply, service("db", 1), service("web", 1).replace("image: web", "image: absent"));
+  await waitFor("the missing image", async () => (await outcomes())[1] === "failed");
+  await run(apply, service("db", 1), service("web", 1));
+  expect((await outcomes())[1]).toBe("failed");
+});
+
+test("--atomic undoes no deployment that it did not change", async () => {
+  await run(`${apply} --wait`, service("db", 1), service("web", 1));
+  await run(apply, service("db", 2), service("web", 2).replace("image: web", "image: absent"));
+  await waitFor("the missing image", async () => (await outcomes())[1] === "failed");
+  await attempt(`${apply} --atomic`, service("db", 2), service("web", 3), migration(3, 9));
+  expect(await versionOf("db")).toBe("2");
+});
