@@ -36,6 +36,7 @@ const runsSchema = v.object({ runs: v.array(v.looseObject({ number: v.number() }
 const volumesSchema = v.array(
   v.object({ name: v.optional(v.string()), volume: v.string(), node: v.string() }),
 );
+const releasesSchema = v.array(v.object({ number: v.number(), atMs: v.number(), changed: v.unknown() }));
 const eventSchema = v.object({ kind: v.string(), index: v.number() });
 const chainedEventSchema = v.object({ number: v.number(), hash: v.string() });
 
@@ -49,17 +50,25 @@ export class Lab {
     this.directory = directory;
   }
 
-  /** Starts a lab whose agents and commands run `program`. */
-  static async up(program: string): Promise<Lab> {
+  /** Starts a lab whose agents and commands run `program`. The caller must forget any further machines. */
+  static async up(program: string, furtherMachines = 0): Promise<Lab> {
     const lab = new Lab(program, join(await mkdtemp(join(tmpdir(), "muster-stored-")), "lab"));
     await lab.#lab("down");
-    await lab.#lab("up", String(machines.length));
+    await lab.#lab("up", String(machines.length + furtherMachines));
     return lab;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#lab("down");
     await rm(join(this.directory, ".."), { recursive: true, force: true });
+  }
+
+  /** Removes a machine for good, which changes the fleet's keys. */
+  async forget(machine: string): Promise<void> {
+    await this.#lab("kill", machine);
+    await waitFor(`${machine} is forgotten`, () =>
+      this.on("n1", "node", "forget", machine, "--yes").catch((error: unknown) => notYet(String(error))),
+    );
   }
 
   async powerOff(): Promise<void> {
@@ -146,9 +155,11 @@ export class Lab {
         v.array(v.object({ name: v.string(), isOpen: v.boolean() })),
         JSON.parse(await this.on("n1", "namespace", "ls", "--json")),
       ),
-      kept: await this.inReplicas("grep -r . /kept | sort"),
+      // A mounted ConfigMap also has its files in a directory that is named after the time.
+      kept: await this.inReplicas("grep -r . /kept | grep -vF /.. | sort"),
       ...(protocol < 3 ? {} : await this.#addedInVersion3()),
       ...(protocol < 4 ? {} : await this.#addedInVersion4()),
+      ...(protocol < 5 ? {} : await this.#addedInVersion5()),
     };
   }
 
@@ -178,6 +189,16 @@ export class Lab {
     const chain = events.map((line) => v.parse(chainedEventSchema, JSON.parse(line)));
     const documents: unknown = JSON.parse(await this.on("n1", "document", "ls", "--json"));
     return { documents, hashes: Object.fromEntries(chain.map(({ number, hash }) => [number, hash])) };
+  }
+
+  /** Returns an application's releases and the snapshots. */
+  async #addedInVersion5() {
+    const text = (command: string) => this.on("n1", ...command.split(" "));
+    const snapshots: unknown = JSON.parse(await text("volume ls --snapshots --json"));
+    return {
+      releases: v.parse(releasesSchema, JSON.parse(await text("rollout history paper --json"))),
+      snapshots,
+    };
   }
 
   #lab(command: string, ...words: readonly string[]): Promise<string> {

@@ -31,7 +31,7 @@ export async function record(release: Release, program: string): Promise<void> {
       throw new Error(`give these a row in test/releases/protocol.ts: ${unreached.join(", ")}`);
     await writeList(release, "protocol.txt", `Version ${release.protocol} of the protocol`, folded(lines));
 
-    await using lab = await Lab.up(program);
+    await using lab = await Lab.up(program, release.protocol >= 5 ? 1 : 0);
     const offers = await offersOf({
       prints: (...words) => lab.on("n1", ...words),
       socketPath: lab.socketPath("n1"),
@@ -85,6 +85,7 @@ async function fill(lab: Lab, release: Release, layout: string): Promise<void> {
     await lab.withInput("first", "secret", "set", "password", "-n", "office");
     await lab.withInput("colour = blue\n", "config", "set", "desk.conf", "-n", "office");
   }
+  if (release.protocol >= 5) await lab.forget("n4");
   await muster("apply --wait -f", fileOf(release, "fleet.yaml"));
   await muster("scale web 5 --wait");
   await muster("scale web 3 --wait");
@@ -97,6 +98,7 @@ async function fill(lab: Lab, release: Release, layout: string): Promise<void> {
   );
   if (release.protocol >= 3) await fillVersion3(lab);
   if (release.protocol >= 4) await fillVersion4(lab);
+  if (release.protocol >= 5) await fillVersion5(lab);
 }
 
 /** Adds a secret's second version, a moved volume, a job's run, a store, grants and a quota. */
@@ -143,6 +145,41 @@ async function fillVersion4(lab: Lab): Promise<void> {
   await lab.on("n1", "exec", "ledger", "--", "busybox", "sync", "-f", "/kept/rows");
 }
 
+/** Adds an undone release, ordered replicas, a shared replicated volume, a storage quota and snapshots. */
+async function fillVersion5(lab: Lab): Promise<void> {
+  const muster = (words: string) => lab.on("n1", ...words.split(" "));
+  const service = (name: string, fields: object, ...mounts: readonly object[]): string => {
+    const command = ["sh", "-c", "trap 'exit 0' TERM; sleep 86400 & wait"];
+    return JSON.stringify({
+      name,
+      image,
+      command,
+      mounts: ["/bin/busybox:/bin/busybox:ro", ...mounts],
+      ...fields,
+    });
+  };
+  const manifests = [
+    "{volume: photos, copies: 2, storage: 64Mi, failover: fast}",
+    service("gallery", {}, { volume: "photos", target: "/kept/photos", shared: true }),
+    service("queue", { replicas: 2, ordinals: "ordered", disruption: { maxUnavailable: 1 } }),
+  ];
+  await lab.withInput(manifests.join("\n---\n"), "apply", "--wait", "-f", "-");
+  await lab.on("n1", "exec", "gallery", "--", "sh", "-c", "echo a cat >/kept/photos/word");
+  for (const EDITION of ["first", "second"])
+    await lab.withInput(
+      service("news", { env: { EDITION } }),
+      "apply",
+      "--atomic",
+      "--application=paper",
+      "-f",
+      "-",
+    );
+  await muster("rollout undo paper --wait");
+  await muster("namespace quota office --storage 1Gi");
+  await muster("exec gallery -- busybox sync -f /kept/photos");
+  for (const data of ["office/desk", "volume:photos"]) await muster(`volume snapshot ${data} --name kept`);
+}
+
 /**
  * Archives the disks as they are after the power loss, except for container files, which contain paths of
  * this machine.
@@ -153,6 +190,8 @@ async function pack(lab: Lab, archive: string): Promise<void> {
     "containers/containers/*",
     "containers/runtime/*",
     "containers/exits/*",
+    // The built-in image has this machine's libraries, and the agent builds it again.
+    "images/own/*",
     "network/endpoints/*",
     "network/netns/*",
     "network/questions",
