@@ -122,18 +122,22 @@ describe.skipIf(!isLong || !canRun("Helm upgrades", needs))("Helm upgrades", () 
   test.skipIf(!canReplicate("replicated claims"))("a replicated claim fails over with its data", async () => {
     const { fleet } = lab;
     await install("default", { database: true, storageClass: "replicated", nodePort: 30_003 });
-    await untilContinued(fleet, async ({ primary, secondary }) => {
-      const urls = [`http://${addressOf(secondary)}:30003/`];
-      await untilPage(urls, "hello 1");
-      const visits = await countVisits("default");
-      await labOf(fleet).kill(primary);
-      const continues = await continuesWithout(fleet, primary);
-      if (continues) {
-        expect(await countVisits("default", secondary)).toBe(visits);
+    await untilContinued(
+      fleet,
+      async ({ primary, secondary }) => {
+        const urls = [`http://${addressOf(secondary)}:30003/`];
         await untilPage(urls, "hello 1");
-      }
-      await lab.start(primary);
-      return continues;
-    });
+        const visits = await countVisits("default");
+        await labOf(fleet).kill(primary);
+        const continues = await continuesWithout(fleet, primary, "volume--db");
+        if (continues) {
+          expect(await countVisits("default", secondary)).toBe(visits);
+          await untilPage(urls, "hello 1");
+        }
+        await lab.start(primary);
+        return continues;
+      },
+      "volume--db",
+    );
   });
 });
