@@ -3,7 +3,7 @@
  * `stores.ts` has a longer one that also tests locks.
  */
 import { createRng, type Rng } from "../../src/core/rng.ts";
-import { ProblemError } from "../../src/model/problems/problem.ts";
+import { ignoreRefusal, ProblemError } from "../../src/model/problems/problem.ts";
 import type { Agent } from "../../src/node/agent.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { pause } from "../../src/ports/clock.ts";
@@ -69,7 +69,8 @@ export async function valueStorm(seed: number, faults = fiveFaults) {
   const readAndCheck = async (): Promise<boolean> => {
     const before = checker.keys;
     const pending = world.live[rng.int(nodes)]?.agent?.stores.values(stormStore, {});
-    const read = pending && (await world.settle(pending, 5_000));
+    // An agent may still be paused, and time out just after it resumes.
+    const read = pending && (await world.settle(pending.catch(ignoreRefusal), 5_000));
     if (read?.ok === true) checker.found(read.value.values, before);
     // Without an acknowledged write there may be no store.
     return read?.ok === true || before.length === 0;

@@ -439,8 +439,8 @@ export class Directory {
       waiting.delete(requestId);
       return new ProblemError({
         code: "internal",
-        message: `this node cannot serve the request: ${turn.failure ?? "its disk is too slow"}`,
-        next: "check the disk that holds this node's data directory, and use another node in the meantime",
+        message: `this node cannot serve the request: ${turn.failure ?? "it is overloaded, or its disk is too slow"}`,
+        next: "check this node's load and the disk of its data directory, and use another node in the meantime",
       });
     });
   }
