@@ -2,8 +2,8 @@
  * An off-site backup repository for labs: rclone's S3 server on the lab's switch, which outlives the machines,
  * and an image with Debian's restic. The objects are on a tmpfs that only the server has mounted.
  */
-import { existsSync, readdirSync, statSync } from "node:fs";
-import { mkdir, statfs } from "node:fs/promises";
+import { statSync } from "node:fs";
+import { mkdir, readdir, statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { inNamespace, switchAddress4 } from "../../src/lab/switch.ts";
 import { notYet, waitFor } from "../wait-for.ts";
@@ -73,9 +73,10 @@ export class S3Server implements AsyncDisposable {
   }
 
   /** Returns the time at which each of restic's locks was written. */
-  lockTimes(): readonly number[] {
+  async lockTimes(): Promise<readonly number[]> {
     const directory = `/proc/${this.#server?.pid}/root${this.#objects}/backups/locks`;
-    const names = existsSync(directory) ? readdirSync(directory) : [];
+    // rclone removes the directory with its last file.
+    const names = await readdir(directory).catch(() => []);
     return names.flatMap((name) => statSync(join(directory, name), { throwIfNoEntry: false })?.mtimeMs ?? []);
   }
 

@@ -59,7 +59,7 @@ export class Backups {
   }
 
   async #removeStaleLocks(): Promise<void> {
-    const times = this.#disaster.s3.lockTimes();
+    const times = await this.#disaster.s3.lockTimes();
     if (times.length === 0 || Math.max(...times) > Date.now() - staleLockMs) return;
     this.staleLocks += times.length;
     await this.#disaster.s3.restic("unlock", "--remove-all");
