@@ -10,7 +10,7 @@ import { isKnown, type ListedDeployment } from "../../model/deployment/listed-de
 import { errorMessage } from "../../model/error-message.ts";
 import { formatData } from "../../model/storage/snapshot.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { discontinuityOf } from "./continuity.ts";
+import { discontinuityOf, lastAbandonmentMs } from "./continuity.ts";
 import { Controller } from "./controller.ts";
 import { localDestination, ownSnapshots } from "./destinations.ts";
 import { reportOf } from "./report.ts";
@@ -229,6 +229,15 @@ test("the backup of a shared volume does not vouch for another deployment's own 
     { ...backup, lineage: "old", node: "n1" },
   ];
   expect(await discontinuityOf(present, earlier, async () => 0)).toContain("another installation");
+});
+
+test("the add-on remembers abandoned data after the event has left the history", async () => {
+  const client = new MusterClient(node.socketPath);
+  const context = { client, self, signal: new AbortController().signal };
+  spyOn(client, "events").mockReturnValueOnce([{ reason: "data-abandoned", atMs: 7 }]);
+  expect(await lastAbandonmentMs(context, db, "new")).toBe(7);
+  expect(await lastAbandonmentMs(context, db, "new")).toBe(7);
+  expect(await lastAbandonmentMs(context, db, "other")).toBe(0);
 });
 
 test("two add-ons with the same schedule both get a snapshot", async () => {

@@ -7,6 +7,8 @@ import { localSharedVolumesOf } from "../../client/queries/backup-coverage.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import type { DataRef } from "../../model/storage/snapshot.ts";
 import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
+import type { RunContext } from "../addon.ts";
+import { abandonedKey } from "./requests.ts";
 import type { Backup } from "./restic/repository.ts";
 import { backupsFor } from "./restore-plan.ts";
 
@@ -27,8 +29,24 @@ export async function discontinuityOf(
   return undefined;
 }
 
-/** Returns when a deployment with this data last gave up a lost node's volumes, or 0. */
+/**
+ * Returns when a deployment with this data last gave up a lost node's volumes, or 0. The add-on's store keeps the
+ * time, because newer events push the event out of the deployment's history.
+ */
 export async function lastAbandonmentMs(
+  { client, self, signal }: Pick<RunContext, "client" | "self" | "signal">,
+  data: DataRef,
+  lineage: string,
+): Promise<number> {
+  const key = abandonedKey(data, lineage);
+  const storedMs = Number(new TextDecoder().decode((await client.stores.get(self, key))?.bytes));
+  const foundMs = await abandonmentInHistoryMs(client, data, signal);
+  if (storedMs >= foundMs) return storedMs;
+  await client.stores.put(self, key, String(foundMs));
+  return foundMs;
+}
+
+async function abandonmentInHistoryMs(
   client: MusterClient,
   { namespace, name, volume = "" }: DataRef,
   signal: AbortSignal,

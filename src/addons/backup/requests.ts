@@ -14,6 +14,9 @@ export const runKey = (data: DataRef): string => runPrefix + suffixOf(data);
 /** States that the data succeeds the repository's backups. A restored store's keys have another lineage. */
 export const acceptKey = (data: DataRef, lineage: string): string => `accept:${lineage}:${suffixOf(data)}`;
 
+/** The add-on itself writes this key, when it finds that the data was abandoned. */
+export const abandonedKey = (data: DataRef, lineage: string): string => `lost:${lineage}:${suffixOf(data)}`;
+
 export async function acceptData(client: MusterClient, self: Instance, data: DataRef): Promise<void> {
   await client.stores.put(self, acceptKey(data, await ensureLineage(client, self)), "");
 }

@@ -129,7 +129,7 @@ function destinationOf(
       self,
       lineage,
       snapshots,
-      abandonedAtMs: (data) => lastAbandonmentMs(client, data, signal),
+      abandonedAtMs: (data) => lastAbandonmentMs({ client, self, signal }, data, lineage),
       withRepository: (options, work) =>
         withRepository(
           client,
