@@ -20,7 +20,13 @@ import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import { callLeader, type LeaderResponse, type LeaderRoutePorts } from "../cohorts/routing/leader-route.ts";
+import { hedgedCall } from "../cohorts/routing/hedged-call.ts";
+import {
+  callLeader,
+  type Call,
+  type LeaderResponse,
+  type LeaderRoutePorts,
+} from "../cohorts/routing/leader-route.ts";
 import { storeName, type StoreKey } from "../../model/storage/store.ts";
 import { failedCall } from "../cohorts/routing/change-request.ts";
 import type { StoreRoute } from "./store-route.ts";
@@ -180,9 +186,11 @@ export class LockRequests {
       if (response.kind === "not-steward" || response.kind === "unknown-group") return response;
       return { kind: "done", value: { response, requestedAt } };
     };
-    const pending = callLeader(this.#ports, record, clock.now() + roundMs + waitMs, (node, timeoutMs) =>
-      call(node, timeoutMs).catch(failedCall),
-    );
+    // The leader delays its response to a waiter on purpose.
+    const send: Call<ClaimResult> = isWaiting
+      ? (node, timeoutMs) => call(node, timeoutMs).catch(failedCall)
+      : hedgedCall(this.#ports, call).send;
+    const pending = callLeader(this.#ports, record, clock.now() + roundMs + waitMs, send);
     const left = Promise.withResolvers<undefined>();
     const leave = (): void => left.resolve(undefined);
     signal.addEventListener("abort", leave);

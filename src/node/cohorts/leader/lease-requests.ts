@@ -21,7 +21,7 @@ interface PendingRequest {
   readonly resolve: (grant: LeaseGrant) => void;
 }
 
-/** Matches the caller's RPC timeout: a later result would not be used. */
+/** How long the leader waits for its quorum. The caller has repeated its request by then. */
 const requestTimeoutMs = 2_000;
 
 export class LeaseRequests {

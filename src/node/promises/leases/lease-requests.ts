@@ -1,11 +1,12 @@
 /** Sends this node's lease renewal requests to the cohort's leader. */
 import { methods } from "../../../wire/rpc/methods.ts";
+import { hedgedCall } from "../../cohorts/routing/hedged-call.ts";
 import { aliveFirst, callLeader, type LeaderRoutePorts } from "../../cohorts/routing/leader-route.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { InstanceLeasePorts } from "./instance-leases.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
-import { leaseMs } from "../../../model/cohort/lease.ts";
+import { leaseMs, type LeaseGrant } from "../../../model/cohort/lease.ts";
 
 export interface LeaseRequestPorts extends LeaderRoutePorts {
   readonly peers: Peers;
@@ -17,7 +18,7 @@ export interface LeaseRequestPorts extends LeaderRoutePorts {
   readonly mayBeClone: () => boolean;
 }
 
-/** Request timeout. The supervisor retries at the same interval. */
+/** The time in which a request makes new attempts. The supervisor retries at the same interval. */
 const requestTimeoutMs = 1_000;
 
 export function leaseRequests(ports: LeaseRequestPorts): InstanceLeasePorts["requestLeases"] {
@@ -34,17 +35,17 @@ export function leaseRequests(ports: LeaseRequestPorts): InstanceLeasePorts["req
       group,
       voters: aliveFirst(ports.discovery, last === undefined ? voters : [last, ...voters]),
     };
-    const response = await callLeader(ports, route, deadline, async (node, timeoutMs) => {
-      try {
-        const response = await ports.peers.call(node, methods.lease, request, timeoutMs);
-        if (response.kind !== "granted") return response;
-        leaders.set(group, { node, at: ports.clock.now() });
-        return { kind: "done", value: response };
-      } catch (error) {
-        if (node === last) leaders.delete(group);
-        return { kind: "failed", reason: String(error) };
-      }
+    const { send, lateResult } = hedgedCall<LeaseGrant>(ports, async (node, timeoutMs) => {
+      const response = await ports.peers.call(node, methods.lease, request, timeoutMs);
+      if (response.kind !== "granted") return response;
+      leaders.set(group, { node, at: ports.clock.now() });
+      return { kind: "done", value: response };
     });
-    return response.ok ? response.value : { promises: [] };
+    const routed = await callLeader(ports, route, deadline, async (node, timeoutMs) => {
+      const response = await send(node, timeoutMs);
+      if (response.kind === "failed" && node === last) leaders.delete(group);
+      return response;
+    });
+    return routed.ok ? routed.value : ((await lateResult()) ?? { promises: [] });
   };
 }

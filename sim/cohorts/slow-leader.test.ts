@@ -1,0 +1,49 @@
+/** An overloaded leader responds to each renewal later than one attempt's timeout. */
+import { afterEach, expect, spyOn, test } from "bun:test";
+import { leaseMs } from "../../src/model/cohort/lease.ts";
+import { pause } from "../../src/ports/clock.ts";
+import { methods } from "../../src/wire/rpc/methods.ts";
+import { agent, agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
+import { templateOf } from "../workloads/profile.ts";
+
+afterEach(closeWorld);
+
+const key = { namespace: "default", name: "db" };
+
+function delayCalls({ name }: { name: string }, delayMs: number): void {
+  for (const { peers } of world.live.map(agentOf)) {
+    const receive = peers.receive.bind(peers);
+    spyOn(peers, "receive").mockImplementation(async (from, method, payload) => {
+      if (method === name) await pause(world.clock, delayMs);
+      return receive(from, method, payload);
+    });
+  }
+}
+
+test.each([700, 1_500, 3_000])(
+  "exclusive replicas keep running if a renewal takes %d ms",
+  async (delayMs) => {
+    await bootWorld({ seed: 1, nodes: 5 });
+    const spec = { ...key, replicas: 5, template: templateOf("db", 0), guarantee: "exclusive" } as const;
+    await world.settle(agent().deployments.declare(spec, { requestId: "r1", createOnly: true }), 5_000);
+    await world.run(leaseMs);
+    delayCalls(methods.lease, delayMs);
+    expect(await world.until(() => world.running().length < 5, 3 * leaseMs)).toBe(false);
+  },
+);
+
+test.each([700, 1_500])("clients keep their locks if a renewal takes %d ms", async (delayMs) => {
+  await bootWorld({ seed: 1, nodes: 3 });
+  const reading = new AbortController();
+  const held = new Map<string, boolean>();
+  for (const node of world.live) {
+    const request = { lock: node.name, by: node.name, keep: false, signal: reading.signal };
+    const lines = await world.settle(agentOf(node).stores.lock(key, request), 5_000);
+    if (lines?.ok !== true) throw new Error(JSON.stringify(lines));
+    void Array.fromAsync(lines.value, (line) => held.set(node.name, line.held));
+  }
+  await world.run(2 * leaseMs);
+  delayCalls(methods.claimLock, delayMs);
+  expect(await world.until(() => world.live.some(({ name }) => !held.get(name)), 3 * leaseMs)).toBe(false);
+  reading.abort();
+});
