@@ -234,7 +234,7 @@ test("the backup of a shared volume does not vouch for another deployment's own 
 test("the add-on remembers abandoned data after the event has left the history", async () => {
   const client = new MusterClient(node.socketPath);
   const context = { client, self, signal: new AbortController().signal };
-  spyOn(client, "events").mockReturnValueOnce([{ reason: "data-abandoned", atMs: 7 }]);
+  spyOn(client, "events").mockReturnValueOnce([{ reason: "data-abandoned", atMs: 7 }] as never);
   expect(await lastAbandonmentMs(context, db, "new")).toBe(7);
   expect(await lastAbandonmentMs(context, db, "new")).toBe(7);
   expect(await lastAbandonmentMs(context, db, "other")).toBe(0);
