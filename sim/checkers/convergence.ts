@@ -1,4 +1,5 @@
 /** Convergence checks of the simulator: conditions that must become true after the injected faults end. */
+import { causeText } from "../../src/model/causes/cause.ts";
 import { endpointsOf } from "../../src/core/cohort/endpoints.ts";
 import { isWaiting } from "../../src/core/cohort/dependencies.ts";
 import { isReached } from "../../src/model/deployment/start-order.ts";
@@ -287,4 +288,12 @@ export function changes(before: string, after: string): string {
   const gone = [...old].filter((line) => !now.has(line)).map((line) => `- ${line}`);
   const come = [...now].filter((line) => !old.has(line)).map((line) => `+ ${line}`);
   return [...gone, ...come].slice(0, 20).join("\n");
+}
+
+/** Returns whether a replica is unscheduled, and a node still refuses it because the node's runtime failed. */
+export function isRefusedAfterFailure(world: World): boolean {
+  const refusal = causeText("cannot-run", { error: "" });
+  return world.live
+    .flatMap(({ agent }) => agent?.cohorts() ?? [])
+    .some(({ state }) => state?.status === "active" && state.unplaced.reasons.join().includes(refusal));
 }

@@ -5,7 +5,14 @@
 import { scanIntervalMs } from "../../src/core/bootstrap/recovery/leftover-scanner.ts";
 import { defaultCohortOptions } from "../../src/core/cohort/options.ts";
 import { defined } from "../../src/model/assert.ts";
-import { activity, changes, difference, isUneven, memberWithoutLeader } from "../checkers/convergence.ts";
+import {
+  activity,
+  changes,
+  difference,
+  isRefusedAfterFailure,
+  isUneven,
+  memberWithoutLeader,
+} from "../checkers/convergence.ts";
 import { ExclusiveChecker } from "../checkers/exclusive.ts";
 import { imageDifference } from "../checkers/images.ts";
 import { InPlaceChecker } from "../checkers/in-place.ts";
@@ -346,6 +353,8 @@ class Storm {
     // The fleet has to converge despite runtime failures, but their retries can outlast any fixed wait.
     world.runtimeFailures = 0;
     await world.run(settleMs);
+    // The leader records a new reason when the refusal ends, even if the replica still has no room.
+    await world.until(() => !isRefusedAfterFailure(world), failureMs, stepMs);
     // A replica with an init container takes seconds to move, and the load already looks even meanwhile.
     await world.until(() => this.#hasConverged(), moveMs, stepMs);
     // A replica that has just moved is awake until its idle time has passed.
