@@ -28,7 +28,7 @@ test("a store's lock and counter stay consistent in storms", async () => {
 
 test("the checker finds two lock holders when a clock runs at a fifth of the normal speed", async () => {
   // The seed that shows the fault changes with the messages that agents send, so the search begins at the last known one.
-  const knownSeed = 22;
+  const knownSeed = 30;
   let problems = "";
   for (let seed = knownSeed; seed < knownSeed + 100; seed++) {
     problems = (await storeStorm(seed, 0.2)).problems.join();
