@@ -32,7 +32,7 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
       await fleet.start(6, fields);
       const drained = world.nodes.slice(2);
       await fleet.drain(...drained);
-      await fleet.run(1_500 * seed);
+      await fleet.run(1_500 * (seed % 3 || 3));
       await fleet.restartLeader();
       await untilMoved(fleet, 6, ...drained);
       expect(fleet.fewestReady).toBe(fewest);
@@ -44,7 +44,7 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
     await fleet.start(3, { ...stable, disruption: { maxUnavailable: "1", with: ["other", "absent"] } });
     await fleet.start(3, { ...stable, name: "other", disruption: { maxUnavailable: "1", with: ["db"] } });
     await fleet.drain(...world.nodes.slice(1));
-    await fleet.run(1_500 * seed);
+    await fleet.run(1_500 * (seed % 3 || 3));
     await fleet.restartLeader();
     await untilMoved(fleet, 6, ...world.nodes.slice(1));
     expect(fleet.fewestReady).toBe(5);

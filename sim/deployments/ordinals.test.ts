@@ -22,7 +22,7 @@ describe.each(seeds(1, 3))("seed %d", (seed) => {
       [2, "b", inTurn([0, 1], "starts", "ready")],
     ] as const) {
       await fleet.apply(replicas, ordered, version);
-      await fleet.run(1_100 * seed);
+      await fleet.run(1_100 * (seed % 3 || 3));
       await fleet.restartLeader();
       await fleet.until(() => fleet.events.length >= expected.length);
       expect(fleet.events.splice(0)).toEqual(expected);

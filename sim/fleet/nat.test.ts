@@ -99,7 +99,7 @@ for (const behindNat of [[2], [2, 3]]) {
       for (const node of world.nodes)
         await expectNoEffect(async () => {
           world.killAgent(node);
-          await world.run(7_000 / seed);
+          await world.run(7_000 / (seed % 10 || 10));
           await world.startAgent(node);
         });
       expect(logged(/is now outbound-only/)).toHaveLength(behindNat.length);
