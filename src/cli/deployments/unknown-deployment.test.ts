@@ -150,11 +150,18 @@ test("a drain does not report success while an unknown deployment runs on the ma
 });
 
 test("a deleted deployment is not reported as gone while its leader is unresponsive", async () => {
-  await start({ name: "slow", image: "deaf", stopTimeout: "1h" });
+  await start({ name: "slow", image: "deaf", stopTimeout: "1h", mounts: [own] });
   expect((await node.muster("delete slow")).code).toBe(0);
   isSilent = true;
   expect(await viewOf("slow")).toMatchObject({ status: "deleting", freshness: { source: "charter" } });
   const { code, errors } = await node.muster("delete slow --wait --timeout 1ms");
   expect(errors).toContain("default/slow is still not deleted");
   expect(code).not.toBe(0);
+});
+
+test("a drain does not try to move the data of a deleted deployment whose leader is unresponsive", async () => {
+  isSilent = true;
+  const { errors } = await node.muster("node drain n2 --move-data --timeout 1ms");
+  expect(errors).toContain("default/app responds, so its data cannot move");
+  expect(errors).not.toContain("default/slow responds, so its data cannot move");
 });

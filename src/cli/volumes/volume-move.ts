@@ -202,7 +202,7 @@ export class Mover {
     for (const { namespace, name } of volumes) {
       if (name === undefined) continue;
       const owner = listed.find((one) => one.namespace === namespace && one.name === name);
-      if (owner === undefined ? await this.#mayExist({ namespace, name }) : !isKnown(owner))
+      if ((owner === undefined || !isKnown(owner)) && (await this.#mayExist({ namespace, name })))
         remainingData.push(unknownProblem({ namespace, name }, "its data cannot move"));
     }
     for (const { namespace, name, volume } of volumes)
@@ -218,7 +218,7 @@ export class Mover {
 
   /** A list omits both deleted deployments and those that a partition hides. */
   #mayExist(key: { readonly namespace: string; readonly name: string }): Promise<boolean> {
-    return this.#client.inspect(key).then(
+    return this.#client.find(key).then(
       ({ status }) => status === "active",
       (error: unknown) => !(error instanceof ProblemError) || error.problem.code !== "not-found",
     );
