@@ -55,7 +55,7 @@ export const partialViewDefaults: EndpointsOptions = {
   ...endpointsDefaults,
   isPartial: true,
   followersMax: 1_000,
-  succeedMs: 5_000,
+  succeedMs: 7_000,
   patienceMs: 500,
   searchMaxMs: 2_000,
 };
