@@ -118,7 +118,11 @@ describe.if(isLong && missing.length === 0)("a partition of 16 machines into 6 a
 
   test("services with a secret and a volume run before the partition", async () => {
     await label("web", [at(3), at(9), at(10)]);
-    await setSecret(small(), "first");
+    // The first secret creates a store, which a new fleet refuses until its routing tables are complete.
+    await waitFor("the fleet accepts a secret", async () => {
+      const { code, errors } = await fleet.withInput(small(), "first", "secret", "set", "word");
+      return code === 0 || notYet(errors);
+    });
     await apply(large(), {
       ...{ name: "web", replicas: 3, ports: ["80"], place: { on: ["role=web"] }, stopTimeout: "1s" },
       command: ["httpd", "-f", "-p", "80", "-h", "/www"],
