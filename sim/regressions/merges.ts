@@ -3,6 +3,18 @@ import type { Regression } from "./regression.ts";
 
 export const merges: readonly Regression[] = [
   {
+    bug: "a leader repeats an old write after a pause, and silently loses a later one",
+    patches: [
+      {
+        file: "node/requests/peers/handlers.ts",
+        original: "ports.membership.pauses.hasJustResumed",
+        replacement: "false",
+      },
+    ],
+    testFile: "./sim/storage/documents.test.ts",
+    testName: "a leader that was paused",
+  },
+  {
     bug: "a cohort loses the writes that it accepts while it yields",
     patches: [
       {

@@ -209,6 +209,26 @@ test("a conflict is logged with the document's name, and without its content", a
   expect(log.join()).not.toMatch(/hunter|muster apply/);
 });
 
+test("a leader that was paused does not repeat a write that a recovered cohort has acknowledged", async () => {
+  await boot(2);
+  await put(world.node(1), "shop/a", "first");
+  await world.run(1_000);
+  const leads = (node: SimulatedNode) => agentOf(node).cohorts()[0]?.isLeader === true;
+  const leader = defined(world.nodes.find(leads), "a leader");
+  const other = world.node(leader === world.node(1) ? 2 : 1);
+  world.stopAgent(leader, 15_000);
+  isolate(world, leader);
+  await world.until(() => agentOf(other).discovery.known(leader.id)?.status === "dead", 5_000);
+  world.net.healAll();
+  await world.run(4_000);
+  await put(other, "shop/a", "second");
+  expect(leader.life.isStopped).toBe(true);
+  await put(leader, "shop/a", "third");
+  await world.run(15_000);
+  expect(await get(other, "shop/a")).toBe("third");
+  expect(world.logged("discarded-by-conflict")).not.toEqual([]);
+});
+
 test.if(isLong)("a document survives when its machines are drained, lost and forgotten in turn", async () => {
   await boot(5);
   await put(world.node(1), "shop/a", `1${padding}`);

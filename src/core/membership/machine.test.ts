@@ -275,11 +275,11 @@ describe("push/pull", () => {
     expect([first?.to, first?.message.updates[0]]).toMatchObject(["b:1", { kind: "dead", id: bert }]);
   });
 
-  test("the death of an unknown member is recorded without an event", () => {
+  test("the death of an unknown member is recorded, and not reported as a new death", () => {
     const harness = new Harness([anna]);
     const effects = harness.step({ kind: "push-pull-response", state });
     expect(harness.status(bert)).toBe("dead");
-    expect(events(effects)).toEqual([]);
+    expect(events(effects)).toEqual([{ kind: "member-already-gone", id: bert }]);
   });
 
   test("every request gets a reply, whatever its sender", () => {

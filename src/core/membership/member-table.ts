@@ -433,6 +433,7 @@ export class MemberTable {
     if (changedAt + this.#options.forgetAfterMs <= now) return;
     this.#parts.view.addRecord(record, changedAt, false, evidence);
     this.#gone.add(record.id);
+    this.#parts.outbox.event({ kind: "member-already-gone", id: record.id });
   }
 
   #refute(accusation: Accusation): void {

@@ -204,6 +204,8 @@ export type MembershipEvent =
   | { readonly kind: "member-out-of-view"; readonly member: MemberRecord }
   /** A subscribed ID outside the view has begun or ceased to await its lookup. */
   | { readonly kind: "member-pending"; readonly id: NodeId }
+  /** Another node's state lists a member that this node did not know, as dead or left. */
+  | { readonly kind: "member-already-gone"; readonly id: NodeId }
   /** Pings have stopped for a member that was dropped from the member list earlier. */
   | { readonly kind: "member-given-up"; readonly id: NodeId }
   /**

@@ -43,6 +43,7 @@ import { logMembership } from "./membership-log.ts";
 import { Newcomer } from "./newcomer.ts";
 import { Outdated } from "./outdated.ts";
 import { OwnRecord } from "./own-record.ts";
+import { Pauses } from "./pauses.ts";
 import { Refusal } from "./refusal.ts";
 import { MachineLane } from "../../turn/machine-lane.ts";
 import { Turn } from "../../turn/turn.ts";
@@ -99,6 +100,7 @@ export class Membership {
   readonly newcomer: Newcomer;
   readonly outdated: Outdated;
   readonly own: OwnRecord;
+  readonly pauses: Pauses;
   readonly subscribed: SubscribedIds;
   /** The number of events so far, for callers that cache a result. */
   eventCount = 0;
@@ -140,6 +142,7 @@ export class Membership {
     const local = { id, name, addresses, meta, rng: createRng(options.seed) };
     const machine = (this.#machine = new MembershipMachine(local, { ...options.membership, viewSize }));
     this.deaths = new Deaths(ports.clock);
+    this.pauses = new Pauses(ports.clock, () => machine.deadline());
     this.#cache = new MemberCache(ports);
     this.outdated = new Outdated({ ...ports, record: (id) => this.#machine.member(id) }, options.id);
     this.newcomer = new Newcomer({
@@ -520,6 +523,9 @@ export class Membership {
   }
 
   #publish(event: MembershipEvent): void {
+    // Other modules know such a member only if it is cached, and then count it as a suspect.
+    if (event.kind === "member-already-gone" && !this.#remembered.has(event.id)) return;
+    if (event.kind === "self-paused") this.pauses.timerRanLate(event.lateMs);
     this.eventCount += 1;
     logMembership(this.#ports.logger, event, (id) => this.#machine.member(id)?.name ?? id);
     if ("member" in event) this.outdated.note(event.member);

@@ -26,6 +26,7 @@ import { LateHandover } from "../../promises/late-handover.ts";
 import { waitForSecondCopy } from "../../cohorts/raft/second-copy.ts";
 import { followHistory } from "../../cohorts/history/history-stream.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
+import type { Membership } from "../../fleet/membership/membership.ts";
 import type { CohortMember } from "../../cohorts/cohort-member.ts";
 import type { CohortMembers } from "../../cohorts/cohort-members.ts";
 import { MessageStream } from "../../peers/message-stream.ts";
@@ -49,7 +50,7 @@ export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly logger: Logger;
   readonly ownPromises: () => Promise<readonly PromiseView[]>;
   readonly cohortRecordOf: (deployment: string) => Promise<CohortRecord | undefined>;
-  readonly membership: OffersPorts["membership"] & { readonly newcomer: { readonly isNew: boolean } };
+  readonly membership: OffersPorts["membership"] & Pick<Membership, "newcomer" | "pauses">;
   readonly recovery: Pick<Recovery, "outranked">;
 }
 
@@ -157,13 +158,16 @@ function installCohortHandlers(ports: HandlerPorts): void {
     member.feed({ kind: "lock-left", leaving });
     return { kind: "left" } as const;
   });
-  peers.handle(methods.change, async (_from, request) => {
+  peers.handle(methods.change, async (from, request) => {
     const { group, requestId, change, by } = request;
     const member = await cohortMembers.joined(group);
     // Refuse changes while this lineage is being merged into one that supersedes it, because the merge would
     // discard them.
     if (member === undefined || member.standing.kind === "yielding")
       return { kind: "unknown-group" } as const;
+    // Rule R9 in docs/internals/protocols/bootstrap.md. A merge carries its spec version, so it is safe to repeat.
+    const mayBeOld = from !== peers.self && ports.membership.pauses.hasJustResumed;
+    if (mayBeOld && change.kind !== "met") return notLeader(member);
     if (!member.isLeader) return relayed(ports, member, request);
     const outcome = await turn.unlessStoreFails(() => member.change(requestId, change, by));
     if (outcome.ok) {
