@@ -2,7 +2,7 @@
 import type { Instant } from "../../../core/machine.ts";
 import type { Clock } from "../../../ports/clock.ts";
 
-/** Other nodes do not recover a cohort during a shorter pause. */
+/** About the least time in which other nodes detect a failure and recover a cohort. */
 const longPauseMs = 2_000;
 /** The time that the process may need to read its socket buffers. */
 const backlogMs = 500;
