@@ -5,7 +5,7 @@
  */
 import { isCause } from "../../src/model/causes/parse.ts";
 import { isPlaceholder } from "../../src/core/cohort/jobs/runs.ts";
-import type { Run } from "../../src/model/jobs/job.ts";
+import { runsKept, type Run } from "../../src/model/jobs/job.ts";
 
 /** One attempt of a job run, as observed on a node. */
 export interface StartedTry {
@@ -34,6 +34,9 @@ export function checkDueTimes({ isExclusive, dueTimes, runs, begun }: JobRecord)
 } {
   const faults: string[] = [];
   const fault = (dueMs: number, text: string) => faults.push(`${new Date(dueMs).toISOString()}: ${text}`);
+  // A full list has dropped the oldest runs of other sides.
+  const merged = runs.filter((run) => run.isOfOtherSide === true).map(({ dueMs }) => dueMs);
+  const trimmedUntilMs = merged.length < runsKept ? -Infinity : Math.min(...merged);
   const fates = dueTimes.map((dueMs): DueTimeOutcome => {
     const listed = runs.filter((run) => run.dueMs <= dueMs && dueMs <= (run.untilMs ?? run.dueMs));
     const real = listed.filter((run) => !isPlaceholder(run));
@@ -47,13 +50,14 @@ export function checkDueTimes({ isExclusive, dueTimes, runs, begun }: JobRecord)
     // If all voters are lost, the latest log entries are lost too. The recovered cohort then lists the due
     // time as "may have run", which accounts for one start.
     const doubted = listed.some(({ reason }) => isCause(reason, "may-have-run", "partly-run")) ? 1 : 0;
+    const isComplete = dueMs > trimmedUntilMs;
     if (isExclusive && times > 1) fault(dueMs, `exclusive, but started ${times} times`);
-    else if (times > Math.max(real.length, doubted))
+    else if (isComplete && times > Math.max(real.length, doubted))
       fault(dueMs, `started ${times} times, listed ${real.length}`);
     // A run that did not succeed may have one more attempt than is listed, because the node may not have
     // reported the last start.
     const recordedTries = real.reduce((sum, run) => sum + run.tries + (run.result === "ok" ? 0 : 1), doubted);
-    if (times < tries.length && real.length >= times && tries.length > recordedTries)
+    if (isComplete && times < tries.length && real.length >= times && tries.length > recordedTries)
       fault(dueMs, `${tries.length} tries, listed ${recordedTries}`);
     if (times === 0 && real.some(({ result }) => result === "ok"))
       fault(dueMs, "listed as ok, but never started");
