@@ -76,6 +76,14 @@ test("a new agent adopts a mount without a lease, and its failures leave the con
   expect(node.report).toMatchObject({ phase: "running", ready: true });
 });
 
+test("a stopped promise never unmounts again, even if new agents find a leftover of it", () => {
+  const node = running().release().settle().ended("db", 0).settle().feed(done);
+  expect(node.requested).toContain("unmount");
+  for (let restart = 0; restart < 2; restart++)
+    expect(node.restart([node.observed("db", "exited")]).report.phase).toBe("stopped");
+  expect(node.settle().requested).not.toContain("unmount");
+});
+
 test("a container restarts on the same mount, and a reboot mounts again", () => {
   const node = running();
   expect(node.ended("db", 1).settle().requested).toEqual(["create db", "start db"]);

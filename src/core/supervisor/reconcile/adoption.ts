@@ -23,7 +23,7 @@ import { adoptSleep } from "../sleep/stages.ts";
 export interface Adoption {
   /** In order of admission. */
   readonly instances: readonly Instance[];
-  /** Containers and endpoints that belong to no promise. */
+  /** Containers and endpoints that belong to no promise, or to a stopped one. */
   readonly strays: readonly SweepTarget[];
 }
 
@@ -45,6 +45,8 @@ export function adoptAll(
     .toSorted((a, b) => a.order - b.order)
     .map((entry) => {
       const instance = createInstance(entry);
+      // The slot's next promise may have mounted the volumes, so this one must not stop a second time.
+      if (entry.phase === "stopped") return instance;
       const endpoint = endpointById.get(instance.endpointId);
       if (endpoint !== undefined) {
         kept.add(endpoint.id);
@@ -52,7 +54,7 @@ export function adoptAll(
         instance.networkNamespace = endpoint.networkNamespace;
         setEndpoint(instance, endpoint);
       }
-      if (instance.mounts !== undefined && entry.phase !== "stopped") instance.mounts.state = "unsure";
+      if (instance.mounts !== undefined) instance.mounts.state = "unsure";
       adoptSleep(instance, endpoint?.hasHold === true, now);
       for (const part of instance.parts) {
         const own = newestFirst((containersOf.get(entry.terms.id) ?? []).filter(belongsTo(instance, part)));
