@@ -260,8 +260,9 @@ describe.skipIf(!isLong || !(await canSoak()))("a fleet with every feature", () 
   step("has started and updated the StatefulSet in order, and kept each pod's volume", async () => {
     const { queueVersion } = workloads;
     await waitFor("the last update reaches all pods", () => workloads.startOrder(queueVersion).length === 3);
-    const orders = Array.from({ length: queueVersion }, (_, index) => workloads.startOrder(index + 1).join());
-    expect(orders).toEqual(["0,1,2", ...orders.slice(1).fill("2,1,0")]);
+    await workloads.checkUpdateOrder("n1");
+    expect(workloads.startOrder(1)).toEqual([0, 1, 2]);
+    expect(workloads.misorderedUpdates).toEqual([]);
     expectOneVolumePerPod();
   });
 

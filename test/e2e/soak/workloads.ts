@@ -55,6 +55,8 @@ export class Workloads {
   readonly helmFailures: string[] = [];
   /** Each pod of `queue` reports its version when it starts. */
   queueVersion = 1;
+  /** The updates of `queue` that replaced ready pods in a wrong order. */
+  readonly misorderedUpdates: string[] = [];
   readonly repository: GitRepository;
   readonly forum: Forum;
   readonly #lab: IngressLab;
@@ -148,9 +150,31 @@ export class Workloads {
     );
   }
 
+  /** Checks that the last update went from the highest pod down. A pod that was not ready may go first. */
+  async checkUpdateOrder(machine: string): Promise<void> {
+    const order = this.startOrder(this.queueVersion);
+    if (this.queueVersion === 1 || order.join() === "2,1,0") return;
+    const key = { namespace: "default", name: "queue" };
+    const query = { follow: false, sinceIndex: 0, signal: new AbortController().signal };
+    const events = await waitFor("the events of queue are read", () =>
+      Array.fromAsync(this.#fleet.client(machine).events(key, query)).catch((error: unknown) =>
+        notYet(String(error)),
+      ),
+    );
+    const update = events.slice(events.findLastIndex(({ kind }) => kind === "declared"));
+    const wasReady = order.filter((pod) => {
+      const own = events.filter(({ replica }) => replica === pod);
+      const released = own.findIndex((event) => event.kind === "releasing" && update.includes(event));
+      return own[released - 1]?.kind === "ready";
+    });
+    if (wasReady.join() !== wasReady.toSorted((a, b) => b - a).join())
+      this.misorderedUpdates.push(`version ${this.queueVersion}: ${order.join()}`);
+  }
+
   /** Starts a rolling update of the StatefulSet, unless the last one has yet to reach a pod. */
   async updateQueue(machine: string): Promise<void> {
     if (this.startOrder(this.queueVersion).length < 3) return;
+    await this.checkUpdateOrder(machine);
     const command = `kubectl set env statefulset/queue VERSION=${++this.queueVersion}`;
     await waitFor(`${command} succeeds`, async () => {
       const { code, errors } = await this.#withApi(machine, (api) => api.run(command));
