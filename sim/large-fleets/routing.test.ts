@@ -92,7 +92,9 @@ describe.each(seeds(1, 10))("seed %d", (seed) => {
     for (const [index, node] of fleet.nodes.entries()) fleet.join(node, fleet.node(index % 2));
     fleet.run(2_000);
     expect(fleet.list(fleet.node(0)).rows).toHaveLength(20);
-    const { table } = fleet.node(0).routing;
+    // A node whose leaf set spans most of the ring has no routing entries.
+    const node = fleet.nodes.find(({ routing }, index) => index % 2 === 0 && routing.table.slots.size > 0);
+    const { table } = defined(node, "a node of the first ring with routing entries").routing;
     for (const target of table.slots.keys()) table.fill(target, [fleet.node(21).contact]);
     fleet.run(10_000);
     expectWhole(fleet);

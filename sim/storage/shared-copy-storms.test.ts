@@ -71,6 +71,8 @@ test.each(seeds(1, 100))(
     await isRedundant(fleet, specs, 120_000);
     await usersRun(fleet, undefined, 30_000);
     await run(1_000);
+    // A move that a fault has delayed may switch over just now.
+    await usersRun(fleet, undefined, 30_000);
     expect(runningUsers(fleet)).toHaveLength(3);
     expect(acknowledged.length).toBeGreaterThan(0);
     expect(new Set(acknowledged).difference(new Set(fleet.files()))).toEqual(new Set());

@@ -162,8 +162,10 @@ class Fleet implements AsyncDisposable {
   async expectIntact(label = ""): Promise<void> {
     await this.untilRunning();
     await this.world.run(6_000);
-    await this.untilRunning();
     const { nodes, failures } = this.world;
+    // A target that polled the source just before its return polls again after 8 s.
+    await this.world.until(() => nodes.every(({ volumes }) => volumes.incoming.size === 0), 3_000);
+    await this.untilRunning();
     const lists = await Promise.all(nodes.map(({ volumes }) => volumes.list()));
     const names = lists.flat().map(({ owner, volume }) => `${owner.deployment}/${volume}`);
     expect({
