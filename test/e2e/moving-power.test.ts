@@ -78,9 +78,9 @@ describe.skipIf(missing.length > 0 || !canRun("database volume moves", ["sqlite3
         await fleet.lab("start", ends[end]);
         await waitFor("one machine has the volume and runs the database, and no copy is left", async () => {
           const holders = fleet.machines.filter((machine) => has(machine, /^(\.incoming|\.whole|data$)/));
-          const isOver = (await fleet.client("n3").moves(sourceId)).moves.every(({ stage }) =>
-            /moved|given-up/.test(stage),
-          );
+          // Another machine lists no moves of the source until it has noticed the source's return.
+          const { moves, unreachable } = await fleet.client(source).moves(sourceId);
+          const isOver = unreachable.length === 0 && moves.every(({ stage }) => /moved|given-up/.test(stage));
           if (isOver && holders.length === 1 && holders.join() === database.machines.join()) return true;
           return notYet(
             `it runs on [${database.machines.join()}]; ${fleet.machines.map((one) => `${one} has ${namesOn(one).join(" ")}`).join("; ")}`,
