@@ -16,6 +16,9 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["F4", "core/cohort/leader/replica-controller.ts", "!leased.has(slot)", "true"],
     ["planned restart", "core/cohort/storage/early-break.ts", "=== restartLeaseMs", "=== 0"],
   ],
+  "./sim/replication/regressions.test.ts": [
+    ["only its server sees", `${node}/secondary.ts`, "await this.#store(id, {});", ""],
+  ],
   "./sim/storage/copy-damage.test.ts": [
     [
       "through a swap",

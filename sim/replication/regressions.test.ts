@@ -174,3 +174,39 @@ test("a restart just before a new secondary replaces the old one keeps two copie
   expect(await runsOn(fleet, third)).toBe(true);
   await expectConverged(fleet);
 });
+
+/** Calls `inject` just before the agent syncs a served copy in `state`, and returns its progress before and after. */
+async function syncWithFault(state: string, inject: (node: SimulatedNode) => void) {
+  await using fleet = new Fleet({ seed: 1, nodes: 3 });
+  const { secondary } = await start(fleet);
+  const stored = () => defined([...secondary.disks.copies.values()][0], "the copy").metadata;
+  const seen: ReturnType<typeof stored>[] = [];
+  if (state === "inconsistent") secondary.disks.killDaemons();
+  fleet.onDiskCall = (method, node) => {
+    if (node !== secondary) return;
+    if (seen.length === 1 && method === "stopServing") seen.push(stored());
+    if (seen.length > 0 || method !== "writeMetadata") return;
+    if (stored().state !== state || node.disks.servers.size === 0) return;
+    seen.push(stored());
+    inject(node);
+  };
+  expect(await fleet.run(30_000, () => seen.length === 2)).toBe(true);
+  await expectConverged(fleet);
+  return seen.map((metadata) => [metadata.state, metadata.checkpoint]);
+}
+
+for (const [step, state] of [
+  ["checkpoint", "consistent"],
+  ["end of a resync", "inconsistent"],
+] as const)
+  test.each(["agent", "server"])(
+    `the secondary stores no ${step} after a disk error that only its %s sees`,
+    async (observer) => {
+      const [before, after] = await syncWithFault(state, ({ disks }) => {
+        disks.failDisk();
+        disks.isDiskFailing = false;
+        if (observer === "server") disks.killDaemons();
+      });
+      expect(after).toEqual(before);
+    },
+  );

@@ -77,7 +77,7 @@ export class MemoryDiskHost implements LinkEnd {
   failDisk(): void {
     this.isDiskFailing = true;
     for (const mount of this.mounts.values()) mount.fail("disk", "Input/output error");
-    for (const server of this.servers.values()) server.state = "failing";
+    for (const server of this.servers.values()) if (server.state === "serving") server.state = "failing";
     for (const { image } of this.copies.values()) image.crash(this.network.rng);
   }
 

@@ -110,7 +110,11 @@ export class MemoryDisks implements ReplicatedDisks {
   }
 
   async writeMetadata(id: CopyId, metadata: CopyMetadata): Promise<void> {
-    await this.#slowly(() => this.#intactCopy(id).image.flush());
+    await this.#slowly(() => {
+      this.#intactCopy(id).image.flush();
+      // Linux reports a writeback error to a newly opened file only if no other fsync has reported it.
+      if (this.#host.servers.get(id)?.state === "failing") throw diskError(id, "Input/output error");
+    });
     await this.#slowly(() => this.#store(id, metadata));
   }
 

@@ -67,12 +67,17 @@ export class Secondary {
       this.#onLink(from, call, (id) => this.#store(id, { generation: call.next })),
     );
     peers.handle(methods.checkpointCopy, (from, call) =>
-      this.#onLink(from, call, (id) =>
-        this.#store(id, { checkpoint: call.checkpoint, peerRevision: call.revision }),
-      ),
+      this.#onLink(from, call, async (id) => {
+        await this.#syncServed(id);
+        await this.#store(id, { checkpoint: call.checkpoint, peerRevision: call.revision });
+      }),
     );
     peers.handle(methods.reserveCopy, (from, call) =>
-      this.#onLink(from, call, (id) => disks.reserve(id, call.sizeBytes)),
+      this.#onLink(from, call, async (id) => {
+        // A failed reservation keeps the link, so its sync must not be the first to meet a disk error.
+        await this.#syncServed(id);
+        await disks.reserve(id, call.sizeBytes);
+      }),
     );
     peers.handle(methods.closeCopy, (from, call) =>
       this.#onLink(from, call, async (id) => {
@@ -215,8 +220,8 @@ export class Secondary {
   }
 
   async #finish(id: CopyId, { revision, unconfirmedStarts }: Request<"finishResync">): Promise<object> {
-    if (!(await this.#ports.disks.isServing(id))) throw new Error("the link has ended");
-    await this.#copies.update(id, {
+    await this.#syncServed(id);
+    await this.#store(id, {
       ...trusted,
       state: "consistent",
       peerRevision: revision,
@@ -232,6 +237,16 @@ export class Secondary {
     const fault = await this.#copies.checks.checkBriefly(copyIdOf(call));
     if (fault !== undefined) throw new Error(fault.detail);
     return {};
+  }
+
+  /**
+   * Makes the link's earlier writes durable. The sync succeeds despite a disk error that the server has already
+   * received. Such an error ends the server, so the check of the server comes after the sync (V4).
+   */
+  async #syncServed(id: CopyId): Promise<void> {
+    await this.#store(id, {});
+    if (!(await this.#ports.disks.isServing(id)))
+      throw new Error("the link ended before the copy was synced");
   }
 
   async #store(id: CopyId, change: MetadataChange): Promise<void> {
