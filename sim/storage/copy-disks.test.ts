@@ -78,18 +78,22 @@ test.each(["isDiskHung", "failsMounts"] as const)(
   },
 );
 
-test("a hung daemon that dies during its probe does not outdate the other copy", async () => {
-  await using fleet = await OneVolume.start();
-  const [primary, secondary] = rolesOf(fleet);
-  await fleet.world.run(5_000);
-  for (const mount of primary.disks.mounts.values()) mount.isHung = true;
-  secondary.disks.killDaemons();
-  await fleet.world.run(5_000);
-  primary.disks.failsMounts = true;
-  primary.disks.killDaemons();
-  await settlesOn(fleet, [secondary, primary]);
-  expect(fleet.files()).toEqual(["first"]);
-});
+// The delay decides whether the probe ends before the agent reads the status of the mount again.
+test.each([5_000, 5_130, 5_260, 5_390])(
+  "a hung daemon that dies during its probe (%d ms) does not outdate the other copy",
+  async (delayMs) => {
+    await using fleet = await OneVolume.start();
+    const [primary, secondary] = rolesOf(fleet);
+    await fleet.world.run(5_000);
+    for (const mount of primary.disks.mounts.values()) mount.isHung = true;
+    secondary.disks.killDaemons();
+    await fleet.world.run(delayMs);
+    primary.disks.failsMounts = true;
+    primary.disks.killDaemons();
+    await settlesOn(fleet, [secondary, primary]);
+    expect(fleet.files()).toEqual(["first"]);
+  },
+);
 
 test("a primary whose daemon dies again soon hands over", async () => {
   await using fleet = await OneVolume.start();
