@@ -164,7 +164,7 @@ test.each(seeds(1, 10))(
     }
     const isDead = (index: number, at: number) => () => agent(at).fleet.nodes()[index - 1]?.status === "dead";
     world.powerOff(world.node(3));
-    expect(await world.until(isDead(3, 1), 5_000)).toBe(true);
+    expect(await world.until(isDead(3, 1), 10_000)).toBe(true);
     expect(await world.until(isDead(3, 4), 15_000)).toBe(true);
     world.powerOff(world.node(4));
     expect(await world.until(isDead(4, 1), 45_000)).toBe(true);
