@@ -4,6 +4,7 @@ import type { CohortState } from "../../src/core/cohort/state.ts";
 import {
   compareCohortRecords,
   creationEpochOf,
+  firstOf,
   type CohortRecord,
 } from "../../src/model/cohort/cohort-record.ts";
 import type { GroupId } from "../../src/model/ids.ts";
@@ -249,12 +250,23 @@ export class WriteLedger {
         );
       return;
     }
-    if (last.epoch > epoch) {
+    if (last.epoch > epoch && !this.#wereCreatedInSameEpoch(group, last)) {
       if (!this.#mayBeDeleted(name, group))
         this.violations.push(`X3: ${matching} lost to ${last.group} without a deletion`);
     } else if (!this.canTie || this.#beginnings.couldHaveKnown(last.group, group)) {
       this.violations.push(`X4: ${matching} lost to ${last.group}, created at the same time`);
     }
+  }
+
+  /**
+   * Returns whether two cohorts descend from separate creations in one epoch. The winner's epoch may have
+   * risen since, through a recovery or a merge.
+   */
+  #wereCreatedInSameEpoch(group: GroupId, last: CohortState): boolean {
+    const loser = this.#seen.get(group)?.state;
+    if (loser === undefined) return false;
+    const [a, b] = [recordWithDeclaration(loser), recordWithDeclaration(last)];
+    return firstOf(a).group !== firstOf(b).group && creationEpochOf(a) === creationEpochOf(b);
   }
 
   /**
