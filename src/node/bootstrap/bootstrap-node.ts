@@ -125,7 +125,7 @@ class BootstrapNode {
     const { deployment, epoch, spec, left } = this.#request;
     const random = Buffer.from(this.#ports.entropy.bytes(4)).toString("hex");
     const { namespace, name } = spec;
-    const ancestry = left === undefined ? {} : { ancestry: ancestryAfter(left.state) };
+    const ancestry = left === undefined ? {} : { ancestry: ancestryAfter(left.state, left.sharedVersion) };
     const declaration = this.#declaration();
     this.#driver.feed({
       kind: "declared",

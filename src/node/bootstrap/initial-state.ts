@@ -64,7 +64,11 @@ export interface InitialSpec {
    */
   readonly afterVersions?: AwaitedVersions;
   /** In a recovery, the surviving state of the previous cohort and the reason for the recovery. */
-  readonly left?: { readonly state: CohortState; readonly cause: Cause };
+  readonly left?: {
+    readonly state: CohortState;
+    readonly cause: Cause;
+    readonly sharedVersion?: number | undefined;
+  };
 }
 
 export interface InitialPlacement {
@@ -218,6 +222,7 @@ export function initialState(
           lead,
           atMs,
           cause: left.cause,
+          sharedVersion: left.sharedVersion,
         });
   const state = chained(
     { ...base, ...(hadCopies && { hadCopies }), ...omitUndefined({ priorLeaseMs }) },

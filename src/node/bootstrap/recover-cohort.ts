@@ -110,7 +110,7 @@ export async function recoverCohort(
     mayWait: true,
     hasBegun: true,
     isOpen: true,
-    left: { state, cause },
+    left: { state, cause, sharedVersion: sharedVersionOf(left) },
   });
   if (outcome.ok)
     ports.logger.info("recovered after quorum loss", {
@@ -118,6 +118,13 @@ export async function recoverCohort(
       cause: formatCause({ kind: "founded", cause }),
     });
   return outcome.ok ? ok({ ...outcome.value, notes: [...notes, ...outcome.value.notes] }) : outcome;
+}
+
+/** Returns the last committed spec version, if the lost voters may replace the later ones (rule R10). */
+function sharedVersionOf({ newest, record }: SurvivingState): number | undefined {
+  if (newest?.committedVersion === undefined) return undefined;
+  // After a restart, the cohort record may know of a later commit than the log.
+  return Math.max(newest.committedVersion, record.declaration?.specVersion ?? 0);
 }
 
 /** Returns the state, updated with any newer spec from the cohort record. */

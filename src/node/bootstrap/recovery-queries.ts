@@ -119,7 +119,8 @@ async function waitForFleet(
 async function handOver(ports: RecoveryQueryPorts, group: GroupId, to: CohortAddress): Promise<LeaderReply> {
   const { cohortMembers, promiseTable, peers, clock } = ports;
   const member = cohortMembers.get(group);
-  const state = member?.remains()?.state ?? member?.state;
+  const remains = member?.remains();
+  const state = remains?.state ?? member?.state;
   const met = { kind: "met", node: peers.self, held: heldOf(promiseTable, to.deployment, group) } as const;
   const requestId = `met/${shortId(peers.self)}/${group.slice(-12)}/${Math.floor(clock.now())}`;
   if (state === undefined)
@@ -132,7 +133,15 @@ async function handOver(ports: RecoveryQueryPorts, group: GroupId, to: CohortAdd
     isDeleted: status !== "active",
     ...omitUndefined({ job: state.job }),
   };
-  return proposeTo(ports, to, { requestId, change: { ...met, from: branchOf(state), declared } });
+  // R10: the winner may have been recovered with this member's uncommitted changes. Their version numbers must
+  // not count as merged, because the other voters may use those numbers for different changes.
+  const known = [member?.state, cohortMembers.get(to.group)?.state];
+  const isRecovered = state.requests
+    .keys()
+    .every((id) => known.some((one) => one?.requests.has(id) === true));
+  const specVersion = isRecovered ? remains?.committedVersion : undefined;
+  const from = { ...branchOf(state), ...omitUndefined({ specVersion }) };
+  return proposeTo(ports, to, { requestId, change: { ...met, from, declared } });
 }
 
 async function proposeTo(

@@ -261,7 +261,9 @@ export class CohortMember {
    */
   remains(): SurvivingState | undefined {
     const isComplete = this.state !== undefined && this.#standing.kind !== "set-aside";
-    return isComplete ? survivingStateOf(this.state, this.#consensus.dumpLog()) : undefined;
+    return isComplete
+      ? survivingStateOf(this.#options.self, this.state, this.#consensus.dumpLog())
+      : undefined;
   }
 
   start(): void {

@@ -240,6 +240,8 @@ const remainsResponseSchema = v.object({
       index: countSchema,
       /** The commit index. Earlier releases omit it. */
       decided: v.exactOptional(countSchema),
+      /** The last committed spec version, if the other voters may replace the later versions in `state`. */
+      committedVersion: v.exactOptional(countSchema),
       state: v.instance(Uint8Array),
     }),
   ),

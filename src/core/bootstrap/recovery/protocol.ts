@@ -62,7 +62,7 @@ export type VoterResponse = "leads" | "leads-without-asker" | "not-steward" | "u
 export interface NodeRemains {
   readonly node: NodeId;
   readonly log:
-    (KeptLog & { readonly group: GroupId; readonly term: number; readonly state: Uint8Array }) | undefined;
+    (KeptLog & Omit<NewestLog, "node"> & { readonly group: GroupId; readonly term: number }) | undefined;
   readonly held: readonly HeldInstance[];
 }
 
@@ -72,6 +72,8 @@ export interface NewestLog {
   readonly index: number;
   /** The encoded cohort state, which is opaque to `RecoveryMachine`. */
   readonly state: Uint8Array;
+  /** The last committed spec version, if the lost voters may replace the later versions (rule R10). */
+  readonly committedVersion?: number;
 }
 
 /** The surviving state from which a deployment is recovered. */

@@ -22,14 +22,16 @@ export interface RecoveryParams {
   readonly atMs: number;
   /** Text for the history: which voters were lost, and where the state came from. */
   readonly cause: Cause;
+  /** The last spec version that the previous cohort is sure to keep. Defaults to the newest. */
+  readonly sharedVersion?: number | undefined;
 }
 
 /** Returns the ancestry of the cohort that succeeds `left`. */
-export function ancestryAfter(left: CohortState): Required<Ancestry> {
-  const { relations, group, epoch, founder, specVersion } = left;
+export function ancestryAfter(left: CohortState, sharedVersion = left.specVersion): Required<Ancestry> {
+  const { relations, group, epoch, founder } = left;
   return {
     first: relations?.first ?? { group, epoch, founder },
-    line: lineAfter({ group, specVersion, line: relations?.line ?? [] }),
+    line: lineAfter({ group, specVersion: sharedVersion, line: relations?.line ?? [] }),
   };
 }
 
@@ -54,7 +56,7 @@ export function recoveredState(left: CohortState, params: RecoveryParams): Cohor
     charterVersion: 1,
     nextOrdinal: 1,
     job: jobRecovered(left, atMs),
-    relations: { ...ancestryAfter(left), met: left.relations?.met ?? [] },
+    relations: { ...ancestryAfter(left, params.sharedVersion), met: left.relations?.met ?? [] },
     // Indexes refer to one Raft log, and the new cohort starts a new log.
     history: [...left.history.map((event) => ({ ...event, index: bootstrapIndex })), createdEvent],
     historyCount: left.historyCount + 1,

@@ -6,6 +6,7 @@ import { bootstrapIndex } from "../../../core/cohort/bootstrap.ts";
 import type { CohortState } from "../../../core/cohort/state.ts";
 import type { LogDump } from "../../../core/consensus/consensus-machine.ts";
 import type { StoredState } from "../../../core/consensus/entry-log.ts";
+import type { NodeId } from "../../../model/ids.ts";
 import { commandOf } from "./log-encoding.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
 
@@ -19,18 +20,30 @@ export interface SurvivingState {
   /** Index of the last entry that the member knows to be committed. */
   readonly decided: number;
   readonly state: CohortState;
+  /** The last committed spec version, if the other voters may replace the later versions in `state`. */
+  readonly committedVersion?: number;
 }
 
 export function survivingStateOf(
+  self: NodeId,
   applied: CohortState,
   { term, index, decided, entries }: LogDump,
 ): SurvivingState {
   let state = applied;
+  let committedVersion = applied.specVersion;
   for (const entry of entries) {
     const command = entry.index > state.index ? commandOf(entry) : undefined;
     if (command !== undefined) ({ state } = applyCommand(state, command, entry.index, sha256Hex));
+    if (entry.index <= decided) committedVersion = state.specVersion;
   }
-  return { term, index, decided, state };
+  // The uncommitted entries are on this member and on the leader that sent them.
+  const mayBeReplaced =
+    state.specVersion > committedVersion && hasMajorityWithout(state, [self, state.steward]);
+  return { term, index, decided, state, ...(mayBeReplaced && { committedVersion }) };
+}
+
+function hasMajorityWithout({ voters }: CohortState, nodes: readonly (NodeId | undefined)[]): boolean {
+  return voters.filter((voter) => !nodes.includes(voter)).length > voters.length / 2;
 }
 
 /** Returns true if the log has more than the bootstrap snapshot and the empty entries of elected leaders. */

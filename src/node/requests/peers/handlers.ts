@@ -194,8 +194,7 @@ function installCohortHandlers(ports: HandlerPorts): void {
     const left = member?.remains();
     const held = [...heldOf(ports.promiseTable, deployment)];
     if (member === undefined || left === undefined) return { held };
-    const { term, index, decided, state } = left;
-    return { held, newest: { group: member.id, term, index, decided, state: snapshotDataOf(state) } };
+    return { held, newest: { group: member.id, ...left, state: snapshotDataOf(left.state) } };
   });
   peers.handle(methods.lead, async (_from, { group }) => {
     await (await cohortMembers.joined(group))?.lead();

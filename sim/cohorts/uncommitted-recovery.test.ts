@@ -1,0 +1,50 @@
+/** An isolated leader recovers its cohort with a change that the majority has never seen. */
+import { expect, test } from "bun:test";
+import { defined } from "../../src/model/assert.ts";
+import { cut, inFleet, key } from "./recovery-fleet.ts";
+
+const uncommitted = 4;
+
+// The lists are the replica counts that each side accepts after the recovery. A majority that has restarted
+// yields to the recovered cohort.
+test.each([
+  { minority: [], majority: [], restarts: false, wins: uncommitted, conflicts: [] },
+  { minority: [5], majority: [], restarts: false, wins: 5, conflicts: [] },
+  { minority: [5], majority: [], restarts: true, wins: 5, conflicts: [] },
+  { minority: [], majority: [2], restarts: false, wins: 2, conflicts: [uncommitted] },
+  { minority: [5], majority: [2], restarts: false, wins: 2, conflicts: [5] },
+  { minority: [], majority: [1, 2], restarts: false, wins: 2, conflicts: [uncommitted] },
+  { minority: [], majority: [2], restarts: true, wins: uncommitted, conflicts: [2] },
+  { minority: [5], majority: [2], restarts: true, wins: 5, conflicts: [2] },
+])(
+  "each side's change wins or is a conflict: %j",
+  async ({ minority, majority, restarts, wins, conflicts }) => {
+    await inFleet(3, async (fleet) => {
+      const { world } = fleet;
+      await fleet.write("declare");
+      await fleet.whole(3, 10_000);
+      await world.run(5_000);
+      const leader = defined(
+        world.nodes.find(({ agent }) => agent?.cohorts()[0]?.isLeader === true),
+        "a leader",
+      );
+      const others = world.nodes.filter((node) => node !== leader);
+      cut(world, [leader]);
+      void leader.agent?.deployments.scale(key, uncommitted, { requestId: "uncommitted" });
+      await world.run(15_000);
+      expect((await fleet.view(leader))?.spec.replicas).toBe(uncommitted);
+
+      for (const replicas of minority) await fleet.write(replicas, leader);
+      for (const replicas of majority) await fleet.write(replicas, others[0]);
+      if (restarts) for (const node of others) world.powerOff(node);
+      world.net.healAll();
+      if (restarts) for (const node of others) await world.startAgent(node);
+
+      expect((await fleet.settled()).spec.replicas).toBe(wins);
+      const events = (await fleet.history()).filter(({ kind }) => kind === "conflict");
+      expect(events.map(({ cause }) => cause)).toEqual(
+        conflicts.map((replicas) => expect.stringContaining(`muster scale web -n default ${replicas}`)),
+      );
+    });
+  },
+);
