@@ -29,7 +29,7 @@ import { farLink, lanLink, World } from "../world/world.ts";
 import { Faults } from "./faults.ts";
 import { MovingTags } from "./moving-tags.ts";
 import type { Feature } from "./features.ts";
-import { profileOf, type Profile } from "./profile.ts";
+import { isFailing, profileOf, type Profile } from "./profile.ts";
 import { Users } from "./users.ts";
 import { staleFiles } from "./extra-fields.ts";
 import { HistoryChecker } from "../checkers/history.ts";
@@ -347,6 +347,19 @@ class Storm {
       .some(({ promises }) => promises.values().some(({ ready, sleep }) => ready && sleep !== "asleep"));
   }
 
+  /** An update that waits for capacity keeps its old replicas, even those that restart again and again. */
+  #keepsFailingReplica(): boolean {
+    return this.#deployments
+      .flatMap((name) => this.#ledger.activeCohort(name) ?? [])
+      .filter(({ unplaced }) => unplaced.key !== "")
+      .some(({ promises, rollout }) =>
+        rollout?.former.some(
+          ({ template, templateHash }) =>
+            isFailing(template) && promises.values().some((one) => one.templateHash === templateHash),
+        ),
+      );
+  }
+
   /** Lets the converged fleet settle, then checks that nothing changes and that it sends few messages. */
   async #checkIdle(problems: string[]): Promise<void> {
     const world = this.#world;
@@ -382,7 +395,8 @@ class Storm {
     if (mixed !== undefined) problems.push(mixed);
     problems.push(...staleFiles(world, this.#ledger, deployments));
     const after = activity(world);
-    if (after !== before) problems.push(`state still changes after convergence:\n${changes(before, after)}`);
+    if (after !== before && !this.#keepsFailingReplica())
+      problems.push(`state still changes after convergence:\n${changes(before, after)}`);
     problems.push(...quiet.violations(), ...viewProblems(world));
     this.#sleep?.checkIdle(world);
   }
