@@ -41,14 +41,21 @@ export function livesWithArgument(pid: number, argument: string): boolean {
 }
 
 /**
- * Returns whether `pid` is alive and belongs to the container. The process must be in the container's cgroup
- * or, before the container's program starts, have the path of config.json as an argument.
+ * Returns whether `pid` is alive and belongs to the container. Before the container's program starts, the
+ * process may be outside the cgroup, and has the path of config.json as an argument. During execve(2), /proc
+ * shows no arguments, and only the parent identifies the process: conmon has the bundle as an argument.
  */
 export function isProcessOf(
   pid: number,
-  container: { readonly cgroup: string; readonly paths: { readonly config: string } },
+  {
+    cgroup,
+    paths,
+  }: { readonly cgroup: string; readonly paths: Readonly<Record<"config" | "directory", string>> },
 ): boolean {
-  return livesInCgroup(pid, container.cgroup) || livesWithArgument(pid, container.paths.config);
+  // Check the cgroup first, because reading the arguments can block while a process waits for a volume.
+  if (livesInCgroup(pid, cgroup) || livesWithArgument(pid, paths.config)) return true;
+  const stat = readIfExists(`/proc/${pid}/stat`);
+  return !isDead(stat) && livesWithArgument(Number(stateAndParent(stat)[1]), paths.directory);
 }
 
 /**
@@ -82,9 +89,14 @@ export async function waitForExit(pid: number, timeoutMs: number): Promise<void>
 
 /** Returns whether a process is gone or a zombie, given the text of its /proc/PID/stat. */
 function isDead(stat: string | undefined): boolean {
-  // The command name is in parentheses and may contain any character, so the state follows the last `)`.
-  const state = stat?.charAt(stat.lastIndexOf(")") + 2);
+  const [state] = stateAndParent(stat);
   return state === undefined || state === "" || state === "Z" || state === "X";
+}
+
+/** Returns the state and the parent's pid from the text of /proc/PID/stat. */
+function stateAndParent(stat: string | undefined): readonly string[] {
+  // The command name is in parentheses and may contain any character, so the state follows the last `)`.
+  return stat?.slice(stat.lastIndexOf(")") + 2).split(" ", 2) ?? [];
 }
 
 /** Sends a signal, ignoring a process that no longer exists. */

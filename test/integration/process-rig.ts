@@ -17,7 +17,7 @@ export const processPrograms = ["conmon", "sh"];
 export interface ProcessRig {
   readonly directory: string;
   readonly options: ProcessRuntimeOptions;
-  open(): ContainerRuntime;
+  open(changes?: Partial<ProcessRuntimeOptions>): ContainerRuntime;
   spec(id: string, args: readonly string[]): ContainerSpec;
   dispose(): Promise<void>;
 }
@@ -31,8 +31,8 @@ export function makeProcessRig(): ProcessRig {
     launchCommand: [...musterCommand, "internal-launch"],
     cgroupParent: `/${basename(directory)}`,
   };
-  const open = (): ContainerRuntime =>
-    processRuntime({ clock: new SystemClock(), log: silentLogger }, options);
+  const open = (changes: Partial<ProcessRuntimeOptions> = {}): ContainerRuntime =>
+    processRuntime({ clock: new SystemClock(), log: silentLogger }, { ...options, ...changes });
   return {
     directory,
     options,

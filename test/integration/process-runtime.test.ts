@@ -62,6 +62,20 @@ if (canRun("process runtime", [...processPrograms, "ip", "setpriv", "awk"]))
       expect(left).toEqual([]);
     });
 
+    test("a launcher that its arguments do not identify is killed with its container", async () => {
+      // On a busy machine, /proc can show no arguments for as long as an exec takes.
+      const name = `${rig.directory}-unidentified`;
+      const running = () => allPids().filter((pid) => argumentsOf(pid)?.[0] === name);
+      await runtime.close();
+      runtime = rig.open({ launchCommand: ["/bin/bash", "-c", 'exec -a "$0" sleep 1000', name] });
+      await runtime.create(rig.spec("slow", ["/bin/true"]));
+      await waitFor("the launcher runs", async () => running()[0]);
+      await runtime.remove("slow");
+      const left = running();
+      for (const pid of left) process.kill(pid, "SIGKILL");
+      expect(left).toEqual([]);
+    });
+
     test("environment, directory and user are as requested, and nothing is inherited from the agent", async () => {
       const lines = await printed("env; pwd; id -u; id -g; umask", {
         env: ["GREETING=hello world", "PATH=/usr/bin:/bin"],

@@ -7,9 +7,8 @@ import { cgroupProcesses, killCgroup, removeCgroup, type CgroupTree } from "./cg
 import { thawCgroup } from "./cgroups/freezer.ts";
 import type { MonitoredContainer } from "./container-kind.ts";
 import {
-  argumentsOf,
   hasThreads,
-  livesInCgroup,
+  isProcessOf,
   livesWithArgument,
   processesWithArgument,
   sendSignal,
@@ -29,8 +28,6 @@ const pollMaxMs = 40;
  * machine.
  */
 const forkToExecMs = 10;
-/** Maximum wait for a process to finish an execve(2), during which /proc shows no arguments for it. */
-const execTimeoutMs = 50;
 
 export interface TeardownPorts {
   readonly clock: Clock;
@@ -49,7 +46,7 @@ export async function tearDown(
   const { id, paths, cgroup } = container;
   const pid = readPid(paths.pid);
   if (pid === undefined) await killInterruptedCreate(paths, clock);
-  else await killProcess(pid, container, clock);
+  else if (isProcessOf(pid, container)) sendSignal(pid, SIGKILL);
   const isEmpty = () => cgroupProcesses(tree, cgroup).length === 0;
   const wasEmpty = isEmpty();
   if (!wasEmpty) killCgroup(tree, cgroup);
@@ -79,24 +76,6 @@ export async function removeUnusedVolumes(
   const kept = new Set(metas.map((meta) => meta?.volumes));
   for (const id of volumes)
     if (!kept.has(id)) await rm(join(directories.volumes, id), { recursive: true, force: true });
-}
-
-/**
- * Kills `pid` if the process belongs to the container: it is in the container's cgroup or, before the program
- * starts, has the config path as an argument. A process shows no arguments during execve(2), so the check is
- * retried briefly in that case. A process with other arguments is unrelated: the pid has been reused.
- */
-async function killProcess(pid: number, { paths, cgroup }: MonitoredContainer, clock: Clock): Promise<void> {
-  const end = clock.now() + execTimeoutMs;
-  for (;;) {
-    // Check the cgroup first, because reading the arguments can block while a process waits for a volume.
-    if (livesInCgroup(pid, cgroup)) return sendSignal(pid, SIGKILL);
-    // Read the arguments once, because an exec may start or finish between two reads.
-    const args = argumentsOf(pid);
-    if (args.includes(paths.config) || livesInCgroup(pid, cgroup)) return sendSignal(pid, SIGKILL);
-    if (args.length > 0 || !hasThreads(pid) || clock.now() >= end) return;
-    await pause(clock, 1);
-  }
 }
 
 async function stopMonitor(id: string, paths: BundlePaths, clock: Clock): Promise<void> {
