@@ -16,10 +16,14 @@ test.each([
   { minority: [], majority: [1, 2], restarts: false, wins: 2, conflicts: [uncommitted] },
   { minority: [], majority: [2], restarts: true, wins: uncommitted, conflicts: [2] },
   { minority: [5], majority: [2], restarts: true, wins: 5, conflicts: [2] },
+  // In a larger fleet, the old leader is no member of the recovered cohort.
+  { nodes: 7, minority: [], majority: [2], restarts: true, wins: uncommitted, conflicts: [2] },
+  { nodes: 7, minority: [5], majority: [2], restarts: true, wins: 5, conflicts: [2] },
+  { nodes: 7, minority: [5], majority: [], restarts: true, wins: 5, conflicts: [] },
 ])(
   "each side's change wins or is a conflict: %j",
-  async ({ minority, majority, restarts, wins, conflicts }) => {
-    await inFleet(3, async (fleet) => {
+  async ({ nodes = 3, minority, majority, restarts, wins, conflicts }) => {
+    await inFleet(nodes, async (fleet) => {
       const { world } = fleet;
       await fleet.write("declare");
       await fleet.whole(3, 10_000);
@@ -28,8 +32,9 @@ test.each([
         world.nodes.find(({ agent }) => agent?.cohorts()[0]?.isLeader === true),
         "a leader",
       );
-      const others = world.nodes.filter((node) => node !== leader);
-      cut(world, [leader]);
+      const { voters } = defined(leader.agent?.cohorts()[0]?.state, "the cohort's state");
+      const others = world.nodes.filter((node) => node !== leader && voters.includes(node.id));
+      cut(world, others);
       void leader.agent?.deployments.scale(key, uncommitted, { requestId: "uncommitted" });
       await world.run(15_000);
       expect((await fleet.view(leader))?.spec.replicas).toBe(uncommitted);

@@ -14,7 +14,19 @@ export interface Relations extends Ancestry {
    * Lineages that were outranked by this cohort's lineage and merged into it, each with the newest spec
    * version that was merged.
    */
-  readonly met: readonly Ancestor[];
+  readonly met: readonly MergedLineage[];
+}
+
+interface MergedLineage extends Ancestor {
+  /** The declaration that was merged last. */
+  readonly handover?: Handover;
+}
+
+/** Identifies the declaration that a member of a losing lineage hands over (rule R10). */
+export interface Handover {
+  readonly digest: string;
+  /** Other members may have different declarations under later spec versions. */
+  readonly committedVersion: number;
 }
 
 export interface Branch extends Ancestor {
@@ -70,13 +82,13 @@ export function lineAfter({ line, group, specVersion }: Branch): readonly Ancest
   return [...line, { group, specVersion }].slice(-rememberedMax);
 }
 
-export function withMerged(relations: Relations | undefined, one: Ancestor): Relations {
+export function withMerged(relations: Relations | undefined, one: MergedLineage): Relations {
   const { line = [], met = [], first } = relations ?? {};
   const others = met.filter(({ group }) => group !== one.group);
   return {
     ...omitUndefined({ first }),
     line,
-    met: [...others, { group: one.group, specVersion: one.specVersion }].slice(-rememberedMax),
+    met: [...others, one].slice(-rememberedMax),
   };
 }
 

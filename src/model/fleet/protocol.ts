@@ -50,6 +50,9 @@ export const logHistorySince = 5;
 /** The protocol version that added loads of builds, and `keepsLoaded` in a `configs` entry. */
 export const buildLoadsSince = 5;
 
+/** The protocol version that added `handover` in a `met` entry. */
+export const handoverSince = 5;
+
 /** The protocol version that added the rotation of the key for secrets. */
 export const secretKeysSince = 5;
 

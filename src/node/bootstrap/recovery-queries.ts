@@ -15,6 +15,7 @@ import { branchOf } from "../../model/cohort/ancestry.ts";
 import { unreachable } from "../../model/assert.ts";
 import { shortId, type GroupId } from "../../model/ids.ts";
 import { pinsField } from "../../model/images/pin.ts";
+import { canonicalJson, sha256Hex } from "../../wire/encoding/digest.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Transport } from "../../ports/transport.ts";
@@ -133,15 +134,18 @@ async function handOver(ports: RecoveryQueryPorts, group: GroupId, to: CohortAdd
     isDeleted: status !== "active",
     ...omitUndefined({ job: state.job }),
   };
-  // R10: the winner may have been recovered with this member's uncommitted changes. Their version numbers must
-  // not count as merged, because the other voters may use those numbers for different changes.
+  // R10: the winner may have been recovered with this member's uncommitted changes. Merged again, those
+  // changes would conflict with the winner's later changes.
   const known = [member?.state, cohortMembers.get(to.group)?.state];
   const isRecovered = state.requests
     .keys()
     .every((id) => known.some((one) => one?.requests.has(id) === true));
-  const specVersion = isRecovered ? remains?.committedVersion : undefined;
-  const from = { ...branchOf(state), ...omitUndefined({ specVersion }) };
-  return proposeTo(ports, to, { requestId, change: { ...met, from, declared } });
+  const branch = branchOf(state);
+  const committedVersion = remains?.committedVersion ?? branch.specVersion;
+  const from = isRecovered ? { ...branch, specVersion: committedVersion } : branch;
+  const digest = sha256Hex(canonicalJson([branch.specVersion, spec, templateHash, declared.isDeleted]));
+  const handover = { digest, committedVersion };
+  return proposeTo(ports, to, { requestId, change: { ...met, from, declared, handover } });
 }
 
 async function proposeTo(

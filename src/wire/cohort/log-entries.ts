@@ -141,6 +141,11 @@ const deleteChange = {
 export const heldSchema = v.array(
   v.object({ replica: countSchema, templateHash: hashSchema, report: reportSchema }),
 );
+const handoverSchema = v.object({ digest: hashSchema, committedVersion: countSchema });
+const mergedLineagesSchema = v.pipe(
+  v.array(v.object({ ...lineSchema.item.entries, handover: v.exactOptional(handoverSchema) })),
+  v.maxLength(64),
+);
 const metChange = {
   kind: v.literal("met"),
   node: idSchema,
@@ -157,6 +162,7 @@ const metChange = {
   held: heldSchema,
   comparesSettings: v.exactOptional(v.literal(true)),
   addsSlots: v.exactOptional(v.literal(true)),
+  handover: v.exactOptional(handoverSchema),
 };
 const storeChange = { kind: v.literal("store"), change: storeChangeSchema };
 const storageChange = {
@@ -461,7 +467,7 @@ export const cohortStateSchema = v.object({
     v.object({
       first: v.exactOptional(lineageSchema),
       line: lineSchema,
-      met: lineSchema,
+      met: mergedLineagesSchema,
     }),
   ),
   locks: v.exactOptional(locksSchema),

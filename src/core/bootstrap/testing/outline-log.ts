@@ -107,7 +107,7 @@ export function afterMerge(log: OutlineLog, other: OutlineLog): OutlineLog {
   const common = commonVersion(branchOf(log), from);
   const noted = {
     ...log,
-    relations: withMerged(log.relations, from),
+    relations: withMerged(log.relations, { group: from.group, specVersion: from.specVersion }),
     taken: [...log.taken, other.spec.replicas],
   };
   if (from.specVersion <= common || log.specVersion > common) return noted;

@@ -4,7 +4,7 @@
 import { causeText } from "../../../model/causes/cause.ts";
 import { commandOf } from "../../../model/problems/advice-text.ts";
 import type { Advice } from "../../../model/problems/advice.ts";
-import type { Ancestor } from "../../../model/cohort/cohort-record.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
@@ -30,15 +30,18 @@ type Change<Kind extends UserChange["kind"]> = Extract<UserChange, { readonly ki
 
 export function applyLineageMerge(
   draft: Draft,
-  { node, from, declared, held, comparesSettings, addsSlots }: Change<"met">,
+  { node, from, declared, held, comparesSettings, addsSlots, handover }: Change<"met">,
 ): void {
   const { line = [], met = [] } = draft.relations ?? {};
   const own = { group: draft.base.group, specVersion: draft.specVersion, line };
   const common = commonVersion(own, from);
-  const taken = met.find(({ group }) => group === from.group)?.specVersion ?? 0;
-  const hasUnmergedSpec = from.specVersion > Math.max(common, taken);
+  const { specVersion: taken = 0, handover: last } = met.find(({ group }) => group === from.group) ?? {};
+  const committed = last?.committedVersion ?? taken;
+  const isDifferent = handover !== undefined && handover.digest !== last?.digest;
+  const hasUnmergedSpec = from.specVersion > Math.max(common, isDifferent ? committed : taken);
   if (declared !== undefined && hasUnmergedSpec) {
-    const isUnchangedHere = draft.specVersion <= common;
+    // A declaration that is no newer than a merged one may be stale, so it can only be a conflict.
+    const isUnchangedHere = draft.specVersion <= common && from.specVersion > taken;
     const isForgotten = from.group === draft.base.group;
     // The spec comes from this cohort's own record, because the voters have lost the spec. Continue
     // from the spec version in that record.
@@ -48,9 +51,14 @@ export function applyLineageMerge(
     adoptDeclaration(draft, declared, { isUnchangedHere, where, node, settings });
   }
   if (declared !== undefined) addPins(draft, declared.templateHash, declared.pins);
-  const known: Ancestor = {
+  const merged =
+    isDifferent && hasUnmergedSpec
+      ? { ...handover, committedVersion: Math.max(committed, handover.committedVersion) }
+      : last;
+  const known = {
     group: from.group,
     specVersion: declared === undefined ? taken : Math.max(taken, from.specVersion),
+    ...omitUndefined({ handover: merged }),
   };
   if (from.group !== draft.base.group) draft.relations = withMerged(draft.relations, known);
   mergeJob(draft, from, declared?.job);

@@ -101,6 +101,33 @@ test("the common version of two lineages is the version of their latest common a
   expect(commonVersion(one, { group: "other", specVersion: 8, line: [] })).toBe(0);
 });
 
+function handoverOf(other: CohortState, committedVersion: number): UserChange {
+  const { spec, templateHash } = other;
+  return {
+    ...{ kind: "met", node: "a", from: branchOf(other), held: [] },
+    declared: { spec, templateHash, isDeleted: false },
+    handover: { digest: `${other.specVersion}/${spec.replicas}`, committedVersion },
+  };
+}
+
+test("an uncommitted change does not hide another change with the same spec version", () => {
+  const [isolated, majority] = [scaled(state(), 4), scaled(state(), 7)];
+  const handovers = [handoverOf(isolated, 1), handoverOf(majority, 1), handoverOf(majority, 2)];
+  const winner = handovers.reduce(after, recovered(state()));
+  expect(winner.spec.replicas).toBe(4);
+  expect(conflicts(winner)).toEqual([expect.stringContaining("7 replicas")]);
+});
+
+test("a lagging member's change does not replace a later uncommitted change", () => {
+  const lagging = scaled(state(), 4);
+  const handovers = [handoverOf(scaled(lagging, 2), 1), handoverOf(lagging, 1)];
+  expect(handovers.reduce(after, recovered(state())).spec.replicas).toBe(2);
+});
+
+test("a leader that does not know the other nodes' releases logs no digest", () => {
+  expect(asLogged(handoverOf(state(), 1), recovered(state()))).not.toHaveProperty("handover");
+});
+
 test("a change made on only one side is adopted exactly once", () => {
   const kept = state();
   const other = scaled(recovered(kept), 5);

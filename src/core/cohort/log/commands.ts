@@ -27,7 +27,7 @@ import {
 } from "../../../model/fleet/protocol.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { SpecVersion } from "../../../model/deployment/spec-version.ts";
-import type { Branch, HeldInstance } from "../../../model/cohort/ancestry.ts";
+import type { Branch, Handover, HeldInstance } from "../../../model/cohort/ancestry.ts";
 import type { AwaitedVersions, DeclaredOrder } from "../../../model/deployment/update-order.ts";
 import type { DataMove } from "../scheduling/data-moves.ts";
 import type { StoreChange } from "../store/state.ts";
@@ -141,6 +141,7 @@ type RequestedChange =
       readonly comparesSettings?: true;
       /** Makes an `everywhere` deployment add the slots of the replicas in `held`. */
       readonly addsSlots?: true;
+      readonly handover?: Handover;
     }
   /**
    * Raises this cohort's epoch, so that the cohort's state takes precedence. Logged when other nodes know a

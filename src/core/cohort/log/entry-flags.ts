@@ -4,9 +4,10 @@
  * as before.
  */
 import { numberInHash } from "../../../model/deployment/spec-version.ts";
-import { buildLoadsSince } from "../../../model/fleet/protocol.ts";
+import { buildLoadsSince, handoverSince } from "../../../model/fleet/protocol.ts";
 import { outdatedNodeNames, type KnownFleet } from "../fleet.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { RequestStamp, UserChange } from "./commands.ts";
 import { withoutRotation } from "../lineages/rotated-configs.ts";
 import { hasUnknownEnd, type CohortState } from "../state.ts";
@@ -30,16 +31,16 @@ export function asLogged(
     ...(hasUnknownEnds ? ({ checksEnds: true } as const) : {}),
     ...(mayReuseNumber ? ({ skipsUsedNumbers: true } as const) : {}),
   };
+  const allSupport = (version: number): boolean =>
+    fleet !== undefined && outdatedNodeNames(fleet, version).length === 0;
   if (change.kind === "met" && state !== undefined) {
     const slots = isEverywhere(state.spec.place) ? ({ addsSlots: true } as const) : {};
-    const met = { ...withoutRotation(change, state), ...flags, ...slots };
+    const { handover, ...merge } = withoutRotation(change, state);
+    const identified = allSupport(handoverSince) ? omitUndefined({ handover }) : {};
+    const met = { ...merge, ...flags, ...slots, ...identified };
     return met.declared !== undefined ? { ...met, comparesSettings: true } : met;
   }
-  if (
-    change.kind === "configs" &&
-    fleet !== undefined &&
-    outdatedNodeNames(fleet, buildLoadsSince).length === 0
-  )
+  if (change.kind === "configs" && allSupport(buildLoadsSince))
     return { ...change, ...flags, keepsLoaded: true };
   if (change.kind === "undo") return { ...change, ...flags, keepsCopies: true };
   if (change.kind !== "scale" && change.kind !== "declare") return { ...change, ...flags };

@@ -6,6 +6,7 @@ import { bootstrapIndex } from "../../../core/cohort/bootstrap.ts";
 import type { CohortState } from "../../../core/cohort/state.ts";
 import type { LogDump } from "../../../core/consensus/consensus-machine.ts";
 import type { StoredState } from "../../../core/consensus/entry-log.ts";
+import { branchOf } from "../../../model/cohort/ancestry.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { commandOf } from "./log-encoding.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
@@ -30,15 +31,15 @@ export function survivingStateOf(
   { term, index, decided, entries }: LogDump,
 ): SurvivingState {
   let state = applied;
-  let committedVersion = applied.specVersion;
+  let committedVersion = branchOf(applied).specVersion;
   for (const entry of entries) {
     const command = entry.index > state.index ? commandOf(entry) : undefined;
     if (command !== undefined) ({ state } = applyCommand(state, command, entry.index, sha256Hex));
-    if (entry.index <= decided) committedVersion = state.specVersion;
+    if (entry.index <= decided) committedVersion = branchOf(state).specVersion;
   }
   // The uncommitted entries are on this member and on the leader that sent them.
   const mayBeReplaced =
-    state.specVersion > committedVersion && hasMajorityWithout(state, [self, state.steward]);
+    branchOf(state).specVersion > committedVersion && hasMajorityWithout(state, [self, state.steward]);
   return { term, index, decided, state, ...(mayBeReplaced && { committedVersion }) };
 }
 
