@@ -1,4 +1,4 @@
-/** Restores volumes that the last release wrote, from S3 into a new fleet. Only the long run has this test. */
+/** Restores volumes that the base release wrote, from S3 into a new fleet. Only the long run has this test. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import { protocolVersions } from "../../src/model/fleet/protocol.ts";
@@ -47,7 +47,7 @@ async function upgrade(machine: string): Promise<void> {
   await untilCurrent(fleet, "shop/replicated");
 }
 
-const subject = "databases that the last release wrote";
+const subject = "databases that the base release wrote";
 
 describe.skipIf(!isLong || !canReplicate(subject) || !canRun(subject, s3Programs))(subject, () => {
   beforeAll(async () => {

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import * as v from "valibot";
 import { protocolVersions } from "../../src/model/fleet/protocol.ts";
 import { folded, isBelow, linesOf, protocolIn, unfolded } from "./protocol.ts";
-import { fileOf, lastRelease, readList } from "./releases.ts";
+import { baseRelease, fileOf, lastRelease, readList } from "./releases.ts";
 
 const closed = lastRelease.protocol;
 const open = closed + 1;
@@ -38,13 +38,14 @@ and name them in test/releases/open-version.txt. The end of a line names a field
 /** The legacy form of directory messages, which 0.3.0 reads but never sends. */
 const neverSent = /^directory.*\(kind=(charter|claim|claimed|unclaim)\)\.charter$/;
 
-test(`all of version ${closed} is still read`, () => {
-  const hint = `Machines of version ${closed} send and store these: keep them in the schemas.
+test.each([baseRelease, lastRelease])("all of version $protocol is still read", async (release) => {
+  const hint = `Machines of version ${release.protocol} send and store these: keep them in the schemas.
 Where only a schema's name has changed, give the new name a row in test/releases/protocol.ts.`;
   const lines = new Set(today.lines);
-  const dropped = topmost([...released].filter((line) => !lines.has(line)));
+  const recorded = unfolded(await readList(fileOf(release, "protocol.txt")));
+  const dropped = topmost(recorded.filter((line) => !lines.has(line)));
   expect(
-    dropped.filter((line) => !neverSent.test(line)),
+    dropped.filter((line) => !(release.version === "0.3.0" && neverSent.test(line))),
     hint,
   ).toEqual([]);
 });

@@ -24,18 +24,22 @@ export const outdatedRelease: Release = {
   protocol: 3,
 };
 
-/** The newest release. Its protocol version is closed. */
-export const lastRelease: Release = {
+/** The oldest release that can share a fleet with the current build. The upgrade tests start from it. */
+export const baseRelease: Release = {
   version: "0.3.0",
   commit: "f441e462a6cc843c7b1e3746c89254c0261b5a09",
   protocol: 4,
 };
 
-/** The oldest release that can share a fleet with the current build. The upgrade tests start from it. */
-export const baseRelease: Release = lastRelease;
+/** The newest release. Its protocol version is closed. */
+export const lastRelease: Release = {
+  version: "0.4.0",
+  commit: "5cea9f2301d998e981a67b4cdf0cb698c303738a",
+  protocol: 5,
+};
 
 /** All releases, oldest first. */
-export const releases: readonly Release[] = [firstRelease, outdatedRelease, lastRelease];
+export const releases: readonly Release[] = [firstRelease, outdatedRelease, baseRelease, lastRelease];
 
 export function nameOf({ commit }: Release): string {
   return commit.slice(0, 8);

@@ -34,7 +34,7 @@ export const oldestProtocol = 4;
 
 /**
  * The lowest and highest protocol versions that this release supports. Each node gossips its own range.
- * Version 4 is frozen (test/releases), so additions belong to version 5.
+ * Version 5 is frozen (test/releases), so additions belong to version 6.
  */
 export const protocolVersions: readonly [min: number, max: number] = [oldestProtocol, 5];
 

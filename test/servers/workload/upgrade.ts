@@ -1,4 +1,4 @@
-/** A fleet of the last release, and the runs of `muster node upgrade` on it. */
+/** A fleet of the base release, and the runs of `muster node upgrade` on it. */
 import { join } from "node:path";
 import { mustRun } from "../../e2e/binary.ts";
 import { packRelease } from "../../e2e/release-programs.ts";
