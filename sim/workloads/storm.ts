@@ -297,11 +297,12 @@ class Storm {
     const world = this.#world;
     if (this.#ledger.activeCohort(name) !== undefined) return false;
     const isRunning = world.running().some(({ deployment }) => deployment === `default/${name}`);
-    if (isRunning || memberWithoutLeader(world, name) !== undefined)
+    if (memberWithoutLeader(world, name) !== undefined)
       return !this.#profile.features.has("automatic recovery");
-    // Without a member or a replica, no node notices that the voters have lost the cohort.
-    return world.live.some(({ routes }) =>
-      routes.services.values().some((one) => one.name === `default/${name}`),
+    // Without a member, no node notices that the voters have lost the cohort.
+    return (
+      isRunning ||
+      world.live.some(({ routes }) => routes.services.values().some((one) => one.name === `default/${name}`))
     );
   }
 
