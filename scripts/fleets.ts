@@ -15,8 +15,8 @@ import { isLong, rounds, runSeed } from "../test/rounds.ts";
 const root = join(import.meta.dir, "..");
 const compiled = join(root, "dist", "fleets");
 const fixedSeeds = isLong ? 20 : 4;
-/** A rare pair of faults gets up to this many storms of its own. */
-const attemptsPerPair = 100;
+/** A rare pair of faults gets up to this many storms of its own. Some pairs occur in about 4% of them. */
+const attemptsPerPair = 300;
 const moreSeeds = Number(process.env["FLEETS"] ?? rounds(0, 1_000));
 if (!Number.isInteger(moreSeeds) || moreSeeds < 0)
   throw new Error(`FLEETS must be a whole number, not ${JSON.stringify(process.env["FLEETS"])}`);
