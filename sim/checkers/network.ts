@@ -1,7 +1,8 @@
 /**
  * Compares the overlay network's routes with the expected ones.
  *
- * - N1: a node stops routing to a node that it considers dead within `goneMs`.
+ * - N1: a node stops routing to a node that it considers dead within `goneMs`. With a partial view, a
+ *   new agent first searches for its leaf set, and keeps the previous agent's routes for up to `searchMs`.
  * - N2: after convergence, every node reaches all others and has its own address block. Each service on a
  *   node has exactly the deployment's ready replicas and its allow list. A service with a published port or
  *   an alias exists on every node. All nodes agree on the open namespaces and the private deployments.
@@ -13,16 +14,20 @@ import { callersOf } from "../../src/model/deployment/programs.ts";
 import { endpointsOf } from "../../src/core/cohort/endpoints.ts";
 import { isRunning, type CohortState } from "../../src/core/cohort/state.ts";
 import { deploymentName } from "../../src/model/deployment/spec.ts";
+import type { Agent } from "../../src/node/agent.ts";
 import type { OverlayReplica } from "../../src/ports/overlay.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import type { WriteLedger } from "./writes.ts";
 
 const goneMs = 1_000;
+const searchMs = 10_000;
 
 export class NetworkChecker {
   readonly #world: World;
   /** When each route to a dead node was first seen. The key is the route's description from `deadTargets`. */
   readonly #since = new Map<string, number>();
+  /** When each agent was first seen. */
+  readonly #startedAt = new WeakMap<Agent, number>();
   readonly violations: string[] = [];
 
   constructor(world: World) {
@@ -31,13 +36,18 @@ export class NetworkChecker {
 
   check(): void {
     const now = this.#world.clock.now();
-    const wrong = new Set(this.#world.live.flatMap((node) => deadTargets(node)));
+    const nodes = this.#world.live.filter((node) => !this.#mayBeSearching(node, now));
+    const wrong = new Set(nodes.flatMap((node) => deadTargets(node)));
     for (const pair of this.#since.keys()) if (!wrong.has(pair)) this.#since.delete(pair);
     for (const pair of wrong) {
       const since = this.#since.get(pair) ?? now;
       this.#since.set(pair, since);
       if (now - since > goneMs) this.violations.push(`${now.toFixed(1)} ms: N1: ${pair}`);
     }
+  }
+
+  #mayBeSearching({ agent }: SimulatedNode, now: number): boolean {
+    return agent?.discovery.isPartial === true && now < this.#startedAt.getOrInsert(agent, now) + searchMs;
   }
 }
 
