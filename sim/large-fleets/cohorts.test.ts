@@ -44,42 +44,45 @@ function rowsWith({ disk }: SimulatedNode, ...texts: readonly string[]): readonl
     .filter((row) => texts.some((text) => row.includes(text)));
 }
 
-test("20 replicas on 15 of 60 nodes are known only to those 15, and run again within 2 s of a death", async () => {
-  await bootFleet({ nodes: 60 });
-  const name = "checkout";
-  const id = deploymentIdOf("default", name);
-  await label(world.nodes.slice(-15), "pool");
-  await apply(world.node(1), specOf(name, { replicas: 20, place: { on: ["pool"] } }));
-  await world.run(2_000);
-  expect(new Set(holdersOf(name)).size).toBe(15);
-  expect(membersOf(name).every((node) => holdersOf(name).includes(node))).toBe(true);
+test.if(isLong)(
+  "20 replicas on 15 of 60 nodes are known only to those 15, and run again within 2 s of a death",
+  async () => {
+    await bootFleet({ nodes: 60 });
+    const name = "checkout";
+    const id = deploymentIdOf("default", name);
+    await label(world.nodes.slice(-15), "pool");
+    await apply(world.node(1), specOf(name, { replicas: 20, place: { on: ["pool"] } }));
+    await world.run(2_000);
+    expect(new Set(holdersOf(name)).size).toBe(15);
+    expect(membersOf(name).every((node) => holdersOf(name).includes(node))).toBe(true);
 
-  const ring = world.nodes.map((node) => node.id).toSorted();
-  const involved = new Set([...holdersOf(name).map((node) => node.id), ...nearestOnRing(id, ring, 5)]);
-  const index = indexRefOf("default").key;
-  const storing = (isIndex: boolean) =>
-    new Set(
-      world.nodes
-        .filter((node) => rowsWith(node, id, name).some((row) => row.includes(index) === isIndex))
-        .map((node) => node.id),
-    );
-  expect(storing(false)).toEqual(involved);
-  expect(storing(true)).toEqual(new Set(nearestOnRing(index, ring, 5)));
+    const ring = world.nodes.map((node) => node.id).toSorted();
+    const involved = new Set([...holdersOf(name).map((node) => node.id), ...nearestOnRing(id, ring, 5)]);
+    const index = indexRefOf("default").key;
+    const storing = (isIndex: boolean) =>
+      new Set(
+        world.nodes
+          .filter((node) => rowsWith(node, id, name).some((row) => row.includes(index) === isIndex))
+          .map((node) => node.id),
+      );
+    expect(storing(false)).toEqual(involved);
+    expect(storing(true)).toEqual(new Set(nearestOnRing(index, ring, 5)));
 
-  const times: number[] = [];
-  while (times.length < (isLong ? 7 : 3)) {
-    const victim = defined(
-      holdersOf(name).find((node) => areFarApart(node, leaderOf(name))),
-      "a distant holder",
-    );
-    const from = world.clock.now();
-    world.powerOff(victim);
-    expect(await world.until(() => holdersOf(name).length === 20, 10_000)).toBe(true);
-    times.push(world.clock.now() - from);
-    await world.run(700);
-  }
-  expect(times.toSorted((a, b) => a - b)[times.length >> 1]).toBeLessThan(2_000);
-});
+    const times: number[] = [];
+    while (times.length < (isLong ? 7 : 3)) {
+      const victim = defined(
+        holdersOf(name).find((node) => areFarApart(node, leaderOf(name))),
+        "a distant holder",
+      );
+      const from = world.clock.now();
+      world.powerOff(victim);
+      expect(await world.until(() => holdersOf(name).length === 20, 10_000)).toBe(true);
+      times.push(world.clock.now() - from);
+      await world.run(700);
+    }
+    expect(times.toSorted((a, b) => a - b)[times.length >> 1]).toBeLessThan(2_000);
+  },
+);
 
 test.if(isLong)("a volume moves to a stranger, and a stopped deployment finds its data there", async () => {
   await bootFleet({ nodes: 30 });

@@ -90,37 +90,40 @@ test("a forwarded read fails over quickly, and is an error if no directory node 
   expect(await settled(find(), 1_500)).toMatchObject({ error: { code: "not-found" } });
 });
 
-test("a side without the witnesses proves no absence, and its records reach their nodes after the partition", async () => {
-  await bootFleet();
-  await world.run(12_000);
-  const index = indexRefOf("default").key;
-  const near = nearestTo(index, 14);
-  const far = world.live.filter((node) => !near.includes(node));
-  const [db = "", web = "", unused = ""] = Array.from({ length: 99 }, (_, at) => `app-${at}`).filter((name) =>
-    nearestTo(idOf(name), 8).every((node) => near.includes(node)),
-  );
-  const exclusive = specOf(db, { guarantee: "exclusive" });
-  await apply(defined(near[0], "a node"), exclusive);
-  setLinks(far, "cut");
-  await world.run(10_000);
-  for (const node of far.filter((one) => memberOn(one, db) === undefined)) {
-    const { deployments } = agentOf(node);
-    expect(await settled(deployments.find(keyOf(unused)))).toMatchObject({ error: { code: "no-quorum" } });
-    expect(await settled(deployments.list("default", { complete: true }).catch(String))).toContain(
-      "cannot get a complete list",
+test.if(isLong)(
+  "a side without the witnesses proves no absence, and its records reach their nodes after the partition",
+  async () => {
+    await bootFleet();
+    await world.run(12_000);
+    const index = indexRefOf("default").key;
+    const near = nearestTo(index, 14);
+    const far = world.live.filter((node) => !near.includes(node));
+    const [db = "", web = "", unused = ""] = Array.from({ length: 99 }, (_, at) => `app-${at}`).filter(
+      (name) => nearestTo(idOf(name), 8).every((node) => near.includes(node)),
     );
-  }
-  const via = defined(far[0], "a node");
-  const second = agentOf(via).deployments.declare({ ...exclusive, name: unused }, nextRequest());
-  expect(await settled(second)).toMatchObject({ error: { code: "no-quorum" } });
-  await apply(via, specOf(web));
-  await apply(defined(near[0], "a node"), specOf(web), 2);
-  setLinks(far, "heal");
-  const lineages = () => new Set(membersOf(web).map((node) => memberOn(node, web)?.id)).size;
-  expect(await world.until(() => lineages() === 1 && holdersOf(web).length === 1, 90_000)).toBe(true);
-  await world.run(3_000);
-  for (const key of [index, idOf(db), idOf(web)]) await expectOnItsFive(key);
-});
+    const exclusive = specOf(db, { guarantee: "exclusive" });
+    await apply(defined(near[0], "a node"), exclusive);
+    setLinks(far, "cut");
+    await world.run(10_000);
+    for (const node of far.filter((one) => memberOn(one, db) === undefined)) {
+      const { deployments } = agentOf(node);
+      expect(await settled(deployments.find(keyOf(unused)))).toMatchObject({ error: { code: "no-quorum" } });
+      expect(await settled(deployments.list("default", { complete: true }).catch(String))).toContain(
+        "cannot get a complete list",
+      );
+    }
+    const via = defined(far[0], "a node");
+    const second = agentOf(via).deployments.declare({ ...exclusive, name: unused }, nextRequest());
+    expect(await settled(second)).toMatchObject({ error: { code: "no-quorum" } });
+    await apply(via, specOf(web));
+    await apply(defined(near[0], "a node"), specOf(web), 2);
+    setLinks(far, "heal");
+    const lineages = () => new Set(membersOf(web).map((node) => memberOn(node, web)?.id)).size;
+    expect(await world.until(() => lineages() === 1 && holdersOf(web).length === 1, 90_000)).toBe(true);
+    await world.run(3_000);
+    for (const key of [index, idOf(db), idOf(web)]) await expectOnItsFive(key);
+  },
+);
 
 test("directory nodes recover a cohort whose members all died outside their leaf sets, unless they are isolated", async () => {
   const blocked = new Set<string>();

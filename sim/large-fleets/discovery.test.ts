@@ -3,6 +3,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test
 import * as v from "valibot";
 import { defined } from "../../src/model/assert.ts";
 import { byId, idAt, positionOf, wholeRing } from "../../src/model/fleet/ring.ts";
+import { isLong } from "../../test/rounds.ts";
 import { lanLink, type SimulatedNode, type WorldOptions } from "../world/world.ts";
 import { agentOf, bootFleet, closeWorld, settled, strangerOf, strangersOf, world } from "./harness.ts";
 
@@ -123,8 +124,9 @@ describe.each([
 describe("calls and lists reach members outside the view", () => {
   afterEach(closeWorld);
 
+  const nat: [string, object] = ["behind NAT", { behindNat: [4, 6, 8, 10, 12, 14, 16, 18, 20] }];
   test.each([
-    ["behind NAT", { behindNat: [4, 6, 8, 10, 12, 14, 16, 18, 20] }],
+    ...(isLong ? [nat] : []),
     ["over far links", { link: { ...lanLink, latencyMs: 120 } }],
     ["with stretched timers", { failureTimeoutFactor: 4, timersLateMs: 200 }],
   ])("%s", async (_name, options) => {

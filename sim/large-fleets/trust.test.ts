@@ -30,7 +30,7 @@ const responding = async (node: SimulatedNode) =>
   (await settled(agentOf(node).discovery.query(methods.invites, {}))).responded;
 const ring = () => world.nodes.toSorted((a, b) => (a.id < b.id ? -1 : 1));
 
-test.each(seeds(1, 6))(
+test.if(isLong).each(seeds(1, 6))(
   "a node revokes an invite and forgets machines outside its view, seed %d",
   async (seed) => {
     await bootFleet({ seed });

@@ -124,7 +124,7 @@ const conversions = plainSpecs.flatMap(([kind, plain]) => [
 ]);
 
 test.each(conversions)("a power cut at any step of %s loses nothing", async (_, from, to) => {
-  for (let step = 0; step < 16; step += isLong ? 1 : 3) {
+  for (let step = 0; step < 16; step += isLong ? 1 : 5) {
     let cut: ((node: SimulatedNode) => void) | undefined;
     const disks = (inner: ReplicatedDisks, node: SimulatedNode): ReplicatedDisks =>
       new Proxy(inner, {

@@ -2,11 +2,12 @@
 import { expect, test } from "bun:test";
 import { timing } from "../../src/core/replication/protocol.ts";
 import { pause } from "../../src/ports/clock.ts";
+import { isLong } from "../../test/rounds.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import { copiesOf, rolesOf, settlesOn, whileStopped } from "./copy-commands.ts";
 import { key, OneVolume, replicatedSpec, withDiskHook } from "./one-volume.ts";
 
-test("a resync of more than five minutes keeps its secondary", async () => {
+test.if(isLong)("a resync of more than five minutes keeps its secondary", async () => {
   let delayMs = 0;
   const options = withDiskHook("resync", ({ disks }) => pause(disks.network.clock, delayMs));
   await using fleet = await OneVolume.start(replicatedSpec(), options);
@@ -119,7 +120,7 @@ test("two machines that cannot mount keep both copies current, and take few turn
   await settlesOn(fleet, [primary, secondary], 90_000);
 });
 
-test.each([0, 8_000, 30_000])(
+test.each(isLong ? [0, 8_000, 30_000] : [30_000])(
   "a hang of the primary's disk, of the secondary's or of both restarts nothing (%d ms)",
   async (primaryMs) => {
     await using fleet = await OneVolume.start();

@@ -118,18 +118,21 @@ test.if(isLong)(
   },
 );
 
-test("manifests survive each machine within seconds after the suggested fields and documents", async () => {
-  await boot(3);
-  const file = manifests(
-    "db\nreplicas: 2\nmounts: [{ volume: data, target: /data, perReplica: true }]",
-    `web\nreplicas: 2\n${uploads}`,
-  );
-  await apply(file);
-  expect(await ps()).toContain("a replica of db stops");
-  expect(await loseEachMachine()).toEqual(["db", "web"]);
-  await apply(await withSuggestions(await withSuggestions(file, ""), ""));
-  expect(await loseEachMachine(6_000)).toEqual([]);
-});
+test.if(isLong)(
+  "manifests survive each machine within seconds after the suggested fields and documents",
+  async () => {
+    await boot(3);
+    const file = manifests(
+      "db\nreplicas: 2\nmounts: [{ volume: data, target: /data, perReplica: true }]",
+      `web\nreplicas: 2\n${uploads}`,
+    );
+    await apply(file);
+    expect(await ps()).toContain("a replica of db stops");
+    expect(await loseEachMachine()).toEqual(["db", "web"]);
+    await apply(await withSuggestions(await withSuggestions(file, ""), ""));
+    expect(await loseEachMachine(6_000)).toEqual([]);
+  },
+);
 
 test.if(isLong)(
   "in a fleet of two, only exclusive replicas and the users of volumes stop with their voter",
@@ -206,10 +209,13 @@ test("the user of a volume stops if the secondary has no room for it", async () 
   expect(countOf("web")).toBe(0);
 });
 
-test("an exclusive user of a fast volume waits for its own lease, also with cordoned machines", async () => {
-  await boot(3);
-  await apply(manifests(`mail\n${uploads}\nguarantee: exclusive`) + replicatedUploads);
-  for (const { name } of world.nodes) expect((await muster(`node cordon ${name}`)).code).toBe(0);
-  expect(await loseEachMachine()).toEqual([]);
-  expect(await ps()).toBe("shop survives the loss of any one machine; mail waits about 13 s for a lease\n");
-});
+test.if(isLong)(
+  "an exclusive user of a fast volume waits for its own lease, also with cordoned machines",
+  async () => {
+    await boot(3);
+    await apply(manifests(`mail\n${uploads}\nguarantee: exclusive`) + replicatedUploads);
+    for (const { name } of world.nodes) expect((await muster(`node cordon ${name}`)).code).toBe(0);
+    expect(await loseEachMachine()).toEqual([]);
+    expect(await ps()).toBe("shop survives the loss of any one machine; mail waits about 13 s for a lease\n");
+  },
+);

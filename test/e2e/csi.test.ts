@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { StorageState } from "../../src/adapters/csi/memory-csi-storage.ts";
+import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools, mustRun } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
@@ -93,7 +94,7 @@ describe.skipIf(missing.length > 0)("a lab of three with a CSI driver", () => {
     ]);
   });
 
-  test("after a driver update, a drain moves the volume without fencing", async () => {
+  test.if(isLong)("after a driver update, a drain moves the volume without fencing", async () => {
     await applyDriver("2");
     const [first, { fenced }] = [await holder(), state()];
     await inDb("echo unsynced >/data/late");

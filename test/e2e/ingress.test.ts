@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { ingressKey } from "../../src/model/ingress/status.ts";
 import { switchAddress4 } from "../../src/lab/switch.ts";
 import { defined } from "../../src/model/assert.ts";
-import { rounds } from "../rounds.ts";
+import { isLong, rounds } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { mustRun } from "./binary.ts";
 import { IngressLab, missingForIngress, proxyByHand, selfSigned, defaultProxyTag } from "./ingress-lab.ts";
@@ -135,22 +135,27 @@ describe.skipIf(missing.length > 0)("the ingress in a lab of three", () => {
     }
   });
 
-  test("a host whose replicas the proxy cannot reach is a problem of the ingress, until its port is corrected", async () => {
-    const replica = proxyByHand(await defaultProxyTag(), "frontend web\n bind :::8080 v4v6", "unused");
-    const declare = (port: number) =>
-      lab.apply({ name: "typo", ...replica, hosts: [{ host: "typo.example.org", protocol: "tls", port }] });
-    const problem = async () =>
-      (await lab.fleet.client("n1").inspect(ingressKey)).replicas
-        .flatMap(({ problems = [] }) => problems)
-        .find(({ id }) => id.startsWith("backends:"));
-    await declare(8081);
-    expect((await waitFor("the problem is reported", problem)).message).toContain(
-      "cannot reach any replica of default/typo for typo.example.org:443: connection refused",
-    );
-    expect(await lab.fleet.text("n1", "entrance", "typo.example.org")).toContain("down: connection refused");
-    await declare(8080);
-    await waitFor("the problem has cleared", async () => (await problem()) === undefined);
-  });
+  test.if(isLong)(
+    "a host whose replicas the proxy cannot reach is a problem of the ingress, until its port is corrected",
+    async () => {
+      const replica = proxyByHand(await defaultProxyTag(), "frontend web\n bind :::8080 v4v6", "unused");
+      const declare = (port: number) =>
+        lab.apply({ name: "typo", ...replica, hosts: [{ host: "typo.example.org", protocol: "tls", port }] });
+      const problem = async () =>
+        (await lab.fleet.client("n1").inspect(ingressKey)).replicas
+          .flatMap(({ problems = [] }) => problems)
+          .find(({ id }) => id.startsWith("backends:"));
+      await declare(8081);
+      expect((await waitFor("the problem is reported", problem)).message).toContain(
+        "cannot reach any replica of default/typo for typo.example.org:443: connection refused",
+      );
+      expect(await lab.fleet.text("n1", "entrance", "typo.example.org")).toContain(
+        "down: connection refused",
+      );
+      await declare(8080);
+      await waitFor("the problem has cleared", async () => (await problem()) === undefined);
+    },
+  );
 
   test("no connection is refused while the ingress replicas are replaced", async () => {
     const { failures, done } = await visitsDuring(lab, { ...everywhere(), streams: false }, async () => {

@@ -60,7 +60,7 @@ describe.skipIf(!canRun("kubectl and Helm in a lab", needs))("kubectl and Helm i
     await fleet?.down();
   });
 
-  test("three NATS servers form a cluster", async () => {
+  test.if(isLong)("three NATS servers form a cluster", async () => {
     const [api, file] = [serverOn("n1"), join(import.meta.dir, "testdata/nats.yaml")];
     await pushExampleImages(fleet, { "library/nats:2": natsImage });
     await api.kubectl(["apply", "-f", file]);

@@ -133,8 +133,8 @@ describe.skipIf(isSkipped)("node add", () => {
     expect(await sh("n2", "ls /etc/systemd/system")).not.toContain("muster.service");
   });
 
-  for (const fault of ["Ctrl-C", ...(isLong ? ["a broken connection"] : [])])
-    test(`${fault} during the join leaves no invite and no token file`, async () => {
+  for (const fault of ["Ctrl-C", "a broken connection"])
+    test.if(isLong)(`${fault} during the join leaves no invite and no token file`, async () => {
       await sh("n2", "touch /run/pause");
       const command = laptop.start("node", "add", "root@n2");
       const token = await waitFor(

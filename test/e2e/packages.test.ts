@@ -183,65 +183,68 @@ describe.skipIf(isSkipped)("packages", () => {
     await debian.install("npm", "uninstall", "--global", "muster");
   });
 
-  test("an upgrade restarts the agent and keeps its containers, however the service was installed", async () => {
-    await debian.mustRun("mkdir", "-p", "/run/systemd/system");
-    await debian.write("/usr/bin/systemctl", systemctl, 0o755);
-    await debian.copy(await buildRelease(), "/usr/local/bin/muster");
-    await muster("install", "--", "--zone", "up", "--label", "disk=ssd");
-    await waitFor("the previous release's agent responds", async () => {
-      const { errors } = await debian.run("muster", "status");
-      return errors === "" || notYet(errors);
-    });
-    const container = await runContainer();
-    const agent = async (): Promise<string> => (await debian.read("/run/muster.pid")).trim();
-    const programOf = async (pid: string): Promise<string> =>
-      (await debian.mustRun("readlink", `/proc/${pid}/exe`)).trim();
-    const old = await agent();
-    expect(await programOf(old)).toBe("/usr/local/bin/muster");
-    const install = ["apt-get", "install", "--yes", "--reinstall", `./${debianPackage}`];
+  test.if(isLong)(
+    "an upgrade restarts the agent and keeps its containers, however the service was installed",
+    async () => {
+      await debian.mustRun("mkdir", "-p", "/run/systemd/system");
+      await debian.write("/usr/bin/systemctl", systemctl, 0o755);
+      await debian.copy(await buildRelease(), "/usr/local/bin/muster");
+      await muster("install", "--", "--zone", "up", "--label", "disk=ssd");
+      await waitFor("the previous release's agent responds", async () => {
+        const { errors } = await debian.run("muster", "status");
+        return errors === "" || notYet(errors);
+      });
+      const container = await runContainer();
+      const agent = async (): Promise<string> => (await debian.read("/run/muster.pid")).trim();
+      const programOf = async (pid: string): Promise<string> =>
+        (await debian.mustRun("readlink", `/proc/${pid}/exe`)).trim();
+      const old = await agent();
+      expect(await programOf(old)).toBe("/usr/local/bin/muster");
+      const install = ["apt-get", "install", "--yes", "--reinstall", `./${debianPackage}`];
 
-    const output = await debian.install(...install);
-    expect(output).toContain("/usr/local/bin/muster is another copy");
-    await debian.mustRun("rm", "/usr/local/bin/muster");
-    const current = await agent();
-    expect(current).not.toBe(old);
-    // The test's systemctl writes the pid before that process has executed the program.
-    await waitFor("the agent runs the package's program", async () => {
-      const program = await programOf(current);
-      return program === "/usr/bin/muster" || notYet(program);
-    });
-    await debian.mustRun("test", `/proc/${current}/ns/net`, "-ef", "/proc/self/ns/net");
-    expect(await debian.read("/etc/systemd/system/muster.service")).toContain(
-      "ExecStart=/usr/bin/muster up --data-dir /var/lib/muster --zone up --label disk=ssd\n",
-    );
-    expect(await containerPid()).toBe(container);
+      const output = await debian.install(...install);
+      expect(output).toContain("/usr/local/bin/muster is another copy");
+      await debian.mustRun("rm", "/usr/local/bin/muster");
+      const current = await agent();
+      expect(current).not.toBe(old);
+      // The test's systemctl writes the pid before that process has executed the program.
+      await waitFor("the agent runs the package's program", async () => {
+        const program = await programOf(current);
+        return program === "/usr/bin/muster" || notYet(program);
+      });
+      await debian.mustRun("test", `/proc/${current}/ns/net`, "-ef", "/proc/self/ns/net");
+      expect(await debian.read("/etc/systemd/system/muster.service")).toContain(
+        "ExecStart=/usr/bin/muster up --data-dir /var/lib/muster --zone up --label disk=ssd\n",
+      );
+      expect(await containerPid()).toBe(container);
 
-    await debian.install(...install);
-    expect(await agent()).not.toBe(current);
-    await debian.write("/usr/sbin/policy-rc.d", "#!/bin/sh\nexit 101\n", 0o755);
-    const kept = await agent();
-    await debian.install(...install);
-    expect(await agent()).toBe(kept);
-    await debian.mustRun("rm", "/usr/sbin/policy-rc.d");
-    expect(await containerPid()).toBe(container);
+      await debian.install(...install);
+      expect(await agent()).not.toBe(current);
+      await debian.write("/usr/sbin/policy-rc.d", "#!/bin/sh\nexit 101\n", 0o755);
+      const kept = await agent();
+      await debian.install(...install);
+      expect(await agent()).toBe(kept);
+      await debian.mustRun("rm", "/usr/sbin/policy-rc.d");
+      expect(await containerPid()).toBe(container);
 
-    expect(await debian.install("apt-get", "remove", "--yes", "muster")).toContain(
-      "containers that run go on",
-    );
-    expect(debian.exists(`/proc/${kept}`)).toBe(false);
-    expect(await debian.install("apt-get", "purge", "--yes", "muster")).toContain("containers still run");
-    expect(await containerPid()).toBe(container);
-    expect(debian.exists("/etc/systemd/system/muster.service")).toBe(false);
+      expect(await debian.install("apt-get", "remove", "--yes", "muster")).toContain(
+        "containers that run go on",
+      );
+      expect(debian.exists(`/proc/${kept}`)).toBe(false);
+      expect(await debian.install("apt-get", "purge", "--yes", "muster")).toContain("containers still run");
+      expect(await containerPid()).toBe(container);
+      expect(debian.exists("/etc/systemd/system/muster.service")).toBe(false);
 
-    await debian.install(...install);
-    await muster("up", "--detach");
-    await waitFor("the container is adopted", async () => {
-      const deployments = await muster("ps");
-      return /web +1\/1/.test(deployments) || notYet(deployments);
-    });
-    expect(await containerPid()).toBe(container);
-    await muster("down");
-    await debian.install("apt-get", "purge", "--yes", "muster");
-    expect(await debian.mustRun("ls", "-A", "/var/lib/muster")).toBe("");
-  });
+      await debian.install(...install);
+      await muster("up", "--detach");
+      await waitFor("the container is adopted", async () => {
+        const deployments = await muster("ps");
+        return /web +1\/1/.test(deployments) || notYet(deployments);
+      });
+      expect(await containerPid()).toBe(container);
+      await muster("down");
+      await debian.install("apt-get", "purge", "--yes", "muster");
+      expect(await debian.mustRun("ls", "-A", "/var/lib/muster")).toBe("");
+    },
+  );
 });

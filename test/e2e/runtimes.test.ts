@@ -59,7 +59,8 @@ describe.skipIf(!canRun("one spec on every runtime", programs))("one spec on eve
   });
   afterAll(async () => fleet?.down());
 
-  describe.each(["vm", "containerd", "docker"] as const)("%s", (runtime) => {
+  const runtimes = isLong ? (["vm", "containerd", "docker"] as const) : (["vm", "containerd"] as const);
+  describe.each([...runtimes])("%s", (runtime) => {
     async function startDaemons(): Promise<void> {
       if (runtime !== "vm")
         await Promise.all(fleet.machines.map((machine) => startDaemon(fleet, machine, runtime)));

@@ -246,22 +246,25 @@ describe.skipIf(missing.length > 0)("scale to zero in a lab of three", () => {
     expect(await fleet.text("n1", "ps")).toMatch(/once .*nothing is listening on port 80/);
   });
 
-  test("sleeping replicas move in a drain, and clients outlast the death of their machine", async () => {
-    for (const name of ["once", "echo"]) await fleet.text("n1", "delete", name, "--yes", "--wait");
-    const others = ["n1", "n2"];
-    for (const machine of others) await fleet.text("n1", "node", "cordon", machine);
-    for (const machine of others) await fleet.text("n1", "node", "drain", machine);
-    for (const { name } of services) {
-      await waitFor(`${name} is on n3`, async () => (await replicaOf(name)).nodeName === "n3");
-      await untilStatus(name, "asleep");
-    }
-    for (const machine of others) await fleet.text("n1", "node", "uncordon", machine);
-    await fleet.untilExactly("n1", "client", 3);
-    await untilRouted();
-    for (const { name } of services) await untilStatus(name, "asleep");
-    await fleet.lab("kill", "n3");
-    const times = Array.from({ length: 12 }, (_, index) => index * 500);
-    const results = await Promise.all(services.map((service) => request(service, times, others)));
-    expect(results.flat()).toEqual(services.flatMap(() => times.map(() => "ok")));
-  });
+  test.if(isLong)(
+    "sleeping replicas move in a drain, and clients outlast the death of their machine",
+    async () => {
+      for (const name of ["once", "echo"]) await fleet.text("n1", "delete", name, "--yes", "--wait");
+      const others = ["n1", "n2"];
+      for (const machine of others) await fleet.text("n1", "node", "cordon", machine);
+      for (const machine of others) await fleet.text("n1", "node", "drain", machine);
+      for (const { name } of services) {
+        await waitFor(`${name} is on n3`, async () => (await replicaOf(name)).nodeName === "n3");
+        await untilStatus(name, "asleep");
+      }
+      for (const machine of others) await fleet.text("n1", "node", "uncordon", machine);
+      await fleet.untilExactly("n1", "client", 3);
+      await untilRouted();
+      for (const { name } of services) await untilStatus(name, "asleep");
+      await fleet.lab("kill", "n3");
+      const times = Array.from({ length: 12 }, (_, index) => index * 500);
+      const results = await Promise.all(services.map((service) => request(service, times, others)));
+      expect(results.flat()).toEqual(services.flatMap(() => times.map(() => "ok")));
+    },
+  );
 });

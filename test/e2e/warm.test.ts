@@ -13,7 +13,7 @@ import { Fleet } from "./fleet.ts";
 const program = `trap 'exit 0' TERM; sleep 1; mkdir /www; cat /proc/sys/kernel/random/uuid >/www/index.html
 busybox httpd -p 80 -h /www; sleep 9999 & wait`;
 
-describe.skipIf(!canRun("warm VMs", vmPrograms))("warm and sleeping VMs", () => {
+describe.skipIf(!isLong || !canRun("warm VMs", vmPrograms))("warm and sleeping VMs", () => {
   let fleet: Fleet;
 
   const replicas = async () => (await fleet.inspect("n1", "web")).replicas;
@@ -50,27 +50,24 @@ describe.skipIf(!canRun("warm VMs", vmPrograms))("warm and sleeping VMs", () => 
   beforeEach(() => fleet.reset());
   afterAll(async () => fleet?.down());
 
-  test.if(isLong)(
-    "replicas that start together are clones of the first, each with its own identity",
-    async () => {
-      const count = 11;
-      await apply({ warm: true, replicas: count });
-      const script = `cat /www/index.html /proc/sys/kernel/random/uuid; busybox hostname; busybox hostname -i
+  test("replicas that start together are clones of the first, each with its own identity", async () => {
+    const count = 11;
+    await apply({ warm: true, replicas: count });
+    const script = `cat /www/index.html /proc/sys/kernel/random/uuid; busybox hostname; busybox hostname -i
       busybox ip -o -4 address show eth0; busybox wget -qO- http://web`;
-      const outputs: string[][] = [];
-      for (let replica = 0; replica < count; replica++)
-        outputs.push(
-          (await fleet.text("n1", "exec", `web/${replica}`, "--", "sh", "-c", script)).trim().split("\n"),
-        );
-      const distinct = outputs[0]?.map((_, line) => new Set(outputs.map((lines) => lines[line])).size);
-      expect(distinct).toEqual([1, count, count, count, count, 1]);
-      expect(await fleet.text("n1", "ps")).toMatch(/ (kvm|emulated), snapshot /);
-      await fleet.text("n1", "delete", "web", "--wait");
-      expect(snapshots()).toEqual([]);
-    },
-  );
+    const outputs: string[][] = [];
+    for (let replica = 0; replica < count; replica++)
+      outputs.push(
+        (await fleet.text("n1", "exec", `web/${replica}`, "--", "sh", "-c", script)).trim().split("\n"),
+      );
+    const distinct = outputs[0]?.map((_, line) => new Set(outputs.map((lines) => lines[line])).size);
+    expect(distinct).toEqual([1, count, count, count, count, 1]);
+    expect(await fleet.text("n1", "ps")).toMatch(/ (kvm|emulated), snapshot /);
+    await fleet.text("n1", "delete", "web", "--wait");
+    expect(snapshots()).toEqual([]);
+  });
 
-  for (const warm of isLong ? [true, false] : [true])
+  for (const warm of [true, false])
     test(`a ${warm ? "warm" : "plain"} VM sleeps and wakes in both modes, also after an agent restart`, async () => {
       for (const sleep of ["stop", "freeze"]) {
         await apply({ warm, scale: { min: 0, idle: "2s", wait: "2m", sleep } });
@@ -88,7 +85,7 @@ describe.skipIf(!canRun("warm VMs", vmPrograms))("warm and sleeping VMs", () => 
       expect(await replicas()).toMatchObject([{ ready: true, restarts: 0 }]);
     });
 
-  test.if(isLong)("a VM without declared ports wakes for a client", async () => {
+  test("a VM without declared ports wakes for a client", async () => {
     await apply({ ports: [], scale: { min: 0, idle: "2s", wait: "2m", sleep: "stop" } });
     await untilAsleep();
     const output = await fleet.text(
@@ -105,19 +102,16 @@ describe.skipIf(!canRun("warm VMs", vmPrograms))("warm and sleeping VMs", () => 
     expect(output).toMatch(/^[0-9a-f-]{36}$/m);
   });
 
-  test.if(isLong)(
-    "a VM with a terminal and an exec probe is cloned, and muster down removes its snapshot",
-    async () => {
-      const readiness = {
-        exec: ["busybox", "wget", "-qO-", "http://127.0.0.1"],
-        period: "30s",
-        timeout: "30s",
-      };
-      await apply({ warm: true, replicas: 2, stdin: true, tty: true, probes: { readiness } });
-      const page = (replica: string) => fleet.text("n1", "exec", replica, "--", "cat", "/www/index.html");
-      expect(await page("web/1")).toBe(await page("web/0"));
-      await fleet.text("n1", "down");
-      expect(snapshots()).toEqual([]);
-    },
-  );
+  test("a VM with a terminal and an exec probe is cloned, and muster down removes its snapshot", async () => {
+    const readiness = {
+      exec: ["busybox", "wget", "-qO-", "http://127.0.0.1"],
+      period: "30s",
+      timeout: "30s",
+    };
+    await apply({ warm: true, replicas: 2, stdin: true, tty: true, probes: { readiness } });
+    const page = (replica: string) => fleet.text("n1", "exec", replica, "--", "cat", "/www/index.html");
+    expect(await page("web/1")).toBe(await page("web/0"));
+    await fleet.text("n1", "down");
+    expect(snapshots()).toEqual([]);
+  });
 });

@@ -298,27 +298,30 @@ describe.skipIf(!canRun("the VM runtime", [...vmPrograms, "catatonit"]))("the VM
     );
   });
 
-  test("a program with a terminal gets its size and input, and a kernel panic is reported", async () => {
-    await runtime.create(
-      spec("shell", 'stty size; read -r line; echo "got $line"; while sleep 0.3; do stty size; done', {
-        terminal: true,
-        stdin: true,
-      }),
-    );
-    const session = await runtime.attach("shell", { terminal: { rows: 40, columns: 100 } });
-    await runtime.start("shell");
-    expect(await readUntil(session, "\n")).toBe("40 100\r\n");
-    await session.write(Buffer.from("typed\r"));
-    expect(await readUntil(session, "got typed\r\n")).toStartWith("typed\r\ngot typed\r\n");
-    session.resize(70, 20);
-    await readUntil(session, "20 70");
-    await guestShell("shell").post("echo c >/proc/sysrq-trigger");
-    expect(await exited("shell")).toMatchObject({
-      exitCode: 255,
-      message: expect.stringContaining("panicked"),
-    });
-    expect((await logOf(runtime, "shell")).join()).toContain("Kernel panic");
-  });
+  test.if(isLong)(
+    "a program with a terminal gets its size and input, and a kernel panic is reported",
+    async () => {
+      await runtime.create(
+        spec("shell", 'stty size; read -r line; echo "got $line"; while sleep 0.3; do stty size; done', {
+          terminal: true,
+          stdin: true,
+        }),
+      );
+      const session = await runtime.attach("shell", { terminal: { rows: 40, columns: 100 } });
+      await runtime.start("shell");
+      expect(await readUntil(session, "\n")).toBe("40 100\r\n");
+      await session.write(Buffer.from("typed\r"));
+      expect(await readUntil(session, "got typed\r\n")).toStartWith("typed\r\ngot typed\r\n");
+      session.resize(70, 20);
+      await readUntil(session, "20 70");
+      await guestShell("shell").post("echo c >/proc/sysrq-trigger");
+      expect(await exited("shell")).toMatchObject({
+        exitCode: 255,
+        message: expect.stringContaining("panicked"),
+      });
+      expect((await logOf(runtime, "shell")).join()).toContain("Kernel panic");
+    },
+  );
 
   test("a boot that an agent restart interrupts leaves a partly created container", async () => {
     const first = runtime;

@@ -103,7 +103,7 @@ describe.skipIf(!canRun("warm VMs", vmPrograms))("warm VMs", () => {
     expect(await create("next", { replaces: "one" })).toBe(true);
   });
 
-  test("a damaged snapshot causes a boot, is reported, and is replaced", async () => {
+  test.if(isLong)("a damaged snapshot causes a boot, is reported, and is replaced", async () => {
     truncateSync(`${snapshots()[0]}/tmpfs/state`, 100);
     await boot("fallback");
     expect(await runtime.snapshot?.("fallback").catch(String)).toContain("cannot restore the snapshot");
