@@ -65,9 +65,10 @@ function runWithFaults(seed: number, hasPort = false) {
   for (const node of world.nodes) world.drain(node, false);
   const gone = rng.int(3) === 0 ? rng.int(nodeCount) : -1;
   world.nodes.forEach((node, index) => {
-    if (index !== gone || nodeCount < 4) world.powerOn(node);
+    if (index !== gone || nodeCount < 4 || hasPort) world.powerOn(node);
   });
-  // If a node is permanently lost while an update has emptied its slot, the update correctly stalls.
+  // If a node is permanently lost while an update has emptied its slot, the update correctly stalls. With a
+  // port, the update therefore finishes on all nodes first.
   world.run(world.now + (hasPort ? 60_000 : 200));
   // Wait until nodes that were about to leave are voters again, so that losing one is safe.
   for (let wait = 0; world.voters.length < 3; wait++) {
