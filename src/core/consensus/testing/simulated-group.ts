@@ -65,6 +65,8 @@ export class SimulatedGroup {
   #proposals = 0;
   #sent = 0;
   #cutOff = new Set<MemberId>();
+  /** For each leader, the voters that it has reported for lost entries. */
+  readonly #toDemote = new WeakMap<ConsensusMachine, MemberId[]>();
   #isFaulty = true;
   /**
    * Membership changes and crashes per thousand simulation steps. Some runs have no membership changes, so
@@ -129,6 +131,7 @@ export class SimulatedGroup {
       if (leader?.machine?.status().conf.votersOutgoing.length !== 0 && leader !== undefined) {
         this.#step(leader, { kind: "propose-conf-change", change: leaveJointChange });
       }
+      if (leader !== undefined) this.#demote(leader);
       if (marker === undefined && leader !== undefined) {
         marker = this.#propose(leader);
       } else if (marker !== undefined && !this.#isKnown(marker) && this.#rng.int(100) === 0) {
@@ -179,6 +182,19 @@ export class SimulatedGroup {
     const others = members.filter((member) => member !== leader);
     const leads = ({ machine }: Member): boolean => machine?.status().role === "leader";
     this.#runUntil("the group has a leader again", 5_000, () => others.some(leads) || leads(leader));
+  }
+
+  /**
+   * Demotes a reported voter to a learner, as a cohort does. No disk loses entries here, but a delayed
+   * rejection before a compaction looks the same to the leader.
+   */
+  #demote(leader: Member): void {
+    const machine = defined(leader.machine, "a leader runs");
+    const member = this.#toDemote.get(machine)?.find((id) => machine.status().conf.voters.includes(id));
+    if (member === undefined) return;
+    const changes: MemberChange[] = [{ kind: "add-learner", member }];
+    const change: ConfChange = { transition: "auto", changes, context: new Uint8Array(0) };
+    this.#step(leader, { kind: "propose-conf-change", change });
   }
 
   #runUntil(what: string, limitMs: number, condition: () => boolean): void {
@@ -407,6 +423,8 @@ export class SimulatedGroup {
       case "event":
         assert(effect.event.kind !== "bad-message", `peers are correct: ${JSON.stringify(effect.event)}`);
         if (effect.event.kind === "conf-changed") this.counts.confChanges++;
+        if (effect.event.kind === "voter-forgot")
+          this.#toDemote.getOrInsert(defined(member.machine, "a leader runs"), []).push(effect.event.member);
         return;
       default:
         return;
