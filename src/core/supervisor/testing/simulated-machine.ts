@@ -54,6 +54,8 @@ export class SimulatedMachine {
   readonly mounts = new SimulatedMounts();
   /** Containers that a dead agent's step created, which the next agent may not have seen yet. */
   readonly #lateCreates = new Set<string>();
+  /** Steps for sidecars that nothing needed when the step began. A restart may overtake a slow stop. */
+  readonly #unneededAtRequest = new WeakSet<StepEffect>();
   faults: Faults = noFaults;
   /** Promises that the leader has released. */
   readonly released = new Set<string>();
@@ -79,6 +81,18 @@ export class SimulatedMachine {
 
   constructor(rng: Rng) {
     this.#rng = rng;
+  }
+
+  requested(step: StepEffect): void {
+    if (this.#isUnneededSidecar(step)) this.#unneededAtRequest.add(step);
+  }
+
+  #isUnneededSidecar({ container, terms }: StepEffect): boolean {
+    if (container?.template.sidecar !== true || !canEnd(terms.template)) return false;
+    return !this.running().some(
+      ({ id, labels }) =>
+        id !== container.id && labels[promiseLabel] === terms.id && !this.lateStarts.has(id),
+    );
   }
 
   /** Applies a step's effect to the machine. */
@@ -317,19 +331,15 @@ export class SimulatedMachine {
    * Checks that healthy, promised containers are not stopped, and that released containers stop in reverse
    * order.
    */
-  #checkStop({ container, step, terms, endpointId }: StepEffect): void {
+  #checkStop(effect: StepEffect): void {
+    const { container, step, terms, endpointId } = effect;
     if (step !== "stop" && step !== "kill" && step !== "pre-stop") return;
     const { id, template } = defined(container, "the container of a step");
     const isRunning = this.containers.get(id)?.phase === "running";
     if (!isRunning || this.mounts.ioOf(terms.id) === "failed") return;
     if (!this.released.has(terms.id)) {
       const isSick = this.#stoppable.has(id) || !this.endpoints.has(endpointId);
-      const isNeeded =
-        template.sidecar !== true ||
-        !canEnd(terms.template) ||
-        this.running().some(
-          (one) => one.id !== id && one.labels[promiseLabel] === terms.id && !this.lateStarts.has(one.id),
-        );
+      const isNeeded = !this.#unneededAtRequest.has(effect) && !this.#isUnneededSidecar(effect);
       assert(isSick || !isNeeded, `K6: ${step} for ${id}, which is running, promised and healthy`);
       return;
     }

@@ -269,6 +269,7 @@ export class SimulatedNode {
     assert(!agent.busy.has(key), "K3: one step at a time for a container");
     agent.busy.add(key);
     this.#checkPersisted(effect);
+    this.machine.requested(effect);
     const takesMs = this.#rng.int(this.#isFaulty && this.#chance(0.1) ? 3_000 : 60);
     const powerLosses = this.#powerLosses;
     this.#after(takesMs, () => {
