@@ -300,10 +300,11 @@ class Storm {
     if (memberWithoutLeader(world, name) !== undefined)
       return !this.#profile.features.has("automatic recovery");
     // Without a member, no node notices that the voters have lost the cohort.
-    return (
-      isRunning ||
-      world.live.some(({ routes }) => routes.services.values().some((one) => one.name === `default/${name}`))
-    );
+    const configured = world.live.flatMap(({ routes }) => [
+      ...routes.privateDeployments,
+      ...routes.services.values().map((one) => one.name),
+    ]);
+    return isRunning || configured.includes(`default/${name}`);
   }
 
   /**
