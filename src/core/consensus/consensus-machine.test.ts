@@ -508,7 +508,6 @@ test("an idle group quiesces without a timer, and wakes on a proposal", () => {
 
 test("a member that shuts down wakes its quiesced peers", () => {
   const [a, b, c, members] = electFirst(["a", "b", "c"]);
-  expect(a.machine.shutdownMessages()).toEqual([]);
   for (const member of members) member.step({ kind: "watched", members: new Set(["a", "b", "c"]) }, 0);
   a.step({ kind: "timeout" }, heartbeatTicks * tickMs);
   deliver(members, heartbeatTicks * tickMs);
@@ -516,6 +515,17 @@ test("a member that shuts down wakes its quiesced peers", () => {
   deliver(members, 1_000, []);
   expect([b, c].map(({ machine }) => machine.isQuiesced)).toEqual([false, false]);
   expect(b.machine.deadline()).toBeDefined();
+});
+
+test("a leader that shuts down before it has quiesced wakes a quiesced follower", () => {
+  const [a, b, , members] = electFirst(["a", "b", "c"]);
+  for (const member of [a, b]) member.step({ kind: "watched", members: new Set(["a", "b", "c"]) }, 0);
+  a.step({ kind: "timeout" }, heartbeatTicks * tickMs);
+  deliver(members, heartbeatTicks * tickMs);
+  expect(members.map(({ machine }) => machine.isQuiesced)).toEqual([false, true, false]);
+  a.outgoing.push(...a.machine.shutdownMessages());
+  deliver(members, heartbeatTicks * tickMs);
+  expect(b.machine.isQuiesced).toBe(false);
 });
 
 test("a log dump includes a new entry at once, but counts it as committed only when a majority has it", () => {

@@ -116,10 +116,10 @@ export function wakeLeader(raft: RaftState): void {
 }
 
 /**
- * Returns the messages that wake all other members when this member shuts down while quiesced (invariant Q5).
+ * Returns the messages that wake all other members when this member shuts down (invariant Q5). A member
+ * that is awake sends them too, because followers quiesce before their leader does.
  */
 export function shutdownMessages(raft: RaftState): readonly Message[] {
-  if (!raft.isQuiesced) return [];
   return raft.tracker.members
     .filter((member) => member !== raft.id)
     .map((member) => wakeMessage(raft, member));

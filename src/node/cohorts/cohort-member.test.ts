@@ -116,8 +116,9 @@ async function sentBy(
   const { member, turn, sent } = started(stored, isBootstrapping);
   act(member);
   await turn.idle();
+  const beforeShutdown = [...sent];
   member.close();
-  return sent;
+  return beforeShutdown;
 }
 
 const envelope = { from: candidate, to: self, term: 2 } as const;

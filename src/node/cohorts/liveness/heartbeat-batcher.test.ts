@@ -101,6 +101,19 @@ test("heartbeats of many groups are batched into one message soon after the shar
   expect(delivered[3]).toEqual({ from: self, group: groupOf(3), message: beat(3) });
 });
 
+test("a leader's shutdown message cancels its queued offer to quiesce", () => {
+  const { sender, delivered, advanceTo } = rig();
+  sender.tryQueue(groupOf(1), beat(4, rest));
+  sender.tryQueue(groupOf(2), beat(4, rest));
+  sender.tryQueue(groupOf(1), response(4));
+  advanceTo(1_234);
+  advanceTo(1_305);
+  expect(delivered).toEqual([
+    { from: self, group: groupOf(1), message: response(4) },
+    { from: self, group: groupOf(2), message: beat(4, rest) },
+  ]);
+});
+
 test("heartbeat responses are sent immediately, and only the newest one per group", () => {
   const { sender, posts, delivered, advanceTo } = rig();
   sender.tryQueue(groupOf(1), response(4));
@@ -138,14 +151,14 @@ test("the quiescence flag survives batching", () => {
   const { sender, delivered, advanceTo } = rig();
   sender.tryQueue(groupOf(1), beat(1, rest));
   sender.tryQueue(groupOf(2), beat(1));
-  sender.tryQueue(groupOf(1), response(1, rest));
-  sender.tryQueue(groupOf(2), response(1));
+  sender.tryQueue(groupOf(3), response(1, rest));
+  sender.tryQueue(groupOf(4), response(1));
   advanceTo(1_305);
   const reported = delivered.map(({ group, message }) => [message.kind, group, "rests" in message]);
   expect(reported.toSorted()).toEqual([
     ["heartbeat", groupOf(1), true],
     ["heartbeat", groupOf(2), false],
-    ["heartbeat-response", groupOf(1), true],
-    ["heartbeat-response", groupOf(2), false],
+    ["heartbeat-response", groupOf(3), true],
+    ["heartbeat-response", groupOf(4), false],
   ]);
 });

@@ -67,7 +67,10 @@ export class HeartbeatBatcher {
       return true;
     }
     if (message.kind !== "heartbeat-response") return false;
-    this.#pendingFor(message.to).answers.set(group, message);
+    const { beats, answers } = this.#pendingFor(message.to);
+    // The sender no longer leads. Its queued heartbeat would arrive last, and could quiesce the peer again.
+    beats.delete(group);
+    answers.set(group, message);
     this.#responseTimer ??= clock.at(clock.now(), () => {
       this.#responseTimer = undefined;
       this.#flushResponses();
