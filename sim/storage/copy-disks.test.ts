@@ -120,7 +120,7 @@ test("two machines that cannot mount keep both copies current, and take few turn
   await settlesOn(fleet, [primary, secondary], 90_000);
 });
 
-test.each(isLong ? [0, 8_000, 30_000] : [30_000])(
+test.each([0, 8_000, 30_000])(
   "a hang of the primary's disk, of the secondary's or of both restarts nothing (%d ms)",
   async (primaryMs) => {
     await using fleet = await OneVolume.start();
