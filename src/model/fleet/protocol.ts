@@ -30,7 +30,13 @@ import { hasRotatedKey, secretsIn } from "../container/secret-file.ts";
  * The oldest protocol version that can share a fleet with this release. Every node in the fleet supports this
  * version, so its features need no check.
  */
-export const oldestProtocol = 4;
+export const oldestProtocol = 5;
+
+/**
+ * The protocol version of a spec that has no field of a later version. Earlier clients write only such specs,
+ * so the `protocolOf*` functions tell this version from `oldestProtocol`.
+ */
+export const baseSpecProtocol = 4;
 
 /**
  * The lowest and highest protocol versions that this release supports. Each node gossips its own range.
@@ -92,13 +98,13 @@ export function isBehind(protocol: number, version: number): boolean {
 
 /** Returns the message about an outdated machine. The same text is shown on that machine and on its peers. */
 export function formatOutdated(machine: string): string {
-  return `${machine} runs a release that is too old for this fleet: upgrade it to 0.3.0 or later; it keeps its data. A fleet of an earlier release must be upgraded one release at a time, on all machines`;
+  return `${machine} runs a release that is too old for this fleet: upgrade it to 0.4.0 or later; it keeps its data. A fleet of an earlier release must be upgraded one release at a time, on all machines`;
 }
 
 /** Returns the newest protocol version that any field set in `part` requires. */
 function newestIn(part: object, since: Readonly<Record<string, number>>): number {
   const given = Object.entries(part).filter(([, value]) => value !== undefined);
-  return Math.max(oldestProtocol, ...given.map(([field]) => since[field] ?? oldestProtocol));
+  return Math.max(baseSpecProtocol, ...given.map(([field]) => since[field] ?? baseSpecProtocol));
 }
 
 /** Returns the protocol version that a node must support to run this template. */
@@ -121,7 +127,7 @@ export function protocolOfReplica({ template, guarantee, job, sleep }: Deploymen
     protocolOfTemplate(template),
     newestIn({ guarantee, job, sleep }, deploymentSince),
     protocolOfJob(job),
-    secretsIn(template).some(hasRotatedKey) ? secretKeysSince : oldestProtocol,
+    secretsIn(template).some(hasRotatedKey) ? secretKeysSince : baseSpecProtocol,
   );
 }
 
@@ -143,7 +149,7 @@ function protocolOfContainer(container: ContainerTemplate): number {
     newestIn(container, containerSince),
     newestIn(resources, resourcesSince),
     newestIn(probes, probesSince),
-    hasNewAction(container) ? podLifecycleSince : oldestProtocol,
+    hasNewAction(container) ? podLifecycleSince : baseSpecProtocol,
     ...ports.map((port) => newestIn(port, portSince)),
     ...files.map((file) => newestIn(file, fileSince)),
     ...mounts.map((mount) => newestIn(mount, mountSince[mount.kind])),
@@ -156,17 +162,17 @@ const newerHostFields = ["exact", "cors", "certificate", "backends", "errorPerce
 function protocolOfHosts({ programs }: DeploymentSpec): number {
   const items: unknown = programs?.["muster/entrance"];
   const isNewer = (item: unknown) => isMap(item) && newerHostFields.some((field) => field in item);
-  return Array.isArray(items) && items.some(isNewer) ? 5 : oldestProtocol;
+  return Array.isArray(items) && items.some(isNewer) ? 5 : baseSpecProtocol;
 }
 
 /** Returns the protocol version that a node must support to lead a deployment with this spec. */
 export function protocolOfSpec(spec: DeploymentSpec): number {
   const place = spec.place?.tolerate?.some((one) => one === anyTaint || one === cordonTaint)
     ? podLifecycleSince
-    : oldestProtocol;
+    : baseSpecProtocol;
   if (spec.aliasMaps?.some(({ local, ports }) => local ?? ports?.some(({ published }) => published)))
     return podLifecycleSince;
-  const held = heldVolumesOf(spec.template).length > 0 ? deploymentSince.holder : oldestProtocol;
+  const held = heldVolumesOf(spec.template).length > 0 ? deploymentSince.holder : baseSpecProtocol;
   return Math.max(
     protocolOfTemplate(spec.template),
     newestIn(spec, deploymentSince),
