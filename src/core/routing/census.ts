@@ -5,7 +5,7 @@ import type { FleetCensus, Tally } from "./protocol.ts";
 
 /** The node nearest to this key takes the census. The digits spell "census" in ASCII. */
 export const censusKey = "63656e737573".padEnd(32, "0");
-/** No release with a lower protocol version can be a member of a fleet with partial views. */
+/** The first protocol version with partial views. Nodes of 0.4.0 adopt the version in use, so only a census raises it. */
 const firstVersion = 4;
 /** The oldest version among no members. */
 const noVersion = 0xffff;

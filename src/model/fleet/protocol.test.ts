@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { isBehind, oldestProtocol, protocolOfReplica, protocolOfSpec, protocolVersions } from "./protocol.ts";
+import { baseSpecProtocol, isBehind, isOutdated, protocolOfReplica, protocolOfSpec, protocolVersions } from "./protocol.ts";
 import { containerResourcesDefault, singleContainer } from "../deployment/template.ts";
 import {
   containerSince,
@@ -26,8 +26,8 @@ const container = singleContainer({
 });
 const full: DeploymentSpec = { ...plain, private: true, template: { ...container, hostname: "web" } };
 
-test("a spec without new fields needs the oldest version", () => {
-  expect([plain, full].map(protocolOfSpec)).toEqual([oldestProtocol, oldestProtocol]);
+test("a spec without new fields needs the base version", () => {
+  expect([plain, full].map(protocolOfSpec)).toEqual([baseSpecProtocol, baseSpecProtocol]);
 });
 
 test.each<[field: string, table: Record<string, number>]>([
@@ -43,15 +43,16 @@ test.each<[field: string, table: Record<string, number>]>([
   const before = { ...table };
   table[field] = nextVersion;
   try {
-    expect([plain, full].map(protocolOfSpec)).toEqual([oldestProtocol, nextVersion]);
+    expect([plain, full].map(protocolOfSpec)).toEqual([baseSpecProtocol, nextVersion]);
     // The node of a replica never reads `private`.
-    expect(protocolOfReplica(full)).toBe(field === "private" ? oldestProtocol : nextVersion);
+    expect(protocolOfReplica(full)).toBe(field === "private" ? baseSpecProtocol : nextVersion);
   } finally {
     Object.assign(table, before);
   }
 });
 
-test("an outdated machine does not hold back new features", () => {
-  const versions = [oldestProtocol - 1, oldestProtocol, nextVersion];
-  expect(versions.map((protocol) => isBehind(protocol, nextVersion))).toEqual([false, true, false]);
+test("an outdated machine holds back new features only if the last release still works with it", () => {
+  const versions = [3, 4, 5, nextVersion];
+  expect(versions.map(isOutdated)).toEqual([true, true, false, false]);
+  expect(versions.map((protocol) => isBehind(protocol, nextVersion))).toEqual([false, true, true, false]);
 });

@@ -26,15 +26,12 @@ import {
 import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
 import { hasRotatedKey, secretsIn } from "../container/secret-file.ts";
 
-/**
- * The oldest protocol version that can share a fleet with this release. Every node in the fleet supports this
- * version, so its features need no check.
- */
+/** The oldest protocol version that can share a fleet with this release. */
 export const oldestProtocol = 5;
 
 /**
- * The protocol version of a spec that has no field of a later version. Earlier clients write only such specs,
- * so the `protocolOf*` functions tell this version from `oldestProtocol`.
+ * The protocol version of a spec or log entry that has no field of a later version. Earlier clients write only
+ * such specs, and the last release still replicates its logs to nodes of this version.
  */
 export const baseSpecProtocol = 4;
 
@@ -89,11 +86,20 @@ export function isOutdated(protocol: number): boolean {
 }
 
 /**
+ * Returns whether some member may replicate a cohort's log to a node whose newest protocol version is `protocol`.
+ * That includes an outdated node of 0.3.0, which a leader of 0.4.0 still uses as a voter. Such a voter would drop
+ * the newer fields of an entry, and could later promote a stale copy of a volume.
+ */
+export function mayReceiveLogs(protocol: number): boolean {
+  return protocol >= baseSpecProtocol;
+}
+
+/**
  * Returns whether a node whose newest protocol version is `protocol` prevents the fleet from using the
- * features of `version`. An outdated node prevents nothing, because it takes no part in the fleet.
+ * features of `version`.
  */
 export function isBehind(protocol: number, version: number): boolean {
-  return protocol < version && !isOutdated(protocol);
+  return protocol < version && mayReceiveLogs(protocol);
 }
 
 /** Returns the message about an outdated machine. The same text is shown on that machine and on its peers. */

@@ -51,7 +51,7 @@ import { listMembers, type ListingPorts } from "../fleet/listings.ts";
 import { type NodeSelection } from "../../model/fleet/listing.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { withUniqueNames } from "../fleet/membership/unique-names.ts";
-import { oldestProtocol, protocolVersions } from "../../model/fleet/protocol.ts";
+import { baseSpecProtocol, protocolVersions } from "../../model/fleet/protocol.ts";
 import { censusOf } from "../../model/fleet/census.ts";
 import { targetLister } from "../metrics/target-requests.ts";
 
@@ -145,7 +145,7 @@ export class FleetRequests implements FleetApi {
     const { discovery } = this.#ports;
     const { counts: counted, coverage } = discovery.isPartial ? discovery.census() : censusOf(this.#listed());
     const size = this.#options.viewSize;
-    const protocol = protocolVersions.findLast((one) => discovery.behind(one).length === 0) ?? oldestProtocol;
+    const protocol = protocolVersions.findLast((one) => discovery.behind(one).length === 0) ?? baseSpecProtocol;
     const { id, name, version, commit, pid, fleetPrefix, admittedBy } = this.#options;
     return {
       id,

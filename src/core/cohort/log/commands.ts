@@ -21,7 +21,7 @@ import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import {
   copyChecksSince,
   snapshotsSince,
-  oldestProtocol,
+  baseSpecProtocol,
   protocolOfSpec,
   podLifecycleSince,
 } from "../../../model/fleet/protocol.ts";
@@ -157,7 +157,7 @@ export function protocolOfChange(change: UserChange): number {
   if (change.kind === "end-run" && change.expires === true) return jobSince.expireAfterMs;
   if (change.kind === "replace-replica" || change.kind === "reserve-stop") return podLifecycleSince;
   if (change.kind === "restore-data") return snapshotsSince;
-  return change.kind === "declare" ? protocolOfSpec(change.spec) : oldestProtocol;
+  return change.kind === "declare" ? protocolOfSpec(change.spec) : baseSpecProtocol;
 }
 
 export type LeaderChange =

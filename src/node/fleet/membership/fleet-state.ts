@@ -6,7 +6,7 @@ import type { Candidate, Members, NamedNode } from "../../../core/cohort/message
 import type { NodeId } from "../../../model/ids.ts";
 import type { MemberCondition, MemberMeta, MemberRecord } from "../../../model/fleet/member.ts";
 import { labelsAndTaintsBytesMax, type LabelsAndTaints } from "../../../model/fleet/labels-and-taints.ts";
-import { isBehind, isOutdated } from "../../../model/fleet/protocol.ts";
+import { isBehind, mayReceiveLogs } from "../../../model/fleet/protocol.ts";
 import type { Resources } from "../../../model/deployment/spec.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { AgentOptions } from "../../options.ts";
@@ -69,12 +69,11 @@ export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): 
     const zone = meta.zone === undefined ? {} : { zone: meta.zone };
     const [, protocol] = meta.protocolVersions;
     const { keepsCopies, shutdown } = id === own.self ? (own.maintenance ?? {}) : meta;
-    // Omit the protocol version of a node whose release is too old for this fleet. That version would
-    // otherwise block features that all nodes must support.
+    // The version of a node that receives no logs must not block features.
     const node = {
       id,
       name,
-      ...(isOutdated(protocol) ? {} : { protocol }),
+      ...(mayReceiveLogs(protocol) ? { protocol } : {}),
       ...zone,
       ...omitUndefined({ keepsCopies, shutdown }),
     };
@@ -137,7 +136,7 @@ export function placementHintsOf(
 
 /**
  * Returns the names of the fleet members that do not support the protocol `version`. Ignores nodes that left,
- * because they would return as new members. Also ignores nodes whose release is too old for this fleet.
+ * because they would return as new members. Also ignores nodes that are too old to receive any log.
  */
 export function membersBehind(members: readonly MemberRecord[], version: number): readonly string[] {
   return members
