@@ -16,9 +16,9 @@ export interface Roles {
   readonly secondary: string;
 }
 
-export function canReplicate(what: string): boolean {
+export function canReplicate(what: string, workload: readonly string[] = databasePrograms): boolean {
   const devices = ["/dev/fuse", "/dev/loop-control"].filter((path) => !existsSync(path));
-  const programs = ["qemu-storage-daemon", "nbdfuse", "socat", "losetup", "mkfs.ext4", ...databasePrograms];
+  const programs = ["qemu-storage-daemon", "nbdfuse", "socat", "losetup", "mkfs.ext4", ...workload];
   return canRun(what, [...missingTools(), ...devices, ...programs]);
 }
 

@@ -5,7 +5,7 @@ import { notYet, waitFor } from "../wait-for.ts";
 import { Fleet } from "./fleet.ts";
 import { canReplicate, continuesWithout, untilContinued, untilCurrent } from "./replicated-lab.ts";
 
-describe.skipIf(!canReplicate("shared replicated volumes"))("shared replicated volumes", () => {
+describe.skipIf(!canReplicate("shared replicated volumes", []))("shared replicated volumes", () => {
   const holder = "volume--uploads";
   const replicated = { "x-muster-copies": 2, "x-muster-storage": "64Mi" };
   let fleet: Fleet;

@@ -1,4 +1,4 @@
-/** Tests of the backup add-on with restic and an S3 server. Only the long run has them. The tests build on each other. */
+/** Tests of the backup add-on with restic and an S3 server. The tests build on each other. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
@@ -20,7 +20,7 @@ const receiver = `
     return new Response("ok");
   } });`;
 
-describe.skipIf(!isLong || missingTools().length > 0 || !canRun("volume backups", s3Programs))(
+describe.skipIf(missingTools().length > 0 || !canRun("volume backups", s3Programs))(
   "the backup add-on",
   () => {
     let fleet: Fleet;
@@ -138,7 +138,7 @@ describe.skipIf(!isLong || missingTools().length > 0 || !canRun("volume backups"
       await expectNoLeftovers();
     });
 
-    test("muster add refuses a wrong password, and keeps the right one", async () => {
+    test.if(isLong)("muster add refuses a wrong password, and keeps the right one", async () => {
       const { errors } = await attempt(`add backup password=@${path("other-password")}`);
       expect(errors).toContain("the password does not open the repository");
       await muster("volume backup db");
@@ -147,7 +147,7 @@ describe.skipIf(!isLong || missingTools().length > 0 || !canRun("volume backups"
 
     const setPassword = (from: string, to: string) =>
       s3.restic("key", "passwd", "--password-file", from, "--new-password-file", to);
-    test.each([
+    test.if(isLong).each([
       [
         "the password does not open the repository",
         () => setPassword(s3.passwordFile, path("other-password")),
@@ -175,19 +175,23 @@ describe.skipIf(!isLong || missingTools().length > 0 || !canRun("volume backups"
       await untilNotified("shop/backup is healthy again");
     });
 
-    test("a controller that is killed during an upload leaves no run, snapshot or lock", async () => {
-      await inside("db", "head -c 100000000 /dev/urandom > /data/random");
-      const finished = muster("volume backup db");
-      await waitFor(
-        "restic's lock",
-        async () => (await s3.restic("list", "locks", "--no-lock")).trim() !== "",
-      );
-      for (const pid of fleet.containers("backup").flatMap(({ pids }) => pids)) process.kill(pid, "SIGKILL");
-      await finished;
-      expect((await fleet.inspect("n1", "shop/backup")).replicas[0]?.restarts).toBe(1);
-      await expectNoLeftovers();
-      await s3.restic("check", "--read-data");
-    });
+    test.if(isLong)(
+      "a controller that is killed during an upload leaves no run, snapshot or lock",
+      async () => {
+        await inside("db", "head -c 100000000 /dev/urandom > /data/random");
+        const finished = muster("volume backup db");
+        await waitFor(
+          "restic's lock",
+          async () => (await s3.restic("list", "locks", "--no-lock")).trim() !== "",
+        );
+        for (const pid of fleet.containers("backup").flatMap(({ pids }) => pids))
+          process.kill(pid, "SIGKILL");
+        await finished;
+        expect((await fleet.inspect("n1", "shop/backup")).replicas[0]?.restarts).toBe(1);
+        await expectNoLeftovers();
+        await s3.restic("check", "--read-data");
+      },
+    );
 
     test("one command restores a lost machine's data, and its repetition rolls nothing back", async () => {
       await deploy("queue", ["data:/data"]);

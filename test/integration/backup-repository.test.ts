@@ -1,4 +1,4 @@
-/** Tests of the backup add-on's repository with the restic on PATH. Only the long run has them. */
+/** Tests of the backup add-on's repository with the restic on PATH. */
 import { afterAll, describe, expect, test } from "bun:test";
 import { chmodSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -7,7 +7,6 @@ import { repositoryDestination, type OwnSnapshots } from "../../src/addons/backu
 import { launchScript } from "../../src/addons/backup/restic/container.ts";
 import type { Restic } from "../../src/addons/backup/restic/process.ts";
 import { Repository } from "../../src/addons/backup/restic/repository.ts";
-import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
 
@@ -83,57 +82,52 @@ function setUp() {
   return { root, spawn, restic, repository, backUp, listed };
 }
 
-describe.skipIf(!isLong || !canRun("the backup repository", ["restic", "setpriv"]))(
-  "a restic repository",
-  () => {
-    test("a reader creates no repository, and an unreadable repository is not created again", async () => {
-      const { root, repository } = setUp();
-      expect(await repository.open({ mayCreate: false }).catch(String)).toContain("does not exist");
-      expect(await repository.open({ mayCreate: true })).toBe(true);
-      writeFileSync(`${root}/keys`, "RESTIC_PASSWORD=wrong");
-      expect(await repository.open({ mayCreate: true }).catch(String)).toContain(
-        "the password does not open",
-      );
-    });
+describe.skipIf(!canRun("the backup repository", ["restic", "setpriv"]))("a restic repository", () => {
+  test("a reader creates no repository, and an unreadable repository is not created again", async () => {
+    const { root, repository } = setUp();
+    expect(await repository.open({ mayCreate: false }).catch(String)).toContain("does not exist");
+    expect(await repository.open({ mayCreate: true })).toBe(true);
+    writeFileSync(`${root}/keys`, "RESTIC_PASSWORD=wrong");
+    expect(await repository.open({ mayCreate: true }).catch(String)).toContain("the password does not open");
+  });
 
-    test("retention of an empty volume spares other data, other add-ons and a user's snapshots", async () => {
-      const { root, restic, backUp, listed } = setUp();
-      await backUp();
-      const others = [
-        await backUp({ name: "weekly" }),
-        await backUp({ data: { ...db, of: { ...db.of, name: "db2" } } }),
-      ];
-      await restic(["backup", "--host=shop/db", `${root}/data/files`], 0);
-      const latest = await backUp();
-      expect(await listed()).toEqual([latest, ...others.toReversed()]);
-      expect(readdirSync(`${root}/repository/snapshots`)).toHaveLength(4);
-    });
+  test("retention of an empty volume spares other data, other add-ons and a user's snapshots", async () => {
+    const { root, restic, backUp, listed } = setUp();
+    await backUp();
+    const others = [
+      await backUp({ name: "weekly" }),
+      await backUp({ data: { ...db, of: { ...db.of, name: "db2" } } }),
+    ];
+    await restic(["backup", "--host=shop/db", `${root}/data/files`], 0);
+    const latest = await backUp();
+    expect(await listed()).toEqual([latest, ...others.toReversed()]);
+    expect(readdirSync(`${root}/repository/snapshots`)).toHaveLength(4);
+  });
 
-    test("a partial backup stays incomplete, and the next success removes it despite a stale lock", async () => {
-      const { root, spawn, backUp, listed } = setUp();
-      const good = await backUp();
-      writeFileSync(`${root}/data/files/table`, "rows", { mode: 0 });
-      expect(await backUp().catch(String)).toContain("could not read every file");
-      expect(await listed()).toEqual(["partial", good]);
-      chmodSync(`${root}/data/files/table`, 0o600);
-      const killed = spawn(["backup", "--stdin"]);
-      await waitFor("the lock", () =>
-        readdirSync(`${root}/repository/locks`).some((name) => name.length === 64),
-      );
-      killed.kill("SIGKILL");
-      await killed.exited;
-      expect([await backUp()]).toEqual(await listed());
-    });
+  test("a partial backup stays incomplete, and the next success removes it despite a stale lock", async () => {
+    const { root, spawn, backUp, listed } = setUp();
+    const good = await backUp();
+    writeFileSync(`${root}/data/files/table`, "rows", { mode: 0 });
+    expect(await backUp().catch(String)).toContain("could not read every file");
+    expect(await listed()).toEqual(["partial", good]);
+    chmodSync(`${root}/data/files/table`, 0o600);
+    const killed = spawn(["backup", "--stdin"]);
+    await waitFor("the lock", () =>
+      readdirSync(`${root}/repository/locks`).some((name) => name.length === 64),
+    );
+    killed.kill("SIGKILL");
+    await killed.exited;
+    expect([await backUp()]).toEqual(await listed());
+  });
 
-    test("a new fleet saves only accepted data, and removes no backup of the old fleet", async () => {
-      const { backUp, listed } = setUp();
-      const first = await backUp();
-      const reinstalled = await backUp({ lineage: "second" });
-      const newFleet = { lineage: "third", node: "n9" };
-      expect(await backUp(newFleet).catch(String)).toContain("from another installation");
-      expect(await listed()).toEqual([reinstalled, first]);
-      await backUp({ ...newFleet, isAccepted: true });
-      expect([await backUp({ ...newFleet, node: "n8" }), reinstalled, first]).toEqual(await listed());
-    });
-  },
-);
+  test("a new fleet saves only accepted data, and removes no backup of the old fleet", async () => {
+    const { backUp, listed } = setUp();
+    const first = await backUp();
+    const reinstalled = await backUp({ lineage: "second" });
+    const newFleet = { lineage: "third", node: "n9" };
+    expect(await backUp(newFleet).catch(String)).toContain("from another installation");
+    expect(await listed()).toEqual([reinstalled, first]);
+    await backUp({ ...newFleet, isAccepted: true });
+    expect([await backUp({ ...newFleet, node: "n8" }), reinstalled, first]).toEqual(await listed());
+  });
+});

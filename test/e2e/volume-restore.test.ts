@@ -1,0 +1,73 @@
+/** A volume comes back from a snapshot, and from a restic repository that Debian's rclone serves. */
+import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { join } from "node:path";
+import { inNamespace, switchAddress4 } from "../../src/lab/switch.ts";
+import { canRun } from "../integration/machine-needs.ts";
+import { missingTools, mustRun } from "./binary.ts";
+import { pushExampleImages } from "./example-images.ts";
+import { Fleet, registryHost } from "./fleet.ts";
+import { resticImage } from "./s3-server.ts";
+
+const rclone = join(import.meta.dir, "../../.tools/debian-rclone/usr/bin/rclone");
+const address = `${switchAddress4}:9001`;
+
+describe.skipIf(!canRun("volume restores", [...missingTools(), "restic", rclone]))("a plain volume", () => {
+  let fleet: Fleet;
+  let server: Bun.Subprocess | undefined;
+  const muster = (words: string) => fleet.text("n1", ...words.split(" "));
+  const inside = (name: string, script: string) => fleet.text("n2", "exec", name, "--", "sh", "-ec", script);
+  const contentOf = (name: string) => inside(name, "cd /data; stat -c '%n %u:%g %a' *; cat table");
+  const original = "table 70:71 640\nfirst\n";
+  const spoil = () => inside("records", "rm /data/table; echo second >/data/table; touch /data/later");
+
+  async function deploy(name: string): Promise<void> {
+    const file = JSON.stringify({ name, image: fleet.image, mounts: ["data:/data"] });
+    const applied = await fleet.withInput("n1", file, "apply", "-f", "-", "--wait", "--timeout=5m");
+    expect(applied).toMatchObject({ code: 0 });
+  }
+
+  beforeAll(async () => {
+    fleet = await Fleet.shared("restore");
+    await deploy("records");
+    await inside("records", "cd /data; echo first >table; chown 70:71 table; chmod 640 table");
+  });
+  afterAll(async () => {
+    server?.kill("SIGKILL");
+    await server?.exited;
+    await fleet?.down();
+  });
+
+  test("a snapshot restores the files, and its clone gives them to another deployment", async () => {
+    await muster("volume snapshot records --name before --within 1m");
+    await spoil();
+    await deploy("records-copy");
+    await muster("volume clone records@before records-copy");
+    expect(await contentOf("records-copy")).toBe(original);
+    await muster("volume restore records@before");
+    expect(await contentOf("records")).toBe(original);
+  });
+
+  test("a backup restores the files with their owner and mode, and restic alone reads it", async () => {
+    const [repository, password] = [join(fleet.directory, "restic"), join(fleet.directory, "restic.txt")];
+    await Bun.write(password, "only for this lab\n");
+    const serve = [rclone, "serve", "restic", "--config=", "--quiet", `--addr=${address}`, repository];
+    server = Bun.spawn(inNamespace(`muster-${fleet.name}-sw`, serve));
+    await pushExampleImages(fleet, { "restic/restic:test": resticImage });
+    await fleet.inSwitch("curl", "-s", "--noproxy", "*", "--retry", "8", "--retry-connrefused", address);
+    await fleet.text(
+      ...(["n1", "add", "backup", "of=records", "within=1m", "--timeout=5m"] as const),
+      `repository=rest:http://${address}/`,
+      `password=@${password}`,
+      `restic-image=${registryHost}/restic/restic:test`,
+    );
+    await muster("volume backup records");
+    // Restore by ID, because the schedule may add a backup of the spoiled files.
+    const [{ id }] = JSON.parse(await muster("volume ls --backups --json"));
+
+    await spoil();
+    await muster(`volume restore records --backup ${id}`);
+    expect(await contentOf("records")).toBe(original);
+    const restic = ["restic", "--no-cache", "--no-lock", "--repo", repository, "--password-file", password];
+    expect(await mustRun([...restic, "dump", id, "/data/data/table"])).toBe("first\n");
+  });
+});
