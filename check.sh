@@ -2,20 +2,23 @@
 # Runs the checks that every change must pass, and installs the tools that they need.
 #
 #   ./check.sh quick          types, format, lint, project rules, unit tests and a sample of simulations, as any user
-#   ./check.sh                every check, as root; where labs cannot run, only the quick checks
+#   ./check.sh                also the smoke tests of test/smoke.txt, with real containers; as root
+#   ./check.sh all            the full test run, which a merge must pass; as root
 #   ./check.sh [NAME...]      only the named checks; ./check.sh --list prints the names
 #   ./check.sh package        builds the Debian and npm packages into dist
+#   ./check.sh site           builds the manual as a searchable site into dist/site
 #   ./check.sh long [NAME...] many rounds, production timers under load, and a random seed; see docs/internals/testing.md
 #   ./check.sh long servers   installs, reboots and upgrades Debian systems with systemd; runs only when named
-#   FLEETS=5000 ./check.sh    the number of additional simulated fleets
+#   FLEETS=500 ./check.sh all the number of additional simulated fleets
 #   CI=true ./check.sh        fail instead of skipping a test when root or a tool is missing
 #
 # The last line is "N passed, N failed"; the exit code is 0 when nothing failed and something passed.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/scripts/setup.sh"
 
-checks=(types format lint simulation fleets build cross house unit contract integration e2e)
 quick_checks=(types format lint sample house unit)
+default_checks=(types format lint sample smoke build house unit)
+all_checks=(types format lint simulation fleets build cross house unit contract integration e2e)
 # The simulation tests in the `sample` check.
 sample_files=(./sim/{cohorts/voters,deployments/rollout,fleet/join,network/dns,scheduling/draining}.test.ts)
 # Parts group the contract, integration and e2e files by subject. A file belongs to the first part that matches its path.
@@ -32,7 +35,7 @@ declare -A part_pattern=(
   [mediawiki]='/mediawiki[.-]'
   [commands]='.'
 )
-names=(quick sample package servers "${checks[@]}" "${parts[@]}")
+names=(quick all sample smoke package site servers "${all_checks[@]}" "${parts[@]}")
 case ${1:-} in
   --list) printf '%s\n' "${names[@]}" && exit 0 ;;
   -h | --help) sed -n '1d; /^#/!q; s/^# \?//p' check.sh && exit 0 ;;
@@ -40,6 +43,7 @@ esac
 if [ "${1:-}" = long ]; then
   export LONG=${LONG:-1} RUN_SEED=${RUN_SEED:-$((RANDOM * 32768 + RANDOM + 1))}
   shift
+  [ "$#" != 0 ] || set -- all
 fi
 for name in "$@"; do
   [[ $name != *" "* && " ${names[*]} " == *" $name "* ]] || { printf 'error: no check is called %s; there are: %s\n' "$name" "${names[*]}" >&2; exit 2; }
@@ -51,43 +55,51 @@ is_strict() { [ "${CI:-}" = true ] || [ "${LONG:-0}" != 0 ]; }
 no_labs=$(why_no_labs)
 left_out=
 if [ "$#" = 0 ] && [ -n "$no_labs" ]; then
-  ! is_strict || fail "cannot run every check: $no_labs. ./check.sh quick needs no lab"
-  for name in "${checks[@]}"; do [[ " ${quick_checks[*]} " == *" $name "* ]] || left_out+=" $name"; done
-  left_out="only the quick checks run: $no_labs"$'\n'"    left out:$left_out"
+  ! is_strict || fail "cannot run the smoke tests: $no_labs. ./check.sh quick needs no lab"
+  left_out="only the quick checks run: $no_labs"$'\n'"    left out: the build, the smoke tests, and the rest of ./check.sh all"
   say "$left_out"
   set -- quick
 fi
-if [ "$#" = 0 ]; then set -- "${checks[@]}"; fi
+[ "$#" != 0 ] || set -- default
 
-# Decide which system programs to install: none, those of an agent, or also those of the tests.
-with_agent=no with_tests=no with_packaging=no
+# The sets of system programs to install. scripts/system-tools.sh has a function for each.
+tool_sets=()
 for name in "$@"; do
   case $name in
-    quick | sample | types | format | lint | house) ;;
+    quick | sample | types | format | lint | house | simulation) ;;
     # A few of these tests are skipped without a system program.
-    unit | simulation) if is_root && is_strict; then with_tests=yes; fi ;;
+    unit) if is_root && is_strict; then tool_sets+=(agents unit); fi ;;
     fleets) require_writable dist ;;
+    site) require_writable dist && tool_sets+=(site) ;;
     build)
       require_writable dist
-      if is_root; then with_agent=yes; else say "without root, the programs that an agent needs are not installed; muster doctor lists them"; fi
+      if is_root; then tool_sets+=(agents); else say "without root, the programs that an agent needs are not installed; muster doctor lists them"; fi
       ;;
     package)
       require_writable dist
-      if is_root; then with_agent=yes with_packaging=yes; fi
+      if is_root; then tool_sets+=(agents packages); fi
       ;;
     cross)
       is_root || fail "cannot run cross: installing the emulator needs root; use sudo"
-      with_tests=yes
+      tool_sets+=(agents all)
       ;;
+    default) tool_sets+=(agents unit smoke) ;;
     *)
       [ -z "$no_labs" ] || fail "cannot run $name: $no_labs. ./check.sh quick needs no lab"
-      with_tests=yes
+      if [ "$name" = smoke ]; then tool_sets+=(agents smoke); else tool_sets+=(agents all); fi
       ;;
   esac
 done
-if [ "$with_agent" = yes ] || [ "$with_tests" = yes ]; then source scripts/system-tools.sh; fi
+needs_tools() { [[ " ${tool_sets[*]} " == *" $1 "* ]]; }
+# The long variants of the smoke tests use further runtimes.
+if [ "${LONG:-0}" != 0 ] && { needs_tools all || needs_tools smoke; }; then tool_sets+=(all long); fi
+source scripts/system-tools.sh
+for name in agents packages unit smoke site all long; do
+  if needs_tools "$name"; then "install_tools_for_$name"; fi
+done
 install_bun_and_packages
-[ "$with_tests" != yes ] || bun test/vm-guest.ts || say "the guest for the VM tests could not be prepared"
+! needs_tools all || bun test/vm-guest.ts || say "the guest for the VM tests could not be prepared"
+setup_seconds=$SECONDS
 
 # Colour codes would hide the test runner's counts from this script.
 unset FORCE_COLOR
@@ -112,16 +124,33 @@ record() {
   passed=$((passed + pass))
   failed=$((failed + fail))
   local line
-  line=$(printf '%-12s %6d passed %4d failed %4d left out %5d s' "$name" "$pass" "$fail" "$skip" "$seconds")
+  line=$(printf '%-12s %6d passed %4d failed %4d skipped %5d s' "$name" "$pass" "$fail" "$skip" "$seconds")
   summary+=("$line")
   [ "$fail" = 0 ] || printf 'FAILED: %s\n' "$name"
+}
+
+# Prints a line with the time since the start.
+progress() { say "$(printf '[%d:%02d]' $((SECONDS / 60)) $((SECONDS % 60))) $*"; }
+
+# Copies the test runner's output, and announces each of the given number of files when it first appears.
+announce_files() {
+  local line
+  local -A seen=()
+  while IFS= read -r line; do
+    if [[ $line == test/*.test.ts: && -z ${seen[$line]:-} ]]; then
+      seen[$line]=yes
+      progress "file ${#seen[@]} of $1: ${line%:}"
+    else
+      printf '%s\n' "$line"
+    fi
+  done
 }
 
 # Runs a check's command. Writes its output to the log NAME, and its exit code and duration to NAME.result.
 execute() {
   local name=$1 startedAt=$SECONDS code=0
   shift
-  say "$name: $*"
+  progress "$name: $*"
   "$@" 2>&1 | tee "$logs/$name" || code=$?
   echo "$code $((SECONDS - startedAt))" >"$logs/$name.result"
 }
@@ -169,7 +198,7 @@ in_background() {
   shift 2
   # Only root can restore the priority later.
   ! is_root || niceness=7
-  say "$name: in the background"
+  progress "$name: in the background"
   # With job control, the subshell and its children get a process group of their own.
   set -m
   (
@@ -187,8 +216,8 @@ end_background() {
   renice --priority "$(nice)" -g "${background[@]%% *}" >/dev/null 2>&1 || true
   for job in "${background[@]}"; do
     read -r pid kind name <<<"$job"
+    progress "$name: waiting for its result"
     wait "$pid"
-    say "$name, which ran in the background"
     cat "$logs/$name"
     "count_$kind" "$name"
   done
@@ -205,32 +234,56 @@ part_of() {
 # Repeats the timeout of test/preload.ts, which applies only to the first test file in each process.
 bun_test=(bun test --timeout $((${LONG:-0} > 0 ? 2400000 * LONG : 600000)))
 
+# Prints the files of test/smoke.txt that are in the given folder.
+smoke_files() { grep "^$1/" test/smoke.txt; }
+
+# Prints the parts of `all` that the default run does not have.
+describe_rest() {
+  local simulations=(sim/*/*.test.ts) others=(test/{contract,integration,e2e}/*.test.ts)
+  echo "left to ./check.sh all:"
+  echo "    $((${#simulations[@]} - ${#sample_files[@]} - $(smoke_files sim | wc -l))) of ${#simulations[@]} simulation files, and the compiled storms"
+  echo "    $((${#others[@]} - $(smoke_files test | wc -l))) of ${#others[@]} contract, integration and e2e files, among them upgrades, VMs, Helm and the dashboards"
+  echo "    the packages, and the build for $other"
+}
+
 run() {
-  local file check
+  local file files check
   case $1 in
     quick)
-      # Thousands of lines for passed tests would push an earlier failure off the screen.
-      bun_test+=(--dots)
-      # Many unit tests wait for timers. In the normal run, the simulations use that time.
+      reporter=--dots
+      # Many unit tests wait for timers. In the other runs, the simulations use that time.
       unit_workers=$(($(nproc) + 1))
       for check in "${quick_checks[@]}"; do run "$check"; done
       ;;
+    default)
+      reporter=--dots
+      left_out=$(describe_rest)
+      for check in "${default_checks[@]}"; do run "$check"; done
+      ;;
+    all) for check in "${all_checks[@]}"; do run "$check"; done ;;
+    smoke)
+      mapfile -t files < <(smoke_files sim)
+      in_background suite smoke-sim "${bun_test[@]}" $reporter "${files[@]/#/./}"
+      mapfile -t files < <(smoke_files test)
+      real+=("${files[@]}")
+      ;;
     sample)
-      in_background suite scenarios "${bun_test[@]}" "${sample_files[@]}"
+      in_background suite scenarios "${bun_test[@]}" $reporter "${sample_files[@]}"
       in_background step storms bun sim/main.ts --seeds 3
       ;;
     types) step types bun run --silent typecheck ;;
     format) step format bun fmt --no-script --check ;;
     lint) step lint bun run --silent lint ;;
     # Tests install the packages, so build those too. Packaging also builds the binary.
-    build) step build bun run --silent "$([ "$with_tests" = yes ] && echo package || echo build)" ;;
+    build) step build bun run --silent "$(needs_tools all && echo package || echo build)" ;;
     package) step package bun run --silent package ;;
+    site) step site bun scripts/site.ts ;;
     # Builds the binary for the other CPU architecture, and runs it in an emulator.
     cross) step cross bun run scripts/build.ts --target "$other" ;;
     # The leading ./ makes each argument a path. Without it, bun test uses a filter that also matches files elsewhere.
     # In short tests, the last tier of the JIT compiler costs more time than it saves.
-    unit) BUN_JSC_useFTLJIT=$((${LONG:-0} > 0)) suite unit "${bun_test[@]}" --parallel${unit_workers:+=$unit_workers} --no-isolate ./src ./examples ;;
-    house) suite house "${bun_test[@]}" ./test/*.test.ts ./test/releases ;;
+    unit) BUN_JSC_useFTLJIT=$((${LONG:-0} > 0)) suite unit "${bun_test[@]}" $reporter --parallel${unit_workers:+=$unit_workers} --no-isolate ./src ./examples ;;
+    house) suite house "${bun_test[@]}" $reporter ./test/*.test.ts ./test/releases ;;
     simulation) in_background suite simulation "${bun_test[@]}" --aot ./sim ;;
     fleets) in_background step fleets bun --no-orphans scripts/fleets.ts ;;
     # Each file boots several systems, so the files run one at a time.
@@ -252,8 +305,8 @@ run_real() {
   local alone=test/integration/oci-mounts.test.ts lanes=5 load= shared_lab=() queue=$logs/queue
   printf './%s\n' "${real[@]}" | sort -u | grep -vF "$alone" >"$queue"
   if grep -q /e2e/ "$queue"; then
-    # Ignore a build failure here. The tests that need these binaries report it themselves.
-    bun scripts/e2e-programs.ts || true
+    # Ignore a build failure here. The tests that need these binaries report it themselves. No smoke test needs them.
+    ! needs_tools all || bun scripts/e2e-programs.ts || true
     shared_lab=(bun scripts/with-shared-lab.ts)
   fi
   # A long run uses production timers, and a busy loop keeps the machine loaded while tests wait.
@@ -262,8 +315,10 @@ run_real() {
     while :; do :; done &
     load=$!
   fi
-  suite real "${shared_lab[@]}" "${bun_test[@]}" --parallel="$lanes" --files-from="$queue" \
-    --timings=test/timings.json ${TIMINGS:+--update-timings}
+  execute real "${shared_lab[@]}" "${bun_test[@]}" --parallel="$lanes" --files-from="$queue" \
+    --timings=test/timings.json ${TIMINGS:+--update-timings} --reporter=junit --reporter-outfile="$logs/real.xml" |
+    announce_files "$(wc -l <"$queue")"
+  count_suite real
   # A long run repeats the fleet, kill and volume-move tests over the WebSocket transport.
   if [ -n "$load" ] && grep -E '/e2e/(fleet|death|agent-kill|moving-power)\.' "$queue" >"$queue.websocket"; then
     suite websocket env LAB_TRANSPORT=websocket 'no_proxy=*' "${bun_test[@]}" --parallel="$lanes" --files-from="$queue.websocket"
@@ -274,17 +329,23 @@ run_real() {
 
 real=()
 unit_workers=
+# The short runs print dots, because thousands of lines for passed tests would push a failure off the screen.
+reporter=
 other=arm64
 [ "$(uname -m)" != aarch64 ] || other=x64
 
 for name in "$@"; do run "$name"; done
 run_real
+[[ " $* " != *" all "* ]] || step features bun scripts/check-features.ts "$logs/real.xml"
 end_background
 
 # Repeat the failures, because CI systems often keep only the end of a long log.
 [ "${#causes[@]}" = 0 ] || { say "what failed, and why" && printf '%s\n' "${causes[@]}"; }
 printf '\n'
 printf '%s\n' "${summary[@]}"
+printf 'the run took %d s, including %d s for the installation\n' "$SECONDS" "$setup_seconds"
+# Repeat the notices of tests that lacked a program.
+grep -hE '^skipped.*not (installed|on this machine)' "$logs"/* | sort -u || true
 [ -z "$left_out" ] || { echo && say "$left_out"; }
 [ -z "${RUN_SEED:-}" ] || printf '\nRUN_SEED=%s repeats the random choices of this run\n' "$RUN_SEED"
 printf '\n%d passed, %d failed\n' "$passed" "$failed"

@@ -18,6 +18,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/scripts/setup.sh"
 no_labs=$(why_no_labs)
 [ -z "$no_labs" ] || fail "cannot run the demo: $no_labs"
 source scripts/system-tools.sh
+install_tools_for_agents
 install_bun_and_packages
 
 registry=10.99.255.254:5000

@@ -7,6 +7,7 @@ no_labs=$(why_no_labs)
 [ -z "$no_labs" ] || fail "cannot run the comparison: $no_labs"
 {
   source scripts/system-tools.sh
+  install_tools_for_agents
   install_peers
   install_bun_and_packages
   [[ " $*" =~ \ --(binary|report) ]] || bun run --silent build

@@ -1,5 +1,5 @@
-# Installs the programs that agents and labs need, and with `with_tests=yes` or `with_packaging=yes` also those for that task. Needs root.
-# They come from Debian and (for the Kubernetes tests) conda-forge. Most servers are only unpacked into .tools.
+# The functions that install system programs. Each `install_tools_for_*` installs one set, and all but `site` need root.
+# The programs come from Debian, or from conda-forge if Debian lacks them. Most servers are only unpacked into .tools.
 # check.sh, demo.sh and bench/peers.sh source this file after setup.sh.
 
 # busybox must be statically linked, because the test images contain no C library.
@@ -34,6 +34,14 @@ install_packages() {
   ) || fail "apt-get could not install: $*"
 }
 
+# `need PROGRAM PACKAGE` collects the package if its program is missing, and install_missing installs all that were collected.
+missing=()
+need() { has "$1" || missing+=("$2"); }
+install_missing() {
+  [ "${#missing[@]}" = 0 ] || install_packages "${missing[@]}"
+  missing=()
+}
+
 # Extracts a package's program without installing its service. Extra arguments name the files to extract instead of usr/bin/PROGRAM.
 unpack_program() {
   local package=$1 program=$2
@@ -57,6 +65,24 @@ unpack_program() {
   ) || fail "$program could not be fetched from Debian"
 }
 
+# Extracts whole packages (DIRECTORY PACKAGE...) into a directory of .tools, unless that directory exists.
+unpack_tree() {
+  local target=$tools/$1 work
+  shift
+  [ ! -d "$target" ] || return 0
+  has apt-get || fail "there is no apt-get; extract these Debian packages into $target yourself: $*"
+  say "unpacking into .tools: $*"
+  refresh_apt
+  work=$(mktemp -d)
+  (
+    trap 'rm -rf "$work"' EXIT
+    chown _apt "$work" 2>/dev/null || true
+    cd "$work" && apt download "$@" && rm -rf "$target.new" && mkdir -p "$tools" &&
+      for file in ./*.deb; do dpkg-deb --extract "$file" "$target.new" || exit; done &&
+      mv -T "$target.new" "$target"
+  ) || fail "these packages could not be fetched from Debian: $*"
+}
+
 # Downloads Debian's cloud kernel, from which test/vm-guest.ts builds the guest of the microVM tests.
 download_vm_kernel() {
   has apt-get || fail "there is no apt-get; put a Debian cloud kernel package at $tools/vm-kernel.deb yourself"
@@ -77,41 +103,26 @@ download_vm_kernel() {
 unpack_databases() {
   [ ! -d "$tools/databases" ] || return 0
   has apt-get || fail "there is no apt-get; extract Debian's PostgreSQL and MariaDB into $tools/databases yourself"
-  say "unpacking PostgreSQL and MariaDB into .tools"
   refresh_apt
-  local work major packages
+  local major packages
   major=$(LC_ALL=C apt-cache depends postgresql | sed -n 's/^ *Depends: postgresql-\([0-9]*\)$/\1/p')
   packages=("postgresql-$major" "postgresql-client-$major" mariadb-server-core mariadb-client-core)
   # The images need neither PostgreSQL's JIT compiler nor MariaDB's client plugins.
   # shellcheck disable=SC2046
   install_packages --no-upgrade $(LC_ALL=C apt-cache depends "${packages[@]}" |
     sed -n '/libllvm\|libmariadb/d; s/^ *Depends: \(lib[^ ]*\)$/\1/p' | sort -u)
-  work=$(mktemp -d)
-  (
-    trap 'rm -rf "$work"' EXIT
-    chown _apt "$work" 2>/dev/null || true
-    cd "$work" && apt download "${packages[@]}" && rm -rf "$tools/databases.new" && mkdir -p "$tools" &&
-      for file in ./*.deb; do dpkg-deb --extract "$file" "$tools/databases.new" || exit; done &&
-      mv -T "$tools/databases.new" "$tools/databases"
-  ) || fail "PostgreSQL and MariaDB could not be fetched from Debian"
+  unpack_tree databases "${packages[@]}"
 }
 
 # Extracts cloud-init for its schema check, and installs only its Python libraries.
 # Never install the package: its services would reconfigure this machine at the next boot.
 unpack_cloud_init() {
+  [ ! -d "$tools/cloud-init" ] || return 0
   has apt-get || fail "there is no apt-get; extract Debian's cloud-init into $tools/cloud-init yourself"
-  say "unpacking cloud-init into .tools"
   refresh_apt
   # shellcheck disable=SC2046
   install_packages --no-upgrade $(LC_ALL=C apt-cache depends cloud-init | sed -n 's/^ *Depends: \(python3-[^ ]*\)$/\1/p')
-  local work
-  work=$(mktemp -d)
-  (
-    trap 'rm -rf "$work"' EXIT
-    chown _apt "$work" 2>/dev/null || true
-    cd "$work" && apt download cloud-init && rm -rf "$tools/cloud-init.new" && mkdir -p "$tools" &&
-      dpkg-deb --extract cloud-init_*.deb "$tools/cloud-init.new" && mv -T "$tools/cloud-init.new" "$tools/cloud-init"
-  ) || fail "cloud-init could not be fetched from Debian"
+  unpack_tree cloud-init cloud-init
 }
 
 # Installs programs from conda-forge. Without them their tests are skipped, or fail in CI.
@@ -121,7 +132,7 @@ install_from_conda() {
   shift 2
   [ "$(cat "$stamp" 2>/dev/null)" != "$*" ] || return 0
   if ! has micromamba; then
-    say "micromamba is missing; install it to run the tests that need these programs: $programs"
+    say "micromamba is missing; install it to get these programs from conda-forge: $programs"
     return 0
   fi
   say "installing from conda-forge into .tools: $*"
@@ -136,12 +147,18 @@ install_from_conda() {
   ) || say "micromamba could not install them, so the tests that need them cannot run"
 }
 
-# Installs the Kubernetes clients and the reference API server.
-# After a change of the Kubernetes version, run scripts/generate-kubernetes-types.ts.
-install_kubernetes_tools() {
-  install_from_conda kubernetes "kubectl helm k9s kube-apiserver etcd" \
-    kubernetes-client=1.34.3 kubernetes-server=1.34.3 kubernetes-helm=4.2.0 k9s=0.50.18 etcd=3.4.16
+# After a change of this version, run scripts/generate-kubernetes-types.ts.
+kubernetes_version=1.34.3
+
+# Installs the pinned kubectl, or Debian's older one on a machine without micromamba.
+install_kubectl() {
+  ! has micromamba || install_from_conda kubectl kubectl "kubernetes-client=$kubernetes_version"
+  ! has kubectl || return 0
+  # Debian 13 has renamed the package.
+  if is_available kubectl; then unpack_program kubectl kubectl; else unpack_program kubernetes-client kubectl; fi
 }
+
+install_tools_for_site() { install_from_conda mdbook mdbook mdbook=0.5.2; }
 
 # Installs stern and the official Python and JavaScript clients of Kubernetes, which only the long run needs.
 # The JavaScript client needs a newer Node.js than Debian 12 has.
@@ -150,7 +167,7 @@ install_kubernetes_libraries() {
   local packages=(python-kubernetes=35.0.0 nodejs=24) library=@kubernetes/client-node@2.0.2
   [ -d /usr/lib/python3/dist-packages/kubernetes ] || install_packages python3-kubernetes
   install_from_conda stern stern stern=1.34.0
-  install_from_conda leader-election kube-controller-manager kubernetes-server=1.34.3
+  install_from_conda leader-election kube-controller-manager "kubernetes-server=$kubernetes_version"
   # Debian builds Prometheus without Kubernetes service discovery.
   install_from_conda prometheus prometheus:prometheus-upstream prometheus=2.34.0
   has micromamba && [ "$(cat "$prefix/versions" 2>/dev/null)" != "${packages[*]} $library" ] || return 0
@@ -165,36 +182,112 @@ install_kubernetes_libraries() {
   ) || say "the installation failed, so the tests that need them cannot run"
 }
 
-# Installs restic and an S3 server, which only the long run needs. Debian's rclone 1.60 has no `serve s3`.
-install_backup_tools() {
-  has mkfs.xfs || install_packages xfsprogs
-  has restic || unpack_program restic restic
-  install_from_conda rclone rclone rclone=1.73.3
+# Installs the programs for replicated volumes. The daemon's package depends on the Debian release.
+install_replication() {
+  has qemu-storage-daemon || missing+=(qemu-system-common qemu-utils)
+  need nbdfuse libnbd-bin
+  need fusermount3 fuse3
+  need socat socat
+  need mkfs.ext4 e2fsprogs
+  install_missing
 }
 
-missing=()
-need() { has "$1" || missing+=("$2"); }
-need runc runc
-need conmon conmon
-need apparmor_parser apparmor
-need catatonit catatonit
-need nft nftables
-need ip iproute2
-need sysctl procps
-need mount mount
-need unshare util-linux
-need nsenter util-linux
-need umoci umoci
-need skopeo skopeo
-need curl curl
-need busybox busybox-static
-if [ "${with_tests:-no}" = yes ] || [ "${with_packaging:-no}" = yes ]; then
+# The tests and benchmarks start containerd and Docker only in private namespaces.
+install_docker() {
+  { has containerd && has ctr; } || unpack_program containerd containerd usr/bin/{containerd,containerd-shim-runc-v2,ctr}
+  if ! has dockerd; then
+    refresh_apt
+    # shellcheck disable=SC2046
+    install_packages iptables $(LC_ALL=C apt-cache depends docker.io | sed -n 's/^ *Depends: \(libdevmapper[^ ]*\)$/\1/p')
+    # This comes last, so that an interrupted run is repeated. The client hides a newer one, which may refuse this daemon.
+    unpack_program docker.io dockerd usr/sbin/{dockerd,docker-proxy} usr/bin/docker
+  fi
+  # From Debian 13, the client is a separate package.
+  has docker || unpack_program docker-cli docker
+}
+
+# Installs the orchestrators that bench/peers.ts measures.
+install_peers() {
+  has socat || install_packages socat
+  install_docker
+  install_from_conda peers "nomad etcd kube-apiserver kube-controller-manager kube-scheduler kubelet" \
+    nomad=1.11.3 etcd=3.4.16 "kubernetes-server=$kubernetes_version" "kubernetes-node=$kubernetes_version"
+}
+
+# Installing the package would create an account, host keys and a service. The tests run sshd only inside lab machines.
+unpack_sshd() {
+  unpack_program openssh-server sshd usr/sbin/sshd usr/lib/openssh/sshd-session usr/lib/openssh/sshd-auth
+  # shellcheck disable=SC2046
+  install_packages $(apt-cache depends openssh-server | sed -n 's/^ *Depends: \(lib\(wrap\|wtmpdb\)[^ ]*\)$/\1/p')
+}
+
+# Installs the programs that agents and labs need.
+install_tools_for_agents() {
+  need runc runc
+  need conmon conmon
+  need apparmor_parser apparmor
+  need catatonit catatonit
+  need nft nftables
+  need ip iproute2
+  need sysctl procps
+  need mount mount
+  need unshare util-linux
+  need nsenter util-linux
+  need umoci umoci
+  need skopeo skopeo
+  need curl curl
+  need busybox busybox-static
+  [ -e /etc/ssl/certs/ca-certificates.crt ] || missing+=(ca-certificates)
+  install_missing
+  # Installing busybox-static would remove the busybox package, from which Debian builds the initramfs.
+  has_static_busybox || unpack_program busybox-static busybox bin/busybox usr/bin/busybox
+  has docker-registry || unpack_program docker-registry docker-registry
+}
+
+install_tools_for_packages() {
   need dh debhelper
   need help2man help2man
   need npm npm
-fi
-# Tools that only the tests need: other runtimes, and the shells and programs that validate generated files.
-if [ "${with_tests:-no}" = yes ]; then
+  install_missing
+}
+
+# Installs the programs that check generated files or serve as peers in a few unit tests.
+install_tools_for_unit() {
+  need git git
+  need openssl openssl
+  need xz xz-utils
+  need zstd zstd
+  need bzip2 bzip2
+  need zsh zsh
+  need fish fish
+  need systemd-analyze systemd
+  install_missing
+  has nats-server || unpack_program nats-server nats-server usr/sbin/nats-server
+  ! has promtool || return 0
+  # From Debian 13, promtool is a separate package.
+  if is_available promtool; then unpack_program promtool promtool; else unpack_program prometheus promtool; fi
+}
+
+# Installs the programs that the files of test/smoke.txt need.
+install_tools_for_smoke() {
+  # The ingress proxy. install_packages keeps its service from starting.
+  need haproxy haproxy
+  # A certificate authority for tests, with a DNS server.
+  need pebble pebble
+  need openssl openssl
+  # A stateful server for tests of multi-service applications. This package has the binary without the service.
+  need redis-cli redis-tools
+  # A database for the volume move tests.
+  need sqlite3 sqlite3
+  install_replication
+  has restic || unpack_program restic restic
+  # The server for restic's REST protocol. It stays off PATH, where the other tests expect a newer version.
+  unpack_tree debian-rclone rclone
+  install_kubectl
+}
+
+# Installs the programs that any test outside the long run needs.
+install_tools_for_all() {
   need crun crun
   # MicroVMs.
   if [ "$(uname -m)" = x86_64 ]; then need qemu-system-x86_64 qemu-system-x86; else need qemu-system-aarch64 qemu-system-arm; fi
@@ -203,26 +296,15 @@ if [ "${with_tests:-no}" = yes ]; then
   need mkfs.erofs erofs-utils
   need lz4 lz4
   need as binutils
-  need xz xz-utils
   # The WebAssembly test programs and the example are compiled from C.
   need clang clang
   need wasm-ld lld
   [ -e /usr/lib/wasm32-wasi/libc.a ] || missing+=(wasi-libc)
   compgen -G '/usr/lib/llvm-*/lib/clang/*/lib/wasi/*wasm32.a' >/dev/null || missing+=(libclang-rt-dev-wasm32)
-  need openssl openssl
-  need zstd zstd
-  need bzip2 bzip2
   # The image for examples/outages is built from Debian's Python.
   [ -x /usr/bin/python3 ] || missing+=(python3)
-  # A stateful server for tests of multi-service applications. This package has the binary without the service.
-  need redis-cli redis-tools
-  # A database for the volume move tests.
-  need sqlite3 sqlite3
   # musl resolves DNS names differently from glibc.
   need musl-gcc musl-tools
-  need zsh zsh
-  need fish fish
-  need systemd-analyze systemd
   # The test machine's kernel may lack WireGuard.
   need wg wireguard-tools
   need wireguard-go wireguard-go
@@ -235,13 +317,8 @@ if [ "${with_tests:-no}" = yes ]; then
   # The packages are tested in a minimal Debian system.
   need mmdebstrap mmdebstrap
   [ -e /usr/share/keyrings/debian-archive-keyring.gpg ] || missing+=(debian-archive-keyring)
-  need git git
   need ssh openssh-client
   need chromium chromium
-  # The ingress proxy. install_packages keeps its service from starting.
-  need haproxy haproxy
-  # A certificate authority for tests, with a DNS server.
-  need pebble pebble
   # The load generator for bench/ingress.ts.
   need wrk wrk
   [ -x /usr/lib/cni/ptp ] || missing+=(containernetworking-plugins)
@@ -258,63 +335,28 @@ if [ "${with_tests:-no}" = yes ]; then
     [ "${#missing[@]}" -eq 0 ] || refresh_apt
     if apt-cache show runsc >/dev/null 2>&1; then missing+=(runsc); fi
   fi
-fi
-[ -e /etc/ssl/certs/ca-certificates.crt ] || missing+=(ca-certificates)
-if [ "${#missing[@]}" -gt 0 ]; then install_packages "${missing[@]}"; fi
-# Installing busybox-static would remove the busybox package, from which Debian builds the initramfs.
-has_static_busybox || unpack_program busybox-static busybox bin/busybox usr/bin/busybox
-
-# Installs the programs for replicated volumes. The daemon's package depends on the Debian release.
-install_replication() {
-  local missing=()
-  has qemu-storage-daemon || missing+=(qemu-system-common qemu-utils)
-  need nbdfuse libnbd-bin
-  need fusermount3 fuse3
-  need socat socat
-  need mkfs.ext4 e2fsprogs
-  [ "${#missing[@]}" = 0 ] || install_packages "${missing[@]}"
-}
-[ "${with_tests:-no}" = no ] || install_replication
-has docker-registry || unpack_program docker-registry docker-registry
-[ "${with_tests:-no}" = no ] || [ -e "$tools/vm-kernel.deb" ] || download_vm_kernel
-[ "${with_tests:-no}" = no ] || unpack_databases
-[ "${with_tests:-no}" = no ] || [ -d "$tools/cloud-init" ] || unpack_cloud_init
-[ "${with_tests:-no}" = no ] || install_kubernetes_tools
-[ "${with_tests:-no}" = no ] || [ "${LONG:-0}" = 0 ] || install_backup_tools
-[ "${with_tests:-no}" = no ] || [ "${LONG:-0}" = 0 ] || install_kubernetes_libraries
-if [ "${with_tests:-no}" = yes ] && ! has promtool; then
-  # From Debian 13, promtool is a separate package.
-  if is_available promtool; then unpack_program promtool promtool; else unpack_program prometheus promtool; fi
-fi
-[ "${with_tests:-no}" = no ] || has prometheus || unpack_program prometheus prometheus
-[ "${with_tests:-no}" = no ] || has prometheus-node-exporter || unpack_program prometheus-node-exporter prometheus-node-exporter
-[ "${with_tests:-no}" = no ] || has nats-server || unpack_program nats-server nats-server usr/sbin/nats-server
-# The tests and benchmarks start containerd and Docker only in private namespaces.
-install_docker() {
-  { has containerd && has ctr; } || unpack_program containerd containerd usr/bin/{containerd,containerd-shim-runc-v2,ctr}
-  if ! has dockerd; then
-    refresh_apt
-    # shellcheck disable=SC2046
-    install_packages iptables $(LC_ALL=C apt-cache depends docker.io | sed -n 's/^ *Depends: \(libdevmapper[^ ]*\)$/\1/p')
-    # This comes last, so that an interrupted run is repeated. The client hides a newer one, which may refuse this daemon.
-    unpack_program docker.io dockerd usr/sbin/{dockerd,docker-proxy} usr/bin/docker
-  fi
-  # From Debian 13, the client is a separate package.
-  has docker || unpack_program docker-cli docker
-}
-[ "${with_tests:-no}" = no ] || install_docker
-
-# Installs the orchestrators that bench/peers.ts measures.
-install_peers() {
-  has socat || install_packages socat
+  install_missing
+  install_tools_for_packages
+  install_tools_for_unit
+  install_tools_for_smoke
   install_docker
-  install_from_conda peers "nomad etcd kube-apiserver kube-controller-manager kube-scheduler kubelet" \
-    nomad=1.11.3 etcd=3.4.16 kubernetes-server=1.34.3 kubernetes-node=1.34.3
+  [ -e "$tools/vm-kernel.deb" ] || download_vm_kernel
+  unpack_databases
+  unpack_cloud_init
+  has sshd || unpack_sshd
+  has prometheus || unpack_program prometheus prometheus
+  has prometheus-node-exporter || unpack_program prometheus-node-exporter prometheus-node-exporter
+  # The other Kubernetes clients, and the reference API server.
+  install_from_conda kubernetes "helm k9s kube-apiserver etcd" \
+    "kubernetes-server=$kubernetes_version" kubernetes-helm=4.2.0 k9s=0.50.18 etcd=3.4.16
+  # An S3 server. Debian's rclone 1.60 has no `serve s3`.
+  install_from_conda rclone rclone rclone=1.73.3
+  install_tools_for_site
 }
-[ "${with_tests:-no}" = no ] || [ "${LONG:-0}" = 0 ] || install_peers
-# Installing the package would create an account, host keys and a service. The tests run sshd only inside lab machines.
-if [ "${with_tests:-no}" = yes ] && ! has sshd; then
-  unpack_program openssh-server sshd usr/sbin/sshd usr/lib/openssh/sshd-session usr/lib/openssh/sshd-auth
-  # shellcheck disable=SC2046
-  install_packages $(apt-cache depends openssh-server | sed -n 's/^ *Depends: \(lib\(wrap\|wtmpdb\)[^ ]*\)$/\1/p')
-fi
+
+# Installs the programs that only the long run needs.
+install_tools_for_long() {
+  has mkfs.xfs || install_packages xfsprogs
+  install_kubernetes_libraries
+  install_peers
+}

@@ -14,14 +14,14 @@ import {
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { defined } from "../src/model/assert.ts";
 import { list, root, textOf } from "./tree.ts";
 
 type Strings = Readonly<Record<string, string>>;
 
 const realPrograms =
-  "bash sed awk grep cat cut tail tee sort dirname mkdir mktemp rm mv ln cp chmod nice nproc env tar gzip";
+  "bash sed awk grep cat cut tail tee sort dirname mkdir mktemp rm mv ln cp chmod nice nproc env tar gzip wc";
 const fakeBun = `[ "$1" != --version ] || { echo 9.9.9; exit; }
 echo "bun $*" >>calls
 case "$*" in *"test "*) printf ' 2 pass\\nRan 2 tests across 1 file.\\n' ;; esac`;
@@ -41,11 +41,15 @@ const at = (path: string): string => join(clone, path);
 
 beforeEach(() => {
   clone = mkdtempSync(join(tmpdir(), "muster scripts "));
-  for (const path of ["check.sh", "demo.sh", ".ci/run", "scripts/setup.sh"])
+  for (const path of ["check.sh", "demo.sh", ".ci/run", "scripts/setup.sh", "test/smoke.txt"])
     cpSync(join(root, path), at(path));
   // Where sbin is a link to bin, the script would find the real npm or curl.
   writeFileSync(at("scripts/setup.sh"), textOf("scripts/setup.sh").replaceAll(/:[/a-z]*\/sbin/g, ""));
-  writeFileSync(at("scripts/system-tools.sh"), 'echo "system tools, with_tests=$with_tests" >>calls');
+  const installers = [...textOf("scripts/system-tools.sh").matchAll(/^install_tools_for_(\w+)\(\)/gm)];
+  writeFileSync(
+    at("scripts/system-tools.sh"),
+    installers.map(([head, set]) => `${head} { echo "tools for ${set}" >>calls; }\n`).join(""),
+  );
   writeFileSync(at("package.json"), '{ "packageManager": "bun@9.9.9" }');
   mkdirSync(at("bin"));
   for (const name of realPrograms.split(" "))
@@ -76,21 +80,40 @@ test("without root, check.sh runs the quick checks and names the others before i
   const { code, out, calls } = run("check.sh", user);
   expect(code).toBe(0);
   expect(new Set(calls.split("\n"))).toEqual(new Set(run("check.sh quick", user).calls.split("\n")));
-  expect(out).toMatch(/need root.*\n +left out: simulation fleets .* e2e\n\n10 passed, 0 failed\n$/);
+  expect(out).toMatch(/need root.*\n +left out: .*smoke tests.* all\n\n10 passed, 0 failed\n$/);
 });
 
 test.each([
-  ["check.sh quick simulation fleets build", user, undefined],
-  [".ci/run unit", user, undefined],
-  ["check.sh types format lint house unit simulation fleets", {}, undefined],
-  [".ci/run quick", {}, undefined],
-  ["check.sh build", { unshare: "false" }, "no"],
-  [".ci/run unit", {}, "yes"],
-  ["check.sh long simulation", {}, "yes"],
-  [".ci/run", {}, "yes"],
-])("%s with %j installs only the system tools that it needs", (command, programs, withTests) => {
+  ["check.sh quick simulation fleets build", user, ""],
+  [".ci/run unit", user, ""],
+  ["check.sh types format lint house unit simulation fleets", {}, ""],
+  [".ci/run quick", {}, ""],
+  ["check.sh site", user, "site"],
+  ["check.sh build", { unshare: "false" }, "agents"],
+  ["check.sh package", {}, "agents packages"],
+  [".ci/run unit", {}, "agents unit"],
+  ["check.sh", {}, "agents unit smoke"],
+  [".ci/run", {}, "agents all"],
+  ["check.sh long servers", {}, "agents all long"],
+])("%s with %j installs only the system tools that it needs", (command, programs, sets) => {
   const { code, calls } = run(command, programs);
-  expect([code, /with_tests=(.*)/.exec(calls)?.[1]]).toEqual([0, withTests]);
+  expect([code, calls.match(/(?<=^tools for ).*/gm)?.join(" ") ?? ""]).toEqual([0, sets]);
+});
+
+test("the default run builds only the native binary, counts its files, and says what it left to all", () => {
+  const header = `case "$*" in *--files-from*) printf 'test/%s.test.ts:\\n' a b a ;; esac`;
+  const { code, out, calls } = run("check.sh", { bun: `${header}\n${fakeBun}` });
+  expect(code).toBe(0);
+  expect(calls).toContain("bun run --silent build");
+  expect(calls).not.toMatch(/package|e2e-programs|vm-guest|--target|--aot/);
+  expect(out.match(/file \d+(?= of \d+: test)/g)).toEqual(["file 1", "file 2"]);
+  expect(out).toMatch(/left to \.\/check\.sh all:\n( {4}.*\n)+\n15 passed, 0 failed\n$/);
+});
+
+test.each(["--files-from", "check-features"])("a failure of %s fails .ci/run", (words) => {
+  const { code, out } = run(".ci/run", { bun: `${fakeBun}\ncase "$*" in *${words}*) exit 1 ;; esac` });
+  expect(code).toBe(1);
+  expect(out).toEndWith(" passed, 1 failed\n");
 });
 
 test.each([
@@ -101,7 +124,14 @@ test.each([
   ["namespaces (not permitted)", { unshare: "echo not permitted >&2; false" }],
   ["writable cgroup", { findmnt: "false" }],
 ])('a command that needs a lab fails with "%s" before it installs anything', (reason, programs) => {
-  for (const command of ["demo.sh", ".ci/run", "check.sh long", "check.sh types e2e", "check.sh network"])
+  for (const command of [
+    "demo.sh",
+    ".ci/run",
+    "check.sh all",
+    "check.sh long",
+    "check.sh types e2e",
+    "check.sh network",
+  ])
     expect(run(command, programs)).toEqual({
       code: 1,
       out: "",
@@ -124,16 +154,19 @@ test("no further check starts after Ctrl-C", () => {
   expect(calls).not.toContain("lint");
 });
 
-test("every file in the sample of simulations exists", () => {
+test("the default run names only existing files, each once, and one from each folder of simulations", () => {
   // The test runner ignores a missing file if another one exists.
-  const files = defined(run("check.sh sample").calls.match(/sim\/\S+\.test\.ts/g) ?? undefined, "the sample");
+  const named = `${run("check.sh sample").calls}${readFileSync(at("test/smoke.txt"), "utf8")}`;
+  const files = defined(named.match(/(?<=^|\.\/)(sim|test)\/\S+/gm) ?? undefined, "the files");
   expect(list(...files)).toEqual(files.toSorted());
+  const folders = new Set(files.map(dirname));
+  expect(list("sim/**/*.test.ts").filter((file) => !folders.has(dirname(file)))).toEqual([]);
 });
 
 test("the workflow schedules every part of the long run", () => {
   const parts = defined(/^parts=\((.*)\)/m.exec(textOf("check.sh"))?.[1], "the parts").split(" ");
   const workflow = readFileSync(join(root, ".github/workflows/check.yml"), "utf8");
-  expect(parts.filter((part) => !workflow.includes(`"${part}"`))).toEqual([]);
+  expect([...parts, "servers"].filter((part) => !workflow.includes(`"${part}"`))).toEqual([]);
 });
 
 test.each(["npm", "curl", "wget"])(

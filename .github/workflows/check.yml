@@ -1,4 +1,4 @@
-# Runs every check for each change, and the long run once a week.
+# Runs ./check.sh all for each change, and the long run once a week.
 # No host has run this workflow yet. The checks themselves are tested on Debian 12, not on Ubuntu.
 name: check
 
@@ -19,10 +19,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # Each part of the long run gets a job. The empty name runs every check.
+        # Each part of the long run gets a job. The empty name runs ./check.sh all.
         part: >-
           ${{ fromJSON(github.event_name == 'schedule'
-          && '["unit", "simulation", "fleets", "upgrade", "ingress", "failover", "data", "network", "vm", "runtime", "soak", "mediawiki", "commands"]'
+          && '["unit", "simulation", "fleets", "upgrade", "ingress", "failover", "data", "network", "vm", "runtime", "soak", "mediawiki", "commands", "servers"]'
           || '[""]') }}
     steps:
       - uses: actions/checkout@v4
