@@ -97,7 +97,7 @@ export class SharingFleet {
 }
 
 function recordOf(id: NodeId): MemberRecord {
-  const meta = { freeCpuMillis: 0, freeMemoryBytes: 0, protocolVersions: [3, 4] } as const;
+  const meta = { freeCpuMillis: 0, freeMemoryBytes: 0, protocolVersions: [4, 5] } as const;
   return { ...peer(id), name: `n${Number.parseInt(id, 16)}`, status: "alive", incarnation: 1, meta };
 }
 

@@ -184,10 +184,6 @@ const stories: Readonly<Record<string, Timeline>> = {
     },
     fires: { DiskNearlyFull: [0, minutes], MachineSaturated: [10, minutes] },
   },
-  "nothing runs, under a leader of 0.3.0": {
-    series: { [well]: always(0), [running]: always(0) },
-    fires: { DeploymentDown: [3, minutes] },
-  },
   "a job fails, and its next run ends well": {
     series: {
       [running]: always(0),

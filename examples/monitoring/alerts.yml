@@ -102,14 +102,9 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.host }} {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}: muster ingress '{{ $labels.host }}'"
       - alert: MusterDeploymentDown
-        # The part after "or" covers a leader of release 0.3.0, which does not export muster_deployment_health.
         expr: |
           max by (namespace, deployment) (max_over_time(muster_deployment_health{health="down"}[1m]))
             unless on (namespace, deployment) max_over_time(muster_deployment_running_replicas[1m]) > 0
-          or max by (namespace, deployment) (max_over_time(muster_deployment_running_replicas[1m])) == 0
-            and min by (namespace, deployment) (min_over_time(muster_deployment_well[1m])) == 0
-            unless on (namespace, deployment) max_over_time(muster_job_last_success_timestamp_seconds[1m])
-            unless on (namespace, deployment) max_over_time(muster_deployment_health[1m])
         for: 3m
         labels: { severity: critical }
         annotations:

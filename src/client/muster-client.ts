@@ -2,7 +2,6 @@
  * The typed API client, which mirrors NodeApi. Errors that NodeApi returns as values are thrown as
  * ProblemError, and a missing agent as AgentUnreachable.
  */
-import { withEventReason, withReason } from "../format/event-cause.ts";
 import type { ContainerChoice, LogQuery, NamespaceLogQuery, ReplicaLogLine } from "../api/containers.ts";
 import type { DeploymentKey, ListOptions, HistoryQuery, RolloutChange } from "../api/deployments.ts";
 import type { TraceRequest } from "../api/network.ts";
@@ -24,7 +23,6 @@ import type { WatchRequest } from "../model/watch/stream.ts";
 import type { ResponseOf, Item, RequestOf } from "./http/calls.ts";
 import { tryEachAgentOnce, idempotencyOf, withFailover } from "./connection/failover.ts";
 import { resumed } from "./streams/resumed.ts";
-import { historyOrCurrent, type ReadLogs } from "./streams/history-or-current.ts";
 import { ResumedLogs } from "./streams/resumed-logs.ts";
 import { brokenCopy, isReset, throwTruncated, valueIn, completeBody, brokenSave } from "./http/responses.ts";
 import { openExecSession, send, type CallOptions } from "./http/send.ts";
@@ -95,7 +93,7 @@ export class MusterClient {
     );
   }
 
-  /** Returns a client whose calls, except streams, send `editorHeader`. A 0.3.0 agent ignores it, as `self` shows. */
+  /** Returns a client whose calls, except streams, send `editorHeader`. An outdated agent ignores it, as `self` shows. */
   asEditorOf(namespace: string): MusterClient {
     const client = new MusterClient(this.#connector, this.#untilInterrupted.signal);
     client.#headers = { [editorHeader]: namespace };
@@ -312,16 +310,14 @@ export class MusterClient {
           throw new ProblemError(problem);
         }
         const event: HistoryEvent = JSON.parse(line.slice("data: ".length));
-        // An agent of 0.3.0 sends only `cause`.
-        yield withReason(event);
+        yield event;
       }
     }
   }
 
   /** Opens one stream to one agent. Use `watchFleet` to reconnect automatically. */
-  async *watch(request: WatchRequest, signal: AbortSignal) {
-    for await (const line of this.#values("POST /v1/watch", { body: request }, signal))
-      yield withEventReason(line);
+  watch(request: WatchRequest, signal: AbortSignal) {
+    return this.#values("POST /v1/watch", { body: request }, signal);
   }
 
   /** Acknowledges the route message with the sequence number `n`, and all earlier messages. */
@@ -338,7 +334,7 @@ export class MusterClient {
       const sent = { key, query: { ...which, ...omitUndefined({ since: sinceMs }) } };
       return this.#values("GET /v1/deployments/:namespace/:name/logs", sent, signal);
     };
-    return this.#resumedLogs(query, (next) => historyOrCurrent(key.name, next, read));
+    return this.#resumedLogs(query, read);
   }
 
   /** Streams the logs of a namespace's current and removed replicas, in time order. */
@@ -349,7 +345,7 @@ export class MusterClient {
     });
   }
 
-  async *#resumedLogs(query: LogQuery, read: ReadLogs): AsyncGenerator<ReplicaLogLine> {
+  async *#resumedLogs(query: LogQuery, read: (query: LogQuery) => AsyncIterable<ReplicaLogLine>): AsyncGenerator<ReplicaLogLine> {
     if (!query.follow) return yield* read(query);
     const position = new ResumedLogs(query);
     const open = (signal: AbortSignal) => read({ ...position.nextQuery(), signal });
@@ -453,17 +449,7 @@ export class MusterClient {
 
   /** Returns an order in which the changes fit within the namespace's quota. */
   planQuota(namespace: string, intent: Intent) {
-    const plan = (body: Intent) =>
-      this.#json("POST /v1/namespaces/:namespace/quota-plan", { key: { namespace }, body });
-    return plan(intent).catch((error: unknown) => {
-      // A 0.3.0 agent rejects the field `volumes`.
-      if (!(error instanceof ProblemError) || error.problem.code !== "invalid-request") throw error;
-      const declared = intent.declared.map(({ limits: { volumes: _volumes, ...limits }, ...demand }) => ({
-        ...demand,
-        limits,
-      }));
-      return plan({ ...intent, declared });
-    });
+    return this.#json("POST /v1/namespaces/:namespace/quota-plan", { key: { namespace }, body: intent });
   }
 
   /** Resolves a DNS name as a replica in the namespace would. */

@@ -4,7 +4,7 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { defined } from "../../src/model/assert.ts";
 import { loadIdentity } from "../../src/node/identity/identity.ts";
-import { outdatedRelease } from "../releases/releases.ts";
+import { secondRelease } from "../releases/releases.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";
@@ -14,7 +14,7 @@ import { drainOnTerm } from "./requests.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
-const hasRelease = isLong && (await missingRelease(outdatedRelease)) === undefined;
+const hasRelease = isLong && (await missingRelease(secondRelease)) === undefined;
 
 let fleet: Fleet;
 const identityOf = (machine: string) => loadIdentity(fleet.dataDirectory(machine));
@@ -59,7 +59,7 @@ describe.skipIf(missing.length > 0)("the view size", () => {
   test.if(hasRelease)(
     "a release without partial views can neither use the data directory nor join",
     async () => {
-      const program = await buildRelease(outdatedRelease);
+      const program = await buildRelease(secondRelease);
       await fleet.lab("kill-agent", "n2");
       expect(await up("n2", [], program)).toContain("has format 2, and this program reads 1");
       await up("n2", []);

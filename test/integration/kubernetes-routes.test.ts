@@ -7,7 +7,6 @@ import { sourcesOf } from "../../src/kubernetes/translate/dependencies.ts";
 import { placesOf, service, specOf, workload } from "../../src/kubernetes/translate/testing/objects.ts";
 import { gateway, httpRoute, ingress, tlsSecret } from "../../src/kubernetes/translate/testing/routes.ts";
 import { translate } from "../../src/kubernetes/translate/translate.ts";
-import { protocolOfSpec } from "../../src/model/fleet/protocol.ts";
 import { hostItemsOf } from "../../src/model/ingress/claims.ts";
 import { KubernetesApi, missingKubernetesClients } from "../kubernetes-clients.ts";
 import { createMemoryNode } from "../memory-node.ts";
@@ -55,22 +54,16 @@ describe("an Ingress", () => {
     expect(JSON.stringify(translate({ objects }).diagnostics)).toContain(text);
   });
 
-  test("gets the newer fields only once every machine is upgraded", () => {
+  test("gets the newer fields, even if its workload keeps the pods of 0.3.0", () => {
     const objects = [
       web,
       service(),
       secret,
       ingress({ secret: "tls" }, 'enable-cors: "true"', 'limit-rps: "2"'),
     ];
-    const results = [true, false].flatMap((isFleetBehind) =>
-      translate({
-        objects,
-        compatibility: { isFleetBehind, isStored: () => true, legacyPods: new Set(["web"]) },
-      }).workloads.map(({ spec }) => [protocolOfSpec(spec), hostItemsOf(spec)]),
-    );
-    expect(results).toEqual([
-      [4, [site]],
-      [5, [{ ...site, certificate, cors: { credentials: true }, rateLimit: "10/5s" }]],
+    const compatibility = { isStored: () => true, legacyPods: new Set(["web"]) };
+    expect(translate({ objects, compatibility }).workloads.map(({ spec }) => hostItemsOf(spec))).toEqual([
+      [{ ...site, certificate, cors: { credentials: true }, rateLimit: "10/5s" }],
     ]);
   });
 

@@ -10,7 +10,6 @@ import { loadArchive } from "../../src/cli/images/load-archive.ts";
 import type { CliContext } from "../../src/cli/terminal/console.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";
 import { omittedListName } from "../../src/model/images/partial-archive.ts";
-import { ProblemError } from "../../src/model/problems/problem.ts";
 import { NodeImages } from "../../src/node/containers/node-images.ts";
 import { createMemoryNode, type MemoryNode } from "../memory-node.ts";
 import { nodeId, SharingFleet } from "../sharing-fleet.ts";
@@ -146,14 +145,6 @@ describe.skipIf(isSkipped)("an upload", () => {
     const { sizes, output } = await upload(path, node, holder, () => holder.store.prune({ all: true }));
     expect(sizes.map((size) => size > 200_000)).toEqual([false, true]);
     expect(output).toContain("no longer available");
-  });
-
-  test("is complete if the agent lacks the query", async () => {
-    const { holder, node, path } = await startPair();
-    const { sizes } = await upload(path, node, holder, () => {
-      throw new ProblemError({ code: "not-found", message: "no such route", isUnknownRoute: true });
-    });
-    expect(sizes.map((size) => size > 200_000)).toEqual([true]);
   });
 
   test("is not repeated if the disk is too full for the omitted layers", async () => {

@@ -35,17 +35,14 @@ and name them in test/releases/open-version.txt. The end of a line names a field
   expect(topmost(added.filter((line) => !named.some((name) => covers(name, line)))), hint).toEqual([]);
 });
 
-/** The legacy form of directory messages, which 0.3.0 reads but never sends. */
-const neverSent = /^directory.*\(kind=(charter|claim|claimed|unclaim)\)\.charter$/;
-
-test.each([baseRelease, lastRelease])("all of version $protocol is still read", async (release) => {
+test.each([...new Set([baseRelease, lastRelease])])("all of version $protocol is still read", async (release) => {
   const hint = `Machines of version ${release.protocol} send and store these: keep them in the schemas.
 Where only a schema's name has changed, give the new name a row in test/releases/protocol.ts.`;
   const lines = new Set(today.lines);
   const recorded = unfolded(await readList(fileOf(release, "protocol.txt")));
   const dropped = topmost(recorded.filter((line) => !lines.has(line)));
   expect(
-    dropped.filter((line) => !(release.version === "0.3.0" && neverSent.test(line))),
+    dropped,
     hint,
   ).toEqual([]);
 });

@@ -17,29 +17,32 @@ const firstRelease: Release = {
   protocol: 2,
 };
 
-/** A release too old for a direct upgrade: its fleets must be upgraded through `baseRelease`. */
-export const outdatedRelease: Release = {
+/** The last release without partial views. */
+export const secondRelease: Release = {
   version: "0.2.0",
   commit: "2bc311de063c9d72c16b3e633d248331ae8c6852",
   protocol: 3,
 };
 
-/** The oldest release that can share a fleet with the current build. The upgrade tests start from it. */
-export const baseRelease: Release = {
+/** A release too old for a direct upgrade: its fleets must be upgraded through `baseRelease`. */
+export const outdatedRelease: Release = {
   version: "0.3.0",
   commit: "f441e462a6cc843c7b1e3746c89254c0261b5a09",
   protocol: 4,
 };
 
-/** The newest release. Its protocol version is closed. */
-export const lastRelease: Release = {
+/** The oldest release that can share a fleet with the current build. The upgrade tests start from it. */
+export const baseRelease: Release = {
   version: "0.4.0",
   commit: "5cea9f2301d998e981a67b4cdf0cb698c303738a",
   protocol: 5,
 };
 
+/** The newest release. Its protocol version is closed. */
+export const lastRelease: Release = baseRelease;
+
 /** All releases, oldest first. */
-export const releases: readonly Release[] = [firstRelease, outdatedRelease, baseRelease, lastRelease];
+export const releases: readonly Release[] = [firstRelease, secondRelease, outdatedRelease, baseRelease];
 
 export function nameOf({ commit }: Release): string {
   return commit.slice(0, 8);

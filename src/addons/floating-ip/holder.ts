@@ -45,7 +45,7 @@ export function shouldHold(state: HolderState): boolean {
   const own = priorityOf(state);
   const isMajority = own === majorityPriority;
   const isNew = state.sinceStartMs < takeoverMs;
-  // While members are dead, a claim without a priority may come from a minority that runs 0.3.0.
+  // While members are dead, a claim without a priority may come from an outdated machine, which counts as dead.
   const assumed = state.members.dead > 0 ? majorityPriority - 1 : majorityPriority;
   const isBeaten = state.rivals.some(
     ({ priority = assumed, ageMs }) =>

@@ -149,7 +149,6 @@ function emptyFleetContext(objects: readonly KubernetesObject[]): ChangeContext 
   const clusterObjects = objects.filter(({ metadata }) => metadata.namespace === undefined);
   return {
     isOperator: true,
-    isFleetBehind: false,
     namespacesWithQuota: new Set(),
     nowMs: 0,
     newUid: () => crypto.randomUUID(),

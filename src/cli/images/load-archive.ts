@@ -83,18 +83,11 @@ async function filesInFleet(
 ): Promise<OmittedList | undefined> {
   if (files.length === 0) return undefined;
   const blobs = await identify(path, files, signal);
-  try {
-    const { missing } = await client.missingBlobs({
-      ...omitUndefined({ image }),
+const { missing } = await client.missingBlobs({      ...omitUndefined({ image }),
       blobs: [...blobs.values()],
     });
     const present = [...blobs].filter(([, { digest }]) => !missing.includes(digest));
     return Object.fromEntries(present.flatMap(([{ names }, blob]) => names.map((name) => [name, blob])));
-  } catch (error) {
-    // An agent of 0.3.0 lacks the route.
-    if (hasCode(error, "not-found")) return undefined;
-    throw error;
-  }
 }
 
 /** Passes the progress events to `setStep`, and yields the others. */

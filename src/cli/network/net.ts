@@ -1,7 +1,6 @@
 import { formatHostPort } from "../../model/network/host-port.ts";
 import type { CopyLinkView, NetworkView, NodeNetworkView } from "../../model/network/network-views.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
 import { formatAge } from "../../format/duration.ts";
 import {
   formatBlockedCopyLinks,
@@ -34,11 +33,7 @@ export function registerNet(program: Program, context: CliContext): void {
     const flags = command.optsWithGlobals();
     const client = connect(flags, context);
     const view = await client.network(options.node === true ? "node" : "fleet");
-    const copyLinks = await client.copyLinks().catch((error: unknown) => {
-      // An older agent does not support the request.
-      if (error instanceof ProblemError) return [];
-      throw error;
-    });
+    const copyLinks = await client.copyLinks();
     await show(context, flags, { ...view, copyLinks }, () => formatNetwork(view, copyLinks));
   });
 }

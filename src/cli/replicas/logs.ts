@@ -1,6 +1,5 @@
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
-import { olderAgentNote } from "../../client/streams/history-or-current.ts";
 import { formatLogOrigin } from "../../format/log-origin.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { withoutControlChars } from "../../model/sanitize.ts";
@@ -157,11 +156,8 @@ async function showAll(context: CliContext, query: SharedLogQuery, flags: LogFla
       if (count === 0 && flags.follow !== true) await allOf(client, flags.namespace);
       return;
     } catch (error) {
-      if (!(error instanceof ProblemError)) throw error;
-      if (error.problem.isUnknownRoute === true)
-        await context.console.writeError(`note: ${olderAgentNote}\n`);
       // A program with `api: self` may not read its namespace, but can list and read its own deployment.
-      else if (error.problem.code !== "forbidden") throw error;
+      if (!(error instanceof ProblemError) || error.problem.code !== "forbidden") throw error;
     }
   const output = new BufferedOutput(context.console);
   const report = ({ namespace, name }: DeploymentKey, line: ReplicaLogLine): Promise<void> =>

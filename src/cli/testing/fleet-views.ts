@@ -4,8 +4,6 @@ import { withPlaceholders } from "../../model/deployment/listed-deployment.ts";
 import type { DeploymentId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { DeploymentView, NodeView } from "../../model/views.ts";
 
-export const upgraded = { version: "0.4.0", protocol: 5 };
-
 export function nodeView(name: string, change: Partial<NodeView> = {}): NodeView {
   const free = { cpuMillis: 0, memoryBytes: 0 };
   return {
@@ -13,8 +11,8 @@ export function nodeView(name: string, change: Partial<NodeView> = {}): NodeView
     name,
     status: "alive",
     addresses: [],
-    version: "0.3.0",
-    protocol: 4,
+    version: "0.4.0",
+    protocol: 5,
     architecture: "amd64",
     capacity: free,
     free,

@@ -21,7 +21,7 @@ import { afterOption, limitOption, noteNextPage, pageFrom } from "../terminal/pa
 import type { AbandonedView } from "../../api/deployments.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import { ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
+import { ignoreRefusal } from "../../model/problems/problem.ts";
 import { sanitize } from "../../model/sanitize.ts";
 import { formatDeclaration } from "../../model/storage/volume-users.ts";
 import { formatVolumeName, removalLoss, type RemovalTarget, removalTargets } from "./removal-loss.ts";
@@ -129,7 +129,7 @@ function registerForget(volume: VolumeCommand, context: CliContext): void {
         return show(context, flags, preview, () => `${formatPreview(preview)}\nNothing was changed.\n`);
       }
       if (options.yes !== true && context.console.terminal !== undefined) {
-        const preview = await client.previewForgetData(key, node).catch(generalPreview);
+        const preview = await client.previewForgetData(key, node);
         const stop = isHolderName(key.name)
           ? "stop the volume's users"
           : `run: ${commandOf({ kind: "stop", deployment })}`;
@@ -144,18 +144,6 @@ function registerForget(volume: VolumeCommand, context: CliContext): void {
         wordedFor(key.name, `${deployment}: the data on ${node} is abandoned.${outcome}\n`),
       );
     });
-}
-
-/** Returns the preview for an agent of 0.3.0, which has no dry run. Throws any other error. */
-function generalPreview(error: unknown): AbandonedView {
-  if (!(error instanceof ProblemError) || error.problem.isUnknownRoute !== true) throw error;
-  return {
-    notes: [
-      `${emptyStart}.`,
-      "A replicated volume continues from its latest other copy, even if that copy is outdated.",
-      "A CSI volume keeps its data, but is corrupted if the machine still writes to it.",
-    ],
-  };
 }
 
 function registerRemove(volume: VolumeCommand, context: CliContext): void {

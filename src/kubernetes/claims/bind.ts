@@ -68,7 +68,7 @@ export class Binder {
         ({ spec }) => !isSet && mountsClaim(spec, withBinding(object, binding)),
       );
       const isNamed = isSet || allNamed.has(key.name);
-      if (!this.#context.isFleetBehind && users.every(({ running }) => running === 0)) {
+      if (users.every(({ running }) => running === 0)) {
         if (storageClassOf(object) === "replicated")
           binding = { ...binding, owners: ownersOf(withBinding(object, binding), await this.#listVolumes()) };
         const bound = withBinding(object, binding);
@@ -83,7 +83,7 @@ export class Binder {
         }
       }
       if (isNamed) binding = { ...binding, isUnused: undefined };
-      else if (current === undefined && !binding.hostVolumes && !this.#context.isFleetBehind) {
+      else if (current === undefined && !binding.hostVolumes) {
         const hasVolume = users.length > 0 || (await this.#hasVolume(withBinding(object, binding)));
         if (hasVolume || this.#volumes?.unreachable.length) binding = { ...binding, isUnused: true };
       }

@@ -9,10 +9,10 @@ import { objectsOf, putObject } from "./stored-claims.ts";
 export async function recordRetention(
   client: MusterClient,
   snapshot: NamespaceSnapshot,
-  { isOperator, isFleetBehind }: ChangeContext,
+  { isOperator }: ChangeContext,
 ): Promise<void> {
   const claims = objectsOf(snapshot).filter((claim) => !bindingOf(claim).isRetained);
-  if (!isOperator || isFleetBehind || claims.length === 0) return;
+  if (!isOperator || claims.length === 0) return;
   const names = await retainingClasses(client);
   for (const claim of claims.filter((one) => names.includes(storageClassOf(one))))
     await putObject(client, snapshot, withBinding(claim, { ...bindingOf(claim), isRetained: true }));

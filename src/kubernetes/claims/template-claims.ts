@@ -45,7 +45,7 @@ export async function storeTemplateClaims(
   snapshot: NamespaceSnapshot,
   context: ChangeContext,
 ): Promise<void> {
-  for (const set of context.isFleetBehind ? [] : objectsOf(snapshot, "StatefulSet")) {
+  for (const set of objectsOf(snapshot, "StatefulSet")) {
     const view = snapshot.deployments.get(set.metadata.name);
     if (view === undefined || (!context.isOperator && specProblem(view.spec) !== undefined)) continue;
     const {

@@ -112,7 +112,7 @@ export function planChanges(
   });
   const documents = [...written.values()]
     .filter(({ object }) => !isWorkload(object))
-    .map((record) => documentChangeOf(record, snapshot, compatibility.isFleetBehind));
+    .map((record) => documentChangeOf(record, snapshot));
   return {
     documents,
     deployments,
@@ -179,12 +179,12 @@ function reservePorts(object: KubernetesObject, { takenPorts }: ChangeContext): 
   for (const port of portsOf(object)) takenPorts.add(port);
 }
 
-function documentChangeOf(record: Put, snapshot: NamespaceSnapshot, isFleetBehind: boolean): DocumentChange {
+function documentChangeOf(record: Put, snapshot: NamespaceSnapshot): DocumentChange {
   const key = keyOf(record.object);
   const before = snapshot.documents.get(documentKeyOf(key).name);
   const content = formatRecord(record);
   const alias =
-    before?.content === content ? before.alias : isFleetBehind ? undefined : documentAliasOf(record.object);
+    before?.content === content ? before.alias : documentAliasOf(record.object);
   const spec: DocumentSpec = {
     ...documentKeyOf(key),
     content,

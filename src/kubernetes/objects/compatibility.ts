@@ -1,5 +1,4 @@
 /** Decides which workloads keep the translation of 0.3.0, so that an upgrade of Muster restarts none. */
-import { oldestProtocol, protocolOfSpec } from "../../model/fleet/protocol.ts";
 import { tokenLabel } from "../translate/names.ts";
 import { keyOf, type KubernetesObject, idOf, type Diagnostic } from "../object.ts";
 import { isWorkload } from "../resources.ts";
@@ -22,11 +21,6 @@ export function compatibilityOf(
     if (stored === undefined || stored.translation !== undefined || stored.isHeld === true) return false;
     return stored.object === object || Bun.deepEquals(podTemplateOf(stored.object), podTemplateOf(object));
   });
-  // An old machine that joins late must not take the newer fields from running workloads.
-  const isFleetBehind =
-    context.isFleetBehind &&
-    snapshot.objects.every(({ translation }) => translation === undefined) &&
-    snapshot.deployments.values().every(({ spec }) => protocolOfSpec(spec) === oldestProtocol);
   const byId = new Map(objects.map((object) => [idOf(keyOf(object)), object]));
   const isStored = ({ object: key, path }: Diagnostic): boolean => {
     const [before, after] = [snapshot.get(key)?.object, byId.get(idOf(key))];
@@ -34,7 +28,6 @@ export function compatibilityOf(
   };
   const running = new Map(snapshot.deployments.values().map(({ spec }) => [spec.name, spec]));
   return {
-    isFleetBehind,
     hasPartialViews: context.hasPartialViews,
     podApi: podApiOf(snapshot, objects),
     isStored,

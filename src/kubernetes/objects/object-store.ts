@@ -150,7 +150,7 @@ class FleetObjectStore implements ObjectStore {
       const warnings: readonly Diagnostic[] = [
         ...planned.diagnostics.filter(
           ({ severity, object }) =>
-            severity !== "note" && (object.kind !== claimKind || context.isFleetBehind),
+            severity !== "note" && object.kind !== claimKind,
         ),
         ...(finishes ? queue.claimObstacles : []).map((message) => ({
           severity: "warning" as const,
@@ -306,7 +306,7 @@ class FleetObjectStore implements ObjectStore {
 
   async #remove(key: ObjectKey, snapshot: NamespaceSnapshot, context: ChangeContext): Promise<void> {
     const [claims, object] = [new ClaimDeletion(this.#client, snapshot, context), snapshot.get(key)?.object];
-    if (object?.kind === claimKind && !context.isFleetBehind) return claims.mark(object);
+    if (object?.kind === claimKind) return claims.mark(object);
     if (object?.["reclaimPolicy"] === "Retain") await this.#recordRetention(context);
     const { namespace, name } = documentKeyOf(key);
     if (isWorkload(key)) {

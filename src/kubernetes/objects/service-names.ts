@@ -23,7 +23,7 @@ export async function addMissingAliases(
   snapshot: NamespaceSnapshot,
   context: ChangeContext,
 ): Promise<void> {
-  for (const { object } of context.isFleetBehind ? [] : snapshot.objects) {
+  for (const { object } of snapshot.objects) {
     const alias = documentAliasOf(object);
     const document = snapshot.documents.get(documentKeyOf(keyOf(object)).name);
     if (alias === undefined || document === undefined || document.alias !== undefined) continue;

@@ -12,8 +12,7 @@ import { idOf, keyOf, type KubernetesObject, type ObjectKey } from "../object.ts
 import { isWorkload } from "../resources.ts";
 import { objectInDeployment, objectInDocument, objectKeyOf, specOf } from "./records.ts";
 import type { StoredObject } from "./stored-object.ts";
-import { nodesBehind } from "../../client/queries/nodes-behind.ts";
-import { podLifecycleSince } from "../../model/fleet/protocol.ts";
+import { refuseOutdatedFleet } from "../../client/queries/outdated-fleet.ts";
 import { addHiddenPorts } from "./hidden-ports.ts";
 import { allPortsOf } from "../../model/network/published-aliases.ts";
 import type { Bindings } from "../claims/binding.ts";
@@ -135,12 +134,7 @@ export async function readNamespace(
 }
 
 function allDeployments(client: MusterClient, namespace: string): Promise<readonly ListedDeployment[]> {
-  return client.deployments(namespace, { complete: true }).catch((error: unknown) => {
-    if (!(error instanceof ProblemError) || !error.problem.places?.some(({ path }) => path === "complete"))
-      throw error;
-    const message = "this agent is too old for Kubernetes objects; nothing was changed";
-    throw new ProblemError({ code: "unsupported", message, next: "upgrade all agents of the fleet" });
-  });
+  return client.deployments(namespace, { complete: true });
 }
 
 /** Returns an active deployment. Returns undefined only if there is none. */
@@ -165,8 +159,6 @@ export async function findDeployment(
 export interface ChangeContext {
   readonly bindings?: Bindings;
   readonly isOperator: boolean;
-  /** Whether a machine still runs 0.3.0. */
-  readonly isFleetBehind: boolean;
   /** Whether Helm is installing or upgrading a release of the namespace through this writer. */
   readonly isReleasePending?: boolean;
   /** By name, the workloads that this writer has created while they lacked an object. */
@@ -188,10 +180,10 @@ export async function readChangeContext(
 ): Promise<ChangeContext> {
   const all = objects.some(isPublishedService) ? await client.deployments(undefined) : [];
   const ports = all.filter(isKnown).flatMap(({ spec }) => claimedPlaces(allPortsOf(spec)));
-  const [{ role }, behind, { view }] = await Promise.all([
+  const [{ role }, { view }] = await Promise.all([
     client.self(),
-    nodesBehind(client, podLifecycleSince),
     client.status(),
+    refuseOutdatedFleet(client),
   ]);
   const takenPorts = new Set(ports.map(({ port, protocol }) => `${port}/${protocol}`));
   if (role !== "operator")
@@ -201,7 +193,6 @@ export async function readChangeContext(
   return {
     isOperator: role === "operator",
     namespacesWithQuota: namespaces && new Set(namespaces.flatMap(({ name, quota }) => (quota ? name : []))),
-    isFleetBehind: behind.length > 0,
     hasPartialViews: view !== undefined,
     nowMs: Date.now(),
     newUid: () => crypto.randomUUID(),

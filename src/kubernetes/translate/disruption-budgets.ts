@@ -23,7 +23,7 @@ export function selectedByBudget(
 
 export function translateBudgets(index: ObjectIndex): ReadonlyMap<Workload, Field<Draft>> {
   const drafts = new Map<Workload, Field<Draft>>();
-  for (const budget of index.isFleetBehind ? [] : index.ofKind<PodDisruptionBudget>("PodDisruptionBudget")) {
+  for (const budget of index.ofKind<PodDisruptionBudget>("PodDisruptionBudget")) {
     const spec = budget.get("spec");
     const [selector, selected] = [spec.get("selector"), selectedByBudget(budget, index)];
     const [minAvailable, maxUnavailable] = [

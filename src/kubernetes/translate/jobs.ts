@@ -12,7 +12,7 @@ const secondsMax = jobDurationMsMax / 1000;
 /** A finished Job stays at least this long, so that a waiting client sees its result. */
 const ttlSecondsMin = 5;
 
-export function jobFields({ kind, root, spec, pod, isFleetBehind, hasLegacyPods }: Workload): DraftMap {
+export function jobFields({ kind, root, spec, pod, hasLegacyPods }: Workload): DraftMap {
   const job = spec.as<JobSpec>();
   const cron = root.as<CronJob>().get("spec");
   const retries = job
@@ -42,7 +42,7 @@ export function jobFields({ kind, root, spec, pod, isFleetBehind, hasLegacyPods 
     startWithin: atMost(cron.get("startingDeadlineSeconds"), secondsMax).map((seconds) => seconds || 1),
   };
   // A Job of 0.3.0 must not expire, because the next apply would run it again.
-  if (kind === "Job" ? hasLegacyPods : isFleetBehind)
+  if (kind === "Job" && hasLegacyPods)
     return { replicas: isSuspended ? 0 : 1, job: job.with(common) };
 
   const [count, atOnce] = [completions.value ?? 1, Math.min(parallel.value ?? 1, parallelMax)];

@@ -38,7 +38,6 @@ export class ObjectIndex {
   /** Sorted by kind and name, so that the order of the input has no effect. */
   readonly roots: readonly Field[];
   readonly workloads: readonly Workload[];
-  readonly isFleetBehind: boolean;
   readonly podApi: PodApi;
   readonly rbacObjects: readonly KubernetesObject[];
   readonly running: NonNullable<Compatibility["running"]>;
@@ -57,7 +56,6 @@ export class ObjectIndex {
     diagnostics: Diagnostic[],
     compatibility?: Compatibility,
   ) {
-    this.isFleetBehind = compatibility?.isFleetBehind === true;
     this.finished = compatibility?.finished ?? new Set();
     this.running = compatibility?.running ?? new Map();
     this.roots = objects

@@ -35,8 +35,8 @@ export function rolloutOf(workload: Workload): Rollout {
   return { ...strategy, fields: { restart, ordinals: ordinalsOf(workload), update: spec.with(update) } };
 }
 
-function ordinalsOf({ kind, spec, isFleetBehind }: Workload): Draft {
-  if (kind !== "StatefulSet" || isFleetBehind) return undefined;
+function ordinalsOf({ kind, spec }: Workload): Draft {
+  if (kind !== "StatefulSet") return undefined;
   return choose(spec.as<StatefulSetSpec>().get("podManagementPolicy"), {
     OrderedReady: "ordered",
     Parallel: "stable",
@@ -45,31 +45,28 @@ function ordinalsOf({ kind, spec, isFleetBehind }: Workload): Draft {
 
 /** Returns a rollout whose fields are the members of `update`. */
 function strategyOf(workload: Workload): Rollout {
-  const { kind, spec, isFleetBehind, hasLegacyPods } = workload;
+  const { kind, spec, hasLegacyPods } = workload;
   if (kind === "Pod") return { fields: { order: "stop-first" } };
   if (kind === "Deployment") {
     const strategy = spec.as<DeploymentSpec>().get("strategy");
     const isPaused = spec.as<DeploymentSpec>().get("paused").value === true;
     if (choose(strategy.get("type"), { RollingUpdate: false, Recreate: true }).value !== true)
       return { ...rollingUpdateOf(workload, strategy.get("rollingUpdate")), isPaused };
-    return { fields: { ...oneAtATime, strategy: isFleetBehind ? undefined : "recreate" }, isPaused };
+    return { fields: { ...oneAtATime, strategy: "recreate" }, isPaused };
   }
   // A ReplicaSet's new template applies only to new pods.
   if (kind !== "StatefulSet" && kind !== "DaemonSet")
-    return { fields: isFleetBehind ? {} : { strategy: "manual" } };
+    return { fields: { strategy: "manual" } };
 
   const strategy = spec.as<StatefulSetSpec>().get("updateStrategy");
   const update = strategy.get("rollingUpdate");
   if (choose(strategy.get("type"), { RollingUpdate: false, OnDelete: true }).value === true)
-    return {
-      fields: { ...oneAtATime, strategy: isFleetBehind ? undefined : "manual" },
-      isPaused: isFleetBehind,
-    };
+    return { fields: { ...oneAtATime, strategy: "manual" } };
   if (kind === "DaemonSet") return rollingUpdateOf(workload, update.as());
   const partition = update.get("partition").map((value) => Math.min(value, replicasMax) || undefined);
   // 0.3.0 paused such an update. Continuing it would restart pods because of an upgrade of Muster.
-  if (isFleetBehind || (hasLegacyPods && partition.isSet))
-    return { fields: oneAtATime, isPaused: partition.isSet };
+  if (hasLegacyPods && partition.isSet)
+    return { fields: oneAtATime, isPaused: true };
   return {
     fields: {
       order: "stop-first",
@@ -88,25 +85,23 @@ export function shareOf(field: Field<number | string>): Field<number | string> {
 }
 
 function rollingUpdateOf(
-  { kind, spec, isFleetBehind }: Workload,
+  { kind, spec }: Workload,
   update: Field<RollingUpdateDeployment>,
 ): Rollout {
   const replicas = spec.get("replicas").value ?? 1;
   const [surge, unavailable] = [shareOf(update.get("maxSurge")), shareOf(update.get("maxUnavailable"))];
   const isZero = ({ value }: Field): boolean => value === 0 || value === "0%";
-  const maxUnavailable = isFleetBehind ? undefined : unavailable;
   if (kind === "DaemonSet" && !isZero(surge))
     surge.warning("is not enforced: a node's old pod stops before its new pod starts, one node at a time");
   // If all pods may be unavailable, Kubernetes stops them at once, and a new pod may need what an old one holds.
   const stopsFirst = isZero(surge) || replicasIn(unavailable.value ?? 0, replicas) >= Math.max(1, replicas);
-  if (stopsFirst && !isFleetBehind) return { fields: { order: "stop-first", maxUnavailable } };
+  if (stopsFirst) return { fields: { order: "stop-first", maxUnavailable: unavailable } };
   // Muster's default is also a quarter, and follows the current replica count.
-  const round = isFleetBehind ? Math.floor : Math.ceil;
-  const parallel = (isZero(surge) ? unavailable : surge).map((step) =>
-    step === "25%" ? undefined : Math.max(1, round(replicasIn(step, replicas))),
+  const parallel = surge.map((step) =>
+    step === "25%" ? undefined : Math.max(1, Math.ceil(replicasIn(step, replicas))),
   );
   return {
-    fields: { parallel, maxUnavailable, order: isZero(surge) ? "stop-first" : undefined },
+    fields: { parallel, maxUnavailable: unavailable },
     needsSurge: isZero(unavailable),
   };
 }

@@ -6,7 +6,7 @@ import { ingress } from "./testing/routes.ts";
 import { translate } from "./translate.ts";
 
 function storedSpecOf(...objects: readonly KubernetesObject[]) {
-  const compatibility = { isFleetBehind: false, legacyPods: new Set(["web"]), isStored: () => true };
+  const compatibility = { legacyPods: new Set(["web"]), isStored: () => true };
   const { workloads, diagnostics } = translate({ objects, compatibility });
   expect(diagnostics.filter(({ severity }) => severity === "error")).toEqual([]);
   return workloads[0]?.spec;

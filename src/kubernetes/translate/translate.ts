@@ -112,11 +112,7 @@ function translateWorkload(
   const start = diagnostics.length;
   const hasFailed = (): boolean => diagnostics.slice(start).some(isError);
   const name = root.as<KubernetesObject>().get("metadata").get("name");
-  if (workload.isFleetBehind)
-    name.warning(
-      "a machine still runs 0.3.0, so this workload behaves as in that release: upgrade all machines, and apply again",
-    );
-  else if (workload.hasLegacyPods && workload.kind !== "Job")
+  if (workload.hasLegacyPods && workload.kind !== "Job")
     name.note(
       "the pods behave as in Muster 0.3.0 until their template changes, as with kubectl rollout restart",
     );

@@ -6,8 +6,6 @@ import type { Diagnostic, KubernetesObject, ObjectKey } from "../object.ts";
 /** The parts of a namespace that are translated as in Muster 0.3.0. */
 export interface Compatibility {
   readonly podApi?: PodApi;
-  /** A machine still runs 0.3.0, so the agents refuse the fields of protocol version 5. */
-  readonly isFleetBehind: boolean;
   /** With partial views, only a template can publish a port. */
   readonly hasPartialViews?: boolean | undefined;
   /** The workloads, by name, whose replicas would be replaced if their unchanged pods were translated again. */

@@ -26,9 +26,7 @@ export interface Workload {
   readonly isJob: boolean;
   /** Whether the pods get a token and the address of the API. */
   readonly hasToken?: boolean;
-  /** The spec must have no field of protocol version 5. */
-  readonly isFleetBehind: boolean;
-  /** The template must have the hash that 0.3.0 gave it. Always true if the fleet is behind. */
+  /** The template must have the hash that 0.3.0 gave it. */
   readonly hasLegacyPods: boolean;
 }
 
@@ -46,7 +44,6 @@ const bookkeeping = [
 ];
 
 export function workloadOf(root: Field, compatibility?: Compatibility): Workload {
-  const { isFleetBehind = false, legacyPods } = compatibility ?? {};
   const { kind, name, namespace = "default" } = root.object;
   const parent: Field = kind === "CronJob" ? root.as<CronJob>().get("spec").get("jobTemplate") : root;
   const spec = parent.as<{ spec: ControllerSpec }>().get("spec");
@@ -63,8 +60,7 @@ export function workloadOf(root: Field, compatibility?: Compatibility): Workload
     labels: metadataMap(labels.with({ ...jobLabels, ...labels.value })),
     annotations: metadataMap(template.get("metadata").get("annotations")),
     isJob: kind === "Job" || kind === "CronJob",
-    isFleetBehind,
-    hasLegacyPods: isFleetBehind || legacyPods?.has(name) === true,
+    hasLegacyPods: compatibility?.legacyPods.has(name) === true,
   };
 }
 

@@ -7,9 +7,7 @@ import { isKnown, unknownProblem } from "../../model/deployment/listed-deploymen
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { allVolumeMountsOf } from "../../model/deployment/template.ts";
 import {
-  isBehind,
-  oldestProtocol,
-  podLifecycleSince,
+  baseSpecProtocol,
   protocolOfJob,
   protocolOfSpec,
 } from "../../model/fleet/protocol.ts";
@@ -38,22 +36,16 @@ export async function refuseOlderWorkload(
 ): Promise<void> {
   if (isCurrent(headers) || recordOf(spec) === undefined) return;
   // A script that edits a spec keeps its newer fields. A client of 0.3.0 keeps only the template of a Job.
-  if ((spec.job ? protocolOfJob(spec.job) : protocolOfSpec(spec)) > oldestProtocol) return;
+  if ((spec.job ? protocolOfJob(spec.job) : protocolOfSpec(spec)) > baseSpecProtocol) return;
   const found = await api.deployments.find(spec);
   const view = !found.ok && found.error.code === "not-found" ? undefined : valueOf(found);
   if (view !== undefined && !isKnown(view))
     throw new ProblemError(unknownProblem(view, "it may need a newer client"));
   const held = view?.status === "active" ? view.spec : undefined;
-  if (held && (protocolOfSpec(held) > oldestProtocol || recordOf(held)?.translation !== undefined))
+  if (held && (protocolOfSpec(held) > baseSpecProtocol || recordOf(held)?.translation !== undefined))
     refuse(`changing ${deploymentName(spec)}`);
   const mounted = new Set(held && allVolumeMountsOf(held.template).map(({ volume }) => volume));
   if (allVolumeMountsOf(spec.template).every(({ volume }) => mounted.has(volume))) return;
-  const { nodes } = await api.fleet.listNodes({});
-  if (
-    !nodes.some(
-      ({ status, protocol = oldestProtocol }) => status !== "left" && isBehind(protocol, podLifecycleSince),
-    )
-  )
     refuse(`finding the data for the claims of ${deploymentName(spec)}`);
 }
 
@@ -76,7 +68,7 @@ export async function refuseOlderClaim(
 }
 
 function isCurrent(headers: Headers): boolean {
-  return Number(headers.get(protocolHeader.name)) >= podLifecycleSince;
+  return Number(headers.get(protocolHeader.name)) > baseSpecProtocol;
 }
 
 function recordOf({ template }: DeploymentSpec) {

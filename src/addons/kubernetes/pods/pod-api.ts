@@ -2,7 +2,6 @@
 import { once } from "node:events";
 import { leaseStoreName as podApiName } from "../../../model/storage/store.ts";
 import { systemNamespace } from "../../../model/permissions/caller.ts";
-import { ProblemError } from "../../../model/problems/problem.ts";
 import type { Addon } from "../../addon.ts";
 
 const port = 8443;
@@ -17,12 +16,6 @@ export const podApi: Addon = {
     if (self.namespace === systemNamespace)
       return `${podApiName} cannot serve the namespace ${systemNamespace}; choose another with -n`;
     return self.name === podApiName ? undefined : `a namespace has only one ${podApiName}; omit --name`;
-  },
-  async check(_context, client) {
-    const { readChangeContext } = await import("../../../kubernetes/objects/snapshot.ts");
-    if (!(await readChangeContext(client, [])).isFleetBehind) return;
-    const message = `a machine's version of Muster is too old for ${podApiName}; nothing was changed`;
-    throw new ProblemError({ code: "unsupported", message, next: "upgrade all agents of the fleet" });
   },
   manifest: (_context, container) => ({
     ...container,

@@ -96,7 +96,6 @@ function awaitingTokens(
   const podApi = { ...podApiOf(snapshot, objects), credentials };
   const { workloads } = new ObjectIndex(objects, [], {
     podApi,
-    isFleetBehind: false,
     legacyPods: new Set(),
     isStored: () => true,
   });

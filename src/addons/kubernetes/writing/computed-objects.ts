@@ -4,7 +4,7 @@ import { keyOf, type Diagnostic, type KubernetesObject, type ObjectKey } from ".
 import { StatusError } from "../status-error.ts";
 import { applyEdit, difference, type Edit } from "./edits.ts";
 import { checkPreconditions, preconditionsIn, withRevision, type WriteRequest } from "./write-request.ts";
-import { hasCode, ProblemError } from "../../../model/problems/problem.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
 import { ClaimDeletion } from "../../../kubernetes/claims/deletion.ts";
 import { viewProblem } from "../../../model/permissions/confinement.ts";
 
@@ -129,14 +129,7 @@ export async function deleteComputed(
     const message = "has no containers to stop, and stays until it is scheduled or its workload changes";
     return { diagnostics: [{ severity: "warning", object: keyOf(live), path: [], message }] };
   }
-  try {
-    await client.steer(pod.deployment, { kind: "replace-replica", promise: pod.promise, respectsBudget });
-  } catch (error) {
-    // A fleet with 0.3.0 can only restart a replica in place.
-    if (respectsBudget || !hasCode(error, "unsupported", "invalid-request")) throw error;
-    await client.restartReplica(pod.deployment, pod.replica);
-    return { diagnostics: [] };
-  }
+  await client.steer(pod.deployment, { kind: "replace-replica", promise: pod.promise, respectsBudget });
   // kubectl gets the Pod and then lists it, and waits for ever if the uid changes in between. A quick stop would often do that.
   for (const untilMs = performance.now() + quickStopMs; performance.now() < untilMs; await Bun.sleep(200)) {
     const current = await reader.refresh(keyOf(live)).catch(() => undefined);

@@ -5,8 +5,6 @@ import type { Declared } from "../../../applying/declared.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { loadedImagesOf, loadsOfTag } from "../../../client/queries/loaded-images.ts";
 import { deploymentsIn } from "../../../model/deployment/declaration.ts";
-import { nodesBehind } from "../../../client/queries/nodes-behind.ts";
-import { buildLoadsSince } from "../../../model/fleet/protocol.ts";
 import { canonicalReference } from "../../../model/images/image-name.ts";
 import { taggedOf } from "../../../model/images/pin.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
@@ -39,7 +37,6 @@ export async function buildImages(
     });
   const runnable = await runnableBuilds(client, builds, context);
   const builder = await findBuilder(builderName, context);
-  const asBuild = (await supportsBuildLoads(client, context)) ? { build: true } : {};
   const ownDigests = new Set<string>();
   const directory = makeBuildDirectory(builder);
   try {
@@ -54,7 +51,7 @@ export async function buildImages(
         archives.push({ image, path: await buildArchive(builder, build, { architecture, folder }, context) });
       }
     for (const [at, { image, path }] of archives.entries()) {
-      const loaded = await loadArchive(client, { path, label: image }, { name: image, ...asBuild }, context);
+      const loaded = await loadArchive(client, { path, label: image }, { name: image, build: true }, context);
       await context.console.writeError(loaded.map((one) => `loaded ${formatImage(one)}`).join(""));
       // An earlier load would warn about the architectures that are still to come.
       if (archives[at + 1]?.image !== image) await printLoadWarnings(loaded, context);
@@ -79,16 +76,6 @@ export async function buildImages(
       );
   }
   return digests;
-}
-
-/** Returns whether all machines tell a build from an `image load`, and warns if they do not. */
-async function supportsBuildLoads(client: MusterClient, { console }: CliContext): Promise<boolean> {
-  const behind = await nodesBehind(client, buildLoadsSince);
-  if (behind.length > 0)
-    await console.writeError(
-      `warning: until you upgrade ${behind.join(", ")}, other deployments of the same image take this build at their next restart\n`,
-    );
-  return behind.length === 0;
 }
 
 /** Drops the platforms that no running machine has, because such a machine must load the image. */

@@ -8,9 +8,9 @@ import { assert, defined } from "../../../model/assert.ts";
 import { holderNameOf } from "../../../model/storage/guest-volume.ts";
 import { asGuest } from "../../../model/storage/guest.ts";
 import { holderSpec } from "../../../model/storage/volume-holder.ts";
-import { database, nodeView, upgraded } from "../../testing/fleet-views.ts";
+import { database, nodeView } from "../../testing/fleet-views.ts";
 
-const nodes = ["n1", "n2", "n3"].map((name) => nodeView(name, upgraded));
+const nodes = ["n1", "n2", "n3"].map((name) => nodeView(name));
 
 const healthy = (copies?: Parameters<typeof database>[0]) => ({ ...database(copies), tolerates: 1 });
 
@@ -99,14 +99,6 @@ test("the user of two volumes with different secondaries stops with their primar
   expect(answer([web, holder("a", "n2"), holder("b", "n2")])).toContain("survives");
   expect(answer([web, holder("a", "n2"), holder("b", "n3")])).toContain(
     "without n1, web stops: the volumes a and b have their copies on different machines",
-  );
-});
-
-test("beside a 0.3.0 agent, no new field is suggested without the upgrade", () => {
-  const mixed = { nodes: nodes.with(2, nodeView("n3")) };
-  expect(answer([running("db", replicated)], mixed)).not.toContain("fast");
-  expect(answer([running("web", `replicas: 2, mounts: [${shared("a")}]`)], mixed)).toContain(
-    "upgrade every machine",
   );
 });
 

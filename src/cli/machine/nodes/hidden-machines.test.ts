@@ -2,8 +2,6 @@
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
-import { MusterClient } from "../../../client/muster-client.ts";
-import { readChangeContext } from "../../../kubernetes/objects/snapshot.ts";
 
 let node: MemoryNode;
 beforeEach(async () => {
@@ -39,13 +37,4 @@ test("the preview of node forget does not rule out a loss", async () => {
   await waitFor("n3 is dead", () => node.agent.fleet.status().members.dead === 1);
   hide();
   expect((await node.muster("node forget n3 --force")).errors).toContain("may lose data");
-});
-
-test("a hidden machine may run 0.3.0 until a census has confirmed the fleet's version", async () => {
-  hide("n3");
-  const isBehind = async () => (await readChangeContext(new MusterClient(node.socketPath), [])).isFleetBehind;
-  await waitFor("the version is confirmed", async () => !(await isBehind()));
-  const view = { size: 10, members: 3, censusCoverage: 0.5, protocol: 4 };
-  spyOn(node.agent.fleet, "status").mockReturnValue({ ...node.agent.fleet.status(), view });
-  expect(await isBehind()).toBe(true);
 });

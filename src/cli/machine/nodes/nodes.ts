@@ -12,6 +12,7 @@ import { formatRelays } from "../../../format/relays.ts";
 import { formatNodeRuntimes } from "../../../format/runtimes.ts";
 import { formatOutages } from "../../../format/outages.ts";
 import { afterOption, limitOption, noteNextPage, pageFrom } from "../../terminal/page-flags.ts";
+import { outdatedFleetProblem } from "../../../client/queries/outdated-fleet.ts";
 import { requireComplete } from "../../../model/fleet/listing.ts";
 import { memberStatuses } from "../../../model/fleet/member.ts";
 import { formatNodeStatus } from "../../../format/node-status.ts";
@@ -33,8 +34,8 @@ export function registerNodes(program: Program, context: CliContext): void {
       });
       await show(context, flags, nodes, formatNodes);
       await noteNextPage(context, page);
-      for (const { name } of nodes.filter(needsUpgrade))
-        await context.console.writeError(withoutControlChars(`note: ${formatOutdated(name)}\n`));
+      for (const note of upgradeNotes(nodes))
+        await context.console.writeError(withoutControlChars(`note: ${note}\n`));
       for (const { what, next } of flags.json === true ? [] : nodes.flatMap(warningsOf))
         await context.console.writeError(
           withoutControlChars(`warning: ${[what, next].filter(Boolean).join("; ")}\n`),
@@ -50,7 +51,13 @@ export function formatLabels(labels: NodeView["labels"]): string {
 }
 
 function needsUpgrade({ status, protocol }: NodeView): boolean {
-  return status !== "left" && protocol !== undefined && isOutdated(protocol);
+  return status === "dead" && protocol !== undefined && isOutdated(protocol);
+}
+
+function upgradeNotes(nodes: readonly NodeView[]): readonly string[] {
+  const problem = outdatedFleetProblem(nodes);
+  if (problem !== undefined) return [`${problem.message}: ${problem.next}`];
+  return nodes.filter(needsUpgrade).map(({ name }) => formatOutdated(name));
 }
 
 function warningsOf({ name, warnings = [] }: NodeView) {

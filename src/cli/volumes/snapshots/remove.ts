@@ -1,6 +1,6 @@
 /** Finds the snapshots among the arguments of `muster volume rm`. */
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { ignoreRefusal, ProblemError } from "../../../model/problems/problem.ts";
+import { ignoreRefusal } from "../../../model/problems/problem.ts";
 import { formatData, matchesData, snapshotNamePattern } from "../../../model/storage/snapshot.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { parseData } from "./data-argument.ts";
@@ -26,7 +26,7 @@ export async function snapshotToRemove(
   );
   if (volume === undefined) {
     const pending = findSnapshot(client, text, namespace, "snapshot or CSI volume");
-    return pending.catch(csi.some((one) => one.driver === driver) ? ignoreRefusal : ignoreOlderAgent);
+    return csi.some((one) => one.driver === driver) ? pending.catch(ignoreRefusal) : pending;
   }
   const fullName = `${volume.namespace}/${volume.name}/${volume.volume}@${driver}`;
   const found =
@@ -36,11 +36,6 @@ export async function snapshotToRemove(
     `${text} names both a CSI volume and a snapshot`,
     `write ${fullName} for the volume, or ${formatData(found.snapshot.of)}@${found.snapshot.id} for the snapshot`,
   );
-}
-
-/** A `catch` handler. An agent of 0.3.0 has CSI volumes, but no snapshots. */
-function ignoreOlderAgent(error: unknown): undefined {
-  if (!(error instanceof ProblemError) || error.problem.isUnknownRoute !== true) throw error;
 }
 
 /** Refuses `volume rm db/data nightly`, which would remove the volume although the user means its snapshot. */

@@ -132,7 +132,7 @@ export function translateHosts(index: ObjectIndex): MultiMap<Workload, Host> {
     }
   }
   const served = all.filter(({ backends }) => backends.length > 0);
-  for (const { route, backends, errorPercent } of index.isFleetBehind ? [] : all) {
+  for (const { route, backends, errorPercent } of all) {
     if (backends.length > 0 || errorPercent !== undefined) continue;
     const [shorter] = served.find((one) => covers(one.route, route))?.backends ?? [];
     if (shorter !== undefined) hosts.add(shorter.workload, placeholderOf(route, shorter.target));

@@ -112,8 +112,6 @@ function pathsOf(rule: Field<HttpRouteRule>): readonly Omit<Route, "host" | "sec
 }
 
 export function routesOfHttpRoute(route: Field<HttpRoute>, index: ObjectIndex): readonly Route[] {
-  // A client of 0.3.0 would drop the route's hosts from the workloads.
-  if (index.isFleetBehind) route.harmful("needs a newer release on every machine: upgrade them first");
   const parents = route.get("spec").get("parentRefs");
   if (!parents.isSet)
     parents.warning("is missing, so the route is not served: name a Gateway, which need not exist");

@@ -90,7 +90,6 @@ function addNewerOptions(options: IngressOptions, annotations: Annotations): voi
 export function optionsOf(
   ingress: Field<Ingress>,
   strippingTargets: readonly (string | undefined)[],
-  isFleetBehind: boolean,
 ): IngressOptions {
   const options: IngressOptions = {
     fields: {},
@@ -152,14 +151,12 @@ export function optionsOf(
         break;
       default:
         if (refusedPattern.test(name) && value !== "false") annotation.error(unsafe);
-        else if (newerPattern.test(name)) {
-          const severity = name === "canary" && value !== "false" ? "error" : "warning";
-          if (isFleetBehind) annotation.report(severity, "needs a newer release on every machine");
-        } else if (harmfulPattern.test(name) && !/^(false|off|0)$/.test(value)) annotation.harmful(unsafe);
+        else if (newerPattern.test(name)) break;
+ else if (harmfulPattern.test(name) && !/^(false|off|0)$/.test(value)) annotation.harmful(unsafe);
         else annotation.note(`Muster's ingress ignores the annotation ${name}`);
     }
   }
-  if (!isFleetBehind) addNewerOptions(options, annotations);
+  addNewerOptions(options, annotations);
   const classes = ["ingress.class", "scheme", "router.entrypoints"].map((name) => annotations.get(name));
   for (const field of [ingress.get("spec").get("ingressClassName"), ...classes])
     if (

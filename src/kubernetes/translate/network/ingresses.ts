@@ -62,7 +62,7 @@ function pathsOf(ingress: Field<Ingress>): readonly IngressPath[] {
 export function routesOfIngress(ingress: Field<Ingress>, index: ObjectIndex): readonly Route[] {
   const paths = pathsOf(ingress);
   const strippingTargets = paths.map(({ isDefault, strippingTarget }) => (isDefault ? "/" : strippingTarget));
-  const options = optionsOf(ingress, strippingTargets, index.isFleetBehind);
+  const options = optionsOf(ingress, strippingTargets);
   return paths.map(({ host, path, isExact = false, backend, isDefault }) => {
     const { value: name = anyHost } = host;
     const tls = ingress

@@ -40,7 +40,7 @@ describe("a Service", () => {
   });
 
   test("leaves a published port in the template of a workload of 0.3.0 when a canary joins", () => {
-    const compatibility = { isFleetBehind: false, isStored: () => false, legacyPods: new Set(["web"]) };
+    const compatibility = { isStored: () => false, legacyPods: new Set(["web"]) };
     const objects = [web, service("type: NodePort, ports: [{port: 80, nodePort: 30080}]")];
     const [alone] = translate({ objects, compatibility }).workloads;
     const [joining, stable] = translate({ objects: [canary, ...objects], compatibility }).workloads;

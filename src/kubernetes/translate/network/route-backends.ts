@@ -44,8 +44,6 @@ export function routeBackendsOf(
         backends: { ...backends, [key]: (backends[key] ?? 0) + weight },
       });
     }
-    if (found.size > 1 && index.isFleetBehind)
-      origin.error("a route to several workloads needs a newer release on every machine: upgrade them first");
   }
   return [...found.values()].map(({ backends, ...one }) =>
     found.size > 1 && backends ? { ...one, backends } : one,

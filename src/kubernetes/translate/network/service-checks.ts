@@ -29,8 +29,6 @@ export function checkService(
   const spec = service.get("spec");
   const [type, target] = [spec.get("type"), spec.get("externalName")];
   if (type.value === "ExternalName") {
-    if (index.isFleetBehind)
-      type.error("ExternalName needs a newer release on every machine: upgrade them first");
     if (!documentAliasPattern.test(`name=${target.value?.replace(/\.$/, "") ?? ""}`))
       target.error("must be a DNS name in lower case, such as db.example.org");
     return;

@@ -61,7 +61,6 @@ export function translateServices(index: ObjectIndex, hasPartialViews: boolean):
     published: new MultiMap(),
     templatePorts: new MultiMap(),
   };
-  const needsTemplate = hasPartialViews || index.isFleetBehind;
   for (const service of index.ofKind<Service>("Service")) {
     const selected = selectedByService(service, index);
     checkService(service, selected, index);
@@ -74,15 +73,15 @@ export function translateServices(index: ObjectIndex, hasPartialViews: boolean):
       const hostPorts = port.map((value) => hostPortsOf(service.value ?? {}, value)).value ?? [];
       const origin = port.get("nodePort");
       if (hostPorts.length === 0 && origin.value) origin.error("requires the type NodePort or LoadBalancer");
-      if (hostPorts.length > 0 && backends.length > 1 && needsTemplate)
+      if (hostPorts.length > 0 && backends.length > 1 && hasPartialViews)
         service
           .get("spec")
           .get("selector")
           .error(
-            `selects ${backends.length} workloads, which cannot share a published port ${hasPartialViews ? "with partial views" : "until every machine is upgraded"}: narrow the selector`,
+            `selects ${backends.length} workloads, which cannot share a published port with partial views: narrow the selector`,
           );
       // A workload of 0.3.0 keeps the port in its template when a canary joins.
-      const legacy = backends.find(({ workload }) => workload.hasLegacyPods || needsTemplate)?.workload;
+      const legacy = backends.find(({ workload }) => workload.hasLegacyPods || hasPartialViews)?.workload;
       const serving = new Set(backends.map(({ workload }) => workload));
       for (const workload of selected) {
         const target = targetOf(port, workload);
@@ -102,12 +101,12 @@ export function translateServices(index: ObjectIndex, hasPartialViews: boolean):
       }
     }
     for (const workload of selected)
-      services.aliases.add(workload, aliasOf(service, workload, ports.get(workload)));
+      services.aliases.add(workload, aliasOf(service, ports.get(workload)));
   }
   return services;
 }
 
-function aliasOf(service: Field<Service>, workload: Workload, ports: readonly Draft[]): Draft {
+function aliasOf(service: Field<Service>, ports: readonly Draft[]): Draft {
   const spec = service.get("spec");
   const each = clusterIpOf(service).value === "None";
   if (!each && ports.length === 0) return undefined;
@@ -116,6 +115,6 @@ function aliasOf(service: Field<Service>, workload: Workload, ports: readonly Dr
     ports: spec.get("ports").with(ports),
     each,
     unready: spec.get("publishNotReadyAddresses"),
-    local: spec.get("internalTrafficPolicy").value === "Local" && !each && !workload.isFleetBehind,
+    local: spec.get("internalTrafficPolicy").value === "Local" && !each,
   });
 }

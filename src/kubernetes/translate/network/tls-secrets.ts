@@ -24,7 +24,7 @@ export function certificateOf(
   { host: { value: host = anyHost }, secrets }: Route,
   index: ObjectIndex,
 ): Field<string> | undefined {
-  if (host === anyHost || index.isFleetBehind) return undefined;
+  if (host === anyHost) return undefined;
   const found = secrets.map((one) => ({ ...one, secret: index.get<object>("Secret", one.name.value) }));
   for (const { name, secret } of found)
     if (secret?.value !== undefined && secretFault(secret.value, host) === undefined)

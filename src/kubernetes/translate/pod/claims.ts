@@ -129,7 +129,7 @@ export class MountedClaims {
     );
     this.#hasCopies = this.#stored
       .filter(isReplicated)
-      .some((claim) => workload.isFleetBehind || isTemplate(claim) || this.#ownersOf(claim).length > 0);
+      .some((claim) => isTemplate(claim) || this.#ownersOf(claim).length > 0);
   }
 
   /** Returns whether the claim is being deleted, and the workload has no pods that keep it. */
@@ -222,13 +222,12 @@ export class MountedClaims {
 
   /** Only a job can mount the claim of a StatefulSet's pod, as a guest of that pod's replicated volume. */
   #checkMember(name: Field<string>): void {
-    const { isJob, isFleetBehind } = this.#workload;
     const stored = this.#index.get<PersistentVolumeClaim>(claimKind, name.value);
     const [{ member }, found] = [bindingOf(stored?.value), memberNamed(name, this.#index)];
     const claim = stored ? member && stored : found?.template;
     const { set, replica = 0 } = member ?? { set: found?.set.name, replica: found?.replica };
     if (set === undefined) return;
-    if (!isJob || isFleetBehind || !claim || !isReplicated(claim) || isSinglePod(claim))
+    if (!this.#workload.isJob || !claim || !isReplicated(claim) || isSinglePod(claim))
       name[member ? "error" : "harmful"](memberMessage(set, replica));
     else if (found === undefined || replica >= (found.set.spec.get("replicas").value ?? 1))
       name.harmful(

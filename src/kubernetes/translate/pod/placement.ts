@@ -244,7 +244,7 @@ export function placeOf(
       // Muster's taints act like NoSchedule.
       if (
         !key.value &&
-        !workload.isFleetBehind &&
+        
         (toleration.value?.effect || "NoSchedule") === "NoSchedule"
       )
         return toleration.with(anyTaint);
@@ -252,7 +252,7 @@ export function placeOf(
       return key.map((name) => (taintPattern.test(name) ? name : undefined));
     });
   const everywhere = workload.kind === "DaemonSet";
-  if (everywhere && !workload.isFleetBehind && tolerate.length < constraintsMax)
+  if (everywhere &&  tolerate.length < constraintsMax)
     tolerate.push(pod.with(cordonTaint));
   return pod.with({
     on: pod.get("affinity").or(pod.get("nodeSelector")).with(rules.on),

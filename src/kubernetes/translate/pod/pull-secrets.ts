@@ -15,7 +15,6 @@ const text = v.nullish(v.string(), "");
 const authsSchema = v.record(v.string(), v.object({ auth: text, username: text, password: text }));
 
 export function addPullLogins(workload: Workload, index: ObjectIndex, references: References): void {
-  if (workload.isFleetBehind) return;
   for (const name of index.pullSecretsOf(workload)) {
     const secret = index.get<Secret>("Secret", name.value);
     if (secret?.value === undefined) {

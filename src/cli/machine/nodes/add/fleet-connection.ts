@@ -1,6 +1,7 @@
 /** The connection of `node add` to the fleet, which can revoke an invite even after Ctrl-C. */
 import { AgentUnreachable, CommandFailure } from "../../../../client/failures.ts";
 import { MusterClient } from "../../../../client/muster-client.ts";
+import { refuseOutdatedFleet } from "../../../../client/queries/outdated-fleet.ts";
 import { errorMessage } from "../../../../model/error-message.ts";
 import { remoteFor } from "../../../remote/remote.ts";
 import { callersSocket, type AgentFlags } from "../../../root.ts";
@@ -28,7 +29,7 @@ export class FleetConnection {
       remote?.client ?? new MusterClient(callersSocket(flags, context), context.console.interrupted);
   }
 
-  /** Rejects unless an agent responds and lets the user create invites. */
+  /** Rejects unless an agent responds, lets the user create invites, and can share a fleet with this release. */
   async checkAccess(): Promise<void> {
     const { caller, role } = await this.client.self().catch((error: unknown) => {
       if (!(error instanceof AgentUnreachable) || !error.isAbsent) throw error;
@@ -43,6 +44,7 @@ export class FleetConnection {
         message: `adding a machine needs the operator role, but ${caller} has the ${role} role; nothing was changed`,
         next: "ask an operator to add the machine",
       });
+    await refuseOutdatedFleet(this.client);
   }
 
   /**

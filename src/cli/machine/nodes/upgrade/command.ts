@@ -21,10 +21,10 @@ export function registerUpgrade(node: NodeCommand, context: CliContext): void {
     )
     .option("--package <file>", "Debian package to install", paths, [])
     .option("--reboot", "also reboot each machine")
-    .option("--force", "continue even if a primary cannot move, or a restart costs a quorum")
+    .option("--force", "continue even if a restart costs a quorum")
     .option(
       "--timeout <duration>",
-      "how long to wait for each move, reboot and health check",
+      "how long to wait for each reboot and health check",
       flag(parseDuration),
       timeoutMsDefault,
     )

@@ -3,11 +3,9 @@ import { AgentUnreachable, CommandFailure, Interrupted } from "../../../../clien
 import type { MusterClient } from "../../../../client/muster-client.ts";
 import type { FleetViews } from "../../../../client/queries/drain-preview.ts";
 import { sleep } from "../../../../client/sleep.ts";
-import { moveData } from "../../../../client/waiting/volume-move.ts";
 import { formatAge } from "../../../../format/duration.ts";
 import { hasCode, ProblemError } from "../../../../model/problems/problem.ts";
 import { shortList } from "../../../../model/short-list.ts";
-import type { MoveRequest } from "../../../../model/storage/volume-move.ts";
 import type { Reporter } from "../root-login.ts";
 import { baselineOf, problemsOf, type Baseline } from "./health.ts";
 
@@ -90,18 +88,6 @@ export class Fleet {
       if (state !== shown) await report(`waiting: ${state}`);
       shown = state;
     }
-  }
-
-  /** Moves a replica's data, and cancels the move if the time runs out. */
-  async move(request: MoveRequest): Promise<void> {
-    const timeout = AbortSignal.timeout(this.#timeoutMs);
-    const signal = AbortSignal.any([this.#signal, timeout]);
-    await moveData(this.#client, request, {
-      signal,
-      timeoutMs: this.#timeoutMs,
-      onView: async () => {},
-      onState() {},
-    });
   }
 
   async #readOnce(): Promise<FleetViews> {

@@ -6,11 +6,11 @@ import { baselineOf } from "./health.ts";
 import { upgradeMachine } from "./machine-upgrade.ts";
 import type { Inspection, Machine, UpgradeRecord } from "./machine.ts";
 import { checkMachines } from "./preflight.ts";
-import { database, fleetViews, nodeView, upgraded } from "../../../testing/fleet-views.ts";
+import { database, fleetViews, nodeView } from "../../../testing/fleet-views.ts";
 
-const oldBuild = { version: "0.3.0 (a)", digest: "a" };
-const newBuild = { version: "0.4.0 (b)", digest: "b" };
-const allSteps = ["claim", "label", "move", "install", "label", "reboot", "unlabel", "release"];
+const oldBuild = { version: "0.4.0 (a)", digest: "a" };
+const newBuild = { version: "0.5.0 (b)", digest: "b" };
+const allSteps = ["claim", "label", "install", "label", "reboot", "unlabel", "release"];
 
 /** The machine n1 and its fleet. */
 class Fake implements Machine {
@@ -19,7 +19,7 @@ class Fake implements Machine {
   views: FleetViews = fleetViews();
   build = oldBuild;
   record: UpgradeRecord | undefined;
-  fault: "move" | "start" | "health" | undefined;
+  fault: "start" | "health" | undefined;
   interruptsAt = -1;
   #interruption = new AbortController();
 
@@ -36,14 +36,6 @@ class Fake implements Machine {
   async install(): Promise<void> {
     if (this.fault === "start") throw new Error("no start");
     await this.#step("install", { build: newBuild });
-  }
-
-  async move(): Promise<void> {
-    if (this.fault === "move") throw new Error("no room");
-    const voters = [...(this.views.deployments[0]?.voters ?? [])];
-    await this.#step("move", {
-      views: { ...this.views, deployments: [database({ primary: "n2", second: "n1", voters })] },
-    });
   }
 
   async until({ problemsOf }: Wait): Promise<FleetViews> {
@@ -105,31 +97,16 @@ class Fake implements Machine {
 }
 
 const fakeWith = (change: Partial<Fake>): Fake => Object.assign(new Fake(), change);
+const upgraded = { version: "0.5.0" };
 const lastMachine = {
   ...fleetViews(),
   nodes: [nodeView("n1"), nodeView("n2", upgraded), nodeView("n3", upgraded)],
 };
 
-test("a machine with 0.3.0 loses its primary before its agent restarts", async () => {
+test("a machine has the label during its installation and its reboot", async () => {
   const fake = new Fake();
   expect(await fake.upgrade()).toContain('"result":"upgraded","rebooted":true,"warnings":[]');
   expect(fake.steps).toEqual(allSteps);
-});
-
-test("primaries stay in a fleet that can extend leases", async () => {
-  const fake = fakeWith({
-    views: { ...fleetViews(), nodes: ["n1", "n2", "n3"].map((name) => nodeView(name, upgraded)) },
-  });
-  await fake.upgrade();
-  expect(fake.steps).toEqual(allSteps.filter((step) => step !== "move"));
-});
-
-test("in a fleet of two, the agent does not restart until the only voter has followed the primary", async () => {
-  const fake = fakeWith({
-    views: { ...fleetViews(database({ voters: ["n1"] })), nodes: [nodeView("n1"), nodeView("n2")] },
-  });
-  expect(await fake.upgrade()).toContain("the only voter of shop/db is on n1");
-  expect(fake.build).toBe(oldBuild);
 });
 
 test.each(allSteps.map((_step, at) => at + 1))(
@@ -137,9 +114,8 @@ test.each(allSteps.map((_step, at) => at + 1))(
   async (interruptsAt) => {
     const fake = fakeWith({ interruptsAt });
     expect(await fake.upgrade()).toContain("aborted");
-    expect(await fake.upgrade()).toContain('"to":"0.4.0 (b)"');
+    expect(await fake.upgrade()).toContain('"to":"0.5.0 (b)"');
     expect(fake.steps.filter((step) => !/claim|label/.test(step))).toEqual([
-      "move",
       "install",
       "reboot",
       "release",
@@ -152,23 +128,17 @@ test.each(["start", "health"] as const)(
   "a machine is rolled back and not rebooted if its %s fails",
   async (fault) => {
     const fake = fakeWith({ fault });
-    expect(await fake.upgrade()).toContain("n1 is back on 0.3.0 (a)");
+    expect(await fake.upgrade()).toContain("n1 is back on 0.4.0 (a)");
     expect(fake.steps.slice(-3)).toEqual(["rollBack", "unlabel", "release"]);
     expect(fake.steps).not.toContain("reboot");
   },
 );
 
 test("the last machine of a release is rolled back only if its new agent never came up", async () => {
-  expect(await fakeWith({ views: lastMachine, fault: "start" }).upgrade()).toContain("n1 is back on 0.3.0");
+  expect(await fakeWith({ views: lastMachine, fault: "start" }).upgrade()).toContain("n1 is back on 0.4.0");
   const fake = fakeWith({ views: lastMachine, fault: "health" });
-  expect(await fake.upgrade()).toContain("n1 keeps 0.4.0");
+  expect(await fake.upgrade()).toContain("n1 keeps 0.5.0");
   expect(fake.steps).not.toContain("rollBack");
-});
-
-test("a primary that cannot move stops the upgrade, unless it is forced", async () => {
-  const fake = fakeWith({ fault: "move" });
-  expect(await fake.upgrade()).toMatch(/no room.*n1 still runs 0.3.0.*--force/s);
-  expect(await fake.upgrade({ isForced: true })).toMatch(/"upgraded".*the exclusive replicas of shop\/db/);
 });
 
 test.each([
@@ -181,6 +151,11 @@ test.each([
   expect(fake.steps).toEqual([]);
 });
 
+test("a forced upgrade accepts the loss of a quorum", async () => {
+  const fake = fakeWith({ views: fleetViews(database(), { status: "dead" }) });
+  expect(await fake.upgrade({ isForced: true })).toContain('"result":"upgraded"');
+});
+
 test("a repeated run leaves a machine alone during its shutdown", async () => {
   const fake = fakeWith({ interruptsAt: allSteps.indexOf("reboot") + 1 });
   await fake.upgrade();
@@ -190,7 +165,7 @@ test("a repeated run leaves a machine alone during its shutdown", async () => {
 });
 
 test("the last machine on a protocol is not rolled back, even if its peers have its version number", async () => {
-  const nodes = lastMachine.nodes.map((node) => ({ ...node, version: "0.3.0" }));
+  const nodes = lastMachine.nodes.map((node) => nodeView(node.name, { protocol: node.name === "n1" ? 5 : 6 }));
   expect(await fakeWith({ views: { ...lastMachine, nodes }, fault: "health" }).upgrade()).toContain(
     "n1 keeps",
   );

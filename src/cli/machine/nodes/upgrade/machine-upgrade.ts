@@ -3,11 +3,9 @@ import { CommandFailure } from "../../../../client/failures.ts";
 import type { FleetViews } from "../../../../client/queries/drain-preview.ts";
 import { errorMessage } from "../../../../model/error-message.ts";
 import { oldestProtocol } from "../../../../model/fleet/protocol.ts";
-import { shortList } from "../../../../model/short-list.ts";
 import { reportsOf } from "../../../terminal/failure.ts";
 import type { Fleet } from "./fleet.ts";
 import { isUp, problemsOf, type Baseline } from "./health.ts";
-import { exclusiveOn, extendsLeases, movablePrimaries, pendingVoters } from "./leases.ts";
 import {
   runsBuild,
   Superseded,
@@ -20,7 +18,7 @@ import { refuseOtherUpgrade, refuseQuorumLoss, type CheckedMachine } from "./pre
 import { canGoBack, isLastOnProtocol } from "./releases.ts";
 
 export interface UpgradeOptions {
-  readonly fleet: Pick<Fleet, "read" | "setLabel" | "until" | "move">;
+  readonly fleet: Pick<Fleet, "read" | "setLabel" | "until">;
   readonly baseline: Baseline;
   readonly reboots: boolean;
   readonly isForced: boolean;
@@ -38,6 +36,7 @@ export interface UpgradedNode {
   readonly to: string;
   readonly result: "upgraded" | "unchanged";
   readonly rebooted: boolean;
+  /** Always empty. The field stays for scripts that read it. */
   readonly warnings: readonly string[];
 }
 
@@ -69,12 +68,11 @@ export async function upgradeMachine(
     to: target.version,
     result: runsBuild({ ...found, agent, isInstalled: true }, target) ? "unchanged" : "upgraded",
     rebooted: options.reboots,
-    warnings: upgrade.warnings,
+    warnings: [],
   };
 }
 
 class MachineUpgrade {
-  readonly warnings: string[] = [];
   readonly #machine: Machine;
   readonly #node: CheckedMachine["node"];
   readonly #previous: Build;
@@ -146,41 +144,13 @@ class MachineUpgrade {
 
   async #prepareRestart(): Promise<void> {
     const { fleet, resumed, isForced } = this.#options;
-    const { id, name } = this.#node;
+    const { id } = this.#node;
     await fleet.setLabel(id, true);
-    let views = await this.#untilHealthy(stableSeconds.before, ({ nodes }) => {
+    const views = await this.#untilHealthy(stableSeconds.before, ({ nodes }) => {
       refuseOtherUpgrade(nodes, [id, ...resumed]);
       return [];
     });
     if (!isForced) refuseQuorumLoss(views, this.#node);
-    if (extendsLeases(views)) return;
-    await this.#movePrimaries(views);
-    views = await this.#untilHealthy(0, (now) =>
-      pendingVoters(now, id).map((one) => `the only voter of ${one} is on ${name}`),
-    );
-    const exclusive = exclusiveOn(views, id);
-    if (exclusive.length > 0)
-      await this.#warn(
-        `the exclusive replicas of ${shortList(exclusive, 5)} restart if the agent of ${name} is down for more than about 5 s`,
-      );
-  }
-
-  async #movePrimaries(views: FleetViews): Promise<void> {
-    const { fleet, isForced, signal } = this.#options;
-    for (const { second, ...key } of movablePrimaries(views, this.#node.id)) {
-      if (isForced && second.state !== "current") continue;
-      const move = `the primary of ${key.namespace}/${key.name}/${key.replica} to ${second.nodeName}`;
-      await this.#machine.report(`moving ${move}`);
-      await fleet.move({ ...key, to: second.node }).catch(async (error: unknown) => {
-        const message = `cannot move ${move}: ${errorMessage(error)}`;
-        if (isForced && !signal.aborted) return this.#warn(message);
-        throw new CommandFailure({
-          code: "failed",
-          message,
-          next: "fix the cause, or add --force to accept that the replica may be killed and restarted",
-        });
-      });
-    }
   }
 
   async #verify(): Promise<void> {
@@ -248,12 +218,6 @@ class MachineUpgrade {
     await this.#machine.probe();
     await this.#options.fleet.setLabel(this.#node.id, false);
     await this.#machine.release();
-  }
-
-  async #warn(warning: string): Promise<void> {
-    if (this.warnings.includes(warning)) return;
-    this.warnings.push(warning);
-    await this.#machine.report(`warning: ${warning}`);
   }
 }
 

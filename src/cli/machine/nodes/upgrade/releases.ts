@@ -1,5 +1,5 @@
 /** The rules for which releases may follow each other (docs/internals/protocols/upgrades.md). */
-import { isBehind, isOutdated, maintenanceSince, oldestProtocol } from "../../../../model/fleet/protocol.ts";
+import { oldestProtocol } from "../../../../model/fleet/protocol.ts";
 import type { NodeView } from "../../../../model/views.ts";
 
 type Member = Pick<NodeView, "id" | "name" | "status" | "version" | "protocol">;
@@ -33,27 +33,21 @@ export function isLastOnProtocol(nodes: readonly Member[], node: string, protoco
   );
 }
 
-/** Returns whether all nodes know planned shutdowns. Otherwise a reboot hands over less, and may copy whole volumes. */
-export function supportsPlannedReboots(nodes: readonly Member[]): boolean {
-  return nodes.every(
-    ({ status, protocol = oldestProtocol }) => status === "left" || !isBehind(protocol, maintenanceSince),
-  );
-}
-
 /** Returns why the node must not get the version `target`, if there is a reason. */
 export function releaseProblem(
   nodes: readonly Member[],
   node: Member,
   target: string,
 ): { readonly message: string; readonly next: string } | undefined {
+  const canShare = (one: string, other: string): boolean => Math.abs(releasesBetween(one, other)) <= 1;
+  // A machine that is already too old for the node takes no part in the fleet.
   const distant = nodes.find(
-    ({ status, version, protocol = oldestProtocol }) =>
-      status !== "left" && !isOutdated(protocol) && Math.abs(releasesBetween(version, target)) > 1,
+    ({ status, version }) => status !== "left" && canShare(version, node.version) && !canShare(version, target),
   );
   if (distant !== undefined)
     return {
       message: `${target} cannot share a fleet with ${distant.version}, which ${distant.name} runs`,
-      next: "upgrade all machines by one release at a time",
+      next: "upgrade all machines by one release at a time, and remove lost machines with muster node forget",
     };
   if (canGoBack(nodes, node.id, target, node.version)) return undefined;
   return {

@@ -1,15 +1,15 @@
 /** The implementation of `muster node upgrade`. */
 import { CommandFailure } from "../../../../client/failures.ts";
+import { refuseOutdatedFleet } from "../../../../client/queries/outdated-fleet.ts";
 import { withoutControlChars } from "../../../../model/sanitize.ts";
 import { shortList } from "../../../../model/short-list.ts";
 import { connect, show, type AgentFlags } from "../../../root.ts";
 import type { CliContext } from "../../../terminal/console.ts";
 import { parseDestination } from "../add/arguments.ts";
 import { Fleet } from "./fleet.ts";
-import { upgradeMachine, type UpgradedNode, type UpgradeOptions } from "./machine-upgrade.ts";
+import { upgradeMachine, type UpgradedNode } from "./machine-upgrade.ts";
 import type { Machine } from "./machine.ts";
-import { checkMachines, type CheckedMachine } from "./preflight.ts";
-import { supportsPlannedReboots } from "./releases.ts";
+import { checkMachines } from "./preflight.ts";
 import { openSource } from "./source.ts";
 import { SshMachine } from "./ssh-machine.ts";
 import { withVolumeNames } from "../../../../format/volume-names.ts";
@@ -38,12 +38,13 @@ export async function upgradeNodes(
       message: `an upgrade needs the operator role, but ${caller} has the ${role} role; nothing was changed`,
       next: "ask an operator to upgrade the machines",
     });
+  await refuseOutdatedFleet(client);
   const { interrupted } = context.console;
   const isQuiet = flags.json === true;
   const machines = hosts.map(
     (host) => new SshMachine(host, { context, source, timeoutMs: flags.timeout, isQuiet }),
   );
-  const upgraded = new Map<string, UpgradedNode>();
+  const upgraded: UpgradedNode[] = [];
   let isComplete = false;
   try {
     for await (const node of upgradeAll(
@@ -52,27 +53,24 @@ export async function upgradeNodes(
       flags,
       context,
     )) {
-      const first = upgraded.get(node.id);
-      const warnings = [...new Set([...(first?.warnings ?? []), ...node.warnings])];
-      upgraded.set(node.id, { ...(first ?? node), rebooted: node.rebooted, warnings });
-      if (!isQuiet) await show(context, flags, node, first === undefined ? formatUpgraded : formatRebooted);
+      upgraded.push(node);
+      if (!isQuiet) await show(context, flags, node, formatUpgraded);
     }
     isComplete = true;
   } catch (error) {
     if (!interrupted.aborted) throw error;
-    const done = [...upgraded.values()].filter(({ rebooted }) => rebooted || flags.reboot !== true);
     throw new CommandFailure({
       code: "interrupted",
-      message: `interrupted after ${done.length} of ${hosts.length} machines; an installation or a reboot that has begun continues`,
+      message: `interrupted after ${upgraded.length} of ${hosts.length} machines; an installation or a reboot that has begun continues`,
       next: "run the command again to finish",
     });
   } finally {
     await Promise.all(machines.map((machine) => machine.close(isComplete)));
-    if (isQuiet) await show(context, flags, [...upgraded.values()], () => "");
+    if (isQuiet) await show(context, flags, upgraded, () => "");
   }
 }
 
-/** Yields a node after its upgrade, and again if its reboot comes in a second pass. */
+/** Yields each node after its upgrade. */
 async function* upgradeAll(
   machines: readonly Machine[],
   fleet: Fleet,
@@ -85,8 +83,7 @@ async function* upgradeAll(
   const settings = { reboots: flags.reboot === true, isForced: flags.force === true };
   const ownBootId = (await Bun.file("/proc/sys/kernel/random/boot_id").text()).trim();
   await print("checking the machines and the fleet");
-  const check = async () => checkMachines(machines, await fleet.read(), { ...settings, ownBootId });
-  const checked = await check();
+  const checked = await checkMachines(machines, await fleet.read(), { ...settings, ownBootId });
   const measured = await fleet.measure();
   // The problems that an interrupted run has caused must not pass as old ones.
   const recorded = settings.isForced ? undefined : checked[0]?.found.record?.baseline;
@@ -95,32 +92,15 @@ async function* upgradeAll(
     await print(
       `warning: the upgrade does not wait for these existing problems: ${shortList(measured.problems, 10)}`,
     );
-  const options = { ...settings, fleet, baseline, signal: console.interrupted };
-  // A single pass is the default, because it can roll back a version that fails only at boot.
-  if (settings.reboots && !supportsPlannedReboots((await fleet.read()).nodes)) {
-    yield* upgradeEach(checked, { ...options, reboots: false });
-    await print("rebooting the machines");
-    yield* upgradeEach(await check(), options);
-  } else yield* upgradeEach(checked, options);
+  const resumed = checked.filter(({ isUnfinished }) => isUnfinished).map(({ node }) => node.id);
+  for (const [index, one] of checked.entries()) {
+    await one.machine.report(`machine ${index + 1} of ${checked.length}`);
+    yield upgradeMachine(one, { ...settings, fleet, baseline, resumed, signal: console.interrupted });
+  }
   const members = (await fleet.read()).nodes.filter(({ status }) => status !== "left");
   const version = members.find(({ id }) => id === checked[0]?.node.id)?.version;
   const others = members.filter((node) => node.version !== version).map(({ name }) => name);
   if (others.length > 0) await print(`note: these machines run another version: ${shortList(others, 10)}`);
-}
-
-async function* upgradeEach(
-  checked: readonly CheckedMachine[],
-  options: Omit<UpgradeOptions, "resumed">,
-): AsyncGenerator<UpgradedNode> {
-  const resumed = checked.filter(({ isUnfinished }) => isUnfinished).map(({ node }) => node.id);
-  for (const [index, one] of checked.entries()) {
-    await one.machine.report(`machine ${index + 1} of ${checked.length}`);
-    yield upgradeMachine(one, { ...options, resumed });
-  }
-}
-
-function formatRebooted({ name }: UpgradedNode): string {
-  return `${name} has rebooted\n`;
 }
 
 function formatUpgraded({ name, from, to, result, rebooted }: UpgradedNode): string {

@@ -1,0 +1,31 @@
+/** Recognizes a fleet that is too old for this client. */
+import { isOutdated } from "../../model/fleet/protocol.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
+import type { NodeView } from "../../model/views.ts";
+import type { MusterClient } from "../muster-client.ts";
+
+type OutdatedFleet = Problem & { readonly next: string };
+
+/** An agent of this release lists an outdated machine as dead, so a live one shows that the fleet itself is older. */
+export function outdatedFleetProblem(nodes: readonly NodeView[]): OutdatedFleet | undefined {
+  const old = nodes.find(
+    ({ status, protocol }) =>
+      (status === "alive" || status === "suspect") && protocol !== undefined && isOutdated(protocol),
+  );
+  if (old === undefined) return undefined;
+  return {
+    code: "unsupported",
+    message: `${old.name} runs ${old.version}, which is too old for this muster command`,
+    next: "first upgrade all machines to 0.4.0, one release at a time, with the muster command of that release",
+  };
+}
+
+export async function findOutdatedFleet(client: MusterClient): Promise<OutdatedFleet | undefined> {
+  return outdatedFleetProblem(await client.reachableNodes({ scope: "view" }));
+}
+
+/** Precedes a change that an outdated fleet would accept, but could not carry out safely. */
+export async function refuseOutdatedFleet(client: MusterClient): Promise<void> {
+  const problem = await findOutdatedFleet(client);
+  if (problem !== undefined) throw new ProblemError(problem);
+}
