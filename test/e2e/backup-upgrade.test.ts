@@ -1,7 +1,7 @@
 /** Restores volumes that the base release wrote, from S3 into a new fleet. Only the long run has this test. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
-import { protocolVersions } from "../../src/model/fleet/protocol.ts";
+import { version } from "../../package.json";
 import { canRun } from "../integration/machine-needs.ts";
 import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
@@ -9,7 +9,7 @@ import { binaryPath, mustRun } from "./binary.ts";
 import { databaseImage } from "./database-image.ts";
 import { Disaster, newMachines, oldMachines } from "./disaster.ts";
 import { pushExampleImages } from "./example-images.ts";
-import { Fleet, retried } from "./fleet.ts";
+import { Fleet } from "./fleet.ts";
 import { buildRelease } from "./release-programs.ts";
 import { canReplicate, labOf, untilCurrent } from "./replicated-lab.ts";
 import { s3Programs } from "./s3-server.ts";
@@ -39,11 +39,7 @@ async function upgrade(machine: string): Promise<void> {
   await fleet.text(machine, "down", "--keep");
   await waitFor(`the agent of ${machine} has exited`, () => fleet.agentPids(machine).length === 0);
   await labOf(fleet).startAgent(machine, binaryPath);
-  await waitFor(`n1 knows the upgrade of ${machine}`, () =>
-    fleet
-      .nodes("n1")
-      .then((nodes) => nodes.find(({ name }) => name === machine)?.protocol === protocolVersions[1], retried),
-  );
+  await fleet.untilVersion(machine, version, oldMachines);
   await untilCurrent(fleet, "shop/replicated");
 }
 

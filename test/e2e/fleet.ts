@@ -305,6 +305,17 @@ export class Fleet {
       );
   }
 
+  /** Waits until the observers list the machine as alive with this version. */
+  async untilVersion(machine: string, version: string, observers: readonly string[] = this.machines): Promise<void> {
+    for (const observer of observers)
+      await waitFor(`${observer} lists ${machine} with ${version}`, () =>
+        this.nodes(observer).then((nodes) => {
+          const node = nodes.find(({ name }) => name === machine);
+          return (node?.status === "alive" && node.version === version) || notYet(JSON.stringify(node));
+        }, retried),
+      );
+  }
+
   /** Waits until a machine lists exactly these nodes, all alive. On a busy machine, a node may be suspect for a moment. */
   async untilListed(machine: string, names: readonly string[]): Promise<void> {
     const wanted = names.map((name) => `${name} alive`).join();

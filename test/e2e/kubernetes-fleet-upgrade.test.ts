@@ -1,14 +1,18 @@
-/** Kubernetes objects of the base release during and after the fleet's upgrade. The tests are consecutive steps. */
+/**
+ * Kubernetes objects during and after an upgrade from the base release. The fleet began with 0.3.0, so most workloads
+ * have that release's translation. The tests are consecutive steps.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
-import { oldestProtocol, protocolOfSpec, protocolVersions } from "../../src/model/fleet/protocol.ts";
+import { version } from "../../package.json";
 import type { DeploymentView } from "../../src/model/views.ts";
 import { canRun } from "../integration/machine-needs.ts";
 import { missingKubernetesClients, toolsPath } from "../kubernetes-clients.ts";
+import { baseRelease, outdatedRelease } from "../releases/releases.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, mustRun, run } from "./binary.ts";
-import { Fleet, retried } from "./fleet.ts";
+import { Fleet } from "./fleet.ts";
 import { buildRelease } from "./release-programs.ts";
 import { canReplicate, labOf } from "./replicated-lab.ts";
 import { claimWithUser, namespaceObjects } from "./upgraded-objects.ts";
@@ -20,6 +24,7 @@ const withData = ["plain/0", "copied", "files", "db", "bound", "chart"];
 const untouched = ["plain", "files", "bound", "chart", "manual", "web", "host", "working", "ticking"];
 const replicated = ["copied", "db"];
 
+let outdated: string;
 let release: string;
 let fleet: Fleet;
 let before: Awaited<ReturnType<typeof state>>;
@@ -84,13 +89,7 @@ async function install(machine: string, program: string): Promise<void> {
   await fleet.text(machine, "down", "--keep");
   await waitFor(`the agent of ${machine} has exited`, () => fleet.agentPids(machine).length === 0);
   await labOf(fleet).startAgent(machine, program);
-  const protocol = program === release ? oldestProtocol : protocolVersions[1];
-  for (const observer of fleet.machines)
-    await waitFor(`${observer} lists ${machine} with protocol ${protocol}`, () =>
-      fleet
-        .nodes(observer)
-        .then((nodes) => nodes.some((one) => one.name === machine && one.protocol === protocol), retried),
-    );
+await fleet.untilVersion(machine, program === release ? baseRelease.version : version);
   await views();
 }
 
@@ -108,16 +107,18 @@ const isSkipped = !isLong || !canReplicate(subject) || !canRun(subject, missingK
 describe.skipIf(isSkipped)(subject, () => {
   beforeAll(async () => {
     release = await buildRelease();
-    fleet = await Fleet.up("kupg", 3, { programs: { n1: release, n2: release, n3: release } });
+    outdated = await buildRelease(outdatedRelease);
+    fleet = await Fleet.up("kupg", 3, { programs: { n1: outdated, n2: outdated, n3: outdated } });
     await write("chart/Chart.yaml", [{ apiVersion: "v2", name: "chart", version: "1.0.0" }]);
     await write("chart/templates/all.yaml", claimWithUser("chart"));
-    await command(release, `apply -f ${await write("all.yaml", namespaceObjects(fleet.directory, 1))}`);
-    await helm(release);
+    await command(outdated, `apply -f ${await write("all.yaml", namespaceObjects(fleet.directory, 1))}`);
+    await helm(outdated);
     for (const pod of [...withData, "plain/1", "manual"]) await fill(pod);
     await write("all.yaml", namespaceObjects(fleet.directory, 2));
-    await applyAgain(release, "n1");
+    await applyAgain(outdated, "n1");
     await fleet.untilExactly("n1", "plain", 1);
     await inPod("working", "grep ticking /data/runs && grep finished /data/runs");
+    for (const machine of fleet.machines) await install(machine, release);
     before = await state();
     expect(before.runs).toEqual(["finished", "ticking", "working"]);
     for (const name of untouched) expect(containersOf([name]), name).not.toBeEmpty();
@@ -132,9 +133,11 @@ describe.skipIf(isSkipped)(subject, () => {
     expect(await state()).toEqual(before);
   });
 
-  test("a mixed fleet runs a new workload, deletes its pod, and stores no newer field", async () => {
-    await command(binaryPath, `kubectl apply -f ${await write("mixed.yaml", claimWithUser("new-mixed"))}`);
+  test("a workload of the base release keeps its template, and both CLIs can delete its pod", async () => {
+    await command(release, `kubectl apply -f ${await write("mixed.yaml", claimWithUser("new-mixed"))}`);
     await fill("new-mixed");
+    const { templateHash } = await fleet.inspect("n1", "new-mixed");
+    await command(binaryPath, `kubectl apply -f ${pathOf("mixed.yaml")}`);
     for (const [program, machine] of [
       [release, "n1"],
       [binaryPath, "n1"],
@@ -143,13 +146,13 @@ describe.skipIf(isSkipped)(subject, () => {
       await expectReplaced(["new-mixed"], program, "kubectl delete pod new-mixed-0", machine);
       await expectData(["new-mixed"]);
     }
-    expect((await views()).filter(({ spec }) => protocolOfSpec(spec) > oldestProtocol)).toEqual([]);
+    expect(await fleet.inspect("n1", "new-mixed")).toMatchObject({ templateHash });
   });
 
-  test("deleting a claim in a mixed fleet keeps its data", async () => {
+  test("deleting a claim in a mixed fleet deletes its data", async () => {
     for (const verb of ["delete", "apply"])
       await command(binaryPath, `kubectl ${verb} -f ${pathOf("mixed.yaml")}`);
-    await expectData(["new-mixed"]);
+    expect(await inPod("new-mixed", "cat /data/kept || echo deleted")).toBe("deleted\n");
   });
 
   test("the upgraded machine goes back", async () => {
@@ -167,7 +170,7 @@ describe.skipIf(isSkipped)(subject, () => {
     expect(await state()).toEqual(before);
   });
 
-  test("an old CLI neither restarts a workload nor gives it another volume", async () => {
+  test("a CLI of 0.3.0 neither restarts a workload nor gives it another volume", async () => {
     const path = await write("late.yaml", claimWithUser("new-late", { storageClassName: "replicated" }));
     await command(binaryPath, `apply -f ${path}`);
     await fill("new-late");
@@ -177,7 +180,7 @@ describe.skipIf(isSkipped)(subject, () => {
       `apply -f ${pathOf("all.yaml")}`,
       "kubectl create configmap old",
     ])
-      expect((await run([release, ...words.split(" ")], environment("n1"))).errors).toContain(
+      expect((await run([outdated, ...words.split(" ")], environment("n1"))).errors).toContain(
         "needs a client of release",
       );
     expect(await fleet.inspect("n1", "new-late")).toMatchObject({ templateHash });
@@ -191,7 +194,7 @@ describe.skipIf(isSkipped)(subject, () => {
     await expectData(withData);
   });
 
-  test("a pod that the base release scaled away keeps its data, despite whenScaled: Delete", async () => {
+  test("a pod that 0.3.0 scaled away keeps its data, despite whenScaled: Delete", async () => {
     await command(binaryPath, "kubectl scale sts/plain --replicas=2");
     await expectData(["plain/1"]);
   });

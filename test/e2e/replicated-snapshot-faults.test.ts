@@ -10,11 +10,11 @@ import { snapshotPaths } from "../../src/adapters/volumes/snapshots/layout.ts";
 import type { Lab } from "../../src/lab/lab.ts";
 import { allPids, argumentsOf, killProcess, parentOf } from "../../src/lab/processes.ts";
 import { defined } from "../../src/model/assert.ts";
-import { protocolVersions } from "../../src/model/fleet/protocol.ts";
+import { version } from "../../package.json";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, run } from "./binary.ts";
-import { Fleet, retried } from "./fleet.ts";
+import { Fleet } from "./fleet.ts";
 import { buildRelease } from "./release-programs.ts";
 import {
   canReplicate,
@@ -120,14 +120,9 @@ describe.skipIf(!isLong || !canReplicate("snapshots of a replicated volume"))(
       for (const machine of ["n1", "n2"]) {
         await lab.killAgent(machine);
         await lab.startAgent(machine, binaryPath);
+        await fleet.untilVersion(machine, version);
         await untilCurrent(fleet);
       }
-      for (const machine of fleet.machines)
-        await waitFor(`${machine} knows of the upgrades`, () =>
-          fleet
-            .nodes(machine)
-            .then((nodes) => nodes.every(({ protocol }) => protocol === protocolVersions[1]), retried),
-        );
       await expectGoodSnapshot();
       expect(containers()).toEqual(before);
     });

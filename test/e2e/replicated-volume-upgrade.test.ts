@@ -6,13 +6,13 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import type { Lab } from "../../src/lab/lab.ts";
-import { protocolVersions } from "../../src/model/fleet/protocol.ts";
+import { version } from "../../package.json";
 import { baseRelease } from "../releases/releases.ts";
 import { isLong } from "../rounds.ts";
-import { notYet, waitFor } from "../wait-for.ts";
+import { waitFor } from "../wait-for.ts";
 import { binaryPath, mustRun } from "./binary.ts";
 import { DatabaseWriters } from "./database-writers.ts";
-import { Fleet, retried } from "./fleet.ts";
+import { Fleet } from "./fleet.ts";
 import { buildRelease } from "./release-programs.ts";
 import {
   canReplicate,
@@ -46,20 +46,13 @@ async function expectNoLoss(name: string, step: () => Promise<void>): Promise<vo
   console.log(`${name}: ${pauseMs} ms without a commit, ${writers.starts - starts} restarts`);
 }
 
-/** Restarts the agent with another binary, and waits until all machines know its protocol version. */
+/** Restarts the agent with another binary, and waits until all machines know its version. */
 function install(machine: string, program: string): Promise<void> {
-  const protocol = program === release ? baseRelease.protocol : protocolVersions[1];
   return expectNoLoss(`${program === release ? "downgrade" : "upgrade"} of ${machine}`, async () => {
     await fleet.text(machine, "down", "--keep");
     await waitFor(`the agent of ${machine} has exited`, () => fleet.agentPids(machine).length === 0);
     await lab.startAgent(machine, program);
-    for (const observer of fleet.machines)
-      await waitFor(`${observer} lists ${machine} with protocol ${protocol}`, () =>
-        fleet.nodes(observer).then((nodes) => {
-          const listed = nodes.find(({ name }) => name === machine)?.protocol;
-          return listed === protocol || notYet(`the protocol is ${listed}`);
-        }, retried),
-      );
+await fleet.untilVersion(machine, program === release ? baseRelease.version : version);
   });
 }
 
@@ -133,6 +126,10 @@ describe.skipIf(isSkipped)(`a replicated PostgreSQL of ${baseRelease.version}`, 
   });
 
   test("keeps its rows in a failover in each direction after the upgrade", failOverAndBack);
+
+  test("keeps its rows when the primary goes back after the whole fleet was upgraded", async () => {
+    await install((await untilCurrent(fleet)).primary, release);
+  });
 
   test("has equal copies with an intact file system after the upgrade", async () => {
     expect(await stopAndCompare(fleet, storageMiB * 1024 ** 2)).toEqual([]);

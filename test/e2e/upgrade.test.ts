@@ -1,6 +1,6 @@
 /**
  * Tests of a rolling upgrade from the base release to this version, under load. No request fails, no
- * container is restarted and nothing is lost. Each machine can roll back until the last is upgraded
+ * container is restarted and nothing is lost. Each machine can roll back, even after the last is upgraded
  * (docs/internals/protocols/upgrades.md).
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
@@ -17,6 +17,7 @@ import { Fleet, registryHost } from "./fleet.ts";
 import { buildRelease, missingRelease } from "./release-programs.ts";
 import { Requests } from "./requests.ts";
 import { Writes } from "./steady-writes.ts";
+import { baseRelease, outdatedRelease } from "../releases/releases.ts";
 import { isLong } from "../rounds.ts";
 
 const withoutRelease = await missingRelease();
@@ -31,7 +32,7 @@ const isSkipped = missing.length > 0 && process.env["CI"] !== "true";
 const port = 8080;
 const wait = "trap 'exit 0' TERM; while :; do sleep 3600 & wait $!; done";
 /** Fields introduced by the base release's protocol version. */
-const newest = { mounts: [{ scratch: "work", target: "/scratch" }], expand: true };
+const newest = { ordinals: "ordered" };
 const stateCommands = [
   "store set notes colour blue",
   "access add ann --role viewer",
@@ -326,13 +327,6 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       await expectReads(release, last);
     });
 
-    test("refuses a field of the new protocol version, and names the machine to upgrade", async () => {
-      const fields = { replicas: 1, copies: 2, storage: "64Mi", mounts: ["data:/data"], syncEvery: "1s" };
-      const { code, errors } = await apply(binaryPath, second, "early", fields);
-      expect(errors).toContain(`${last} runs an earlier release`);
-      expect(code).not.toBe(0);
-    });
-
     test("allows every feature that a machine of the base release supports", async () => {
       await expectRestarts("turned", second, [release, binaryPath]);
       expect(
@@ -366,6 +360,10 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       expect(containers()).toEqual(before);
     });
 
+    test.if(isLong)(`supports every read-only command of the CLI of ${outdatedRelease.version}`, async () => {
+      await expectReads(await buildRelease(outdatedRelease), last);
+    });
+
     test("causes no unexpected agent warnings or exits", async () => {
       const logs = await logLines();
       const complaints = logs.filter((line) => /"level":"(warn|error)"/.test(line) && !startupLogs.has(line));
@@ -378,6 +376,11 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         fleet.machines.map(async (machine) => (await fleet.json<StatusView>(machine, "status")).commit),
       );
       expect(new Set(commits).size).toBe(1);
+    });
+
+    test("lets a machine go back after all were upgraded", async () => {
+      await change(second, release);
+      await fleet.untilVersion(second, baseRelease.version);
     });
 
     test("a machine of the base release that joins late gets replicas and votes", async () => {

@@ -1,4 +1,4 @@
-/** The Kubernetes objects that kubernetes-fleet-upgrade.test.ts stores with the base release. */
+/** The Kubernetes objects that kubernetes-fleet-upgrade.test.ts stores with earlier releases. */
 import { selfSigned } from "../../src/addons/tokens/self-signed.ts";
 import { registryHost } from "./fleet.ts";
 

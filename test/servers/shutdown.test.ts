@@ -62,16 +62,17 @@ describe.skipIf(!canRun("Muster's systemd units", rigPrograms))("Muster's system
 
   afterAll(() => rig?.down());
 
-  test("the service takes over the helpers and the scope that 0.3.0 left in a login session", async () => {
+  test("the service takes over the container and the helpers of a detached agent of the base release", async () => {
     const primary = await untilReplicated(rig);
-    expect(await primary.ssh("ps -o unit= -C nbdfuse")).toStartWith("session-");
-    expect(await primary.ssh(taskLimits)).toMatch(/^\d+\n$/);
+    const pids = `${containerPid}; pgrep -x nbdfuse`;
+    const before = await primary.ssh(pids);
     for (const system of rig.systems) {
       await system.ssh(`dpkg -i ${await system.upload(file)}; systemctl enable muster`);
       await system.ssh("muster down --keep; systemctl start muster");
       await untilAllAlive(rig);
     }
     await untilHelpersCollected(await untilReplicated(rig));
+    expect(await primary.ssh(pids)).toBe(before);
     expect(await primary.ssh(taskLimits)).toBe("infinity\ninfinity\n");
   });
 

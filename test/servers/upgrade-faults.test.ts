@@ -92,13 +92,13 @@ rm -r "$1"`;
     await first.untilPrinted(/n1: installing/);
     await n1.until(installing);
     await n1.trySsh("kill $(ss -Htnp state established sport 22 | grep -oP 'pid=\\K\\d+')");
-    await first.untilPrinted(/n1: waiting for ssh/);
-    await first.untilPrinted(/n2: installing/);
+    for (const step of [/n1: waiting for ssh/, /n1: rebooting/, /n1 went from/, /n2: installing/])
+      await first.untilPrinted(step);
     await n2.until(installing);
     await first.kill();
 
     const second = new UpgradeRun(rig, flags);
-    for (const step of [/n2: continuing an unfinished upgrade/, /n3 went from/, /n2: rebooting/])
+    for (const step of [/n2: continuing an unfinished upgrade/, /n2: rebooting/])
       await second.untilPrinted(step);
     await waitFor("n2 has shut down", () => n2.boots.length > 1);
     await second.kill();

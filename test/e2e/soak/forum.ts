@@ -32,7 +32,7 @@ httpd -f -p 8080 -h /www & wait`;
 
 const worker = "trap 'exit 0' TERM; while :; do echo $RELEASE > /data/worker; sleep 5 & wait; done";
 
-/** The base release has no fast failover, and keeps the uploads in a plain shared volume. */
+/** The forum's release `old` has no fast failover, and keeps the uploads in a plain shared volume. */
 function composeFile(release: string, host: string): string {
   const copies = { "x-muster-copies": 2, "x-muster-storage": "256Mi" };
   const fast = release === "old" ? {} : { ...copies, "x-muster-failover": "fast" };
