@@ -12,6 +12,7 @@ import { pinnedReference, type Pin } from "../../src/model/images/pin.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { pushBuild } from "../workloads/moving-tags.ts";
 import { lanLink, World } from "../world/world.ts";
+import { addOutdatedNode } from "../fleet/outdated-node.ts";
 
 const key = { namespace: "shop", name: "web" };
 let world: World;
@@ -21,10 +22,9 @@ afterEach(async () => {
   expect(world.failures).toEqual([]);
 });
 
-/** Boots a fleet whose registry has build 0 of `web`. The last node supports protocols up to `protocol`. */
-async function fleet(nodes: number, protocol = 5): Promise<void> {
+/** Boots a fleet whose registry has build 0 of `web`. */
+async function fleet(nodes: number): Promise<void> {
   world = new World({ seed: 1, nodes, link: lanLink, runtimeFailures: 0, log: logDefaults });
-  world.node(nodes).protocolVersions = [4, protocol];
   pushBuild(world, "web", 0);
   await world.boot();
 }
@@ -90,10 +90,11 @@ test.each([
   });
 });
 
-test("in a fleet with a 0.3.0 node, a new secret still finds the build", async () => {
-  await fleet(2, 4);
+test("in a fleet with an outdated node, a new secret still finds the build", async () => {
+  await fleet(3);
   await setSecret("first");
   await declare(withSecret, { pins: [await load(1)] });
+  await addOutdatedNode(world);
   await setSecret("second");
   expect(await builds()).toBe("1");
 });

@@ -9,7 +9,8 @@ import { ExclusiveChecker } from "../checkers/exclusive.ts";
 import { key, OneVolume, plainSpec, replicatedSpec } from "../storage/one-volume.ts";
 import { exclusiveStorm, isolate } from "../workloads/exclusive.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
-import { announceOldRelease, watchRoutes } from "./reboot-harness.ts";
+import { watchRoutes } from "./reboot-harness.ts";
+import { addOutdatedNode } from "./outdated-node.ts";
 
 const exclusive = { ...plainSpec([]), guarantee: "exclusive" } as const;
 const sigterm = 15;
@@ -259,10 +260,10 @@ test("a machine with a higher failure timeout factor survives a stall, and the o
   expect([...checker.violations]).toEqual([]);
 });
 
-test("no lease is extended beside an agent of 0.3.0, and the response says how much time is left", async () => {
+test("no lease is extended beside an outdated node, and the response says how much time is left", async () => {
   await using fleet = await OneVolume.start();
-  const { world, primary, secondary } = fleet;
-  await announceOldRelease(world, secondary);
+  const { world, primary } = fleet;
+  await addOutdatedNode(world);
   await setFactor(world, primary, 3);
   const { leases } = await stop(world, primary);
   expect(leases?.[0]?.stopsInMs).toBeWithin(5_000, leaseMs);

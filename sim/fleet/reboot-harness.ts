@@ -10,14 +10,6 @@ export async function timeShutdown(world: World, ...nodes: readonly SimulatedNod
   return world.clock.now() - since;
 }
 
-/** Restarts an agent with the protocol versions of 0.3.0, so that the fleet uses no later addition. */
-export async function announceOldRelease(world: World, node: SimulatedNode): Promise<void> {
-  world.killAgent(node);
-  node.protocolVersions = [3, 4];
-  await world.startAgent(node);
-  await world.run(3_000);
-}
-
 interface RouteWatch {
   except: SimulatedNode | undefined;
   readonly failures: Set<string>;

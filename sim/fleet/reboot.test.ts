@@ -7,7 +7,7 @@ import { parseIpv4Range } from "../../src/model/network/ipv4-range.ts";
 import { deploy, keyOf, nodesOf, resultOf } from "../scheduling/harness.ts";
 import { agent, agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
 import { type SimulatedNode, farLink } from "../world/world.ts";
-import { announceOldRelease, timeShutdown, watchRoutes } from "./reboot-harness.ts";
+import { timeShutdown, watchRoutes } from "./reboot-harness.ts";
 import { FleetState } from "../../src/addons/notify/fleet-state.ts";
 import { findingsOf } from "../../src/addons/notify/findings.ts";
 import { formatNodeStatus } from "../../src/format/node-status.ts";
@@ -33,30 +33,26 @@ const epochs = (): Set<unknown> =>
   );
 
 test.each([
-  [2, 1, "this release"],
-  [2, 2, "0.3.0"],
-  [3, 1, "0.3.0"],
-  [3, 2, "this release"],
-  [5, 1, "this release"],
-])(
-  "%d machines reboot in turn, and %d replicas stay reachable beside %s",
-  async (nodes, replicas, release) => {
-    await boot(nodes);
-    if (release === "0.3.0") await announceOldRelease(world, world.node(2));
-    await deploy("web", replicas, { ports: ["8080:80"] });
-    await world.run(12_000);
-    const routes = watchRoutes(world);
-    for (const node of [...world.nodes, ...world.nodes]) {
-      routes.except = node;
-      expect(await timeShutdown(world, node)).toBeLessThan(5_000);
-      await world.run(20_000);
-      await world.startAgent(node);
-      await world.run(5_000);
-    }
-    expect([...routes.failures]).toEqual([]);
-    expect([nodesOf("web").length, epochs()]).toEqual([replicas, new Set([1])]);
-  },
-);
+  [2, 1],
+  [2, 2],
+  [3, 1],
+  [3, 2],
+  [5, 1],
+])("%d machines reboot in turn, and %d replicas stay reachable", async (nodes, replicas) => {
+  await boot(nodes);
+  await deploy("web", replicas, { ports: ["8080:80"] });
+  await world.run(12_000);
+  const routes = watchRoutes(world);
+  for (const node of [...world.nodes, ...world.nodes]) {
+    routes.except = node;
+    expect(await timeShutdown(world, node)).toBeLessThan(5_000);
+    await world.run(20_000);
+    await world.startAgent(node);
+    await world.run(5_000);
+  }
+  expect([...routes.failures]).toEqual([]);
+  expect([nodesOf("web").length, epochs()]).toEqual([replicas, new Set([1])]);
+});
 
 test.each([1, 2])("a store and a document accept writes while n%d of two machines is off", async (index) => {
   await boot(2);
@@ -74,18 +70,14 @@ test.each([1, 2])("a store and a document accept writes while n%d of two machine
   expect(epochs()).toEqual(new Set([1]));
 });
 
-test.each(["this release", "0.3.0"])(
-  "an exclusive replica moves before its lease ends beside %s",
-  async (release) => {
-    await boot(3);
-    if (release === "0.3.0") await announceOldRelease(world, world.node(2));
-    await deploy("web", 1, { guarantee: "exclusive" });
-    await world.run(3_000);
-    expect(await timeShutdown(world, holder())).toBeLessThan(3_000);
-    await world.run(500);
-    expect(nodesOf("web")).toHaveLength(1);
-  },
-);
+test("an exclusive replica moves before its lease ends", async () => {
+  await boot(3);
+  await deploy("web", 1, { guarantee: "exclusive" });
+  await world.run(3_000);
+  expect(await timeShutdown(world, holder())).toBeLessThan(3_000);
+  await world.run(500);
+  expect(nodesOf("web")).toHaveLength(1);
+});
 
 test("a floating IP moves while the machine's everywhere replica still serves", async () => {
   await boot(3);

@@ -10,7 +10,7 @@ test("a member with a WireGuard key becomes the first relay, and the replaced co
     meta: {
       freeCpuMillis: 0,
       freeMemoryBytes: 0,
-      protocolVersions: [3, 4],
+      protocolVersions: [5, 5],
       ...(id === "c" && { wireguard: "key" }),
     },
   });

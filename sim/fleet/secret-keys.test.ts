@@ -1,13 +1,11 @@
 /** The rotation of the key for secrets when a machine is forgotten. */
 import { afterEach, expect, test } from "bun:test";
 import { checkSecretKeys } from "../../src/backup/saved-secrets.ts";
-import { membershipDefaults } from "../../src/core/membership/options.ts";
 import { createRng } from "../../src/core/rng.ts";
 import { assert, defined } from "../../src/model/assert.ts";
 import { secretsIn } from "../../src/model/container/secret-file.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { secretKeysOf, withSecretKeys } from "../../src/model/fleet/key-chain.ts";
-import { protocolVersions } from "../../src/model/fleet/protocol.ts";
 import type { Outcome } from "../../src/model/outcome.ts";
 import type { Problem } from "../../src/model/problems/problem.ts";
 import { FileSeal } from "../../src/node/identity/file-seal.ts";
@@ -57,10 +55,9 @@ function isolate(...side: readonly number[]): void {
       if (!side.includes(other.index)) world.net.cut(world.node(one).host, other.host);
 }
 
-async function restart(index: number, versions = protocolVersions): Promise<void> {
+async function restart(index: number): Promise<void> {
   const node = world.node(index);
   if (node.agent !== undefined) world.killAgent(node);
-  node.protocolVersions = versions;
   await world.startAgent(node);
   await world.run(3_000);
 }
@@ -146,19 +143,6 @@ test.each(["dead", "hung"])("a %s member does not delay each secret of an apply"
   expect(world.clock.now() - start).toBeLessThan(4_000);
 });
 
-test.if(isLong)(
-  "the rotation waits for a 0.3.0 member that has been dropped from the member list",
-  async () => {
-    await boot(3);
-    await restart(2, [3, 4]);
-    world.powerOff(world.node(2));
-    await world.run(membershipDefaults.forgetAfterMs + 60_000);
-    expect((await done(forget())).secretKey).toEqual({ isRotated: false, waitsFor: ["n2"] });
-    expect(opens(last(), await sealedBy(1))).toBe(true);
-    expect((await done(forget(1, "n2"))).secretKey).toEqual({ isRotated: true, waitsFor: [] });
-  },
-);
-
 test.each(["off", "cut off"])("a member that was %s uses the new key for its first secret", async (how) => {
   await boot(4);
   if (how === "off") world.powerOff(world.node(3));
@@ -173,34 +157,18 @@ test.each(["off", "cut off"])("a member that was %s uses the new key for its fir
   expect(world.nodes.map((node) => opens(node, sealed))).toEqual([true, true, true, false]);
 });
 
-test("the rotation waits for an offline 0.3.0 member, follows its upgrade, and outlasts a downgrade", async () => {
+test("a key change that an earlier release made without a rotation takes effect at the next secret", async () => {
   await boot(4);
-  await restart(3, [3, 4]);
-  world.powerOff(world.node(3));
-  await world.run(10_000);
-  expect((await done(forget())).secretKey).toEqual({ isRotated: false, waitsFor: ["n3"] });
-  expect(opens(last(), await sealedBy(2))).toBe(true);
-  await restart(3);
+  await done(forget());
+  for (const node of world.live) {
+    world.killAgent(node);
+    node.keys = JSON.parse(
+      JSON.stringify(node.keys, (key, value) => (key === "rotatesSecretKey" ? undefined : value)),
+    );
+    expect(secretKeysOf(node.keys).isRotated).toBe(false);
+  }
+  for (const index of [1, 2, 3]) await restart(index);
   for (const by of [2, 3, 1]) expect(opens(last(), await sealedBy(by))).toBe(false);
-  await done(at(1).deployments.declare(specOf("later", 0), nextRequest()));
-  await restart(3, [3, 4]);
-  const changed = await settled(at(1).deployments.declare(specOf("other"), nextRequest()));
-  expect(changed).toMatchObject({ error: { code: "unsupported" } });
-  const password = { ...keyOf("password"), kind: "secret" } as const;
-  const set = await settled(at(1).configs.set(password, { content: "other", again: false }, nextRequest()));
-  expect(set).toMatchObject({ error: { code: "unsupported" } });
-  await done(at(1).deployments.declare(specOf("later", 3), nextRequest()));
-  await world.run(5_000);
-  expect(opens(last(), await sealedBy(1))).toBe(false);
-  expect(world.running().filter(({ node }) => node.index !== 3)).toHaveLength(3);
-});
-
-test("forgetting the only 0.3.0 member rotates the key at once", async () => {
-  await boot(3);
-  await restart(3, [3, 4]);
-  world.powerOff(last());
-  await world.run(10_000);
-  expect((await done(forget())).secretKey).toEqual({ isRotated: true, waitsFor: [] });
 });
 
 test("a member that cannot get the key refuses secrets, and its replica waits for the key", async () => {

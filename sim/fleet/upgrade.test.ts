@@ -5,6 +5,7 @@ import { protocolVersions } from "../../src/model/fleet/protocol.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { templateOf } from "../workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
+import { addOutdatedNode } from "./outdated-node.ts";
 
 const key = { namespace: "default", name: "web" };
 const spec = { ...key, replicas: 3, template: templateOf("web", 0) };
@@ -112,7 +113,7 @@ test("an upgraded node that stays off after a power loss does not block new feat
   for (const node of back) expect(await declare(newSpec, node)).toMatchObject({ ok: true });
 });
 
-test("an outdated node counts as dead and blocks no features, and rejoins once it is upgraded", async () => {
+test("a node of 0.2.0 counts as dead and blocks no features, and rejoins once it is upgraded", async () => {
   using _field = simulateNewHostnameField();
   await fleet(4);
   const old = world.node(2);
@@ -139,6 +140,26 @@ test("an outdated node counts as dead and blocks no features, and rejoins once i
   expect(await declare({ ...spec, replicas: 8 }, old)).toMatchObject({ ok: true });
   await world.run(5_000);
   expect(await holders()).toContain(old.id);
+});
+
+test("a node of 0.3.0 counts as dead, but keeps version 5 out of the logs until it runs 0.4.0", async () => {
+  await fleet(3);
+  const old = await addOutdatedNode(world);
+  const { fleet: view, deployments } = agentOf(world.node(1));
+  const status = () => view.nodes().find(({ id }) => id === old.id)?.status;
+  const newer = { ...spec, template: { ...spec.template, shareProcesses: true as const } };
+  const refusal = { error: { message: "n4 runs an earlier release that does not support this" } };
+  expect(status()).toBe("dead");
+  expect(await declare(spec)).toMatchObject({ ok: true });
+  expect(await declare(newer)).toMatchObject(refusal);
+  // Only the leader checks this change.
+  const change = deployments.change(key, options(), { kind: "verify-copies", replicas: [0] });
+  expect(await world.settle(change, 10_000)).toMatchObject(refusal);
+
+  await restartAs(old, [4, 5]);
+  await world.run(5_000);
+  expect(status()).toBe("alive");
+  expect(await declare(newer)).toMatchObject({ ok: true });
 });
 
 test("a node that joins late gets no vote while a former version needs a newer protocol", async () => {

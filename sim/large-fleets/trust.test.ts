@@ -184,27 +184,3 @@ test.if(isLong)(
     expect(await forget(world.node(1), "n4")).toMatchObject({ value: { untold: ["n3"] } });
   },
 );
-
-test.if(isLong)(
-  "the key for secrets waits for a 0.3.0 member outside the view, and follows its upgrade",
-  async () => {
-    await bootFleet({ nodes: 0 });
-    const old = world.addNode();
-    const current = old.protocolVersions;
-    old.protocolVersions = [3, 4];
-    while (world.nodes.length < 18) world.addNode();
-    await world.boot();
-    await world.run(10_000);
-    const [asked = old, lost = old] = strangersOf(old);
-    world.powerOff(lost);
-    await world.run(10_000);
-    expect(await forget(asked, lost.name)).toMatchObject({
-      value: { secretKey: { isRotated: false, waitsFor: [old.name] } },
-    });
-    world.killAgent(old);
-    old.protocolVersions = current;
-    await world.startAgent(old);
-    expect(await world.until(() => agentOf(asked).discovery.behind(5).length === 0, 180_000)).toBe(true);
-    expect(await forget(asked, lost.name)).toMatchObject({ value: { secretKey: { isRotated: true } } });
-  },
-);

@@ -130,7 +130,7 @@ describe("an overloaded node", () => {
     expect([world.running().length, warningsOf(node)]).toEqual([1, "space,cpu; "]);
   });
 
-  test("publishes no warning until the last agent of 0.3.0 is upgraded", async () => {
+  test("publishes no warning until an outdated node is upgraded", async () => {
     await bootWorld({ seed: 5, nodes: 3 });
     const node = await overload();
     const old = defined(

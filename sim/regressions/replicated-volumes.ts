@@ -111,7 +111,7 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["dies during a clean start", `${node}/promotion.ts`, "keeps || undefined", "undefined"],
     ["new agent: false", machine, "if (this.#kept !== undefined) {", "if (false) {"],
     ["new agent: true", `${node}/replication.ts`, "mount?.isUnused === true", "false"],
-    ["a node of 0.3.0", `${node}/replication-ports.ts`, ".length > 0", ".length < 0"],
+    ["an outdated node", `${node}/replication-ports.ts`, ".length > 0", ".length < 0"],
   ],
   "./sim/storage/periodic-sync.test.ts": [
     ["never synced", `${node}/periodic-sync.ts`, "await disks.syncFileSystem(this.#id);", ""],

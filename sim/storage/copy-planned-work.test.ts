@@ -3,6 +3,7 @@ import { expect, test } from "bun:test";
 import type { SimulatedNode } from "../world/world.ts";
 import { copyKindsOn, copyOn, rolesOf, settlesOn, startWithGate, whileStopped } from "./copy-commands.ts";
 import { key, OneVolume } from "./one-volume.ts";
+import { addOutdatedNode } from "../fleet/outdated-node.ts";
 
 function drain(fleet: OneVolume, { name }: SimulatedNode): Promise<void> {
   return fleet.request((agent) => agent.fleet.availabilities.set(name, "draining"));
@@ -95,13 +96,10 @@ test.each([false, true])(
   },
 );
 
-test("a fleet with a node of 0.3.0 restarts and moves copies without the additions of version 5", async () => {
+test("a fleet with an outdated node restarts and moves copies without the additions of version 5", async () => {
   await using fleet = await startWithGate("resync");
   const [primary, secondary, third] = rolesOf(fleet);
-  fleet.world.killAgent(third);
-  third.protocolVersions = [3, 4];
-  await fleet.world.startAgent(third);
-  await fleet.world.run(2_000);
+  await addOutdatedNode(fleet.world);
   const restart = (): Promise<void> =>
     fleet.request((agent, options) => agent.deployments.restart(key, options));
   for (const act of [restart, () => drain(fleet, secondary)]) {

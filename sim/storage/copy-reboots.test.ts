@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import { maintenanceGraceMs } from "../../src/model/fleet/maintenance.ts";
 import { pause } from "../../src/ports/clock.ts";
 import type { Overlay } from "../../src/ports/overlay.ts";
-import { announceOldRelease, timeShutdown } from "../fleet/reboot-harness.ts";
+import { timeShutdown } from "../fleet/reboot-harness.ts";
 import { copyKindsOn, copyOn, rolesOf, settlesOn, startWithGate } from "./copy-commands.ts";
 import { OneVolume, replicatedSpec } from "./one-volume.ts";
 import { heldOn } from "../../src/client/waiting/drained.ts";
@@ -11,20 +11,16 @@ import { describeResyncs } from "../../src/client/waiting/resync-progress.ts";
 import { defined } from "../../src/model/assert.ts";
 
 test.each([
-  ["primary", 2, "this release", 30],
-  ["primary", 3, "this release", 420],
-  ["secondary", 2, "this release", 30],
-  ["secondary", 3, "this release", 30],
-  ["primary", 2, "0.3.0", 30],
-  ["primary", 3, "0.3.0", 30],
-  ["secondary", 3, "0.3.0", 30],
+  ["primary", 2, 30],
+  ["primary", 3, 420],
+  ["secondary", 2, 30],
+  ["secondary", 3, 30],
 ] as const)(
-  "the %s of %d machines beside %s is off for %d s, and resyncs incrementally",
-  async (role, nodes, release, seconds) => {
+  "the %s of %d machines is off for %d s, and resyncs incrementally",
+  async (role, nodes, seconds) => {
     await using fleet = await OneVolume.start(replicatedSpec(), { nodes });
     const { world, primary, secondary } = fleet;
     const [node, other] = role === "primary" ? [primary, secondary] : [secondary, primary];
-    if (release === "0.3.0") await announceOldRelease(world, other);
     await world.run(5_000);
     const earlier = fleet.resyncs.length;
     expect(await timeShutdown(world, node)).toBeLessThan(6_000);
@@ -108,17 +104,12 @@ test("a drain with keepCopies swaps the roles, and keeps the copy through a rebo
   await settlesOn(fleet, [secondary, third]);
 });
 
-test("keepCopies is refused without a drain, and beside 0.3.0", async () => {
+test("keepCopies is refused without a drain", async () => {
   await using fleet = await OneVolume.start();
-  const [, , third] = rolesOf(fleet);
-  await announceOldRelease(fleet.world, third);
-  const responses = (["cordoned", "draining"] as const).map(async (availability) =>
-    fleet.primary.agent?.fleet.availabilities.set("n1", availability, { keepCopies: true }),
-  );
-  expect(await Promise.all(responses)).toMatchObject([
-    { error: { code: "invalid-request" } },
-    { error: { code: "unsupported" } },
-  ]);
+  const response = await fleet.primary.agent?.fleet.availabilities.set("n1", "cordoned", {
+    keepCopies: true,
+  });
+  expect(response).toMatchObject({ error: { code: "invalid-request" } });
 });
 
 test("a drain that waits for a new copy reports the progress of its sync", async () => {

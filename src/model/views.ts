@@ -104,7 +104,7 @@ export interface StatusView {
     readonly size: number;
     readonly members: number;
     readonly censusCoverage: number;
-    /** The protocol version that a census has confirmed for all machines. A 0.3.0 agent omits it. */
+    /** The protocol version that a census has confirmed for all machines. */
     readonly protocol?: number;
   };
   /** Why a member of the fleet refuses to admit this node. */
@@ -113,7 +113,7 @@ export interface StatusView {
   readonly admittedBy?: Admitter;
   /** The names of the connected relays. Present only for an outbound-only node. */
   readonly relays?: readonly string[];
-  /** Why other members cannot reach this node through relays. Only a 0.3.0 agent sets this field. */
+  /** Never set. The field remains because the API has published it. */
   readonly relayProblem?: string;
   readonly promises: number;
   readonly groups: number;

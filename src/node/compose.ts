@@ -405,7 +405,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
   return agent;
 }
 
-/** The archive is below `containers`, because release 0.3.0 refuses a data directory with an unknown entry. */
+/** The archive is below `containers`, because earlier releases refuse a data directory with an unknown entry. */
 function openLogArchive(
   ports: { readonly clock: SystemClock; readonly log: Logger },
   options: NodeOptions,
@@ -421,7 +421,7 @@ function openLogArchive(
 }
 
 function usageReaders(clock: SystemClock, dataDirectory: string) {
-  // The test suite saturates its machine. The name lacks the prefix MUSTER_, because 0.3.0 would reject it.
+  // The test suite saturates its machine. The name lacks the prefix MUSTER_, which is reserved for settings.
   const ignoresLoad = process.env["TEST_MUSTER_IGNORE_LOAD"] === "1";
   return {
     machineUsage: readMachineUsage,

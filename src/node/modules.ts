@@ -402,7 +402,7 @@ export class Modules {
       {
         ...this.ports,
         free: () => freeOf(this.promiseTable.summary()),
-        condition: () => this.condition.gossiped(this.ports.discovery),
+        condition: () => this.condition.gossiped(),
         promises: () => this.promiseTable.summary().lines.length,
         labelsAndTaints: () => this.condition.labelsAndTaints.current,
         outages: () => this.promiseTable.outages.current,

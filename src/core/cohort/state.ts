@@ -16,12 +16,7 @@ import type { Dependencies } from "../../model/deployment/start-order.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { failedContainer, type ContainerReport, type InstancePhase } from "../../model/cohort/promise.ts";
-import {
-  longLeasesSince,
-  protocolOfJob,
-  protocolOfSpec,
-  protocolOfTemplate,
-} from "../../model/fleet/protocol.ts";
+import { protocolOfJob, protocolOfSpec, protocolOfTemplate } from "../../model/fleet/protocol.ts";
 import type { ReportedProblem } from "../../model/problems/reported-problems.ts";
 import type { DeploymentSpec, PortSpec, ReplicaTemplate } from "../../model/deployment/spec.ts";
 import type { Relations } from "../../model/cohort/ancestry.ts";
@@ -219,7 +214,6 @@ export function protocolOfState(state: CohortState): number {
   return Math.max(
     protocolOfSpec(spec),
     ...activeRuns(state.job).map(({ settings }) => protocolOfJob(settings)),
-    longestLeaseMs(state) === undefined ? 0 : longLeasesSince,
     heldUpdate === undefined ? 0 : protocolOfSpec(heldUpdate.spec),
     ...templates.values().map(protocolOfTemplate),
     ...(rollout?.former ?? []).map(({ template }) => protocolOfTemplate(template)),

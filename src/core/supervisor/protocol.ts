@@ -109,7 +109,7 @@ export interface PromiseEntry {
   readonly sleepProblem?: ReportedProblem;
   /** The ports on which the replica listened when it last fell asleep. */
   readonly portsBeforeSleep?: readonly ListeningPort[];
-  /** The TCP ports that were open only on a loopback address. Release 0.3.0 cannot see these ports. */
+  /** The TCP ports that were open only on a loopback address. */
   readonly loopbackPorts?: readonly number[];
   /** The time from the first to the last new port in the last run. If absent, a wake waits for every port. */
   readonly lastPortMs?: number;

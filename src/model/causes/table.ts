@@ -2,7 +2,7 @@
  * The table of causes: the texts in histories, status reports, placement refusals and probe results, by code.
  *
  * A released code or stored text never changes. Every release must compute the same history, whose hashes cover
- * the text, and agents of 0.3.0 redact by the text. To reword a cause, change its shown text.
+ * the text. To reword a cause, change its shown text.
  */
 import { cohortRows } from "./rows/cohorts.ts";
 import { replicaRows } from "./rows/replicas.ts";

@@ -1,5 +1,12 @@
 import { expect, test } from "bun:test";
-import { baseSpecProtocol, isBehind, isOutdated, protocolOfReplica, protocolOfSpec, protocolVersions } from "./protocol.ts";
+import {
+  baseSpecProtocol,
+  isBehind,
+  isOutdated,
+  protocolOfReplica,
+  protocolOfSpec,
+  protocolVersions,
+} from "./protocol.ts";
 import { containerResourcesDefault, singleContainer } from "../deployment/template.ts";
 import {
   containerSince,

@@ -24,7 +24,6 @@ import {
   updateSince,
 } from "../deployment/field-versions.ts";
 import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
-import { hasRotatedKey, secretsIn } from "../container/secret-file.ts";
 
 /** The oldest protocol version that can share a fleet with this release. */
 export const oldestProtocol = 5;
@@ -44,31 +43,16 @@ export const protocolVersions: readonly [min: number, max: number] = [oldestProt
 /** The protocol version that added the verification of copies, their warnings, and `keepsCurrent` and `staysCurrent`. */
 export const copyChecksSince = 5;
 
-/** The protocol version that added the request to test the copy link back to the caller. */
-export const copyLinkTestSince = 5;
-
-/** The protocol version that added the RPCs for the logs of removed containers. */
-export const logHistorySince = 5;
-
 /** The protocol version that added loads of builds, and `keepsLoaded` in a `configs` entry. */
 export const buildLoadsSince = 5;
 
 /** The protocol version that added `handover` in a `met` entry. */
 export const handoverSince = 5;
 
-/** The protocol version that added the rotation of the key for secrets. */
-export const secretKeysSince = 5;
-
-/** The protocol version that added storage quotas. */
-export const storageQuotasSince = 5;
-
-/** The protocol version that added the gossip fields of `Maintenance`. */
-export const maintenanceSince = 5;
-
-/** The protocol version that added lease durations, and the gossip field `isRestarting`. */
+/** The protocol version that added lease durations. */
 export const longLeasesSince = 5;
 
-/** The protocol version that added the RPCs for snapshots of volumes. */
+/** The protocol version that added the log entry `restore-data`. */
 export const snapshotsSince = 5;
 
 /** The protocol version that added resource warnings to gossip and to status reports. */
@@ -133,7 +117,6 @@ export function protocolOfReplica({ template, guarantee, job, sleep }: Deploymen
     protocolOfTemplate(template),
     newestIn({ guarantee, job, sleep }, deploymentSince),
     protocolOfJob(job),
-    secretsIn(template).some(hasRotatedKey) ? secretKeysSince : baseSpecProtocol,
   );
 }
 

@@ -21,7 +21,7 @@ export interface LoadedImage extends Pick<Image, "reference" | "digest" | "sizeB
    * absent after a build. Also absent on a node that has since loaded the tag for itself alone.
    */
   readonly pinDigest?: string;
-  /** The tag's loads on all architectures, newest first. A 0.3.0 agent omits the field. */
+  /** The tag's loads on all architectures, newest first. */
   readonly loads?: readonly TagLoad[];
   /** The wall-clock time of the last load of this image. */
   readonly loadedAtMs: number;

@@ -150,8 +150,7 @@ export interface Counters {
    */
   readonly errors: number;
   /**
-   * Requests whose client disconnected before the end of the response. Undefined for TLS passthrough, and in
-   * the ingress of 0.3.0.
+   * Requests whose client disconnected before the end of the response. Undefined for TLS passthrough.
    */
   readonly abandoned?: number;
   /**

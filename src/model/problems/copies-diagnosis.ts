@@ -1,5 +1,4 @@
 /** The diagnosis of replicated volumes and their copies. */
-import { isCause } from "../causes/parse.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 import type { CopiesView } from "../storage/replication.ts";
 import type { DeploymentView } from "../views.ts";
@@ -95,7 +94,7 @@ function primaryProblems(slot: CopiesView): readonly DeploymentProblem[] {
     message,
     ...common,
   }));
-  const growth = growthProblemOf(slot);
+  const growth = slot.growthProblem;
   if (growth !== undefined) problems.push({ kind: "cannot-grow", message: growth, ...common });
   if (verification?.error !== undefined)
     problems.push({
@@ -144,14 +143,9 @@ function needOfResync(sinceMs: number, nowMs: number): DeploymentProblem["needs"
   return Math.abs(nowMs - sinceMs) >= resyncGraceMs ? "attention" : "time";
 }
 
-/** A leader of release 0.3.0 sends only `problem`. */
-function growthProblemOf({ growthProblem, problem }: CopiesView): string | undefined {
-  return growthProblem ?? (isCause(problem, "cannot-grow") ? problem : undefined);
-}
-
 /** Returns `problem` without its part about growth. */
 export function secondCopyProblem(slot: CopiesView): string | undefined {
-  const growth = growthProblemOf(slot);
+  const growth = slot.growthProblem;
   return growth === undefined ? slot.problem : slot.problem?.slice(`${growth}; `.length) || undefined;
 }
 

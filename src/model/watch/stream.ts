@@ -70,7 +70,7 @@ export interface WatchedDeployment extends Omit<DeploymentView, "spec" | "epoch"
   readonly labels: Readonly<Record<string, string>>;
   readonly programs?: Programs;
   readonly outline: Outline;
-  /** The spec's fields of the same names. Absent if the leader runs release 0.3.0. */
+  /** The spec's fields of the same names. */
   readonly application?: string;
   readonly after?: Dependencies;
   /** An opaque text that changes with every change of the spec. Absent if the leader runs an older release. */

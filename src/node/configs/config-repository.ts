@@ -122,9 +122,7 @@ export class ConfigRepository {
     const stored = this.#seal.isRotated ? await this.versions(key, configVersionsMax, false) : ok([]);
     if (!stored.ok) return stored;
     const ciphertexts = stored.value.map(({ content }) => content);
-    const sealed = this.#seal.reusing(ciphertexts).seal(bytes, placeOf(key));
-    const unsupported = this.#keys.downgradeProblem([sealed], ciphertexts);
-    return unsupported === undefined ? ok(sealed) : refused(unsupported);
+    return ok(this.#seal.reusing(ciphertexts).seal(bytes, placeOf(key)));
   }
 
   async #read(

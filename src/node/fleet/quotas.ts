@@ -14,7 +14,6 @@ import {
 } from "../../model/quota/quota.ts";
 import { FleetRecord, type Confirmations, type FleetRecordPorts } from "./directory/fleet-record.ts";
 import type { Namespaces } from "./namespaces.ts";
-import { behindProblem, storageQuotasSince } from "../../model/fleet/protocol.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 
 export interface QuotasPorts extends FleetRecordPorts {
@@ -80,9 +79,6 @@ export class Quotas {
     if (problem !== undefined) return refused(problem);
     await Promise.all([record.read(), this.#storage.read()]);
     const [known, before] = [record.get(name), this.#quotaOf(name)];
-    const isNewLimit = quota.storageBytes !== undefined && before.storageBytes === undefined;
-    const behind = isNewLimit ? this.#ports.discovery.behind(storageQuotasSince) : [];
-    if (behind.length > 0) return refused(behindProblem(behind));
     if (known === undefined && isEmptyQuota(quota)) return ok({ changed: false, unreachable: [] });
     const objection = known === undefined ? await this.#admit(name) : undefined;
     if (objection !== undefined) return refused(objection);

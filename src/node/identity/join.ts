@@ -5,7 +5,7 @@
 import { X509Certificate } from "node:crypto";
 import * as v from "valibot";
 import { errorCode, errorMessage } from "../../model/error-message.ts";
-import { secretKeysSince, formatOutdated, isOutdated, protocolVersions } from "../../model/fleet/protocol.ts";
+import { formatOutdated, isOutdated, protocolVersions } from "../../model/fleet/protocol.ts";
 import { viewSizeConflict, webSocketOnlyRefusal } from "../../model/fleet/view-size.ts";
 import { preferredAddresses } from "../../model/fleet/websocket-address.ts";
 import { commandName } from "../../model/problems/advice-text.ts";
@@ -16,7 +16,6 @@ import { issueNodeCertificate } from "./certificates.ts";
 import { keyChainSchema, viewSizeSchema } from "../../wire/membership/key-chain.ts";
 import { defined } from "../../model/assert.ts";
 import {
-  isSecretKeyRotated,
   secretKeysOf,
   withSecretKeys,
   forgottenIn,
@@ -79,7 +78,7 @@ const requestSchema = v.object({
    * for another's key.
    */
   proof: base64url,
-  /** Unused here, but a 0.3.0 member refuses a request without this field. */
+  /** Unused here. Without this field, an outdated member would call the joining machine too old. */
   knowsKeyChanges: v.exactOptional(v.boolean()),
   isWebSocketOnly: v.exactOptional(v.boolean()),
   /** The machine's newest protocol version. Releases before 0.3.0 omit this field. */
@@ -390,8 +389,6 @@ export class JoinService {
     const { viewSize } = this.#identity;
     if (viewSize !== undefined && this.#ports.isInUse?.(protocol + 1) === true)
       return "this machine runs an earlier release than the fleet, which a fleet with --view-size does not allow; upgrade this machine";
-    if (protocol < secretKeysSince && isSecretKeyRotated(this.#ports.chain()))
-      return "the fleet has rotated its key for secrets, which this machine's release does not support; upgrade this machine";
     if (viewSize !== undefined && isWebSocketOnly) return webSocketOnlyRefusal;
     return viewSizeConflict(machine.viewSize, viewSize) ?? this.#ports.refusal?.(isWebSocketOnly);
   }

@@ -75,7 +75,7 @@ export class Link {
   readonly #isLogNew: () => boolean;
   readonly #begunAt: number;
   #isPending = false;
-  /** The secondary has a copy and runs 0.3.0, which ignores `isRepaired`. */
+  /** The secondary has a copy and runs 0.3.0, which ignores `isRepaired`. A leader of 0.4.0 may choose it. */
   #hasCopyOfOldRelease = false;
   #token = "";
   #session = "";

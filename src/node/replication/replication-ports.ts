@@ -63,7 +63,7 @@ export interface ReplicationPorts extends MounterHost {
   readonly addresses: () => Promise<{ readonly overlay: string | undefined; readonly peer: string }>;
 }
 
-/** Returns whether a node of 0.3.0 keeps the log from using the additions of `copyChecksSince`. */
+/** Returns whether an outdated node keeps the log from using the additions of `copyChecksSince`. */
 export function isFleetBehind({ discovery }: ReplicationPorts): boolean {
   return discovery.behind(copyChecksSince).length > 0;
 }

@@ -145,7 +145,8 @@ export class FleetRequests implements FleetApi {
     const { discovery } = this.#ports;
     const { counts: counted, coverage } = discovery.isPartial ? discovery.census() : censusOf(this.#listed());
     const size = this.#options.viewSize;
-    const protocol = protocolVersions.findLast((one) => discovery.behind(one).length === 0) ?? baseSpecProtocol;
+    const protocol =
+      protocolVersions.findLast((one) => discovery.behind(one).length === 0) ?? baseSpecProtocol;
     const { id, name, version, commit, pid, fleetPrefix, admittedBy } = this.#options;
     return {
       id,

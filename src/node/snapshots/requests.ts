@@ -40,14 +40,13 @@ export class SnapshotRequests implements SnapshotsApi {
     const { discovery } = this.#ports;
     const selection = { range: rangeOfPrefix(node), timeoutMs: queryTimeoutMs };
     const result = await discovery.query(methods.listSnapshots, omitUndefined({ namespace }), selection);
-    const behind = discovery.behind(snapshotsSince);
     return {
       snapshots: result.rows
         .flatMap(({ response }) => response.snapshots)
         .toSorted((a, b) => a.atMs - b.atMs),
       operations: result.rows.flatMap(({ response }) => response.operations),
       unreachable: [
-        ...unreachableIn(result).filter((name) => !behind.includes(name)),
+        ...unreachableIn(result),
         ...(result.isTruncated ? ["machines beyond the row limit"] : []),
       ],
     };
@@ -69,7 +68,6 @@ export class SnapshotRequests implements SnapshotsApi {
 
   async take(request: SnapshotRequest, requester: SnapshotRequester): Promise<SnapshotOperation> {
     const { peers, view } = this.#ports;
-    this.#checkVersions();
     const data = await findData(this.#ports, request.of);
     const node = request.empty === undefined ? nodeOf(view, data) : (data.node ?? peers.self);
     return this.#ask(
@@ -79,8 +77,10 @@ export class SnapshotRequests implements SnapshotsApi {
   }
 
   async restore(request: RestoreRequest, requester: SnapshotRequester): Promise<SnapshotOperation> {
-    const { peers, view } = this.#ports;
-    this.#checkVersions();
+    const { peers, view, discovery } = this.#ports;
+    // The leader would refuse `restore-data` only after the restore has begun.
+    const behind = discovery.behind(snapshotsSince);
+    if (behind.length > 0) throw new ProblemError(behindProblem(behind));
     const snapshot = await this.find(request.snapshot);
     checkReader(snapshot, requester);
     const data = await findData(this.#ports, request.into, snapshot);
@@ -99,7 +99,6 @@ export class SnapshotRequests implements SnapshotsApi {
   }
 
   async beginImport(request: ImportRequest, requester: SnapshotRequester): Promise<SnapshotOperation> {
-    this.#checkVersions();
     const data = await findData(this.#ports, request.of, request);
     mappingOf(request, data);
     const node = data.node ?? (await chooseNode(this.#ports, data, request));
@@ -137,11 +136,6 @@ export class SnapshotRequests implements SnapshotsApi {
       key.node,
       this.#ports.peers.call(key.node, methods.removeSnapshot, { ...key, ...requester }, beginTimeoutMs),
     );
-  }
-
-  #checkVersions(): void {
-    const behind = this.#ports.discovery.behind(snapshotsSince);
-    if (behind.length > 0) throw new ProblemError(behindProblem(behind));
   }
 
   async #ask<T>(node: NodeId, call: Promise<Outcome<T, Problem>>): Promise<T> {

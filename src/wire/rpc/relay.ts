@@ -50,7 +50,7 @@ export const relayMethods = {
     }),
     response: v.object({ outcome: v.picklist([...probeOutcomes, "unknown"]) }),
   },
-  /** Asks a member to connect to the caller. `behind` is always empty, but 0.3.0 requires the field. */
+  /** Asks a member to connect to the caller. `behind` is always empty, but 0.4.0 requires the field. */
   dialBack: {
     name: "relay.dial-back",
     request: addressList,

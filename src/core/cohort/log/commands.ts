@@ -193,7 +193,7 @@ export type LeaderChange =
         readonly promise: PromiseId;
         readonly refusal: Refusal;
       }[];
-      /** Durations that the nodes have requested. Release 0.3.0 ignores a new field, but fails on a new kind. */
+      /** Durations that the nodes have requested. */
       readonly leaseDurations?: readonly LoggedDuration[];
     }
   /** Replica status reports from nodes. */

@@ -17,7 +17,6 @@ export interface LoadEntry {
   readonly sizeBytes: number;
   /**
    * The wall-clock time of the last `image load`, or 0 if only `apply --build` has loaded the image.
-   * A separate flag would be lost on a 0.3.0 node.
    */
   readonly loadedAtMs: number;
   /** True once a user has removed the tag, or pulled it from its registry. Pins still find the image. */

@@ -7,7 +7,6 @@ import type { ReplicaLogLine } from "../../../api/containers.ts";
 import { joined } from "../../../format/counting.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
-import { logHistorySince } from "../../../model/fleet/protocol.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import type { Clock } from "../../../ports/clock.ts";
@@ -80,8 +79,6 @@ export async function findLogNodes(
     "silent" in found
       ? [unreachableIn(found), found.isTruncated]
       : [found.unreachable, found.next !== undefined];
-  const behind = ports.discovery.behind(logHistorySince);
-  const { old, silent } = Object.groupBy(unreachable, (name) => (behind.includes(name) ? "old" : "silent"));
   const full = found.rows.flatMap(({ member: { name, meta } }) =>
     meta.warnings?.some(({ kind }) => kind === "space") === true ? name : [],
   );
@@ -89,8 +86,9 @@ export async function findLogNodes(
     full.length > 0
       ? `disk space is low on ${joined(full)}, so logs of removed replicas may have been dropped`
       : undefined,
-    silent && `no response from ${joined(silent)}; any logs stored there are missing`,
-    old && `the older Muster release on ${joined(old)} keeps no logs of removed replicas`,
+    unreachable.length > 0
+      ? `no response from ${joined(unreachable)}; any logs stored there are missing`
+      : undefined,
     isTruncated ? `only ${found.rows.length} nodes are read; select one deployment or replica` : undefined,
   ];
   return {

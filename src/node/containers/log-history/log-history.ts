@@ -132,7 +132,7 @@ export class LogHistory {
     }
   }
 
-  /** Returns the current logs on nodes that reported none, such as the nodes of an older release. */
+  /** Returns the current logs on nodes that reported none, for example because they responded too late. */
   #otherSources(view: DeploymentView, query: CurrentQuery): readonly NodeSource[] {
     const { clock } = this.#ports;
     if (workloadOf(view.spec).kind === "job")

@@ -9,12 +9,9 @@ import type { Problem } from "../../../model/problems/problem.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import type { OwnAvailability } from "./own-availability.ts";
 import { nodeRequestTimeoutMs, runOnNode, type RunOnNodePorts } from "./run-on-node.ts";
-import { behindProblem, maintenanceSince } from "../../../model/fleet/protocol.ts";
-import type { Discovery } from "../discovery/discovery.ts";
 
 export interface NodeAvailabilitiesPorts extends RunOnNodePorts {
   readonly availability: OwnAvailability;
-  readonly discovery: Discovery;
 }
 
 export class NodeAvailabilities {
@@ -34,15 +31,13 @@ export class NodeAvailabilities {
     availability: Availability,
     { keepCopies: keepsCopies = false }: DrainOptions = {},
   ): Promise<Outcome<NodeAvailability, Problem>> {
-    const { peers, availability: own, discovery } = this.#ports;
+    const { peers, availability: own } = this.#ports;
     if (keepsCopies && availability !== "draining")
       return refused({
         code: "invalid-request",
         message: "keepCopies applies only to a drain",
         next: "remove keepCopies, or set availability to draining",
       });
-    const behind = keepsCopies ? discovery.behind(maintenanceSince) : [];
-    if (behind.length > 0) return refused(behindProblem(behind));
     const result = await runOnNode(this.#ports, wanted, {
       here: async () => own.set(availability, keepsCopies),
       there: async (node) =>

@@ -9,8 +9,6 @@ import { OwnLabels } from "./own-labels.ts";
 import { StoreStall } from "./store-stall.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Maintenance, Shutdown } from "../../../model/fleet/maintenance.ts";
-import { maintenanceSince } from "../../../model/fleet/protocol.ts";
-import type { Discovery } from "../discovery/discovery.ts";
 
 export class OwnCondition {
   readonly availability: OwnAvailability;
@@ -19,7 +17,6 @@ export class OwnCondition {
   readonly #standstill: StoreStall;
   #isLeaving = false;
   #shutdown: Shutdown | undefined;
-  #needsDrain = false;
 
   constructor(ports: OwnAvailabilityPorts, settings: { readonly labels: LabelsAndTaints["labels"] }) {
     this.#ports = ports;
@@ -55,22 +52,14 @@ export class OwnCondition {
   }
 
   /** Returns the fields to gossip. A failing local database takes precedence over cordon, drain and leave. */
-  gossiped(discovery: Pick<Discovery, "behind">): Pick<MemberMeta, "condition" | keyof Maintenance> {
-    const { maintenance } = this;
-    const isHeldBack = this.requested === "draining" && discovery.behind(maintenanceSince).length > 0;
-    // Without `keepsCopies`, a drain would make the leaders move the second copies.
-    const isCordon = isHeldBack && maintenance.keepsCopies === true && !this.#needsDrain;
-    const condition = this.#standstill.condition ?? (isCordon ? "cordoned" : this.requested);
-    return { ...omitUndefined({ condition }), ...(!isHeldBack && maintenance) };
+  gossiped(): Pick<MemberMeta, "condition" | keyof Maintenance> {
+    const condition = this.#standstill.condition ?? this.requested;
+    return { ...omitUndefined({ condition }), ...this.maintenance };
   }
 
-  /**
-   * Announces the machine's shutdown until this agent exits. A fleet with a node of 0.3.0 sees only a cordon, or
-   * with `needsDrain` an ordinary drain.
-   */
-  shuttingDown(shutdown: Shutdown, { needsDrain }: { readonly needsDrain: boolean }): void {
+  /** Announces the machine's shutdown until this agent exits. */
+  shuttingDown(shutdown: Shutdown): void {
     this.#shutdown = shutdown;
-    this.#needsDrain = needsDrain;
     this.#ports.changed();
   }
 

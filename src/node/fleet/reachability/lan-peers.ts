@@ -12,8 +12,6 @@ import type { Peers } from "../../peers/peers.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
 import type { Membership } from "../membership/membership.ts";
 
-/** The protocol version that added `relay.local-addresses`. */
-const since = 5;
 const pauseMs = 1_000;
 const timeoutMs = 5_000;
 const recheckMs = 60_000;
@@ -78,7 +76,7 @@ export class LanPeers {
     const [next] = membership
       .members()
       .filter(({ id, status }) => id !== peers.self && (status === "alive" || this.#peers.has(id)))
-      .filter(({ meta }) => meta.relays !== undefined && meta.protocolVersions[1] >= since)
+      .filter(({ meta }) => meta.relays !== undefined)
       .map(({ id, meta }) => {
         const [state, last] = [[meta.life, ...addresses].join(), this.#exchanges.get(id)];
         return { id, state, dueAt: last?.state === state ? last.at + recheckMs : 0 };

@@ -30,7 +30,7 @@ import { partialAgreementTtlMs, PartialRotation, type PartialRotationPorts } fro
 import type { SecretKeys } from "./secret-keys.ts";
 
 export interface ForgottenNodesPorts extends PartialRotationPorts {
-  readonly secretKeys: Pick<SecretKeys, "refresh" | "waitsFor">;
+  readonly secretKeys: Pick<SecretKeys, "refresh">;
   /**
    * Abandons the node's volume data, so that no deployment waits for that data. Resolves with the names of
    * the deployments that could not be notified.
@@ -121,9 +121,9 @@ export class ForgottenNodes {
       if (this.#partial === undefined || !(error instanceof ProblemError)) throw error;
       return { waiting: [], notes: [`deployments may still wait for data on ${name}: ${error.message}`] };
     });
-    // The forgotten machine may have been the last one with an earlier release.
+    // An earlier release may have forgotten the machine without rotating the key for secrets.
     if (!isSecretKeyRotated(keyring.chain)) await secretKeys.refresh();
-    const secretKey = { isRotated: isSecretKeyRotated(keyring.chain), waitsFor: secretKeys.waitsFor() };
+    const secretKey = { isRotated: isSecretKeyRotated(keyring.chain), waitsFor: [] };
     return ok({ node: id, name, untold: changed.value, secretKey, ...data });
   }
 
@@ -155,8 +155,7 @@ export class ForgottenNodes {
     const members = membership.knownNodes().filter(({ id }) => id !== forgotten.id);
     const ids = new Set([peers.self, ...members.map(({ id }) => id)]);
     const chain = sharedChain(await keyring.without(forgotten, partial ? [] : [...ids].toSorted(), keys));
-    const isRotated = this.#ports.secretKeys.waitsFor().length === 0;
-    const untold = await this.#distributeKeys(withSecretKeys(chain, { isRotated }), alive);
+    const untold = await this.#distributeKeys(withSecretKeys(chain, { isRotated: true }), alive);
     if (untold === undefined) return refused(keysNotAcceptedProblem);
     return ok(partial ? await partial.unconfirmed(count.up) : [...untold, ...away].toSorted());
   }

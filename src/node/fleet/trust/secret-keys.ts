@@ -1,12 +1,10 @@
 /**
- * Rotation of the key for secrets. Each key change has a new key, but agents of 0.3.0 use only the first one,
- * so the fleet switches once no member runs that release. See docs/internals/protocols/trust.md.
+ * Rotation of the key for secrets. Each key change has a new key. A chain from an earlier release may still use
+ * its first key, and switches before the next encryption. See docs/internals/protocols/trust.md.
  */
 import * as v from "valibot";
-import { hasRotatedKey } from "../../../model/container/secret-file.ts";
 import { isSecretKeyRotated, type KeyChain } from "../../../model/fleet/key-chain.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
-import { behindProblem, isBehind, secretKeysSince } from "../../../model/fleet/protocol.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
@@ -19,7 +17,6 @@ import { FileSeal } from "../../identity/file-seal.ts";
 import type { Keyring } from "../../identity/keyring.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Discovery } from "../discovery/discovery.ts";
-import { membersBehind } from "../membership/fleet-state.ts";
 import type { Membership } from "../membership/membership.ts";
 
 export interface SecretKeysPorts {
@@ -28,8 +25,8 @@ export interface SecretKeysPorts {
   readonly peers: Peers;
   readonly keyring: Keyring;
   readonly seal: FileSeal;
-  readonly discovery: Pick<Discovery, "sample" | "behind" | "isPartial">;
-  readonly membership: Pick<Membership, "isSettled" | "refusal" | "knownNodes">;
+  readonly discovery: Pick<Discovery, "sample">;
+  readonly membership: Pick<Membership, "isSettled" | "refusal">;
   /** Fetches and adopts a member's chain. */
   readonly fetchKeys: (from: NodeId) => Promise<void>;
 }
@@ -65,15 +62,6 @@ export class SecretKeys {
     this.#cancel();
   }
 
-  /** Returns the names of the members whose release delays the rotation. */
-  waitsFor(): readonly string[] {
-    const { keyring, discovery, membership } = this.#ports;
-    if (isSecretKeyRotated(keyring.chain)) return [];
-    if (discovery.isPartial) return discovery.behind(secretKeysSince);
-    // The rotation is permanent, so it also waits for the dead members that gossip has dropped.
-    return membersBehind(membership.knownNodes(), secretKeysSince);
-  }
-
   /**
    * Compares keys with other members. Call this before encrypting a secret. Returns a problem if a forgotten
    * machine could read the secret, or if too few machines have the key to keep it through a failure.
@@ -84,7 +72,7 @@ export class SecretKeys {
     for (let ms = 0; ms < searchWaitMs && !membership.isSettled; ms += pollMs) await pause(clock, pollMs);
     let marks = await this.#compare();
     const isDue = keyring.mark !== undefined && !isSecretKeyRotated(keyring.chain);
-    if (isDue && membership.isSettled && this.waitsFor().length === 0) {
+    if (isDue && membership.isSettled) {
       await keyring.addSecretKeys({ isRotated: true }).catch((error: unknown) => this.#warn(error));
       if (!isSecretKeyRotated(keyring.chain)) return staleProblem;
       marks = await this.#compare();
@@ -93,19 +81,9 @@ export class SecretKeys {
     const held = live.map(({ id, meta }) => marks.get(id) ?? meta.keys);
     if ([...held, ...marks.values()].some((mark) => this.#isNewer(mark))) return staleProblem;
     if (live.length === 0 && membership.refusal !== undefined) return staleProblem;
-    if (!isSecretKeyRotated(keyring.chain))
-      return isDue && this.waitsFor().length === 0 ? staleProblem : undefined;
+    if (!isSecretKeyRotated(keyring.chain)) return isDue ? staleProblem : undefined;
     const holders = held.filter((mark) => mark === keyring.mark).length;
     return holders * 2 >= Math.min(live.length, fanout) ? undefined : unsharedProblem;
-  }
-
-  /** Returns a problem if a downgraded member could not decrypt a ciphertext that is not stored yet. */
-  downgradeProblem(ciphertexts: readonly string[], stored: readonly string[]): Problem | undefined {
-    if (!ciphertexts.some((one) => hasRotatedKey(one) && !stored.includes(one))) return undefined;
-    const downgraded = membersBehind(this.#ports.discovery.sample(), secretKeysSince);
-    if (downgraded.length === 0) return undefined;
-    const problem = behindProblem(downgraded);
-    return { ...problem, message: `the key for secrets was rotated, and ${problem.message}` };
   }
 
   /** Fetches the key of a stored secret if this node lacks it. Returns a problem if the key is still missing. */
@@ -136,7 +114,7 @@ export class SecretKeys {
     const others = this.#others();
     const live = others.filter(({ status }) => status === "alive");
     const asked = [
-      ...some(live.filter(({ meta }) => !isBehind(meta.protocolVersions[1], secretKeysSince))),
+      ...some(live),
       // A node that missed a key change cannot decrypt gossip, and therefore takes the others for dead.
       ...(live.length * 2 >= others.length ? [] : some(others.filter(({ status }) => status !== "alive"))),
     ];

@@ -15,8 +15,6 @@ import { orderOf } from "../../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { baseHash } from "../../../model/deployment/spec-version.ts";
 import type { WithDeadline } from "../../cohorts/routing/write-deadline.ts";
-import { secretsIn } from "../../../model/container/secret-file.ts";
-import type { SecretKeys } from "../../fleet/trust/secret-keys.ts";
 
 type PreparedSpec = Omit<Extract<UserChange, { readonly kind: "declare" }>, "kind" | "createOnly">;
 
@@ -27,7 +25,7 @@ type PreparedSpec = Omit<Extract<UserChange, { readonly kind: "declare" }>, "kin
  * which cannot change the deployment and therefore must not convert its volumes.
  */
 export async function prepareSpec(
-  ports: SharedDataPorts & TagsPorts & { readonly seal: FileSeal; readonly secretKeys: SecretKeys },
+  ports: SharedDataPorts & TagsPorts & { readonly seal: FileSeal },
   declared: DeploymentSpec,
   current: CurrentDeployment | "absent" | "unread",
   options: WithDeadline<DeclareOptions>,
@@ -40,9 +38,6 @@ export async function prepareSpec(
   const seal = reusingCiphertexts(ports.seal, declared, held);
   const sealed = sealedSpec(declared, omitsContent(declared) ? held?.spec : undefined, seal, options);
   if (!sealed.ok) return sealed;
-  const stored = held === undefined ? [] : secretsIn(held.spec.template);
-  const unsupported = ports.secretKeys.downgradeProblem(secretsIn(sealed.value.template), stored);
-  if (unsupported !== undefined) return refused(unsupported);
   const spec = held === undefined ? sealed.value : preserveRestartLabel(sealed.value, held);
   if (current !== "unread") {
     const deployment = deploymentIdOf(spec.namespace, spec.name);

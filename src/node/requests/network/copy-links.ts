@@ -6,7 +6,6 @@
  */
 import { isCause } from "../../../model/causes/parse.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
-import { copyLinkTestSince } from "../../../model/fleet/protocol.ts";
 import { machineHosts } from "../../../model/fleet/websocket-address.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { nodeAddress } from "../../../model/network/address.ts";
@@ -56,15 +55,12 @@ export class CopyLinks {
 
   async #test(): Promise<readonly CopyLinkView[]> {
     const targets = await this.#targets();
-    const inbound = targets
-      .filter(({ meta }) => meta.protocolVersions[1] >= copyLinkTestSince)
-      .slice(0, askedMax)
-      .map(({ id }) =>
-        this.#ports.peers.call(id, methods.testCopyLink, {}, callTimeoutMs).then(
-          ({ links }) => links,
-          () => [],
-        ),
-      );
+    const inbound = targets.slice(0, askedMax).map(({ id }) =>
+      this.#ports.peers.call(id, methods.testCopyLink, {}, callTimeoutMs).then(
+        ({ links }) => links,
+        () => [],
+      ),
+    );
     return (await Promise.all([...targets.map((member) => this.#connect(member)), ...inbound])).flat();
   }
 

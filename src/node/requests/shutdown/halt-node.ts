@@ -13,10 +13,8 @@ import { allVolumeMountsOf, needsMounter } from "../../../model/deployment/templ
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import { shutdownKeeping, type Shutdown } from "../../../model/fleet/maintenance.ts";
-import { maintenanceSince } from "../../../model/fleet/protocol.ts";
 import type { ReplicatedDisks } from "../../../ports/replicated-disks.ts";
 import { handOverVotes, type HandoverPorts } from "../../cohorts/handover.ts";
-import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import type { OwnCondition } from "../../fleet/node-settings/own-condition.ts";
 import { unnamedDataOf, type UnnamedDataRuntime } from "../../promises/instances/unnamed-data.ts";
 import { ReplicaHandover, type ReplicaHandoverPorts } from "./hand-over-replicas.ts";
@@ -31,7 +29,6 @@ export interface HaltPorts
   extends WithdrawPorts, Omit<HandoverPorts, "fleet">, Omit<ReplicaHandoverPorts, "peers"> {
   readonly promiseTable: PromiseTableDriver;
   readonly membership: HandoverPorts["fleet"] & { readonly isSearching: boolean };
-  readonly discovery: Pick<Discovery, "behind">;
   readonly condition: OwnCondition;
   readonly runtime: UnnamedDataRuntime;
   readonly disks?: ReplicatedDisks;
@@ -77,22 +74,15 @@ async function handOverWork(
   { shutdown, replicas }: { readonly shutdown: Shutdown; readonly replicas: ReplicaHandover },
   signal: AbortSignal,
 ): Promise<void> {
-  const { condition, discovery, clock, logger } = ports;
+  const { condition, clock, logger } = ports;
   const nodeCount = ports.fleetSnapshot().alive.length;
-  // Beside 0.3.0, a drain moves the second copies if there is a third node, and ignores unnamed volumes.
-  const needsDrain =
-    discovery.behind(maintenanceSince).length > 0 &&
-    shutdown.staying.length === 0 &&
-    (nodeCount === 2 || (await replicas.needsSuccessors()));
   const movable = replicas.movable();
-  condition.shuttingDown(shutdown, { needsDrain });
+  condition.shuttingDown(shutdown);
   if (nodeCount === 1) return;
   logger.info("handing over to other nodes: the machine is shutting down");
   const votes = { ...ports, fleet: ports.membership };
   await Promise.all([handOverVotes(votes), pause(clock, gossipMs)]);
-  const announced = condition.gossiped(discovery).condition;
-  if (announced === "draining") await replicas.wait(movable, signal);
-  else if (announced === "cordoned") await replicas.moveExclusive(signal);
+  if (condition.gossiped().condition === "draining") await replicas.wait(movable, signal);
 }
 
 /** A replica that cannot be checked counts as having files. */

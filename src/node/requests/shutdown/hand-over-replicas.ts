@@ -2,7 +2,6 @@
 import { fleetOf, type KnownFleet } from "../../../core/cohort/fleet.ts";
 import type { Members } from "../../../core/cohort/messages.ts";
 import { leavesAtShutdown } from "../../../core/cohort/scheduling/misplaced.ts";
-import { causeText } from "../../../model/causes/cause.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { canOverlap } from "../../../model/deployment/template.ts";
@@ -18,8 +17,8 @@ export interface ReplicaHandoverPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly peers: { readonly self: NodeId };
-  readonly promiseTable: Pick<PromiseTableDriver, "entries" | "giveBack">;
-  readonly deployments: Pick<DeploymentRequests, "inspect" | "change">;
+  readonly promiseTable: Pick<PromiseTableDriver, "entries">;
+  readonly deployments: Pick<DeploymentRequests, "inspect">;
   readonly fleetSnapshot: () => Members;
 }
 
@@ -62,48 +61,17 @@ export class ReplicaHandover {
     await Promise.all(replicas.map((terms) => this.#waitFor(terms, signal)));
   }
 
-  /** Returns whether a service would have no ready replica without this node, unless successors start first. */
-  async needsSuccessors(): Promise<boolean> {
-    const views = await Promise.all(this.movable().map((terms) => this.#view(terms)));
-    return views.some((view) => {
-      if (view === undefined || view.spec.guarantee !== undefined || !this.#leaves(view)) return false;
-      const ready = view.replicas.filter((one) => one.ready);
-      return ready.length > 0 && ready.every(({ node }) => node === this.#ports.peers.self);
-    });
-  }
-
-  /** Moves the primaries and other exclusive replicas without a drain, as 0.3.0 allows, and waits for them. */
-  async moveExclusive(signal: AbortSignal): Promise<void> {
-    const { deployments, promiseTable, clock } = this.#ports;
-    const move = async (terms: PromiseTerms): Promise<void> => {
-      const { id, namespace, name, replica } = terms;
-      const view = await this.#view(terms);
-      if (view?.spec.guarantee === undefined || !this.#leaves(view)) return;
-      if (terms.template.copies === undefined) promiseTable.giveBack([id], causeText("machine-shutdown"));
-      else {
-        const copy = this.#otherCopy(view, replica);
-        // The leader cancels a requested move to a cordoned node.
-        if (copy?.state !== "current" || this.#fleet.alive.get(copy.node)?.isClosed === true) return;
-        const requestId = `shutdown/${replica}/${Math.round(clock.wallMs())}`;
-        const change = { kind: "move-primary", replica, to: copy.node } as const;
-        if (!(await deployments.change({ namespace, name }, { requestId }, change)).ok) return;
-      }
-      await this.#waitFor(terms, signal, true);
-    };
-    await Promise.all(this.movable().map(move));
-  }
-
   get #fleet(): KnownFleet {
     return fleetOf(this.#ports.fleetSnapshot());
   }
 
-  async #waitFor(terms: PromiseTerms, signal: AbortSignal, isRequested = false): Promise<void> {
+  async #waitFor(terms: PromiseTerms, signal: AbortSignal): Promise<void> {
     const { clock, logger } = this.#ports;
     const leftMs = { ...patienceMs };
     let checkedAt = clock.now();
     while (!signal.aborted && this.#ports.fleetSnapshot().alive.some(({ isLeaving }) => isLeaving !== true)) {
       const view = await this.#view(terms);
-      const progress = view === undefined ? "blocked" : this.#progress(terms, view, isRequested);
+      const progress = view === undefined ? "blocked" : this.#progress(terms, view);
       if (progress === "over") return;
       leftMs[progress] -= clock.now() - checkedAt;
       checkedAt = clock.now();
@@ -116,7 +84,7 @@ export class ReplicaHandover {
     }
   }
 
-  #progress({ id, replica }: PromiseTerms, view: DeploymentView, isRequested: boolean): Progress {
+  #progress({ id, replica }: PromiseTerms, view: DeploymentView): Progress {
     const own = view.replicas.find(({ promise }) => promise === id);
     const others = view.replicas.filter(({ node }) => node !== this.#ports.peers.self);
     const slot = view.copies?.find((one) => one.replica === replica);
@@ -137,7 +105,7 @@ export class ReplicaHandover {
           : "blocked";
     }
     const copy = this.#otherCopy(view, replica);
-    if (copy === undefined || (isRequested && slot?.moveTo === undefined)) return "over";
+    if (copy === undefined) return "over";
     if (copy.state === "syncing") return "syncing";
     return slot?.problem === slot?.growthProblem ? "moving" : "blocked";
   }

@@ -9,7 +9,6 @@ import { joined } from "../../../format/counting.ts";
 import { unknownProblem } from "../../../model/deployment/listed-deployment.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { isSameName } from "../../../model/fleet/member.ts";
-import { behindProblem, copyChecksSince } from "../../../model/fleet/protocol.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { advise, commandName } from "../../../model/problems/advice-text.ts";
@@ -85,13 +84,10 @@ export async function keepCopy(
   });
 }
 
-/** Checks the protocol version here too, because a leader of an earlier release cannot decode the change. */
 async function leaderView(
-  { deployments, discovery }: VerifyPorts,
+  { deployments }: VerifyPorts,
   key: DeploymentKey,
 ): Promise<Outcome<DeploymentView, Problem>> {
-  const behind = discovery.behind(copyChecksSince);
-  if (behind.length > 0) return refused(behindProblem(behind));
   const view = await deployments.inspect(key);
   if (!view.ok || view.value.freshness.source === "steward") return view;
   return refused(unknownProblem(key, "nothing was changed"));
