@@ -246,19 +246,23 @@ describe_rest() {
   echo "    the packages, and the build for $other"
 }
 
+# Runs the checks of the quick or the default run.
+run_short() {
+  local check
+  # Thousands of lines for passed tests would push an earlier failure off the screen.
+  reporter=--dots
+  # Many unit tests wait for timers. In `all`, the simulations use that time.
+  unit_workers=$(($(nproc) + 1))
+  for check in "$@"; do run "$check"; done
+}
+
 run() {
   local file files check
   case $1 in
-    quick)
-      reporter=--dots
-      # Many unit tests wait for timers. In the other runs, the simulations use that time.
-      unit_workers=$(($(nproc) + 1))
-      for check in "${quick_checks[@]}"; do run "$check"; done
-      ;;
+    quick) run_short "${quick_checks[@]}" ;;
     default)
-      reporter=--dots
       left_out=$(describe_rest)
-      for check in "${default_checks[@]}"; do run "$check"; done
+      run_short "${default_checks[@]}"
       ;;
     all) for check in "${all_checks[@]}"; do run "$check"; done ;;
     smoke)
@@ -329,7 +333,6 @@ run_real() {
 
 real=()
 unit_workers=
-# The short runs print dots, because thousands of lines for passed tests would push a failure off the screen.
 reporter=
 other=arm64
 [ "$(uname -m)" != aarch64 ] || other=x64

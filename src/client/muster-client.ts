@@ -345,7 +345,10 @@ export class MusterClient {
     });
   }
 
-  async *#resumedLogs(query: LogQuery, read: (query: LogQuery) => AsyncIterable<ReplicaLogLine>): AsyncGenerator<ReplicaLogLine> {
+  async *#resumedLogs(
+    query: LogQuery,
+    read: (query: LogQuery) => AsyncIterable<ReplicaLogLine>,
+  ): AsyncGenerator<ReplicaLogLine> {
     if (!query.follow) return yield* read(query);
     const position = new ResumedLogs(query);
     const open = (signal: AbortSignal) => read({ ...position.nextQuery(), signal });

@@ -306,7 +306,11 @@ export class Fleet {
   }
 
   /** Waits until the observers list the machine as alive with this version. */
-  async untilVersion(machine: string, version: string, observers: readonly string[] = this.machines): Promise<void> {
+  async untilVersion(
+    machine: string,
+    version: string,
+    observers: readonly string[] = this.machines,
+  ): Promise<void> {
     for (const observer of observers)
       await waitFor(`${observer} lists ${machine} with ${version}`, () =>
         this.nodes(observer).then((nodes) => {

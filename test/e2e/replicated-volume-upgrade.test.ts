@@ -52,7 +52,7 @@ function install(machine: string, program: string): Promise<void> {
     await fleet.text(machine, "down", "--keep");
     await waitFor(`the agent of ${machine} has exited`, () => fleet.agentPids(machine).length === 0);
     await lab.startAgent(machine, program);
-await fleet.untilVersion(machine, program === release ? baseRelease.version : version);
+    await fleet.untilVersion(machine, program === release ? baseRelease.version : version);
   });
 }
 

@@ -41,7 +41,7 @@ describe.skipIf(!canRun("volume restores", [...missingTools(), "restic", rclone]
     await muster("volume snapshot records --name before --within 1m");
     await spoil();
     await deploy("records-copy");
-    await muster("volume clone records@before records-copy");
+    await muster("volume clone records@before records-copy --replace");
     expect(await contentOf("records-copy")).toBe(original);
     await muster("volume restore records@before");
     expect(await contentOf("records")).toBe(original);
@@ -50,8 +50,8 @@ describe.skipIf(!canRun("volume restores", [...missingTools(), "restic", rclone]
   test("a backup restores the files with their owner and mode, and restic alone reads it", async () => {
     const [repository, password] = [join(fleet.directory, "restic"), join(fleet.directory, "restic.txt")];
     await Bun.write(password, "only for this lab\n");
-    const serve = [rclone, "serve", "restic", "--config=", "--quiet", `--addr=${address}`, repository];
-    server = Bun.spawn(inNamespace(`muster-${fleet.name}-sw`, serve));
+    const serve = [rclone, "serve", "restic", "--config=", `--addr=${address}`, repository];
+    server = Bun.spawn(inNamespace(`muster-${fleet.name}-sw`, serve), { stderr: "ignore" });
     await pushExampleImages(fleet, { "restic/restic:test": resticImage });
     await fleet.inSwitch("curl", "-s", "--noproxy", "*", "--retry", "8", "--retry-connrefused", address);
     await fleet.text(

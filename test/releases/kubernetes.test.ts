@@ -8,5 +8,7 @@ const { objects, hashes } = await Bun.file(`${import.meta.dir}/kubernetes.json`)
 test("workloads of 0.3.0 keep their templates", () => {
   const compatibility = { legacyPods: new Set(Object.keys(hashes)), isStored: () => true };
   const { workloads } = translate({ objects, compatibility });
-  expect(Object.fromEntries(workloads.map(({ spec }) => [spec.name, templateHashOf(spec.template)]))).toEqual(hashes);
+  expect(Object.fromEntries(workloads.map(({ spec }) => [spec.name, templateHashOf(spec.template)]))).toEqual(
+    hashes,
+  );
 });

@@ -35,17 +35,17 @@ and name them in test/releases/open-version.txt. The end of a line names a field
   expect(topmost(added.filter((line) => !named.some((name) => covers(name, line)))), hint).toEqual([]);
 });
 
-test.each([...new Set([baseRelease, lastRelease])])("all of version $protocol is still read", async (release) => {
-  const hint = `Machines of version ${release.protocol} send and store these: keep them in the schemas.
+test.each([...new Set([baseRelease, lastRelease])])(
+  "all of version $protocol is still read",
+  async (release) => {
+    const hint = `Machines of version ${release.protocol} send and store these: keep them in the schemas.
 Where only a schema's name has changed, give the new name a row in test/releases/protocol.ts.`;
-  const lines = new Set(today.lines);
-  const recorded = unfolded(await readList(fileOf(release, "protocol.txt")));
-  const dropped = topmost(recorded.filter((line) => !lines.has(line)));
-  expect(
-    dropped,
-    hint,
-  ).toEqual([]);
-});
+    const lines = new Set(today.lines);
+    const recorded = unfolded(await readList(fileOf(release, "protocol.txt")));
+    const dropped = topmost(recorded.filter((line) => !lines.has(line)));
+    expect(dropped, hint).toEqual([]);
+  },
+);
 
 test("every schema of src/wire is covered", () => {
   const hint =

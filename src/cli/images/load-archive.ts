@@ -83,11 +83,9 @@ async function filesInFleet(
 ): Promise<OmittedList | undefined> {
   if (files.length === 0) return undefined;
   const blobs = await identify(path, files, signal);
-const { missing } = await client.missingBlobs({      ...omitUndefined({ image }),
-      blobs: [...blobs.values()],
-    });
-    const present = [...blobs].filter(([, { digest }]) => !missing.includes(digest));
-    return Object.fromEntries(present.flatMap(([{ names }, blob]) => names.map((name) => [name, blob])));
+  const { missing } = await client.missingBlobs({ ...omitUndefined({ image }), blobs: [...blobs.values()] });
+  const present = [...blobs].filter(([, { digest }]) => !missing.includes(digest));
+  return Object.fromEntries(present.flatMap(([{ names }, blob]) => names.map((name) => [name, blob])));
 }
 
 /** Passes the progress events to `setStep`, and yields the others. */

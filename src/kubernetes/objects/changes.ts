@@ -183,8 +183,7 @@ function documentChangeOf(record: Put, snapshot: NamespaceSnapshot): DocumentCha
   const key = keyOf(record.object);
   const before = snapshot.documents.get(documentKeyOf(key).name);
   const content = formatRecord(record);
-  const alias =
-    before?.content === content ? before.alias : documentAliasOf(record.object);
+  const alias = before?.content === content ? before.alias : documentAliasOf(record.object);
   const spec: DocumentSpec = {
     ...documentKeyOf(key),
     content,

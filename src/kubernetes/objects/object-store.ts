@@ -149,8 +149,7 @@ class FleetObjectStore implements ObjectStore {
       if (finishes) await queue.reconcilePending();
       const warnings: readonly Diagnostic[] = [
         ...planned.diagnostics.filter(
-          ({ severity, object }) =>
-            severity !== "note" && object.kind !== claimKind,
+          ({ severity, object }) => severity !== "note" && object.kind !== claimKind,
         ),
         ...(finishes ? queue.claimObstacles : []).map((message) => ({
           severity: "warning" as const,

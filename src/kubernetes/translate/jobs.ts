@@ -42,8 +42,7 @@ export function jobFields({ kind, root, spec, pod, hasLegacyPods }: Workload): D
     startWithin: atMost(cron.get("startingDeadlineSeconds"), secondsMax).map((seconds) => seconds || 1),
   };
   // A Job of 0.3.0 must not expire, because the next apply would run it again.
-  if (kind === "Job" && hasLegacyPods)
-    return { replicas: isSuspended ? 0 : 1, job: job.with(common) };
+  if (kind === "Job" && hasLegacyPods) return { replicas: isSuspended ? 0 : 1, job: job.with(common) };
 
   const [count, atOnce] = [completions.value ?? 1, Math.min(parallel.value ?? 1, parallelMax)];
   const isIndexed = job.get("completionMode").value === "Indexed";

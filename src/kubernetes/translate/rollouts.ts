@@ -55,8 +55,7 @@ function strategyOf(workload: Workload): Rollout {
     return { fields: { ...oneAtATime, strategy: "recreate" }, isPaused };
   }
   // A ReplicaSet's new template applies only to new pods.
-  if (kind !== "StatefulSet" && kind !== "DaemonSet")
-    return { fields: { strategy: "manual" } };
+  if (kind !== "StatefulSet" && kind !== "DaemonSet") return { fields: { strategy: "manual" } };
 
   const strategy = spec.as<StatefulSetSpec>().get("updateStrategy");
   const update = strategy.get("rollingUpdate");
@@ -65,8 +64,7 @@ function strategyOf(workload: Workload): Rollout {
   if (kind === "DaemonSet") return rollingUpdateOf(workload, update.as());
   const partition = update.get("partition").map((value) => Math.min(value, replicasMax) || undefined);
   // 0.3.0 paused such an update. Continuing it would restart pods because of an upgrade of Muster.
-  if (hasLegacyPods && partition.isSet)
-    return { fields: oneAtATime, isPaused: true };
+  if (hasLegacyPods && partition.isSet) return { fields: oneAtATime, isPaused: true };
   return {
     fields: {
       order: "stop-first",
@@ -84,10 +82,7 @@ export function shareOf(field: Field<number | string>): Field<number | string> {
   );
 }
 
-function rollingUpdateOf(
-  { kind, spec }: Workload,
-  update: Field<RollingUpdateDeployment>,
-): Rollout {
+function rollingUpdateOf({ kind, spec }: Workload, update: Field<RollingUpdateDeployment>): Rollout {
   const replicas = spec.get("replicas").value ?? 1;
   const [surge, unavailable] = [shareOf(update.get("maxSurge")), shareOf(update.get("maxUnavailable"))];
   const isZero = ({ value }: Field): boolean => value === 0 || value === "0%";

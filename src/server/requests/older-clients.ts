@@ -6,11 +6,7 @@ import type { NodeApi } from "../../node/node-api.ts";
 import { isKnown, unknownProblem } from "../../model/deployment/listed-deployment.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { allVolumeMountsOf } from "../../model/deployment/template.ts";
-import {
-  baseSpecProtocol,
-  protocolOfJob,
-  protocolOfSpec,
-} from "../../model/fleet/protocol.ts";
+import { baseSpecProtocol, protocolOfJob, protocolOfSpec } from "../../model/fleet/protocol.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { DocumentSpec } from "../../model/storage/document.ts";
 import type { HeaderDoc } from "../http/endpoint.ts";
@@ -46,7 +42,7 @@ export async function refuseOlderWorkload(
     refuse(`changing ${deploymentName(spec)}`);
   const mounted = new Set(held && allVolumeMountsOf(held.template).map(({ volume }) => volume));
   if (allVolumeMountsOf(spec.template).every(({ volume }) => mounted.has(volume))) return;
-    refuse(`finding the data for the claims of ${deploymentName(spec)}`);
+  refuse(`finding the data for the claims of ${deploymentName(spec)}`);
 }
 
 /** The annotation and the document that locate a claim's data are defined in src/kubernetes/claims. */

@@ -152,7 +152,7 @@ export function optionsOf(
       default:
         if (refusedPattern.test(name) && value !== "false") annotation.error(unsafe);
         else if (newerPattern.test(name)) break;
- else if (harmfulPattern.test(name) && !/^(false|off|0)$/.test(value)) annotation.harmful(unsafe);
+        else if (harmfulPattern.test(name) && !/^(false|off|0)$/.test(value)) annotation.harmful(unsafe);
         else annotation.note(`Muster's ingress ignores the annotation ${name}`);
     }
   }

@@ -100,8 +100,7 @@ export function translateServices(index: ObjectIndex, hasPartialViews: boolean):
         ports.add(workload, port.with({ ...fields, target: port.get("targetPort").with(target) }));
       }
     }
-    for (const workload of selected)
-      services.aliases.add(workload, aliasOf(service, ports.get(workload)));
+    for (const workload of selected) services.aliases.add(workload, aliasOf(service, ports.get(workload)));
   }
   return services;
 }

@@ -242,18 +242,13 @@ export function placeOf(
     .map((toleration) => {
       const key = toleration.get("key");
       // Muster's taints act like NoSchedule.
-      if (
-        !key.value &&
-        
-        (toleration.value?.effect || "NoSchedule") === "NoSchedule"
-      )
+      if (!key.value && (toleration.value?.effect || "NoSchedule") === "NoSchedule")
         return toleration.with(anyTaint);
       // No node can have a taint with an invalid name.
       return key.map((name) => (taintPattern.test(name) ? name : undefined));
     });
   const everywhere = workload.kind === "DaemonSet";
-  if (everywhere &&  tolerate.length < constraintsMax)
-    tolerate.push(pod.with(cordonTaint));
+  if (everywhere && tolerate.length < constraintsMax) tolerate.push(pod.with(cordonTaint));
   return pod.with({
     on: pod.get("affinity").or(pod.get("nodeSelector")).with(rules.on),
     prefer: prefer.slice(0, constraintsMax),

@@ -115,11 +115,7 @@ test.each(allSteps.map((_step, at) => at + 1))(
     const fake = fakeWith({ interruptsAt });
     expect(await fake.upgrade()).toContain("aborted");
     expect(await fake.upgrade()).toContain('"to":"0.5.0 (b)"');
-    expect(fake.steps.filter((step) => !/claim|label/.test(step))).toEqual([
-      "install",
-      "reboot",
-      "release",
-    ]);
+    expect(fake.steps.filter((step) => !/claim|label/.test(step))).toEqual(["install", "reboot", "release"]);
     expect(fake.steps.at(-2)).toBe("unlabel");
   },
 );
@@ -165,7 +161,9 @@ test("a repeated run leaves a machine alone during its shutdown", async () => {
 });
 
 test("the last machine on a protocol is not rolled back, even if its peers have its version number", async () => {
-  const nodes = lastMachine.nodes.map((node) => nodeView(node.name, { protocol: node.name === "n1" ? 5 : 6 }));
+  const nodes = lastMachine.nodes.map((node) =>
+    nodeView(node.name, { protocol: node.name === "n1" ? 5 : 6 }),
+  );
   expect(await fakeWith({ views: { ...lastMachine, nodes }, fault: "health" }).upgrade()).toContain(
     "n1 keeps",
   );

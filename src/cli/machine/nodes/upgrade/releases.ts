@@ -42,7 +42,8 @@ export function releaseProblem(
   const canShare = (one: string, other: string): boolean => Math.abs(releasesBetween(one, other)) <= 1;
   // A machine that is already too old for the node takes no part in the fleet.
   const distant = nodes.find(
-    ({ status, version }) => status !== "left" && canShare(version, node.version) && !canShare(version, target),
+    ({ status, version }) =>
+      status !== "left" && canShare(version, node.version) && !canShare(version, target),
   );
   if (distant !== undefined)
     return {
