@@ -1,5 +1,10 @@
 import { describe, expect, spyOn, test as always } from "bun:test";
 import { ClaimDeletion } from "../../src/kubernetes/claims/deletion.ts";
+import { withBinding } from "../../src/kubernetes/claims/binding.ts";
+import type { KubernetesObject } from "../../src/kubernetes/object.ts";
+import { formatRecord } from "../../src/kubernetes/objects/records.ts";
+import { translate } from "../../src/kubernetes/translate/translate.ts";
+import { defined } from "../../src/model/assert.ts";
 import { claim, object, workload, type Parts } from "../../src/kubernetes/translate/testing/objects.ts";
 import { waitFor } from "../../test/wait-for.ts";
 import type { SimulatedNode } from "../world/world.ts";
@@ -137,12 +142,24 @@ describe.each([
   });
 });
 
+/** Stores a workload as 0.3.0 did: the claim is its own replicated volume, and its record has no `translation`. */
+async function declareAsOwner(owner: KubernetesObject): Promise<void> {
+  const owners = [owner.metadata.name];
+  const { workloads } = translate({
+    objects: [withBinding(replicated, { owners }), owner],
+    compatibility: { legacyPods: new Set(owners), isStored: () => true },
+  });
+  const { spec } = defined(workloads[0], "the workload");
+  await client.declare(
+    { ...spec, template: { ...spec.template, document: formatRecord({ object: owner }) } },
+    { requestId: "owner" },
+  );
+}
+
 always("a replicated claim from 0.3.0 keeps its data, and another workload is refused", async () => {
   await using _ = await startFleet();
-  const old = (await client.nodes({})).map((node) => ({ ...node, protocol: 4 }));
-  const nodes = spyOn(client, "listNodes").mockResolvedValue({ nodes: old });
-  await send(replicated, user("db"));
-  nodes.mockRestore();
+  await send(replicated);
+  await declareAsOwner(user("db"));
   await write("db");
   const { id } = await pod("db");
   await send(replicated, user("db"));
