@@ -3,6 +3,7 @@ import { expect, test } from "bun:test";
 import { join } from "node:path";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
+import { watchBeatMs } from "../../../model/watch/stream.ts";
 import { createApi } from "../../../server/server.ts";
 import { runAgainst } from "../../testing/cli-harness.ts";
 
@@ -25,6 +26,9 @@ test("--follow reconnects, prints each event once, and includes machines in JSON
   try {
     await node.muster("run web --name early --replicas 0");
     await allHave("default/early");
+    // Until its first heartbeat, a client uses the real clock, which is far from the fleet's virtual one.
+    const beatAt = node.world.clock.now() + watchBeatMs;
+    await waitFor("the agent has sent a heartbeat", () => node.world.clock.now() > beatAt);
     node.world.powerOff(node.world.node(3));
     await waitFor(
       "the death is reported",
