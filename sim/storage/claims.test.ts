@@ -152,7 +152,7 @@ async function declareAsOwner(owner: KubernetesObject): Promise<void> {
   const { spec } = defined(workloads[0], "the workload");
   await client.declare(
     { ...spec, template: { ...spec.template, document: formatRecord({ object: owner }) } },
-    { requestId: "owner" },
+    { createOnly: true },
   );
 }
 
