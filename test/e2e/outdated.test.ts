@@ -4,11 +4,12 @@
  */
 import { afterAll, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
+import { deployment } from "../../src/applying/testing/kubernetes-files.ts";
 import { defined } from "../../src/model/assert.ts";
 import { baseRelease, outdatedRelease } from "../releases/releases.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
-import { binaryPath, missingTools, mustRun } from "./binary.ts";
+import { binaryPath, missingTools, mustRun, run } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 import { buildRelease } from "./release-programs.ts";
 
@@ -49,6 +50,31 @@ test.skipIf(isSkipped)(
   },
 );
 
+test.skipIf(isSkipped).each(["fleet", "joining machine"])(
+  `a join says to upgrade to ${baseRelease.version} if the %s has ${outdatedRelease.version}`,
+  async (side) => {
+    const old = await buildRelease(outdatedRelease);
+    const [member, joiner] = side === "fleet" ? ([old, binaryPath] as const) : ([binaryPath, old] as const);
+    const lab = await Fleet.up("outd", 2, { programs: { n1: member }, empty: ["n2"] });
+    try {
+      const { token } = await lab.client("n1").invite(600_000);
+      const output = await lab
+        .lab("exec", "n2", "--", joiner, "up", "--detach", "--invite", token)
+        .catch(String);
+      const advice = `upgrade it to ${baseRelease.version}`;
+      // An outdated member admits any newer machine, which learns the fleet's release only afterwards.
+      expect(output).toContain(side === "fleet" ? "is ready" : advice);
+      if (side === "fleet")
+        await waitFor("the new machine says to upgrade the fleet", async () => {
+          const { out, errors } = await lab.on("n2", "nodes");
+          return errors.includes(advice) || notYet(out + errors);
+        });
+    } finally {
+      await lab.down();
+    }
+  },
+);
+
 test.skipIf(isSkipped)(
   `a fleet of ${outdatedRelease.version} is upgraded through ${baseRelease.version}, and its containers keep running`,
   async () => {
@@ -60,6 +86,18 @@ test.skipIf(isSkipped)(
     await mustRun([old, "exec", "db", "--", "sh", "-c", "echo kept >/data/word"], lab.environment("n1"));
     const containers = () => [...lab.containers("web"), ...lab.containers("db")];
     const before = containers();
+
+    // This PATH has no ssh, which a refused command does not need.
+    const environment = { ...lab.environment("n1"), PATH: lab.directory };
+    for (const line of ["nodes", "node upgrade n1", "node add n1", "apply -f -", "volume snapshot db"]) {
+      const { code, errors } = await run(
+        [binaryPath, ...line.split(" ")],
+        environment,
+        deployment("new", "", 0),
+      );
+      expect(errors, line).toContain(`first upgrade all machines to ${baseRelease.version}`);
+      expect(code, line).toBe(line === "nodes" ? 0 : 1);
+    }
 
     for (const program of [await buildRelease(), binaryPath])
       for (const machine of lab.machines) {
@@ -74,7 +112,7 @@ test.skipIf(isSkipped)(
       const { out, errors } = await lab.on("n2", "exec", "db", "--", "cat", "/data/word");
       return out === "kept\n" || notYet(out + errors);
     });
-    await lab.text("n3", "scale", "web", "4", "--wait");
+    await mustRun([old, "scale", "web", "4", "--wait"], lab.environment("n3"));
     const logs = (await lab.status()).map(({ log }) => readFileSync(log, "utf8"));
     expect(logs.join("")).not.toContain("message rejected");
   },

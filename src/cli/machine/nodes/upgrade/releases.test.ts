@@ -16,9 +16,9 @@ test.each([
   expect(problem?.message ?? "allowed").toContain(verdict);
 });
 
-test("a dead machine with 0.3.0 stops an upgrade from 0.4.0, whose agents extend no lease beside it", () => {
-  const missed = nodeView("n2", { status: "dead", version: "0.3.0", protocol: 4 });
-  const problemFrom = (version: string) => releaseProblem([missed], nodeView("n1", { version }), "0.5.1");
-  expect(problemFrom("0.4.0")?.message).toContain("cannot share a fleet with 0.3.0");
-  expect(problemFrom("0.5.0")).toBeUndefined();
+test("a dead machine with 0.3.0 stops an upgrade until it has left the fleet", () => {
+  const problemBeside = (status: "dead" | "left") =>
+    releaseProblem([nodeView("n2", { status, version: "0.3.0", protocol: 4 })], nodeView("n1"), "0.5.0");
+  expect(problemBeside("dead")?.next).toContain("upgrade that machine to 0.4.0");
+  expect(problemBeside("left")).toBeUndefined();
 });

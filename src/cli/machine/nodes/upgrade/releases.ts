@@ -1,5 +1,5 @@
 /** The rules for which releases may follow each other (docs/internals/protocols/upgrades.md). */
-import { oldestProtocol } from "../../../../model/fleet/protocol.ts";
+import { isBehind, isOutdated, longLeasesSince, oldestProtocol } from "../../../../model/fleet/protocol.ts";
 import type { NodeView } from "../../../../model/views.ts";
 
 type Member = Pick<NodeView, "id" | "name" | "status" | "version" | "protocol">;
@@ -39,16 +39,21 @@ export function releaseProblem(
   node: Member,
   target: string,
 ): { readonly message: string; readonly next: string } | undefined {
-  const canShare = (one: string, other: string): boolean => Math.abs(releasesBetween(one, other)) <= 1;
-  // A machine that is already too old for the node takes no part in the fleet.
-  const distant = nodes.find(
-    ({ status, version }) =>
-      status !== "left" && canShare(version, node.version) && !canShare(version, target),
+  const members = nodes.filter(({ status }) => status !== "left");
+  const missed = members.find(({ protocol = oldestProtocol }) => isBehind(protocol, longLeasesSince));
+  if (missed !== undefined)
+    return {
+      message: `${missed.name} has ${missed.version}, so the fleet cannot extend leases while an agent restarts`,
+      next: `first upgrade that machine to 0.4.0 by hand, or run muster node forget ${missed.name} if it is gone for good`,
+    };
+  const distant = members.find(
+    ({ version, protocol = oldestProtocol }) =>
+      !isOutdated(protocol) && Math.abs(releasesBetween(version, target)) > 1,
   );
   if (distant !== undefined)
     return {
       message: `${target} cannot share a fleet with ${distant.version}, which ${distant.name} runs`,
-      next: "upgrade all machines by one release at a time, and remove lost machines with muster node forget",
+      next: "upgrade all machines by one release at a time",
     };
   if (canGoBack(nodes, node.id, target, node.version)) return undefined;
   return {
