@@ -18,7 +18,9 @@ const denied =
 const wrongVersion = "the server or the kernel does not support this protocol version: set the option vers";
 const explanations: Readonly<Record<string, string>> = {
   ENODEV: "this machine's kernel lacks the file system type: install its kernel module",
-  ENOENT: "the server has no such export, share or directory",
+  // An NFS 4 server hides an export from the clients that may not use it.
+  ENOENT:
+    "the server has no such export, share or directory: check the path, and the addresses that the export allows",
   EACCES: denied,
   EPERM: denied,
   EINVAL: "the kernel rejected an option: dmesg on this machine may name it",
