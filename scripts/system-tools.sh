@@ -114,6 +114,17 @@ unpack_databases() {
   unpack_tree databases "${packages[@]}"
 }
 
+# Extracts the NFS and SMB servers that test/integration/network-volumes.test.ts runs in a guest, and installs only their libraries.
+unpack_file_servers() {
+  [ ! -d "$tools/file-servers" ] || return 0
+  local packages=(nfs-kernel-server rpcbind samba samba-libs)
+  has apt-get || fail "there is no apt-get; extract these Debian packages into $tools/file-servers yourself: ${packages[*]}"
+  refresh_apt
+  # shellcheck disable=SC2046
+  install_packages --no-upgrade $(LC_ALL=C apt-cache depends "${packages[@]}" | sed -n 's/^ *Depends: \(lib[^ ]*\)$/\1/p' | sort -u)
+  unpack_tree file-servers "${packages[@]}"
+}
+
 # Extracts cloud-init for its schema check, and installs only its Python libraries.
 # Never install the package: its services would reconfigure this machine at the next boot.
 unpack_cloud_init() {
@@ -343,6 +354,7 @@ install_tools_for_all() {
   [ -e "$tools/vm-kernel.deb" ] || download_vm_kernel
   unpack_databases
   unpack_cloud_init
+  unpack_file_servers
   has sshd || unpack_sshd
   has prometheus || unpack_program prometheus prometheus
   has prometheus-node-exporter || unpack_program prometheus-node-exporter prometheus-node-exporter
