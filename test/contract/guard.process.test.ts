@@ -119,23 +119,17 @@ if (canRun("guard contract: process", processPrograms)) {
     }
   });
 
-  test("leases pass from a guard of release 0.3.0 to a new guard, and back", async () => {
-    const { guard, legacyDirectory, pid, reopen, startLegacyGuard, dispose } = await setup();
+  test("leases pass from a guard of release 0.3.0 to a new guard", async () => {
+    const { guard, legacyDirectory, pathPrefix, reopen, startLegacyGuard, dispose } = await setup();
     try {
       const path = join(legacyDirectory, "leases");
       const until = guard.now() + 3_600_000;
       mkdirSync(legacyDirectory);
       writeLeases(path, new Map([["web-0-a", { until, stopAt: until }]]));
       const legacy = await startLegacyGuard();
-      const upgraded = await reopen();
+      await reopen();
       await waitFor("the old guard has exited", () => legacy.exitCode === 0);
-      expect(readLeases(path).get("web-0-a")?.until).toBe(until);
-      await upgraded.hold("web-0-a", until + 1);
-      await upgraded.close();
-      expect(readLeases(path).get("web-0-a")?.until).toBe(until + 1);
-      const newer = pid();
-      await startLegacyGuard();
-      await waitFor("the new guard has exited", () => !pidExists(newer));
+      expect(readLeases(`${pathPrefix}leases`).get("web-0-a")?.until).toBe(until);
     } finally {
       await dispose();
     }

@@ -3,7 +3,7 @@
  * the guard, restarts it if it exits, and writes the lease file. The lease file and the guard's pid file are
  * on a tmpfs, so that a lease does not depend on the disk.
  */
-import { mkdirSync, renameSync, rmSync, symlinkSync } from "node:fs";
+import { rmSync } from "node:fs";
 import { join } from "node:path";
 import type { Guard } from "../../../ports/guard.ts";
 import type { Logger } from "../../../ports/logger.ts";
@@ -12,12 +12,9 @@ import { type GuardedLease, isGuarded, readLeases, writeLeases } from "./lease-f
 import { StopFiles } from "./stop-files.ts";
 
 export interface ProcessGuardOptions {
-  /**
-   * The start of the paths of the lease file and the pid file. Their directory must exist after a reboot,
-   * because release 0.3.0 creates the pid file through its link.
-   */
+  /** The start of the paths of the lease file and the pid file. */
   readonly pathPrefix: string;
-  /** The directory on disk in which release 0.3.0 and its guard expect both files. */
+  /** The directory on disk in which releases before 0.4.0 kept both files. */
   readonly legacyDirectory: string;
   /** Command line that runs `guardMain`. */
   readonly command: readonly string[];
@@ -136,25 +133,11 @@ export class ProcessGuard implements Guard {
       if (this.#isNeeded) this.#restart(child.signalCode ?? child.exitCode);
     });
     try {
-      this.#linkLegacyPaths();
+      // A guard of an earlier release exits without its pid file. The new guard has taken over its leases.
+      for (const name of ["guard", "leases"])
+        rmSync(join(this.#options.legacyDirectory, name), { force: true });
     } catch (error) {
-      this.#log.warn("cannot link the lease file into the data directory; only a downgrade needs the link", {
-        error: String(error),
-      });
-    }
-  }
-
-  /** Ends a guard of release 0.3.0, and lets an agent of that release take over after a downgrade. */
-  #linkLegacyPaths(): void {
-    const { pathPrefix, legacyDirectory } = this.#options;
-    const link = join(legacyDirectory, "link");
-    // The old guard exits without its pid file. Unlike a link, the removal needs no disk space.
-    rmSync(join(legacyDirectory, "guard"), { force: true });
-    rmSync(link, { force: true });
-    mkdirSync(legacyDirectory, { recursive: true, mode: 0o700 });
-    for (const name of ["leases", "guard"]) {
-      symlinkSync(pathPrefix + name, link);
-      renameSync(link, join(legacyDirectory, name));
+      this.#log.warn("cannot remove the lease files of an earlier release", { error: String(error) });
     }
   }
 
