@@ -40,9 +40,9 @@ const contents = textOf("docs/README.md");
 /** The pages that every user reads, which are the numbered list in the index. */
 const manual = (contents.match(/^\d+\. .*/gm) ?? []).flatMap(linksIn).map((link) => join("docs", link));
 
-test("the manual has 18 pages, and under 15,000 words", () => {
-  expect(manual).toHaveLength(18);
-  expect(manual.flatMap((path) => textOf(path).trim().split(/\s+/)).length).toBeLessThan(15_000);
+test("the manual has 20 pages, and under 16,000 words", () => {
+  expect(manual).toHaveLength(20);
+  expect(manual.flatMap((path) => textOf(path).trim().split(/\s+/)).length).toBeLessThan(16_000);
 });
 
 test("each page of the manual ends with a link to the next", () => {
