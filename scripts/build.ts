@@ -89,6 +89,8 @@ try {
       trim: { remove: isNative ? [...unused, "interpreter"] : unused, locales },
       target: `bun-linux-${target}`,
       outfile: built,
+      // The pages that `muster manual` prints.
+      assets: [join(root, "docs")],
       // A daemon that runs as root must not take settings or code from the directory it was started in.
       autoloadDotenv: false,
       autoloadBunfig: false,

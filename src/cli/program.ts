@@ -59,6 +59,7 @@ import { registerLogs } from "./replicas/logs.ts";
 import { registerStats } from "./replicas/stats.ts";
 import { registerUi } from "./ui.ts";
 import { registerCompletion } from "./usage/completion.ts";
+import { registerManual } from "./usage/manual.ts";
 import { storeCommand } from "./stores/store.ts";
 import { configCommands } from "./configs/config.ts";
 import { documentCommand } from "./stores/document.ts";
@@ -376,6 +377,12 @@ export const commands: readonly CommandEntry[] = [
     group: groups.others,
     description: "print the completion script for a shell",
     register: registerCompletion,
+  },
+  {
+    name: "manual",
+    group: groups.others,
+    description: "print a page of the manual, or its contents",
+    register: registerManual,
   },
 ];
 

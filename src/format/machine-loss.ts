@@ -1,4 +1,5 @@
 /** Formats what stops if one machine is lost, and the edits that would change it. */
+import { manualCommand } from "../model/problems/advice-text.ts";
 import type { Edit, MachineLoss, Risk } from "../model/availability/risk.ts";
 import { deploymentName, type DeploymentSpec } from "../model/deployment/spec.ts";
 import { omitUndefined } from "../model/omit-undefined.ts";
@@ -196,7 +197,7 @@ function nextOf({ cause, objects, edits, needs }: Risk, sourceOf: SourceOf): str
   switch (cause) {
     case "plain-volume": {
       if (edit === undefined)
-        return "keep the data on a network volume, or see docs/guides/replicated-volumes.md";
+        return `keep the data on a network volume, or see ${manualCommand("guides/replicated-volumes")}`;
       const first =
         needs && { machines: "add a third machine, and ", upgrade: "upgrade every machine, and " }[needs];
       return `${first ?? ""}${edit}`;

@@ -4,6 +4,7 @@
  */
 import type { Server } from "bun";
 import { chmodSync } from "node:fs";
+import { manualCommand } from "../model/problems/advice-text.ts";
 import { errorMessage } from "../model/error-message.ts";
 import { rootCaller } from "../model/permissions/caller.ts";
 import { ProblemError } from "../model/problems/problem.ts";
@@ -148,7 +149,7 @@ export function handlers(routes: Routes, meter: RequestMeter) {
       const response = problemResponse({
         code: "not-found",
         message: `there is no ${request.method} ${pathname}`,
-        next: "docs/reference/api.md lists every path",
+        next: `${manualCommand("reference/api")} lists every path`,
         isUnknownRoute: true,
       });
       const status = allowedMethods === undefined ? response.status : methodNotAllowed;

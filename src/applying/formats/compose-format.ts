@@ -2,12 +2,13 @@
 import { readCompose } from "../../manifest/compose/compose.ts";
 import { isComposeText } from "../../manifest/compose/files/detect.ts";
 import { manifestProblem } from "../../manifest/manifest.ts";
+import { manualCommand } from "../../model/problems/advice-text.ts";
 import { labelOf } from "../../model/deployment/dns-label.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { ok, refused } from "../../model/outcome.ts";
 import { fieldsOf, type Format } from "./format.ts";
 
-const next = "fix the errors above; docs/reference/compose.md lists the supported keys";
+const next = `fix the errors above; ${manualCommand("reference/compose")} lists the supported keys`;
 
 export const composeFormat: Format = {
   detect(files) {

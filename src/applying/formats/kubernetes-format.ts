@@ -3,6 +3,7 @@ import type { FileMessage } from "../../kubernetes/files/file-object.ts";
 import { manifestProblem } from "../../manifest/manifest.ts";
 import { readText } from "../../manifest/yaml/decoding.ts";
 import { readSource } from "../../manifest/yaml/source.ts";
+import { manualCommand } from "../../model/problems/advice-text.ts";
 import { ok, refused } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { fieldsOf, type Format, type InputFile } from "./format.ts";
@@ -30,7 +31,7 @@ export function problemIn(messages: readonly FileMessage[]): Problem | undefined
   const errors = messages.flatMap(({ severity, about: _about, ...fault }) =>
     severity === "error" ? fault : [],
   );
-  const next = "fix the errors above; docs/reference/kubernetes.md lists the supported kinds and fields";
+  const next = `fix the errors above; ${manualCommand("reference/kubernetes")} lists the supported kinds and fields`;
   return errors.length === 0 ? undefined : manifestProblem(errors, next);
 }
 

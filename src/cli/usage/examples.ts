@@ -1,4 +1,5 @@
 import { findAddOn } from "../addons/add-on-names.ts";
+import { manualCommand } from "../../model/problems/advice-text.ts";
 
 /**
  * The example command lines at the end of each command's help. A test checks each example against the
@@ -221,6 +222,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     'muster completion zsh > "${fpath[1]}/_muster"',
     "muster completion fish > ~/.config/fish/completions/muster.fish",
   ],
+  manual: ["muster manual", `${manualCommand("guides/troubleshooting")} | less`],
   lab: ["muster lab up 3", "muster lab exec n1 -- muster ps", "muster lab kill n2", "muster lab down"],
   chaos: ["muster chaos web", "muster chaos web --kill majority --rounds 3"],
 };

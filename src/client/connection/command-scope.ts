@@ -43,6 +43,7 @@ const scopes: Readonly<Record<string, CommandScope>> = {
   context: "nobody",
   "node add --new-fleet": "nobody",
   explain: "nobody",
+  manual: "nobody",
   compose: "nobody",
   "ingress password": "nobody",
 };

@@ -65,6 +65,14 @@ export const adviceCommands: Readonly<Record<Advice["kind"], string>> = {
   "keep-copy": "volume verify",
 };
 
+/**
+ * Returns the command that prints a page of the manual, such as `guides/backup`. Messages name pages only in this
+ * way, because a file's path depends on the reader's machine and installation method.
+ */
+export function manualCommand(page: string): string {
+  return `muster manual ${page}`;
+}
+
 /** Returns the command without its target, such as `muster rollout undo`. */
 export function commandName(kind: Advice["kind"]): string {
   return `muster ${adviceCommands[kind]}`;

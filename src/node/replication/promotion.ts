@@ -8,7 +8,7 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import { commandOf } from "../../model/problems/advice-text.ts";
+import { commandOf, manualCommand } from "../../model/problems/advice-text.ts";
 import {
   isSameGeneration,
   unconfirmedStartsMax,
@@ -318,7 +318,7 @@ export class Promotion {
       } as const;
       parts.push(
         `the copy on ${nameOf(other.node)} ${state}`,
-        `to choose a copy, run ${commandOf(keep)} (see "Repair an image" in docs/guides/repair-volumes.md)`,
+        `to choose a copy, run ${commandOf(keep)} (see "Repair an image" in ${manualCommand("guides/repair-volumes")})`,
       );
     }
     throw new Error(parts.join("; "));

@@ -1,5 +1,6 @@
 /** Generates the OpenAPI 3.1 document from the endpoint table and its validation schemas. */
 import type { GenericSchema } from "valibot";
+import { manualCommand } from "../../model/problems/advice-text.ts";
 import { leastRole, type Need } from "../../model/permissions/caller.ts";
 import { responses } from "../responses/response-schemas.ts";
 import { convertAll, fieldsOf, type Converted, type JsonSchema } from "./json-schema.ts";
@@ -65,8 +66,7 @@ export function openApiDocument(endpoints: readonly Endpoint[], version: string)
     info: {
       title: "Muster",
       version,
-      description:
-        "Every node serves this API on its Unix socket, and any node can handle any request. See docs/reference/api.md for details.",
+      description: `Every node serves this API on its Unix socket, and any node can handle any request. Run ${manualCommand("reference/api")} for details.`,
     },
     paths,
     security: [{}, { token: [] }],
@@ -157,6 +157,6 @@ function success(response: ResponseDoc, schemas: Converted): Operation["response
     case "bytes":
       return { 200: { description: "Done.", content: { [response.type]: {} } } };
     case "websocket":
-      return { 101: { description: "A WebSocket. docs/reference/api.md describes its frames." } };
+      return { 101: { description: `A WebSocket. ${manualCommand("reference/api")} describes its frames.` } };
   }
 }

@@ -1,5 +1,6 @@
 /** Schemas for request bodies and query strings, and the validation that runs before any handler. */
 import * as v from "valibot";
+import { manualCommand } from "../../model/problems/advice-text.ts";
 import { blobsPerQueryMax } from "../../model/images/partial-archive.ts";
 import { availabilities } from "../../model/fleet/member.ts";
 import { tagsPerRequestMax } from "../../model/images/pin.ts";
@@ -277,7 +278,7 @@ export function checked<Schema extends v.GenericSchema>(
     code: "invalid-request",
     message: `the ${what} is invalid; nothing was changed`,
     places: outcome.error,
-    next: "correct the fields listed above; docs/reference/api.md describes every request",
+    next: `correct the fields listed above; ${manualCommand("reference/api")} describes every request`,
   });
 }
 
@@ -336,7 +337,7 @@ export function checkedJson<Schema extends v.GenericSchema>(
     throw new ProblemError({
       code: "invalid-request",
       message: `the body has more than ${valuesMax} values`,
-      next: "send a smaller body; docs/reference/limits.md has the limits of requests",
+      next: `send a smaller body; ${manualCommand("reference/limits")} lists the limits of requests`,
     });
   if (isTooDeep(json))
     throw new ProblemError({

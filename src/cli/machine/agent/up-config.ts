@@ -4,6 +4,7 @@
  */
 import { isAbsolute, resolve } from "node:path";
 import * as v from "valibot";
+import { manualCommand } from "../../../model/problems/advice-text.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { noUsersDirectory, usersDirectoryDefault } from "../../../api/socket-names.ts";
@@ -399,7 +400,7 @@ export function environmentConfig(
     code: "invalid-request",
     message: `${count} in the environment; nothing was started`,
     places: faults,
-    next: "correct or unset the variables named above; docs/reference/settings.md lists the settings",
+    next: `correct or unset the variables named above; ${manualCommand("reference/settings")} lists the settings`,
   });
 }
 

@@ -1,4 +1,5 @@
 /** Parses the settings file of `muster up`. */
+import { manualCommand } from "../../../model/problems/advice-text.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { checkDocument } from "../../../manifest/validation/errors.ts";
@@ -35,6 +36,6 @@ function problem(faults: readonly Fault[]): Problem {
   return {
     ...manifestProblem(faults),
     code: "invalid-request",
-    next: "correct the errors listed above; docs/reference/settings.md lists the settings",
+    next: `correct the errors listed above; ${manualCommand("reference/settings")} lists the settings`,
   };
 }

@@ -1,4 +1,5 @@
 import { resolve } from "node:path";
+import { manualCommand } from "../../../model/problems/advice-text.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { hasIdentity } from "../../../node/data-directory.ts";
 import { RestoredFleet } from "../../../backup/restored-fleet.ts";
@@ -19,7 +20,7 @@ export async function restorable(
     throw new ProblemError({
       code: "conflict",
       message: `nothing was restored: this machine is already a member of a fleet (${dataDirectory})`,
-      next: "muster up starts that fleet and resumes an interrupted restore; to replace the fleet with a backup, see docs/guides/backup.md",
+      next: `muster up starts that fleet and resumes an interrupted restore; to replace the fleet with a backup, see ${manualCommand("guides/backup")}`,
     });
   const secret =
     passphraseFile === undefined ? {} : { passphrase: await readPassphrase(passphraseFile, interrupted) };

@@ -7,7 +7,7 @@ import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { CopiesView, SlotCopies } from "../../../model/storage/replication.ts";
 import type { DeploymentView, Freshness } from "../../../model/views.ts";
-import { commandOf } from "../../../model/problems/advice-text.ts";
+import { commandOf, manualCommand } from "../../../model/problems/advice-text.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { CopiesDifference, DifferenceView } from "../../../model/storage/verification.ts";
 
@@ -133,7 +133,7 @@ function problemOf(
     const target = { deployment: deploymentName(spec), nodeName };
     const keep = commandOf({ kind: "keep-copy", ...target, ...(copies.size > 1 ? { replica } : {}) });
     const forget = commandOf({ kind: "forget-data", ...target });
-    const next = `repair it (see "Repair an image" in docs/guides/repair-volumes.md) and run ${keep}, or abandon it with ${forget}`;
+    const next = `repair it (see "Repair an image" in ${manualCommand("guides/repair-volumes")}) and run ${keep}, or abandon it with ${forget}`;
     return causeText("last-copy-unusable", { node: nodeName, error: failure, next });
   }
   const parts =
