@@ -1,14 +1,15 @@
 /**
  * `bun run package` builds the installable packages in dist/: `muster_VERSION_ARCH.deb` for Debian and its
  * derivatives, and `muster-VERSION.tgz` for npm. Debian's tools build the .deb from packaging/debian; this
- * script supplies the binary, the systemd unit, the shell completions and the man pages. The packages are
- * reproducible from a commit, and `SHA256SUMS` lists their checksums and the binary's.
+ * script supplies the binary, the systemd unit, the shell completions, the man pages and the manual. The
+ * packages are reproducible from a commit, and `SHA256SUMS` lists their checksums and the binary's.
  */
 import { cp, mkdir, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { version } from "../package.json";
 import { dockerDropIn, systemdUnit } from "../src/cli/machine/systemd/service-unit.ts";
 import { commands } from "../src/cli/program.ts";
+import { copyManual } from "./manual-files.ts";
 
 /** The working directory and environment of a command. `env` defaults to this process's environment. */
 interface RunOptions {
@@ -57,7 +58,8 @@ try {
       join(tree, "completions", shell, name),
       await run([program, "completion", shell], inTree),
     );
-  await writeManual(join(tree, "manual"), inTree);
+  await copyManual(join(tree, "doc"));
+  await writeManPages(join(tree, "manual"), inTree);
   // Nothing is compiled here, so the built-in dependency on build-essential does not apply.
   const flags = ["--build=binary", "--no-sign", "--no-pre-clean", "--ignore-builtin-builddeps"];
   await run(["dpkg-buildpackage", ...flags], inTree);
@@ -83,7 +85,7 @@ async function changelog(): Promise<string> {
   return [
     `muster (${version.replace("-", "~")}) unstable; urgency=medium`,
     "",
-    "  * See CHANGELOG.md in the source repository.",
+    "  * See /usr/share/doc/muster/CHANGELOG.md.",
     "",
     ` -- Muster maintainers <maintainers@muster.invalid>  ${await lastCommit("%cD")}`,
     "",
@@ -91,7 +93,7 @@ async function changelog(): Promise<string> {
 }
 
 /** Writes a man page for `muster` and one for each command, so that `man muster run` works. */
-async function writeManual(directory: string, inTree: RunOptions): Promise<void> {
+async function writeManPages(directory: string, inTree: RunOptions): Promise<void> {
   await mkdir(directory, { recursive: true });
   const pages = [{ name: "", description: "container orchestrator without a control plane" }, ...commands];
   for (const { name, description } of pages) {

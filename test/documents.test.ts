@@ -2,7 +2,8 @@
 import { expect, test } from "bun:test";
 import { existsSync } from "node:fs";
 import { basename, dirname, join, normalize } from "node:path";
-import { code, documents, list, proseOf, root, textOf, texts } from "./tree.ts";
+import { manualFiles } from "../scripts/manual-files.ts";
+import { code, documents, isTest, linesWith, list, proseOf, root, textOf, texts } from "./tree.ts";
 
 /** The anchor that a heading gets. */
 const anchorOf = (heading: string): string =>
@@ -36,6 +37,39 @@ test("no link in the docs is broken", () => {
   expect(breaches).toEqual([]);
 });
 
+test("a page that ships links only to files that ship", async () => {
+  const shipped = await manualFiles();
+  expect(shipped).toContain("docs/README.md");
+  const breaches = documents
+    .filter((path) => shipped.includes(path))
+    .flatMap((path) =>
+      linksIn(proseOf(path))
+        .filter((link) => !/^([a-z]+:|#)/.test(link))
+        .filter((link) => !shipped.includes(join(dirname(path), link.replace(/#.*/, ""))))
+        .map((link) => `${path}: ${link}`),
+    );
+  expect(breaches, 'A file ships if git tracks it, and "files" in package.json selects it.').toEqual([]);
+});
+
+const sources = code.filter((path) => path.startsWith("src/") && !isTest(path));
+
+test("every page and heading that a message names exists", () => {
+  const named = sources.flatMap((path) => [
+    ...textOf(path).matchAll(/(?:"([^"\n]+)" in \$\{)?(?<!function )manualCommand\(\s*"?([^")]*)/g),
+  ]);
+  expect(named.length).toBeGreaterThan(10);
+  const breaches = named.filter(([, heading, page]) => {
+    const path = `docs/${page}.md`;
+    return !texts.has(path) || (heading !== undefined && !hasAnchor(path, anchorOf(heading)));
+  });
+  expect(breaches.map(([call]) => call)).toEqual([]);
+});
+
+test("messages name pages only through manualCommand", () => {
+  const others = sources.filter((path) => path !== "src/cli/usage/manual.ts");
+  expect(linesWith(others, /^(?!\s*(\/\/|\/?\*)).*(\bdocs\/|\.md\b|muster manual \w)/)).toEqual([]);
+});
+
 const contents = textOf("docs/README.md");
 /** The pages that every user reads, which are the numbered list in the index. */
 const manual = (contents.match(/^\d+\. .*/gm) ?? []).flatMap(linksIn).map((link) => join("docs", link));
@@ -53,11 +87,9 @@ test("each page of the manual ends with a link to the next", () => {
   expect(linked).toEqual(manual.slice(1));
 });
 
-test("the index links to every page or to its folder", () => {
+test("the index links to every page", () => {
   const linked = new Set(linksIn(contents).map((link) => join("docs", link)));
-  const missing = list("docs/*/**/*.md").filter(
-    (path) => !linked.has(path) && !linked.has(`${dirname(path)}/`),
-  );
+  const missing = list("docs/*/**/*.md").filter((path) => !linked.has(path));
   expect(missing).toEqual([]);
 });
 

@@ -34,7 +34,7 @@ export async function buildIfOld(): Promise<void> {
 
 /** Builds all packages if the package at `path` is older than its sources. */
 export async function packIfOld(path: string): Promise<void> {
-  await makeIfOld(path, "package.ts", ["packaging"]);
+  await makeIfOld(path, "package.ts", ["packaging", "docs", "examples"]);
 }
 
 async function makeIfOld(path: string, script: string, further: readonly string[]): Promise<void> {

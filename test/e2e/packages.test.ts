@@ -8,6 +8,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join, normalize } from "node:path";
 import { version } from "../../package.json";
+import { manualFiles } from "../../scripts/manual-files.ts";
 import { buildBusyboxImage } from "../integration/registry.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
@@ -97,8 +98,13 @@ describe.skipIf(isSkipped)("packages", () => {
     return (await debian.run("sh", "-c", `${shells} | ${first}`)).out;
   }
 
+  async function missingManualFiles(directory: string): Promise<readonly string[]> {
+    return (await manualFiles()).filter((path) => !debian.exists(join(directory, path)));
+  }
+
   async function createFleet(): Promise<void> {
     expect(await muster("--version")).toStartWith(`${version} (`);
+    expect(await muster("manual", "guides/backup")).toStartWith("# Back up and restore a fleet\n");
     // The binary must ignore a bunfig.toml in its working directory.
     await debian.write("/root/bunfig.toml", 'preload = ["./nowhere.ts"]\n');
     await muster("up", "--detach");
@@ -132,6 +138,11 @@ describe.skipIf(isSkipped)("packages", () => {
     expect(packed.toSorted()).toEqual([...reached].toSorted());
   });
 
+  test("the npm archive contains the manual", async () => {
+    const names = (await mustRun(["tar", "--list", "--file", join(dist, archive)])).split("\n");
+    expect((await manualFiles()).filter((path) => !names.includes(`package/${path}`))).toEqual([]);
+  });
+
   test("SHA256SUMS has the checksums of both packages", async () => {
     const { out } = await run(["env", "--chdir", dist, "LC_ALL=C", "sha256sum", "--check", "SHA256SUMS"]);
     expect(out).toContain(`${archive}: OK`);
@@ -152,6 +163,9 @@ describe.skipIf(isSkipped)("packages", () => {
       "fish/vendor_completions.d/muster.fish",
     ])
       expect(await debian.read(`/usr/share/${completion}`)).toContain("--replicas");
+    expect(await missingManualFiles("/usr/share/doc/muster")).toEqual([]);
+    // Minimal images have no /usr/share/doc, and `muster manual` must work there too.
+    await debian.mustRun("rm", "-r", "/usr/share/doc/muster");
     // The host's units stand in for those that the service is ordered against.
     await debian.copy("/lib/systemd/system", "/lib/systemd/system");
     const verify = ["systemd-analyze", "verify", "--man=no", `--root=${debian.root}`, "muster.service"];
@@ -179,6 +193,7 @@ describe.skipIf(isSkipped)("packages", () => {
     await debian.install("npm", "install", "--global", "git+file:///root/clone");
     await rm(join(work, "clone"), { recursive: true });
     await debian.mustRun("rm", "-r", "/root/clone");
+    expect(await missingManualFiles("/usr/local/lib/node_modules/muster")).toEqual([]);
     await createFleet();
     await debian.install("npm", "uninstall", "--global", "muster");
   });
