@@ -25,7 +25,7 @@ export function dependentsOf(root: Field, index: ObjectIndex): readonly Workload
     case "Service":
       return [...selectedByService(root.as(), index), ...index.usersOf(kind, name)];
     case "Ingress":
-      return selectedByRoutes(routesOfIngress(root.as(), index), index);
+      return selectedByRoutes(routesOfIngress(root.as()), index);
     case "HTTPRoute": {
       // A route that has just lost its Gateway has no hosts, but still affects its workloads.
       const targets = root.as<HttpRoute>().get("spec").get("rules").items().flatMap(targetsOf);

@@ -30,7 +30,7 @@ export const allRoutesOf = memoized((index: ObjectIndex): readonly Route[] => {
     .sort((a, b) => order(created(a), created(b)));
   const rank = ({ role, weightTotal }: Route) => (weightTotal === undefined ? Number(role === "default") : 2);
   return [
-    ...index.ofKind("Ingress").flatMap((root) => routesOfIngress(root.as(), index)),
+    ...index.ofKind("Ingress").flatMap((root) => routesOfIngress(root.as())),
     ...httpRoutes.flatMap((root) => routesOfHttpRoute(root.as(), index)),
   ].sort((a, b) => rank(a) - rank(b));
 });

@@ -3,7 +3,6 @@ import type { HTTPIngressPath, Ingress, IngressBackend } from "kubernetes-types/
 import { wildcardOver } from "../../../model/ingress/owners.ts";
 import { anyHost } from "../../../model/ingress/site-values.ts";
 import type { Field } from "../field.ts";
-import type { ObjectIndex } from "../object-index.ts";
 import { optionsOf } from "./ingress-annotations.ts";
 import type { Route } from "./route.ts";
 
@@ -59,7 +58,7 @@ function pathsOf(ingress: Field<Ingress>): readonly IngressPath[] {
   ];
 }
 
-export function routesOfIngress(ingress: Field<Ingress>, index: ObjectIndex): readonly Route[] {
+export function routesOfIngress(ingress: Field<Ingress>): readonly Route[] {
   const paths = pathsOf(ingress);
   const strippingTargets = paths.map(({ isDefault, strippingTarget }) => (isDefault ? "/" : strippingTarget));
   const options = optionsOf(ingress, strippingTargets);
