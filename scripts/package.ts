@@ -65,7 +65,12 @@ try {
   await run(["dpkg-buildpackage", ...flags], inTree);
   for (const name of await readdir(tempDirectory))
     if (name.endsWith(".deb") && !name.includes("-dbgsym_")) await keep(join(tempDirectory, name), name);
-  await run(["npm", "pack", "--pack-destination", tempDirectory]);
+  // In the clone, npm would also pack the passwords and backups that a user has left beside an example.
+  const npmTree = join(tempDirectory, "npm");
+  await copyManual(npmTree);
+  for (const path of ["package.json", "LICENSE", "packaging/npm", "src"])
+    await cp(join(root, path), join(npmTree, path), { recursive: true });
+  await run(["npm", "pack", "--pack-destination", tempDirectory], { cwd: npmTree });
   await keep(join(tempDirectory, `muster-${version}.tgz`), `muster-${version}.tgz`);
   await Bun.write(join(dist, "SHA256SUMS"), await run(["sha256sum", ...built], { cwd: dist }));
 } finally {

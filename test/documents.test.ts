@@ -37,7 +37,10 @@ test("no link in the docs is broken", () => {
   expect(breaches).toEqual([]);
 });
 
-test("a page that ships links only to files that ship", async () => {
+const isClone = Bun.which("git") !== null && Bun.spawnSync(["git", "-C", root, "rev-parse"]).success;
+if (!isClone) console.warn("skipped the links of shipped pages: git cannot read this folder");
+
+test.if(isClone)("a page that ships links only to files that ship", async () => {
   const shipped = await manualFiles();
   expect(shipped).toContain("docs/README.md");
   const breaches = documents
