@@ -47,7 +47,7 @@ const createIdentity = async (name: string, at = name): Promise<Identity> =>
 /** Invite books by member ID. */
 const tables = new Map<string, InviteStore>();
 
-async function startMember(identity: Identity, refusals: string[] = []): Promise<TlsTransport> {
+async function startMember(identity: Identity, refusals: string[] = [], inUse = 5): Promise<TlsTransport> {
   const inviteStore = new InviteStore(new MemoryStore({ disk: new MemoryDisk() }));
   tables.set(identity.id, inviteStore);
   const service: JoinService = new JoinService(
@@ -57,7 +57,7 @@ async function startMember(identity: Identity, refusals: string[] = []): Promise
       inviteStore,
       isTakenBack: async (id) => (await inviteStore.revoked()).some((one) => one.id === id),
       chain: () => identity.chain,
-      isInUse: (version) => version <= 5,
+      isInUse: (version) => version <= inUse,
       refusal: () => refusals.shift(),
     },
     { identity },
@@ -128,15 +128,15 @@ test("a joining machine gets the fleet's view size, and another size or an earli
   const start = async (
     name: string,
     more: Partial<Parameters<typeof identityFor>[1]>,
-    dial: JoinDial = requestJoin,
+    dial: JoinDial = dialWith(6),
   ) =>
     (await identityFor({ dial, logger }, { dataDirectory: join(directory, name), join: [], ...more }))
       .identity;
   const first = await start("first", { viewSize: 10 });
-  const addresses = (await startMember(first)).addresses();
+  const addresses = (await startMember(first, [], 6)).addresses();
   const { token: invite } = createInvite(first, { ttlMs, addresses, nowMs, isSingle: true });
   expect(await start("late", { invite, viewSize: 12 }).catch(String)).toContain("with the view size 10");
-  expect(await start("late", { invite }, dialWith(4)).catch(String)).toContain("upgrade this machine");
+  expect(await start("late", { invite }, dialWith(5)).catch(String)).toContain("upgrade this machine");
   const webSocket = { isOnly: true, listen: "127.0.0.1:0", url: undefined };
   for (const more of [{ invite }, { viewSize: 10 }])
     expect(await start("late", { ...more, webSocket }).catch(String)).toContain("only the WebSocket");
