@@ -281,6 +281,7 @@ install_tools_for_unit() {
 
 # Installs the programs that the files of test/smoke.txt need.
 install_tools_for_smoke() {
+  need crun crun
   # The ingress proxy. install_packages keeps its service from starting.
   need haproxy haproxy
   # A certificate authority for tests, with a DNS server.
@@ -299,7 +300,6 @@ install_tools_for_smoke() {
 
 # Installs the programs that any test outside the long run needs.
 install_tools_for_all() {
-  need crun crun
   # MicroVMs.
   if [ "$(uname -m)" = x86_64 ]; then need qemu-system-x86_64 qemu-system-x86; else need qemu-system-aarch64 qemu-system-arm; fi
   # From Debian 13, virtiofsd is not part of QEMU.
