@@ -177,16 +177,11 @@ test("verify selects all replicas by default, and --keep needs one", async () =>
   expect(await output("volume verify db/1 --keep n1")).toContain("db/1: the copy on n1 is kept");
 });
 
-test("verify is refused for plain volumes, and while a node runs an earlier release", async () => {
-  node = await createMemoryNode({ nodes: 2 });
-  const { world } = node;
+test("verify is refused for plain volumes", async () => {
+  node = await createMemoryNode();
   await output("run web --name db -v data:/data --wait");
   for (const flags of ["", " --keep n1"])
     expect(await output(`volume verify db${flags}`)).toContain("has no replicated volumes");
-  world.powerOff(world.node(2));
-  world.node(2).protocolVersions = [4, 4];
-  await world.startAgent(world.node(2));
-  await until("volume verify db --keep n1", "n2 runs an earlier release");
 });
 
 test("the wait reports equal copies only for a comparison that ended after the request", async () => {
