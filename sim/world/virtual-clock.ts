@@ -55,6 +55,11 @@ export class VirtualClock implements Clock {
     return this.#heap[0]?.when;
   }
 
+  /** Advances the time without running events. Each overdue timer then fires once, in the original order. */
+  skip(milliseconds: number): void {
+    this.#now += milliseconds;
+  }
+
   /** Advances to the next event and runs it. Returns false if there is none up to `limit`. */
   advance(limit: Instant): boolean {
     const next = this.next;
@@ -63,10 +68,10 @@ export class VirtualClock implements Clock {
       return false;
     }
     const timer = this.#pop();
-    this.#eventsNow = next === this.#now ? this.#eventsNow + 1 : 0;
+    this.#eventsNow = next <= this.#now ? this.#eventsNow + 1 : 0;
     if (this.#eventsNow > this.#eventsMax)
       throw new Error(`virtual time is stuck at ${next} ms: a timer keeps firing without delay`);
-    this.#now = next;
+    this.#now = Math.max(this.#now, next);
     const callback = timer?.callback;
     if (timer !== undefined) timer.callback = undefined;
     callback?.();

@@ -598,6 +598,15 @@ export class World {
     }
   }
 
+  /**
+   * Advances all clocks at once, so that long timers expire with their production values. To the agents, a skip
+   * looks like a pause of the whole fleet.
+   */
+  skip(milliseconds: number): void {
+    this.trace(`skip ${milliseconds}`);
+    this.clock.skip(milliseconds);
+  }
+
   /** Advances time until the condition holds. Returns false on timeout. */
   async until(condition: () => boolean, limitMs: number, stepMs = 20): Promise<boolean> {
     const end = this.clock.now() + limitMs;
