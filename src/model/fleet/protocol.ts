@@ -38,7 +38,7 @@ export const baseSpecProtocol = 4;
  * The lowest and highest protocol versions that this release supports. Each node gossips its own range.
  * Version 5 is frozen (test/releases), so additions belong to version 6.
  */
-export const protocolVersions: readonly [min: number, max: number] = [oldestProtocol, 5];
+export const protocolVersions: readonly [min: number, max: number] = [oldestProtocol, 6];
 
 /** The protocol version that added the verification of copies, their warnings, and `keepsCurrent` and `staysCurrent`. */
 export const copyChecksSince = 5;
