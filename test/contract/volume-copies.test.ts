@@ -30,7 +30,11 @@ async function node() {
   };
   const copier = new MemoryCopier({ volumes, clock });
   const expects: VolumeTransfersPorts["expects"] = (_from, { move }) => move === "agreed";
-  return { copier, copies: new VolumeTransfers({ peers, copier, clock, logger: silentLogger, expects }) };
+  const store = { get: async () => undefined, commit: async () => {} };
+  return {
+    copier,
+    copies: new VolumeTransfers({ peers, copier, clock, store, logger: silentLogger, expects }),
+  };
 }
 
 test("a pass covers all volumes, and a node accepts only the move that it expects", async () => {

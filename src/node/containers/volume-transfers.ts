@@ -5,7 +5,6 @@
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { Logger } from "../../ports/logger.ts";
 import type { Duplex } from "../../ports/transport.ts";
 import type {
   MovingVolume,
@@ -17,12 +16,12 @@ import type {
 import { decodeAs } from "../../wire/encoding/codec.ts";
 import { movingVolumeSchema, volumeTransferMethod } from "../../wire/rpc/volume-transfer.ts";
 import type { Peers } from "../peers/peers.ts";
+import { Ages } from "../turn/ages.ts";
+import type { PersistedRecordPorts } from "../turn/persisted-record.ts";
 
-export interface VolumeTransfersPorts {
+export interface VolumeTransfersPorts extends PersistedRecordPorts {
   readonly peers: Pick<Peers, "open" | "handleStream">;
   readonly copier: VolumeCopier;
-  readonly clock: Clock;
-  readonly logger: Logger;
   /** Returns whether this node has agreed to receive the volume `copy` from the node `from`. */
   readonly expects: (from: NodeId, copy: MovingVolume) => boolean;
 }
@@ -37,9 +36,11 @@ export const oldCopyKeptMs = 7 * 24 * 3_600_000;
 
 export class VolumeTransfers {
   readonly #ports: VolumeTransfersPorts;
+  readonly #ages: Ages;
 
   constructor(ports: VolumeTransfersPorts) {
     this.#ports = ports;
+    this.#ages = new Ages(ports, "moved-volumes");
     ports.peers.handleStream(
       volumeTransferMethod,
       (from, header, stream) => void this.#receive(from, header, stream),
@@ -67,9 +68,12 @@ export class VolumeTransfers {
    * interrupted deletions.
    */
   async removeExpired(): Promise<void> {
-    const { copier, clock, logger } = this.#ports;
-    for (const { owner, volume, move, atMs } of await copier.oldCopies()) {
-      if (clock.wallMs() < atMs + oldCopyKeptMs) continue;
+    const { copier, logger } = this.#ports;
+    const expired = await this.#ages.olderThan(oldCopyKeptMs, await copier.oldCopies(), (copy) => ({
+      key: `${copy.owner.deployment}/${copy.volume}/${copy.move}`,
+      atMs: copy.atMs,
+    }));
+    for (const { owner, volume, move } of expired) {
       await copier.removeOld(owner.deployment, volume, move);
       logger.info("deleted the copy that a moved volume left on this node", {
         namespace: owner.namespace,
