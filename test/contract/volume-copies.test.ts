@@ -4,13 +4,20 @@ import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { MemoryCopier } from "../../src/adapters/volumes/memory-copier.ts";
 import { MemoryVolumes } from "../../src/adapters/volumes/memory-volumes.ts";
 import { VolumeTransfers, type VolumeTransfersPorts } from "../../src/node/containers/volume-transfers.ts";
+import type { Clock } from "../../src/ports/clock.ts";
 import { encode } from "../../src/wire/encoding/codec.ts";
 import { silentLogger } from "../integration/oci-rig.ts";
 import { streamPair } from "./stream-pair.ts";
 
 const owner = { deployment: "1".repeat(32), namespace: "shop", name: "db" };
 const moveSet = ["data", "logs"].map((volume) => ({ owner, volume }));
-const clock = new SystemClock();
+const system = new SystemClock();
+let skippedMs = 0;
+const clock: Clock = {
+  now: () => system.now() + skippedMs,
+  wallMs: () => system.wallMs() + skippedMs,
+  at: (when, callback) => system.at(when - skippedMs, callback),
+};
 
 /** Creates a node whose streams loop back to itself, and which expects the move `agreed`. */
 async function node() {
@@ -49,9 +56,12 @@ test("a pass covers all volumes, and a node accepts only the move that it expect
 
 test("an old copy is kept for 7 days", async () => {
   const { copier, copies } = await node();
-  const daysAgo = (days: number): number => clock.wallMs() - days * 86_400_000;
-  await copier.setAside({ owner, volume: "data", move: "a", atMs: daysAgo(6.9) });
-  await copier.setAside({ owner, volume: "logs", move: "a", atMs: daysAgo(7.1) });
+  const dayMs = 86_400_000;
+  skippedMs += dayMs;
+  await copier.setAside({ owner, volume: "logs", move: "a", atMs: clock.wallMs() });
+  skippedMs += 0.2 * dayMs;
+  await copier.setAside({ owner, volume: "data", move: "a", atMs: clock.wallMs() });
+  skippedMs += 6.9 * dayMs;
   await copies.removeExpired();
   expect(await copier.oldCopies()).toMatchObject([{ volume: "data" }]);
 });
