@@ -1,4 +1,4 @@
-import { expect, test } from "bun:test";
+import { expect, setSystemTime, test } from "bun:test";
 import { datagramBytesMax } from "../../../ports/transport.ts";
 import { DatagramOpener, DatagramSealer, sealBytes } from "./datagram-seal.ts";
 
@@ -14,6 +14,19 @@ test("a sealed datagram opens to its payload, and the largest fits in an Etherne
   expect(sealed.byteLength).toBe(payload.byteLength + sealBytes);
   // IPv6 and UDP headers take 48 of 1,500 bytes.
   expect(sealBytes + datagramBytesMax).toBeLessThanOrEqual(1_452);
+});
+
+const nonceOf = (from: DatagramSealer): bigint =>
+  BigInt(`0x${from.seal("payload", payload).subarray(18, 30).toHex()}`);
+
+test("nonces count up from a random start, which is new after a restart and after a resumed snapshot", () => {
+  const one = sealer(1_000);
+  const first = nonceOf(one);
+  expect([nonceOf(one), nonceOf(one)]).toEqual([first + 1n, first + 2n]);
+  setSystemTime(Date.now() + 60_000);
+  const resumed = nonceOf(one);
+  setSystemTime();
+  expect(new Set([first, resumed, nonceOf(sealer(1_000))].map((nonce) => nonce >> 32n)).size).toBe(3);
 });
 
 test("a modified or truncated datagram is rejected", () => {

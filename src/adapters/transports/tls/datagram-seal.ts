@@ -6,11 +6,14 @@
  * The ciphertext is AES-256-GCM of `kind (1) || boot (6) || sequence (6) || payload`. The fields before the
  * nonce are authenticated as associated data. The `key` byte is always 0.
  *
- * Each sender derives its own key from the fleet's key, so the limit for random nonces (2^32 messages per
- * key, NIST SP 800-38D 8.3) applies per node and not per fleet. `boot` is the sender's wall clock time at
- * startup, and the sequence number restarts with each boot.
+ * Each sender derives its own key from the fleet's key. `boot` is the sender's wall clock time at startup, and
+ * the sequence number restarts with each boot.
+ *
+ * A key may last for decades, and random nonces are safe for only 2^32 messages. Nonces therefore count up from a
+ * random start. With S starts and N messages in all, one repeats with a probability of at most S * N / 2^96,
+ * which stays below 2^-32 for 2^20 starts and 2^44 messages: 500 years at 1,000 datagrams a second.
  */
-import { createCipheriv, createDecipheriv, hkdfSync } from "node:crypto";
+import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from "node:crypto";
 import { idPattern, type NodeId } from "../../../model/ids.ts";
 import { assert } from "../../../model/assert.ts";
 
@@ -37,6 +40,11 @@ const sendersMax = 16_384;
  */
 const unknownSendersPerSecond = 1_000;
 const secondMs = 1_000;
+/**
+ * After a gap of this length, the nonces get a new random start. The machine may have resumed from a snapshot
+ * with memory, and the original has used the next nonces.
+ */
+const resumedAfterMs = 5_000;
 
 export type DatagramKind = "payload" | "knock" | "answer";
 const kinds: readonly DatagramKind[] = ["payload", "knock", "answer"];
@@ -65,6 +73,8 @@ export class DatagramSealer {
   readonly #key: Uint8Array;
   readonly #boot: number;
   #sequence = 0;
+  #nonce = 0n;
+  #sealedAtMs = -Infinity;
 
   constructor(options: { readonly sender: NodeId; readonly fleetKey: Uint8Array; readonly bootMs: number }) {
     assert(idPattern.test(options.sender), "a node id is 32 hex digits");
@@ -79,7 +89,7 @@ export class DatagramSealer {
     inner.writeUIntBE(this.#boot, 1, 6);
     inner.writeUIntBE(this.#sequence, 7, 6);
     this.#sequence += 1;
-    const nonce = crypto.getRandomValues(new Uint8Array(nonceBytes));
+    const nonce = this.#nextNonce();
     const cipher = createCipheriv("aes-256-gcm", this.#key, nonce);
     cipher.setAAD(this.#header);
     return Buffer.concat([
@@ -90,6 +100,15 @@ export class DatagramSealer {
       cipher.final(),
       cipher.getAuthTag(),
     ]);
+  }
+
+  #nextNonce(): Uint8Array {
+    const wallMs = Date.now();
+    if (Math.abs(wallMs - this.#sealedAtMs) > resumedAfterMs)
+      this.#nonce = BigInt(`0x${randomBytes(nonceBytes).toHex()}`);
+    this.#sealedAtMs = wallMs;
+    this.#nonce = BigInt.asUintN(8 * nonceBytes, this.#nonce + 1n);
+    return Buffer.from(this.#nonce.toString(16).padStart(2 * nonceBytes, "0"), "hex");
   }
 }
 
