@@ -13,7 +13,7 @@ import type { TransportHandlers } from "../src/ports/transport.ts";
 
 const logger: Logger = { error() {}, warn() {}, info() {}, debug() {}, child: () => logger };
 const directory = await mkdtemp(join(tmpdir(), "muster-bench-"));
-const identity = saveIdentity(directory, await createFleet({ name: "bench", nowMs: Date.now() }));
+const identity = saveIdentity(directory, await createFleet({ name: "bench" }));
 await rm(directory, { recursive: true, force: true });
 
 const received = { posts: 0, datagrams: 0, bytes: 0 };

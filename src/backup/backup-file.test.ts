@@ -4,7 +4,7 @@ import { createFleet } from "../node/identity/bootstrap-fleet.ts";
 import { sha256Hex } from "../wire/encoding/digest.ts";
 import { backupBytesMax, readBackup, writeBackup, type Backup } from "./backup-file.ts";
 
-const { rootPem, issuingKeyPem, datagramKey } = await createFleet({ name: "muster", nowMs: Date.now() });
+const { rootPem, issuingKeyPem, datagramKey } = await createFleet({ name: "muster" });
 const template = singleContainer({
   image: "app:1",
   command: ["sh", "-c", "echo ü"],

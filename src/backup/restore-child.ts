@@ -62,7 +62,7 @@ export async function restoreMain(dial: JoinDial): Promise<number> {
 
 /** Changes the view size. New keys exclude all former machines, which still have the old size. */
 async function resized({ chain, rootPem, datagramKey }: FleetKeys, viewSize: number): Promise<FleetKeys> {
-  const authority = await createAuthority({ name: "muster", nowMs: Date.now() });
+  const authority = await createAuthority({ name: "muster" });
   const founding = chain?.founding ?? { rootPem, datagramKey: Buffer.from(datagramKey).toString("hex") };
   const forgotten = { id: "0".repeat(32), name: "former-machines", atMs: Date.now() };
   const changes = [...(chain?.changes ?? []), { ...authority, forgotten }].map((one) => ({
@@ -142,7 +142,6 @@ async function newMember(fleet: FleetKeys): Promise<IdentityFiles> {
     publicKey: publicKeyOf(keyPem),
     rootPem: fleet.rootPem,
     issuingKeyPem: fleet.issuingKeyPem,
-    nowMs: Date.now(),
   });
   return { keyPem, certificatePem, ...fleet };
 }

@@ -337,7 +337,7 @@ function time(facts: MachineFacts): Finding {
     return ok("time", "a time daemon is running, but its synchronization status is unknown");
   return warning(
     "time",
-    "no time daemon synchronizes this machine's clock; certificates and invites need the correct time",
+    "no time daemon synchronizes this machine's clock; schedules, tokens and invites need the correct time",
     `start the installed time daemon; if there is none: ${install(facts, "time")}`,
   );
 }

@@ -42,7 +42,7 @@ const nowMs = Date.now();
 /** Invite lifetimes count from when this file loads, and members check them against the real clock. */
 const ttlMs = 86_400_000;
 const createIdentity = async (name: string, at = name): Promise<Identity> =>
-  saveIdentity(join(directory, at), await createFleet({ name, nowMs }));
+  saveIdentity(join(directory, at), await createFleet({ name }));
 
 /** Invite books by member ID. */
 const tables = new Map<string, InviteStore>();
@@ -408,23 +408,4 @@ test("a join retries a member that times out, and fails immediately if it is unr
     joinFleet({ dial }, { dataDirectory: join(directory, "new"), addresses: [], token });
   expect(await codeOf(joinWith(failing("unreachable", 1)))).toBe("unreachable");
   expect((await joinWith(failing("silent", 3))).identity.fingerprint).toBe(home.fingerprint);
-});
-
-test("a member whose clock is years behind logs an error at startup", async () => {
-  const logged: unknown[] = [];
-  const listening: Logger = { ...logger, error: (message, fields) => void logged.push([message, fields]) };
-  const later = await createFleet({ name: "later", nowMs: nowMs + 3 * 365 * 24 * 3_600_000 });
-  for (const keys of [await createFleet({ name: "now", nowMs }), later]) {
-    const identity = saveIdentity(join(directory, keys === later ? "later" : "now"), keys);
-    const options = { identity, listen: ["127.0.0.1:0"], advertise: [] };
-    const transport = new TlsTransport({ logger: listening, join: async (request) => request }, options);
-    await transport.start(handlers);
-    open.push(transport);
-  }
-  expect(logged).toEqual([
-    [
-      "this node's certificate is not valid, so other nodes will reject it; check this machine's clock",
-      { cause: expect.stringContaining("the clock here says") },
-    ],
-  ]);
 });

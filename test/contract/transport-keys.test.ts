@@ -1,5 +1,5 @@
 /** Tests of fleet key rotation while the machines communicate over real TLS. */
-import { afterEach, beforeEach, expect, test } from "bun:test";
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { X509Certificate } from "node:crypto";
 import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -10,7 +10,7 @@ import { TlsTransport } from "../../src/adapters/transports/tls/tls-transport.ts
 import { WebSocketStreams } from "../../src/adapters/transports/tls/websocket/websocket-streams.ts";
 import { defined } from "../../src/model/assert.ts";
 import { issueNodeCertificate } from "../../src/node/identity/certificates.ts";
-import { createFleet } from "../../src/node/identity/bootstrap-fleet.ts";
+import { createAuthority, createFleet } from "../../src/node/identity/bootstrap-fleet.ts";
 import { issuerOf, loadIdentity, saveIdentity, type Identity } from "../../src/node/identity/identity.ts";
 import { InviteStore } from "../../src/node/identity/invite-store.ts";
 import { createInvite } from "../../src/node/identity/invite.ts";
@@ -22,9 +22,18 @@ import { openKeyring } from "../../src/node/identity/own-keyring.ts";
 import type { Logger } from "../../src/ports/logger.ts";
 import { TransportError, type PeerAddress } from "../../src/ports/transport.ts";
 import { waitFor } from "../wait-for.ts";
+import { redated, type Changes } from "./redated-certificate.ts";
+import { handshakeAs } from "./tls-client.ts";
 import { longTimeout } from "./long-timeout.ts";
 
-const logger: Logger = { error() {}, warn() {}, info() {}, debug() {}, child: () => logger };
+const warnings: string[] = [];
+const logger: Logger = {
+  error() {},
+  warn: (message) => void warnings.push(message),
+  info() {},
+  debug() {},
+  child: () => logger,
+};
 
 interface Machine {
   readonly name: string;
@@ -44,6 +53,7 @@ beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), "muster-keys-"));
 });
 afterEach(async () => {
+  warnings.length = 0;
   for (const transport of open.splice(0)) await transport.close();
   rmSync(directory, { recursive: true });
 });
@@ -96,7 +106,6 @@ async function certified({ identity: { rootPem, issuingKeyPem, datagramKey } }: 
     publicKey: publicKeyOf(keyPem),
     rootPem,
     issuingKeyPem,
-    nowMs: Date.now(),
   });
   const at = join(directory, nodeIdOfKey(keyPem));
   return saveIdentity(at, { keyPem, certificatePem, rootPem, issuingKeyPem, datagramKey });
@@ -106,7 +115,7 @@ async function fleet(viewSize?: number): Promise<readonly [Machine, Machine, Mac
   const first = await start(
     "n1",
     saveIdentity(join(directory, "n1"), {
-      ...(await createFleet({ name: "home", nowMs: Date.now() })),
+      ...(await createFleet({ name: "home" })),
       viewSize,
     }),
   );
@@ -162,7 +171,7 @@ test("with partial views, a node proves that it has the new keys, and only a kno
   const proof = new X509Certificate(restarted.identity.certificatePem).subjectAltName?.split("DNS:").at(-1);
   const { identity } = newId;
   const copied = { publicKey: publicKeyOf(identity.keyPem), extraNames: [defined(proof, "a proof")] };
-  const certificatePem = await issueNodeCertificate({ ...identity, ...copied, nowMs: Date.now() });
+  const certificatePem = await issueNodeCertificate({ ...identity, ...copied });
   expect(await call(await start("copy", { ...identity, certificatePem }), n2)).toContain("must join again");
 });
 
@@ -337,7 +346,7 @@ test("a machine that was unknown during the rotation rejoins with an invite and 
   const refusals: string[] = [];
   expect((await comeBack("n3")).identity).toEqual(n3.identity);
   expect(refusals).toEqual([expect.stringContaining("this machine was removed from the fleet permanently")]);
-  saveIdentity(join(directory, "x"), await createFleet({ name: "home", nowMs: Date.now() }));
+  saveIdentity(join(directory, "x"), await createFleet({ name: "home" }));
   expect(await comeBack("x").catch(String)).toContain("the invite appears to be for a different fleet");
   const { identity } = await comeBack("n2");
   expect([identity.id, identity.chain]).toEqual([n2.identity.id, chain]);
@@ -381,4 +390,139 @@ test("a node that gets two key changes at once disconnects a new ID that only th
   await late.keyring.adopt(await without(n1, other, [n1, late, newId]));
   expect([await call(newId, late), await call(late, newId)]).not.toContain("hello");
   expect(await call(n1, late)).toBe("hello");
+});
+
+const yearMs = 365 * 86_400_000;
+
+/** Returns two members of a fleet that 0.4.0 founded when its clock said `atMs`. */
+async function datedFleet(atMs: number): Promise<readonly [Identity, Identity]> {
+  const authority = await createAuthority({ name: "muster" });
+  const dates = (years: number) => ({ fromMs: atMs - 86_400_000, toMs: atMs + years * yearMs });
+  const rootPem = await redated(authority.rootPem, authority.issuingKeyPem, dates(30));
+  const member = async (name: string): Promise<Identity> => {
+    const keyPem = createKeyPem();
+    const subject = { id: nodeIdOfKey(keyPem), publicKey: publicKeyOf(keyPem) };
+    const issued = await issueNodeCertificate({ ...authority, ...subject });
+    const certificatePem = await redated(issued, authority.issuingKeyPem, dates(10));
+    const datagramKey = Uint8Array.fromHex(authority.datagramKey);
+    return saveIdentity(join(directory, name), {
+      ...authority,
+      rootPem,
+      keyPem,
+      certificatePem,
+      datagramKey,
+    });
+  };
+  return [await member("n1"), await member("n2")];
+}
+
+const wrongDates = {
+  "in 1970": 0,
+  "a year ahead": Date.now() + yearMs,
+  "31 years ago": Date.now() - 31 * yearMs,
+};
+
+test.each(
+  Object.entries(wrongDates).flatMap(([when, atMs]) =>
+    ["TLS", "WebSocket"].map((transport) => ({ transport, when, atMs })),
+  ),
+)(
+  "$transport: machines with certificates from $when connect and join, and a bad signature is still refused",
+  async ({ transport, atMs }) => {
+    isWebSocket = transport === "WebSocket";
+    const [first, second] = await datedFleet(atMs);
+    const [n1, n2] = [await start("n1", first), await start("n2", second)];
+    const { token } = createInvite(first, { ttlMs: 60_000, addresses: n1.peer.addresses, nowMs: Date.now() });
+    const joining = {
+      dataDirectory: join(directory, "n3"),
+      addresses: [],
+      token,
+      isWebSocketOnly: isWebSocket,
+    };
+    const n3 = await start("n3", (await joinFleet({ dial: requestJoin }, joining)).identity);
+    expect([await call(n1, n2), await call(n2, n3), await call(n3, n1)]).toEqual(["hello", "hello", "hello"]);
+
+    // The certificate names the fleet's root and has the same dates, but another key has signed it.
+    const certificatePem = await redated(second.certificatePem, createKeyPem(), {});
+    const forged = await start("forged", { ...second, certificatePem });
+    for (const refusal of [await call(forged, n1), await call(n3, forged)])
+      expect(refusal).toContain("another fleet");
+  },
+);
+
+test("a certificate from the fleet's root is refused unless it is for a node", async () => {
+  const [n1, n2] = await fleet();
+  const { identity } = n2;
+  const callWith = async (changes: Changes) => {
+    const certificatePem = await redated(identity.certificatePem, identity.issuingKeyPem, changes);
+    return call(await start("other", { ...identity, certificatePem }), n1);
+  };
+  expect(await callWith({})).toBe("hello");
+  for (const without of ["2.5.29.37", "2.5.29.17"])
+    expect(await callWith({ without })).toContain("not for a node");
+  const root = { ...identity, keyPem: identity.issuingKeyPem, certificatePem: identity.rootPem };
+  expect(await call(await start("root", root), n1)).toContain("closed the connection");
+});
+
+test("a client with a member's certificate and another key gets no session", async () => {
+  const [n1, { identity }] = await fleet();
+  const port = Number(n1.peer.addresses[0]?.split(":").at(-1));
+  expect(await handshakeAs(port, identity.certificatePem, identity.keyPem)).toBe("data");
+  expect(await handshakeAs(port, identity.certificatePem, createKeyPem())).toBe("closed");
+  expect(await call(await start("n2", identity), n1)).toBe("hello");
+});
+
+test("a start replaces the certificates that expire, with and without a key change", async () => {
+  const [first, second] = await datedFleet(0);
+  const { chain } = second;
+  const forgotten = { id: "0".repeat(32), name: "gone", atMs: 0 };
+  const change = {
+    ...(await createAuthority({ name: "muster" })),
+    forgotten,
+    members: [first.id, second.id],
+  };
+  await openKeyring(second, join(directory, "n2")).keyring.adopt({ ...chain, changes: [change] });
+  const started: Machine[] = [];
+  for (const name of ["n1", "n2"]) {
+    const dataDirectory = join(directory, name);
+    const { identity } = await identityFor({ dial: requestJoin, logger }, { dataDirectory, join: [] });
+    expect(new X509Certificate(identity.certificatePem).validTo).toContain("9999");
+    expect(await loadIdentity(dataDirectory)).toEqual(identity);
+    started.push(await start(name, identity));
+  }
+  expect(started.map(({ peer }) => peer.id)).toEqual([first.id, second.id]);
+  expect(await call(defined(started[0], "n1"), defined(started[1], "n2"))).toBe("hello");
+});
+
+test("after 100 key changes a connection costs two signatures, and a machine that missed them returns or is told how", async () => {
+  const [n1, away, n3] = await fleet();
+  const first = await without(n1, n3, [n1, away]);
+  const changes = [...first.changes];
+  while (changes.length < 100) {
+    const forgotten = { id: String(changes.length).padStart(32, "0"), name: "gone", atMs: 0 };
+    changes.push({ ...(await createAuthority({ name: "home" })), forgotten, members: [n1.peer.id] });
+  }
+  await n1.keyring.adopt({ ...first, changes });
+  {
+    using checks = spyOn(X509Certificate.prototype, "checkIssued");
+    expect(await call(away, n1)).toBe("hello");
+    expect(checks).toHaveBeenCalledTimes(2);
+  }
+  expect(await call(n3, n1)).toContain("the fleet has forgotten n3");
+
+  const invite = ({ identity, keyring, peer }: Machine): string =>
+    createInvite(issuerOf(identity, keyring.chain), {
+      ttlMs: 60_000,
+      addresses: peer.addresses,
+      nowMs: Date.now(),
+    }).token;
+  const joinAs = async (name: string, at: Machine): Promise<Machine> => {
+    const options = { dataDirectory: join(directory, name), join: [], invite: invite(at) };
+    return start(name, (await identityFor({ dial: requestJoin, logger }, options)).identity);
+  };
+  const n4 = await joinAs("n4", n1);
+  expect(await call(away, n4)).toContain("keys that this node has missed");
+  expect(warnings).toEqual([expect.stringContaining("start this agent with --invite")]);
+  const back = await joinAs("n2", n4);
+  expect([back.peer.id, await call(back, n4)]).toEqual([away.peer.id, "hello"]);
 });

@@ -74,12 +74,10 @@ describe.skipIf(!isInside)("inside the namespace", () => {
   beforeAll(async () => {
     await run("ip", "link", "set", "lo", "up");
     const issuingKeyPem = createKeyPem();
-    const nowMs = Date.now();
     const rootPem = await createRootCertificate({
       fleetName: "home",
       issuingKeyPem,
       publicKey: publicKeyOf(issuingKeyPem),
-      nowMs,
     });
     const member = async (): Promise<TlsIdentity> => {
       const keyPem = createKeyPem();
@@ -89,7 +87,6 @@ describe.skipIf(!isInside)("inside the namespace", () => {
         publicKey: publicKeyOf(keyPem),
         rootPem,
         issuingKeyPem,
-        nowMs,
       });
       return { id, keyPem, certificatePem, rootPem, datagramKey: new Uint8Array(32).fill(1) };
     };

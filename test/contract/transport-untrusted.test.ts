@@ -27,15 +27,13 @@ afterEach(async () => {
 
 async function createFleet(fleetName: string) {
   const issuingKeyPem = createKeyPem();
-  const nowMs = Date.now();
   const rootPem = await createRootCertificate({
     fleetName,
     issuingKeyPem,
     publicKey: publicKeyOf(issuingKeyPem),
-    nowMs,
   });
   const datagramKey = crypto.getRandomValues(new Uint8Array(32));
-  return async (issuedAtMs = nowMs): Promise<TlsIdentity> => {
+  return async (): Promise<TlsIdentity> => {
     const keyPem = createKeyPem();
     const id = nodeIdOfKey(keyPem);
     const certificatePem = await issueNodeCertificate({
@@ -43,7 +41,6 @@ async function createFleet(fleetName: string) {
       publicKey: publicKeyOf(keyPem),
       rootPem,
       issuingKeyPem,
-      nowMs: issuedAtMs,
     });
     return { id, keyPem, certificatePem, rootPem, datagramKey };
   };
@@ -99,14 +96,13 @@ function attack(port: number, tls: Bun.TLSOptions, bytes: Uint8Array): Promise<B
   });
 }
 
-test("a client without a valid, current certificate of this fleet reaches no handler", async () => {
+test("a client without a valid certificate of this fleet reaches no handler", async () => {
   const ours = await createFleet("ours");
   const theirs = await createFleet("ours");
   const { seen, handlers } = counting();
   const { peer } = await start(await ours(), handlers);
   const port = portOf(peer.addresses[0]);
   const foreign = await theirs();
-  const stale = await ours(Date.now() - 11 * 365 * 86_400_000);
   const bytes = Buffer.concat([
     encodeFrame(frameTypes.bind, 0, new Uint8Array()),
     encodeFrame(frameTypes.post, 1, encodeNamed("raft")),
@@ -118,16 +114,10 @@ test("a client without a valid, current certificate of this fleet reaches no han
     attack(port, { rejectUnauthorized: false }, bytes),
     attack(port, tlsOptions(foreign), bytes),
     attack(port, { ...tlsOptions(foreign), ca: mine.rootPem }, bytes),
-    attack(port, tlsOptions(stale), bytes),
   ]);
   const answered = refusals.flatMap((answer) => new FrameDecoder().push(answer).map(({ type }) => type));
-  expect(answered.toSorted((x, y) => x - y)).toEqual([
-    frameTypes.refuse,
-    frameTypes.refuse,
-    frameTypes.refuse,
-    frameTypes.root,
-  ]);
-  for (const identity of [foreign, { ...foreign, rootPem: mine.rootPem }, stale]) {
+  expect(answered.toSorted((x, y) => x - y)).toEqual([frameTypes.refuse, frameTypes.refuse, frameTypes.root]);
+  for (const identity of [foreign, { ...foreign, rootPem: mine.rootPem }]) {
     const stranger = await start(identity, counting().handlers);
     expect(await codeOf(stranger.transport.call(peer, "m", new Uint8Array(), longTimeout))).toBe("identity");
     expect(await codeOf(stranger.transport.open(peer, "m", new Uint8Array(), longTimeout))).toBe("identity");

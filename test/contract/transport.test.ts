@@ -81,7 +81,7 @@ function fleet(name: string): Promise<Identity> {
   const founding = (async () => {
     const directory = await mkdtemp(join(tmpdir(), "muster-transport-"));
     try {
-      return saveIdentity(directory, await createFleet({ name, nowMs: Date.now() }));
+      return saveIdentity(directory, await createFleet({ name }));
     } finally {
       await rm(directory, { recursive: true });
     }
@@ -98,7 +98,6 @@ async function memberOf(name: string): Promise<Identity> {
     publicKey: publicKeyOf(keyPem),
     rootPem: founder.rootPem,
     issuingKeyPem: founder.issuingKeyPem,
-    nowMs: Date.now(),
   });
   const directory = await mkdtemp(join(tmpdir(), "muster-transport-"));
   try {

@@ -229,7 +229,7 @@ describe.skipIf(missing.length > 0)("a restore that is killed", () => {
 
   beforeAll(async () => {
     await buildIfOld();
-    const fleet = await createFleet({ name: "muster", nowMs: Date.now() });
+    const fleet = await createFleet({ name: "muster" });
     const template = singleContainer({ image: "app:1", resources: containerResourcesDefault });
     const deployments = names.map((name) => ({
       epoch: 1,

@@ -28,7 +28,7 @@ function namesExtension(hosts: readonly string[]): Buffer {
   return der(0xa3, sequence(sequence(subjectAltName, der(0x04, names))));
 }
 
-/** Returns a key and a self-signed certificate in PEM, for these names and IPv4 addresses. The certificate never expires. */
+/** Returns a key and a self-signed certificate in PEM, for these names and IPv4 addresses. The certificate is valid at any date. */
 export function selfSigned(subject: string, ...hosts: readonly string[]): string {
   const { privateKey, publicKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
   const name = sequence(der(0x31, sequence(commonName, der(0x0c, Buffer.from(subject)))));
@@ -37,7 +37,7 @@ export function selfSigned(subject: string, ...hosts: readonly string[]): string
     der(0x02, Buffer.from([1]), randomBytes(15)),
     ecdsaWithSha256,
     name,
-    sequence(der(0x17, Buffer.from("200101000000Z")), der(0x18, Buffer.from("99991231235959Z"))),
+    sequence(der(0x17, Buffer.from("700101000000Z")), der(0x18, Buffer.from("99991231235959Z"))),
     name,
     publicKey.export({ type: "spki", format: "der" }),
     ...(hosts.length === 0 ? [] : [namesExtension(hosts)]),

@@ -24,7 +24,7 @@ test("the last machine lists its stores when it is drained and when it leaves", 
   await withStore(1);
   expect((await node.muster("node drain n1")).errors).toContain("no quorum for the store default/web");
   const data = join(node.directory, "data");
-  const { id } = await bootstrapFleet(data, { name: "muster", nowMs: Date.now() });
+  const { id } = await bootstrapFleet(data, { name: "muster" });
   spyOn(node.agent.fleet, "status").mockReturnValue({ ...node.agent.fleet.status(), id });
   expect(await node.muster(`--socket ${node.socketPath} --data-dir ${data} down --forget`)).toMatchObject({
     code: 1,

@@ -51,6 +51,17 @@ export function isExtension(longer: KeyChain, shorter: KeyChain): boolean {
   return textOf(cutTo(longer, shorter.changes.length)) === textOf(shorter);
 }
 
+/** A chain travels in one message of at most 16 MiB, and its schema allows 4,096 changes. */
+export const keyChangesMax = 4_000;
+export const keyChainBytesMax = 15 * 1024 * 1024;
+
+/** Returns whether the chain has no room for another change. */
+export function isFull(chain: KeyChain): boolean {
+  return (
+    chain.changes.length >= keyChangesMax || JSON.stringify(sharedChain(chain)).length >= keyChainBytesMax
+  );
+}
+
 /** Serializes a chain deterministically. */
 export function textOf({ founding, changes }: KeyChain): string {
   const authority = ({ rootPem, datagramKey }: KeyChain["founding"]) => [rootPem, datagramKey];

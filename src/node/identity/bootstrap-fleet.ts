@@ -8,7 +8,6 @@ import { createKeyPem, nodeIdOfKey, publicKeyOf } from "./keys.ts";
 
 interface FleetOptions {
   readonly name: string;
-  readonly nowMs: number;
   readonly viewSize?: number | undefined;
 }
 
@@ -27,7 +26,6 @@ export async function bootstrapFleet(dataDirectory: string, options: FleetOption
 
 /** Creates the keys and certificates of a fleet and its first member. */
 export async function createFleet(options: FleetOptions): Promise<IdentityFiles> {
-  const { nowMs } = options;
   const { rootPem, issuingKeyPem, datagramKey } = await createAuthority(options);
   const keyPem = createKeyPem();
   const certificatePem = await issueNodeCertificate({
@@ -35,7 +33,6 @@ export async function createFleet(options: FleetOptions): Promise<IdentityFiles>
     publicKey: publicKeyOf(keyPem),
     rootPem,
     issuingKeyPem,
-    nowMs,
   });
   return {
     keyPem,
@@ -50,10 +47,10 @@ export async function createFleet(options: FleetOptions): Promise<IdentityFiles>
  * Creates a fleet's credentials: the certificate authority that signs node certificates, and the key that
  * protects gossip datagrams.
  */
-export async function createAuthority({ name, nowMs }: FleetOptions): Promise<Authority> {
+export async function createAuthority({ name }: FleetOptions): Promise<Authority> {
   const issuingKeyPem = createKeyPem();
   const publicKey = publicKeyOf(issuingKeyPem);
-  const rootPem = await createRootCertificate({ fleetName: name, issuingKeyPem, publicKey, nowMs });
+  const rootPem = await createRootCertificate({ fleetName: name, issuingKeyPem, publicKey });
   const datagramKey = Buffer.from(crypto.getRandomValues(new Uint8Array(32))).toString("hex");
   return { rootPem, issuingKeyPem, datagramKey };
 }

@@ -8,15 +8,13 @@ import { createFleet, bootstrapFleet } from "./bootstrap-fleet.ts";
 import { loadIdentity } from "./identity.ts";
 import { nodeIdOfKey } from "./keys.ts";
 
-const nowMs = Date.UTC(2026, 10, 21);
-
 function openssl(...args: string[]): string {
   const { stdout, stderr, exitCode } = Bun.spawnSync(["openssl", ...args]);
   return exitCode === 0 ? stdout.toString() : `failed: ${stderr.toString()}${stdout.toString()}`;
 }
 
 test("the runtime parses the root and node certificates and verifies the chain", async () => {
-  const { rootPem, certificatePem, keyPem } = await createFleet({ name: "f2-staging", nowMs });
+  const { rootPem, certificatePem, keyPem } = await createFleet({ name: "f2-staging" });
   const id = nodeIdOfKey(keyPem);
   const root = new X509Certificate(rootPem);
   const node = new X509Certificate(certificatePem);
@@ -29,9 +27,9 @@ test("the runtime parses the root and node certificates and verifies the chain",
   expect(node.subjectAltName).toBe("DNS:muster");
   expect(node.checkIssued(root)).toBe(true);
   expect(node.verify(root.publicKey)).toBe(true);
-  expect(Date.parse(node.validFrom)).toBeLessThan(nowMs);
+  expect(Date.parse(node.validFrom)).toBe(0);
   // X.509 encodes years after 2049 with four digits.
-  expect(new Date(root.validTo).getUTCFullYear()).toBe(2056);
+  expect(new Date(root.validTo).getUTCFullYear()).toBe(9999);
 });
 
 const hasOpenssl = hasPrograms("openssl's check of certificates", ["openssl"]);
@@ -40,10 +38,10 @@ test.skipIf(!hasOpenssl)("openssl verifies the certificates under the strict rul
   const directory = mkdtempSync(join(tmpdir(), "muster-certificates-"));
   try {
     const [root, node, stranger] = ["root", "node", "stranger"].map((name) => join(directory, `${name}.pem`));
-    const { rootPem, certificatePem } = await createFleet({ name: "muster", nowMs });
+    const { rootPem, certificatePem } = await createFleet({ name: "muster" });
     writeFileSync(root ?? "", rootPem);
     writeFileSync(node ?? "", certificatePem);
-    writeFileSync(stranger ?? "", (await createFleet({ name: "muster", nowMs })).certificatePem);
+    writeFileSync(stranger ?? "", (await createFleet({ name: "muster" })).certificatePem);
     const verify = (path: string | undefined, purpose: string): string =>
       openssl("verify", "-x509_strict", "-purpose", purpose, "-CAfile", root ?? "", path ?? "");
     expect(verify(node, "sslserver")).toBe(`${node}: OK\n`);
@@ -65,9 +63,9 @@ test.skipIf(!hasOpenssl)("openssl verifies the certificates under the strict rul
 test("a second fleet cannot be created in the same directory", async () => {
   const directory = mkdtempSync(join(tmpdir(), "muster-founding-"));
   try {
-    const identity = await bootstrapFleet(directory, { name: "muster", nowMs });
+    const identity = await bootstrapFleet(directory, { name: "muster" });
     expect(await loadIdentity(directory)).toEqual(identity);
-    await expect(bootstrapFleet(directory, { name: "muster", nowMs })).rejects.toThrow(
+    await expect(bootstrapFleet(directory, { name: "muster" })).rejects.toThrow(
       `cannot create a fleet in ${directory}: ${directory}/identity already holds an identity`,
     );
   } finally {

@@ -2,13 +2,14 @@
  * X.509 certificate generation. Generation uses a library, because a mistake here would be a security hole.
  * Parsing and verification use the JavaScript runtime's built-in API.
  */
+import { X509Certificate } from "node:crypto";
 import type { NodeId } from "../../model/ids.ts";
 
-const yearMs = 365 * 24 * 60 * 60 * 1_000;
-const rootYears = 30;
-const nodeYears = 10;
-/** Certificates are backdated, because the clock of a newly installed machine is often behind. */
-const backdateMs = 24 * 60 * 60 * 1_000;
+/**
+ * Certificates never expire (RFC 5280, 4.1.2.5). Dates would protect nothing, because every node can issue
+ * certificates. Only earlier releases check them.
+ */
+const validity = { notBefore: new Date(0), notAfter: new Date("9999-12-31T23:59:59Z") };
 /**
  * The DNS name in every node certificate, which TLS clients request as the server name. A node is identified
  * by its key, not by this name.
@@ -44,12 +45,16 @@ function serial(): string {
   return `01${Buffer.from(crypto.getRandomValues(new Uint8Array(15))).toString("hex")}`;
 }
 
+/** Returns whether the certificate is invalid at some date, like those of earlier releases. */
+export function isDated(certificatePem: string): boolean {
+  return Date.parse(new X509Certificate(certificatePem).validTo) < validity.notAfter.getTime();
+}
+
 /** Returns a self-signed root certificate named after the fleet, as PEM. */
 export async function createRootCertificate(options: {
   readonly fleetName: string;
   readonly issuingKeyPem: string;
   readonly publicKey: Uint8Array;
-  readonly nowMs: number;
 }): Promise<string> {
   const x509 = await loadLibrary();
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
@@ -60,8 +65,7 @@ export async function createRootCertificate(options: {
       publicKey: await importPublic(options.publicKey),
     },
     signingAlgorithm: algorithm,
-    notBefore: new Date(options.nowMs - backdateMs),
-    notAfter: new Date(options.nowMs + rootYears * yearMs),
+    ...validity,
     extensions: [
       new x509.BasicConstraintsExtension(true, 0, true),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign, true),
@@ -78,7 +82,6 @@ export async function issueNodeCertificate(options: {
   readonly publicKey: Uint8Array;
   readonly rootPem: string;
   readonly issuingKeyPem: string;
-  readonly nowMs: number;
 }): Promise<string> {
   const x509 = await loadLibrary();
   const root = new x509.X509Certificate(options.rootPem);
@@ -89,8 +92,7 @@ export async function issueNodeCertificate(options: {
     publicKey: await importPublic(options.publicKey),
     signingKey: await importPrivate(options.issuingKeyPem),
     signingAlgorithm: algorithm,
-    notBefore: new Date(options.nowMs - backdateMs),
-    notAfter: new Date(options.nowMs + nodeYears * yearMs),
+    ...validity,
     extensions: [
       new x509.BasicConstraintsExtension(false, undefined, true),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),

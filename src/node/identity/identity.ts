@@ -179,12 +179,21 @@ export function saveKeyChanges(
   dataDirectory: string,
   changes: Pick<Identity, "chain" | "certificatePem" | "proofPem">,
 ): void {
+  replaceFile(dataDirectory, fileNames.changes, JSON.stringify(changes));
+}
+
+/** Replaces the certificate of a node whose fleet has never changed its keys. */
+export function saveCertificate(dataDirectory: string, certificatePem: string): void {
+  replaceFile(dataDirectory, fileNames.certificate, certificatePem);
+}
+
+function replaceFile(dataDirectory: string, name: string, text: string): void {
   const directory = join(dataDirectory, identityDirectory);
-  const staged = join(directory, `${fileNames.changes}.part`);
+  const staged = join(directory, `${name}.part`);
   // A killed agent may have left a partly written file.
   rmSync(staged, { force: true });
-  writeFileSync(staged, JSON.stringify(changes), { flag: "wx", mode: 0o600, flush: true });
-  renameSync(staged, join(directory, fileNames.changes));
+  writeFileSync(staged, text, { flag: "wx", mode: 0o600, flush: true });
+  renameSync(staged, join(directory, name));
   sync(directory);
 }
 

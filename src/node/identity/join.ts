@@ -19,6 +19,7 @@ import {
   secretKeysOf,
   withSecretKeys,
   forgottenIn,
+  rootsOf,
   sharedChain,
   type KeyChain,
 } from "../../model/fleet/key-chain.ts";
@@ -370,7 +371,6 @@ export class JoinService {
         publicKey: raw,
         rootPem,
         issuingKeyPem,
-        nowMs,
       }),
       rootPem,
       issuingKeyPem,
@@ -405,10 +405,10 @@ export class JoinService {
 /**
  * Rejects an invite signed with earlier keys, because a machine that was removed since may have created it.
  */
-function rejectRotatedInvite(token: string, { founding, changes }: KeyChain): void {
+function rejectRotatedInvite(token: string, chain: KeyChain): void {
   const { fingerprint } = parseInvite(token);
-  const earlier = [founding, ...changes].slice(0, -1);
-  if (earlier.some(({ rootPem }) => fingerprintOf(rootPem) === fingerprint))
+  const roots = rootsOf(chain);
+  if (roots.findIndex((rootPem) => fingerprintOf(rootPem) === fingerprint) > 0)
     throw invalidInviteError(
       "expired",
       "the invite was created before a machine was forgotten, which changed the fleet's keys",

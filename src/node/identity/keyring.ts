@@ -27,12 +27,15 @@ export class Keyring {
   readonly #ports: KeyringPorts;
   readonly #listeners: ((chain: KeyChain) => void)[] = [];
   #chain: KeyChain;
+  /** Cached, because it is a digest of the whole chain. */
+  #mark: string | undefined;
   /** Serializes changes of the chain. */
   #last: Promise<unknown> = Promise.resolve();
 
   constructor(ports: KeyringPorts, chain: KeyChain) {
     this.#ports = ports;
     this.#chain = chain;
+    this.#mark = keyChainIdOf(chain);
   }
 
   get chain(): KeyChain {
@@ -44,7 +47,7 @@ export class Keyring {
    * have never been rotated.
    */
   get mark(): string | undefined {
-    return keyChainIdOf(this.#chain);
+    return this.#mark;
   }
 
   get forgotten(): readonly ForgottenNode[] {
@@ -102,6 +105,7 @@ export class Keyring {
     const chain = withSecretKeys(offered, secretKeysOf(this.#chain));
     await this.#ports.save(chain);
     this.#chain = chain;
+    this.#mark = keyChainIdOf(chain);
     for (const listener of this.#listeners) listener(chain);
     return true;
   }

@@ -16,6 +16,7 @@ import { IdentityError } from "./identity-error.ts";
 import { fingerprintOf, loadIdentity, type Identity } from "./identity.ts";
 import { parseInvite } from "./invite.ts";
 import { joinFleet, type JoinDial } from "./join.ts";
+import { withoutExpiry } from "./own-keyring.ts";
 
 /** A fleet that this node is about to create. `save` writes the identity of its first member. */
 export interface PendingFleet {
@@ -36,13 +37,27 @@ export interface OwnIdentityPorts {
   readonly logger: Logger;
 }
 
+type IdentityOptions = Pick<
+  NodeOptions,
+  "dataDirectory" | "invite" | "join" | "outboundOnly" | "webSocket" | "viewSize"
+>;
+
 /**
  * Returns the stored identity, or else obtains one: by joining if there is an invite, and by creating a fleet
  * if not.
  */
 export async function identityFor(
+  ports: OwnIdentityPorts,
+  options: IdentityOptions,
+  fleet?: PendingFleet,
+): Promise<OwnIdentity> {
+  const own = await loadOrObtain(ports, options, fleet);
+  return { ...own, identity: await withoutExpiry(own.identity, options.dataDirectory, ports.logger) };
+}
+
+async function loadOrObtain(
   { dial, logger }: OwnIdentityPorts,
-  options: Pick<NodeOptions, "dataDirectory" | "invite" | "join" | "outboundOnly" | "webSocket" | "viewSize">,
+  options: IdentityOptions,
   fleet?: PendingFleet,
 ): Promise<OwnIdentity> {
   const { dataDirectory, invite, viewSize } = options;
@@ -68,8 +83,7 @@ export async function identityFor(
         message: "the first machine of a fleet cannot be outbound-only, because no machine could join it",
         next: "start the fleet on a machine that others can connect to, and join this one with an invite",
       });
-    if (fleet === undefined)
-      await bootstrapFleet(dataDirectory, { name: "muster", nowMs: Date.now(), viewSize });
+    if (fleet === undefined) await bootstrapFleet(dataDirectory, { name: "muster", viewSize });
     else await fleet.save(dataDirectory, viewSize);
     const identity = defined(await loadIdentity(dataDirectory), "the identity that was just saved");
     return { identity, seeds: [], isFounder: true };

@@ -1,9 +1,10 @@
 /** The production keyring, which generates real keys and stores them with the node's identity. */
 import type { KeyChain } from "../../model/fleet/key-chain.ts";
 import { keyProofOf } from "../../wire/membership/key-chain.ts";
-import { issueNodeCertificate } from "./certificates.ts";
+import type { Logger } from "../../ports/logger.ts";
+import { isDated, issueNodeCertificate } from "./certificates.ts";
 import { createAuthority } from "./bootstrap-fleet.ts";
-import { saveKeyChanges, type Identity } from "./identity.ts";
+import { saveCertificate, saveKeyChanges, type Identity } from "./identity.ts";
 import { Keyring } from "./keyring.ts";
 import { publicKeyOf } from "./keys.ts";
 
@@ -20,9 +21,10 @@ export function openKeyring(identity: Identity, dataDirectory: string): OwnKeyri
   let keys: ReturnType<OwnKeyring["keys"]> = identity;
   const keyring = new Keyring(
     {
-      createAuthority: () => createAuthority({ name: identity.fleetName, nowMs: Date.now() }),
+      createAuthority: () => createAuthority({ name: identity.fleetName }),
       save: async (chain) => {
-        const certificatePem = await certificateOf(identity, chain);
+        const certificatePem =
+          identity.viewSize === undefined ? identity.certificatePem : await reissue(identity, chain);
         const next = { chain, certificatePem, proofPem: await proofOf(identity, chain) };
         saveKeyChanges(dataDirectory, next);
         keys = next;
@@ -34,14 +36,40 @@ export function openKeyring(identity: Identity, dataDirectory: string): OwnKeyri
 }
 
 /**
- * Returns the certificate for other members. With partial views, the certificate proves that this node has the
+ * Replaces the certificates that an earlier release has issued with ones that never expire, so that members
+ * with that release accept this node at any date. The key and the issuer stay the same.
+ */
+export async function withoutExpiry(
+  identity: Identity,
+  dataDirectory: string,
+  logger: Logger,
+): Promise<Identity> {
+  const { chain, proofPem } = identity;
+  if (!isDated(identity.certificatePem) && (proofPem === undefined || !isDated(proofPem))) return identity;
+  const certificates = {
+    certificatePem: await reissue(identity, chain),
+    ...(proofPem !== undefined && { proofPem: await proofOf(identity, chain) }),
+  };
+  try {
+    if (chain.changes.length === 0) saveCertificate(dataDirectory, certificates.certificatePem);
+    else saveKeyChanges(dataDirectory, { chain, ...certificates });
+  } catch (error) {
+    logger.warn("cannot store this node's new certificate; the next start tries again", {
+      error: String(error),
+    });
+  }
+  return { ...identity, ...certificates };
+}
+
+/**
+ * Issues the certificate for other members. With partial views, the certificate proves that this node has the
  * new keys. The issuer stays the same, so that members without the new keys can still verify it.
  */
-async function certificateOf(identity: Identity, { changes }: KeyChain): Promise<string> {
-  if (identity.viewSize === undefined) return identity.certificatePem;
-  const extraNames = changes.slice(-keyProofsMax).map((change) => keyProofOf(change, identity.id));
+function reissue(identity: Identity, { changes }: KeyChain): Promise<string> {
+  const proved = identity.viewSize === undefined ? [] : changes.slice(-keyProofsMax);
+  const extraNames = proved.map((change) => keyProofOf(change, identity.id));
   const publicKey = publicKeyOf(identity.keyPem);
-  return issueNodeCertificate({ ...identity, publicKey, extraNames, nowMs: Date.now() });
+  return issueNodeCertificate({ ...identity, publicKey, extraNames });
 }
 
 /**
@@ -57,6 +85,5 @@ async function proofOf({ id, keyPem }: Identity, { changes }: KeyChain): Promise
     publicKey: publicKeyOf(keyPem),
     rootPem,
     issuingKeyPem,
-    nowMs: Date.now(),
   });
 }

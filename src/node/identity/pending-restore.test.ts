@@ -17,11 +17,7 @@ test("the pending restore is saved with the identity, and a killed writer's file
   const spec = { namespace: "n", name: "web", replicas: 1, template: singleContainer({ image: "web:1" }) };
   const restored = { deployments: [{ epoch: 3, spec }], missing: ["n/db"], addresses: ["10.0.0.1:7946"] };
   expect(readRestored(data)).toBeUndefined();
-  const saved = saveIdentity(
-    data,
-    await createFleet({ name: "f", nowMs: Date.now() }),
-    restoredFiles(restored),
-  );
+  const saved = saveIdentity(data, await createFleet({ name: "f" }), restoredFiles(restored));
   expect(readdirSync(data)).toEqual(["identity"]);
   expect(readRestored(data)).toEqual(restored);
   deleteRestored(data);

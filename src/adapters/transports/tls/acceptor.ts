@@ -110,7 +110,7 @@ export class Acceptor {
   }
 
   /**
-   * Applies the credentials of a key rotation. A listener's trusted root certificates cannot be changed, so
+   * Applies the credentials of a key rotation. A listener's certificate cannot be changed, so
    * each listener is replaced synchronously. Existing connections stay open unless `isMember` rejects their
    * peer.
    */
@@ -250,11 +250,10 @@ export class Acceptor {
       accepted.connection.send("urgent", frameTypes.root, 0, encodeText(this.#credentials.greeting));
       return;
     }
-    const verdict = this.#credentials.roots.memberOf(certificate, Date.now());
-    if (!socket.authorized || "fault" in verdict) {
-      const fault = "fault" in verdict ? verdict.fault : "its certificate does not verify";
+    const verdict = this.#credentials.roots.memberOf(certificate);
+    if ("fault" in verdict) {
       const refusing = new Connection(socket, this.#noopEvents(), joinBytesMax);
-      refusing.send("urgent", frameTypes.refuse, 0, encodeText(fault));
+      refusing.send("urgent", frameTypes.refuse, 0, encodeText(verdict.fault));
       refusing.close("refused");
       return;
     }

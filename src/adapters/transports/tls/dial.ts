@@ -28,7 +28,7 @@ export interface DialOptions {
   /** Opens WebSocket addresses. */
   readonly streams?: LoadStreams | undefined;
   /** Returns the reason to reject the peer's certificate, or undefined to accept it. */
-  readonly fault: (certificate: X509Certificate, isAuthorized: boolean) => string | undefined;
+  readonly fault: (certificate: X509Certificate) => string | undefined;
   /** Timeout from TCP connect to the hello frame. */
   readonly helloMs: number;
   /** Whether to wait for a hello frame. The server sends none to a machine that asks to join. */
@@ -118,7 +118,7 @@ export function dial(options: DialOptions, events: DialEvents): () => void {
         const certificate = socket.getPeerX509Certificate();
         if (certificate === undefined)
           return fail("refused", `TLS failed: ${error?.message ?? "no certificate"}`);
-        const fault = options.fault(certificate, socket.authorized);
+        const fault = options.fault(certificate);
         if (fault !== undefined) return fail("stranger", fault);
         connection = new Connection(socket, greeting, options.messageBytesMax);
         if (!options.expectsHello) ready();

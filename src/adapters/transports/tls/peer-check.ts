@@ -1,7 +1,7 @@
 /**
- * Authentication of the peer of a TLS connection. Bun's TLS stack must report the peer as `authorized`. The
- * certificate is also verified here against the fleet's root, so that a bug in one library cannot admit a
- * peer.
+ * Authentication of the peer of a TLS connection. The TLS library delivers no data until the peer has proved
+ * that it has the key of its certificate. The certificate itself is verified here, and the library's own verdict
+ * is ignored: that verdict depends on the date, and needs all roots of the fleet for each connection.
  */
 import { createPublicKey, X509Certificate, type KeyObject } from "node:crypto";
 import type { NodeId } from "../../../model/ids.ts";
@@ -26,62 +26,60 @@ export interface TlsIdentity {
 
 type Verdict = { readonly id: NodeId } | { readonly fault: string };
 
-const otherFleet = "its certificate is from another fleet";
+export const otherFleet = "its certificate is from another fleet, or from keys that this node has missed";
 
-/** A fleet's root certificate, parsed for verification. */
-export class FleetRoot {
-  readonly #certificate: X509Certificate;
-  readonly #key: KeyObject;
+/** The extended key usages `serverAuth` and `clientAuth`. */
+const tlsUsages = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"];
 
-  constructor(rootPem: string) {
-    this.#certificate = new X509Certificate(rootPem);
-    this.#key = this.#certificate.publicKey;
-  }
-
-  /** Returns the node ID for `certificate`, or the reason why the certificate is not valid for this fleet. */
-  memberOf(certificate: X509Certificate, nowMs: number): Verdict {
-    if (certificate.publicKey.asymmetricKeyType !== "ed25519") return { fault: "its key is not Ed25519" };
-    if (certificate.ca) return { fault: "it presents a CA certificate" };
-    if (!certificate.checkIssued(this.#certificate) || !certificate.verify(this.#key))
-      return { fault: otherFleet };
-    const [fromMs, toMs] = [Date.parse(certificate.validFrom), Date.parse(certificate.validTo)];
-    if (nowMs < fromMs || nowMs > toMs)
-      return {
-        fault: `its certificate is for ${day(fromMs)} to ${day(toMs)}, the clock here says ${day(nowMs)}`,
-      };
-    return { id: nodeIdOf(rawPublicKey(certificate.publicKey)) };
-  }
+/** Returns the node ID for `certificate`, or the reason why it is not a node certificate from this root. */
+export function memberUnder(root: X509Certificate, certificate: X509Certificate): Verdict {
+  const { publicKey, keyUsage = [] } = certificate;
+  if (publicKey.asymmetricKeyType !== "ed25519") return { fault: "its key is not Ed25519" };
+  if (certificate.ca) return { fault: "it presents a CA certificate" };
+  if (!certificate.checkIssued(root) || !certificate.verify(root.publicKey)) return { fault: otherFleet };
+  if (!tlsUsages.every((usage) => keyUsage.includes(usage)) || !certificate.checkHost(certificateName))
+    return { fault: "its certificate is not for a node" };
+  return { id: nodeIdOf(rawPublicKey(publicKey)) };
 }
 
-/** Verifies node certificates against all current and past roots of the fleet. */
+/** The DER bytes before the 20 bytes of a subject key identifier, and of an authority key identifier. */
+const subjectKeyPrefix = Buffer.from("0603551d0e04160414", "hex");
+const authorityKeyPrefix = Buffer.from("0603551d23041830168014", "hex");
+
+function keyIdentifierIn(der: Buffer, prefix: Buffer): string {
+  const at = der.indexOf(prefix);
+  return at === -1 ? "" : der.toString("hex", at + prefix.length, at + prefix.length + 20);
+}
+
+/**
+ * Verifies node certificates against all current and past roots of the fleet. A certificate's authority key
+ * identifier selects the root, so each check parses one root and verifies one signature.
+ */
 export class FleetRoots {
   readonly #chain: KeyChain;
-  readonly #roots: readonly FleetRoot[];
+  /** Keyed by key identifier. `at` is the index in `rootsOf`. */
+  readonly #roots = new Map<string, { readonly pem: string; readonly at: number }>();
 
   constructor(chain: KeyChain) {
     this.#chain = chain;
-    this.#roots = rootsOf(chain).map((pem) => new FleetRoot(pem));
-  }
-
-  memberOf(certificate: X509Certificate, nowMs: number): Verdict {
-    for (const [at, root] of this.#roots.entries()) {
-      const verdict = root.memberOf(certificate, nowMs);
-      if ("fault" in verdict && verdict.fault === otherFleet) continue;
-      if ("fault" in verdict) return verdict;
-      // A proof of later keys counts as a certificate from their root.
-      const proved = this.#chain.changes
-        .toReversed()
-        .slice(0, at)
-        .findIndex((change) => certificate.subjectAltName?.includes(keyProofOf(change, verdict.id)));
-      const fault = exclusionOf(this.#chain, verdict.id, proved === -1 ? at : proved);
-      return fault === undefined ? verdict : { fault };
+    for (const [at, pem] of rootsOf(chain).entries()) {
+      const der = Buffer.from(pem.replace(/-----[^-]+-----/g, ""), "base64");
+      this.#roots.set(keyIdentifierIn(der, subjectKeyPrefix), { pem, at });
     }
-    return { fault: otherFleet };
   }
-}
 
-function day(ms: number): string {
-  return new Date(ms).toISOString().slice(0, 10);
+  memberOf(certificate: X509Certificate): Verdict {
+    const root = this.#roots.get(keyIdentifierIn(certificate.raw, authorityKeyPrefix));
+    if (root === undefined) return { fault: otherFleet };
+    const verdict = memberUnder(new X509Certificate(root.pem), certificate);
+    if ("fault" in verdict) return verdict;
+    // A proof of later keys counts as a certificate from their root.
+    const names = certificate.subjectAltName ?? "";
+    const later = names.includes(",") ? this.#chain.changes.toReversed().slice(0, root.at) : [];
+    const proved = later.findIndex((change) => names.includes(keyProofOf(change, verdict.id)));
+    const fault = exclusionOf(this.#chain, verdict.id, proved === -1 ? root.at : proved);
+    return fault === undefined ? verdict : { fault };
+  }
 }
 
 /** Returns the 32-byte public key of an Ed25519 public or private key. */
@@ -91,21 +89,15 @@ function rawPublicKey(key: KeyObject): Uint8Array {
   return new Uint8Array(Buffer.from(x ?? "", "base64url"));
 }
 
-/**
- * Returns the TLS options for both listening and dialling. Each end presents a certificate and verifies the
- * other's.
- */
-export function tlsOptions(
-  identity: TlsIdentity,
-  roots: readonly string[] = [identity.rootPem],
-): TlsSettings & { readonly minVersion: number } {
+/** Returns the TLS options for both listening and dialling. Each end presents a certificate. */
+export function tlsOptions(identity: TlsIdentity): TlsSettings & { readonly minVersion: number } {
   return {
     key: identity.keyPem,
     cert: identity.certificatePem,
-    ca: [...roots],
+    // Without any root, the library would load those of the system.
+    ca: [identity.rootPem],
     requestCert: true,
-    // A machine that asks to join has no certificate yet, so TLS must accept clients without one. The caller
-    // checks `authorized` instead.
+    // The caller checks the certificate with `FleetRoots`. A machine that asks to join has none yet.
     rejectUnauthorized: false,
     minVersion: 0x0304,
   };

@@ -34,9 +34,6 @@ export function startTls(
     secure = socket.on("error", terminate).once("secureConnect", () => established(socket));
   }
   return {
-    get authorized() {
-      return secure?.authorized ?? false;
-    },
     getPeerX509Certificate: () => secure?.getPeerX509Certificate(),
     write: (bytes) => {
       if (secure?.writable !== true) return -1;

@@ -4,7 +4,7 @@ import type { Address } from "../../../ports/transport.ts";
 import type { Connection } from "./connection.ts";
 import { dial } from "./dial.ts";
 import { decodeText, FrameError, frameTypes, joinRefusals, type Message } from "./frames.ts";
-import { FleetRoot } from "./peer-check.ts";
+import { memberUnder } from "./peer-check.ts";
 import { loadWebSockets } from "./websocket/load.ts";
 
 type JoinFault = "unreachable" | "silent" | "wrong-fleet" | "refused" | "unsupported";
@@ -158,10 +158,9 @@ function verifyServer(
   if (kin !== undefined && found(kin) === undefined) return "it belongs to another fleet than this machine";
   if (pinned === undefined) return "it belongs to another fleet, or the fleet's keys have changed since";
   if (certificate === undefined) return "it sent no certificate";
-  const root = new FleetRoot(pinned.toString());
   const serverKey = certificate.publicKey;
   const proofs = [certificate, ...presented.filter((one) => one.publicKey.equals(serverKey))];
-  const faults = proofs.map((proof) => root.memberOf(proof, Date.now()));
+  const faults = proofs.map((proof) => memberUnder(pinned, proof));
   const [first] = faults;
   if (first === undefined || faults.some((verdict) => !("fault" in verdict))) return undefined;
   return "fault" in first ? first.fault : undefined;

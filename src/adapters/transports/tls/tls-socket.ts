@@ -3,7 +3,6 @@ import type { X509Certificate } from "node:crypto";
 import type { ByteSocket } from "./connection.ts";
 
 export interface TlsSocket extends ByteSocket {
-  readonly authorized: boolean;
   getPeerX509Certificate(): X509Certificate | undefined;
 }
 

@@ -4,15 +4,15 @@
  *
  * Callers must not modify a payload after passing it in.
  */
-import { X509Certificate } from "node:crypto";
 import { assert, defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { forgottenIn, rootsOf, staysConnected, type KeyChain } from "../../../model/fleet/key-chain.ts";
+import { forgottenIn, staysConnected, type KeyChain } from "../../../model/fleet/key-chain.ts";
 import {
   isWebSocketAddress,
   preferredAddresses,
   type TransportName,
 } from "../../../model/fleet/websocket-address.ts";
+import { commandName } from "../../../model/problems/advice-text.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import {
   datagramBytesMax,
@@ -35,7 +35,7 @@ import { DatagramSockets } from "./datagram-sockets.ts";
 import { dial, type DialEvents } from "./dial.ts";
 import { brokenError, closedError, tooLarge } from "./errors.ts";
 import { advertisedAddresses, type Listeners } from "./own-addresses.ts";
-import { FleetRoots, tlsOptions, type TlsIdentity } from "./peer-check.ts";
+import { FleetRoots, otherFleet, tlsOptions, type TlsIdentity } from "./peer-check.ts";
 import { PeerLink } from "./peer-link.ts";
 import { probeAddresses } from "./probe.ts";
 import { ReverseLink } from "./reverse-link.ts";
@@ -92,6 +92,7 @@ export class TlsTransport implements Transport {
   #bound: Listeners;
   #streamListener: StreamListener | undefined;
   #warnedAtMs = -Infinity;
+  #hasWarnedOfRoot = false;
   #sweeping: ReturnType<typeof setInterval> | undefined;
 
   constructor(ports: TlsTransportPorts, options: TlsTransportOptions) {
@@ -103,7 +104,7 @@ export class TlsTransport implements Transport {
       chain: { founding: { rootPem: identity.rootPem, datagramKey }, changes: [] },
     };
     this.#roots = new FleetRoots(this.#keys.chain);
-    this.#tls = tlsOptions(identity, rootsOf(this.#keys.chain));
+    this.#tls = tlsOptions(identity);
     this.#seals = new DatagramKeys({
       sender: identity.id,
       fleetKey: datagramKeyOf(this.#keys.chain),
@@ -151,7 +152,6 @@ export class TlsTransport implements Transport {
     }
     this.#sweeping = setInterval(() => this.#sweep(), sweepMs);
     this.#sweeping.unref();
-    this.#checkClock();
   }
 
   /**
@@ -163,7 +163,7 @@ export class TlsTransport implements Transport {
     const stays = (id: NodeId): boolean => staysConnected(before, keys.chain, id);
     this.#keys = keys;
     this.#roots = new FleetRoots(keys.chain);
-    this.#tls = tlsOptions({ ...this.#options.identity, ...keys }, rootsOf(keys.chain));
+    this.#tls = tlsOptions({ ...this.#options.identity, ...keys });
     this.#seals.change(datagramKeyOf(keys.chain), performance.now());
     this.#acceptor?.change(this.#credentials(), stays);
     this.#datagramConnections.close();
@@ -175,23 +175,12 @@ export class TlsTransport implements Transport {
     }
   }
 
+  /** A guest needs only the roots of this node's two certificates, and the root that identifies the fleet. */
   #credentials(): ServerCredentials {
-    const { chain, proofPem } = this.#keys;
-    const [newest = "", ...earlier] = rootsOf(chain);
-    const proof = proofPem === undefined ? [] : [proofPem];
-    return { tls: this.#tls, roots: this.#roots, greeting: [newest, ...proof, ...earlier].join("") };
-  }
-
-  /**
-   * Logs an error if this node's own certificate is invalid. Otherwise a machine that boots with a wrong
-   * clock would be isolated without explanation.
-   */
-  #checkClock(): void {
-    const own = this.#roots.memberOf(new X509Certificate(this.#options.identity.certificatePem), Date.now());
-    if (!("fault" in own)) return;
-    const message =
-      "this node's certificate is not valid, so other nodes will reject it; check this machine's clock";
-    this.#ports.logger.error(message, { cause: own.fault });
+    const { chain, proofPem = "" } = this.#keys;
+    const newest = chain.changes.at(-1) ?? chain.founding;
+    const pems = new Set([newest.rootPem, proofPem, this.#options.identity.rootPem, chain.founding.rootPem]);
+    return { tls: this.#tls, roots: this.#roots, greeting: [...pems].join("") };
   }
 
   addresses(): readonly Address[] {
@@ -336,6 +325,16 @@ export class TlsTransport implements Transport {
     else this.#datagramConnections.send(to, bytes);
   }
 
+  /** A node cannot verify the machines that joined after a key change which it has missed. */
+  #warnOfUnknownRoot(address: Address): void {
+    if (this.#hasWarnedOfRoot) return;
+    this.#hasWarnedOfRoot = true;
+    this.#ports.logger.warn(
+      `a machine has a certificate from unknown keys; if that machine is in this fleet and this node reaches no member, run ${commandName("invite")} there, and start this agent with --invite; it keeps its data`,
+      { address },
+    );
+  }
+
   /** Logs why a proxy refuses, for example after its password has changed. Gossip reports no errors. */
   #warnOfProxy(address: Address, cause: string): void {
     if (!isWebSocketAddress(address) || performance.now() - this.#warnedAtMs < warningPauseMs) return;
@@ -370,10 +369,9 @@ export class TlsTransport implements Transport {
         address,
         tls: this.#tls,
         streams: this.#ports.streams ?? loadWebSockets,
-        fault: (certificate, isAuthorized) => {
-          const verdict = this.#roots.memberOf(certificate, Date.now());
-          if ("fault" in verdict) return verdict.fault;
-          return isAuthorized ? faultOf(verdict.id) : "its certificate does not verify";
+        fault: (certificate) => {
+          const verdict = this.#roots.memberOf(certificate);
+          return "fault" in verdict ? verdict.fault : faultOf(verdict.id);
         },
         helloMs,
         expectsHello: true,
@@ -382,7 +380,8 @@ export class TlsTransport implements Transport {
       {
         ...events,
         failed: (failure) => {
-          this.#warnOfProxy(address, failure.detail);
+          if (failure.detail === otherFleet) this.#warnOfUnknownRoot(address);
+          else this.#warnOfProxy(address, failure.detail);
           events.failed(failure);
         },
       },

@@ -13,23 +13,24 @@ const newSecret = (): string =>
   crypto.getRandomValues(new Uint8Array(32)).toBase64({ alphabet: "base64url", omitPadding: true });
 
 export class Sessions {
-  /** The expiry time of each link key, oldest first. */
-  readonly #keys = new Map<string, number>();
+  /** The creation time of each link key, oldest first. Both clocks count: one may go back, and one stops in suspend. */
+  readonly #keys = new Map<string, { readonly wallMs: number; readonly monotonicMs: number }>();
   /** The sessions, least recently used first. */
   readonly #sessions = new Map<string, AbortController>();
 
   newKey(): string {
     const key = newSecret();
-    this.#keys.set(digestOf(key), Date.now() + sessionLimits.linkMs);
+    this.#keys.set(digestOf(key), { wallMs: Date.now(), monotonicMs: performance.now() });
     for (const old of [...this.#keys.keys()].slice(0, -sessionLimits.links)) this.#keys.delete(old);
     return key;
   }
 
   /** Exchanges a link key for the token of a new session. */
   exchangeKey(key: string): string {
-    const untilMs = this.#keys.get(digestOf(key)) ?? 0;
+    const made = this.#keys.get(digestOf(key));
     this.#keys.delete(digestOf(key));
-    if (Date.now() > untilMs) throw unauthorized("this link has already been used, or has expired");
+    const ageMs = made ? Math.max(Date.now() - made.wallMs, performance.now() - made.monotonicMs) : Infinity;
+    if (ageMs > sessionLimits.linkMs) throw unauthorized("this link has already been used, or has expired");
     const token = newSecret();
     this.#sessions.set(digestOf(token), new AbortController());
     for (const [old, session] of [...this.#sessions].slice(0, -sessionLimits.sessions)) {

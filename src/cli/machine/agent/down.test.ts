@@ -59,7 +59,7 @@ test("down --forget removes the keys of a stopped agent, unless containers remai
   const directory = mkdtempSync(join(tmpdir(), "muster-forget-"));
   const node = await createMemoryNode();
   try {
-    await bootstrapFleet(directory, { name: "muster", nowMs: Date.now() });
+    await bootstrapFleet(directory, { name: "muster" });
     mkdirSync(join(directory, "volumes"));
     const forget = (): Promise<CliResult> => node.muster(`--data-dir ${directory} down --forget`);
     for (const root of ["containers", "runtimes/docker"]) {
@@ -87,7 +87,7 @@ test("down --forget changes nothing if the keys belong to another agent", async 
   const directory = mkdtempSync(join(tmpdir(), "muster-forget-"));
   const node = await createMemoryNode();
   try {
-    await bootstrapFleet(directory, { name: "muster", nowMs: Date.now() });
+    await bootstrapFleet(directory, { name: "muster" });
     const { code, errors } = await node.muster(
       `--socket ${node.socketPath} --data-dir ${directory} down --forget`,
     );
@@ -104,7 +104,7 @@ test("down --forget on the last machine names the deployments whose specs it del
   const node = await createMemoryNode();
   try {
     const directory = mkdtempSync(join(node.directory, "data-"));
-    await bootstrapFleet(directory, { name: "muster", nowMs: Date.now() });
+    await bootstrapFleet(directory, { name: "muster" });
     await node.muster("run web --wait");
     const { id } = defined(await loadIdentity(directory), "an identity");
     const status = { ...(await new MusterClient(node.socketPath).status()), id };

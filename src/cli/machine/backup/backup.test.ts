@@ -21,7 +21,7 @@ let identity: Identity;
 let node: MemoryNode;
 
 beforeAll(async () => {
-  identity = saveIdentity(data, await createFleet({ name: "muster", nowMs: Date.now() }));
+  identity = saveIdentity(data, await createFleet({ name: "muster" }));
 });
 beforeEach(async () => {
   node = await createMemoryNode();

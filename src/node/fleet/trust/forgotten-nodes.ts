@@ -5,11 +5,12 @@
  * docs/internals/protocols/trust.md has the invariants.
  */
 import type { ForgetOptions, ForgottenView } from "../../../api/fleet.ts";
-import { advise } from "../../../model/problems/advice-text.ts";
+import { advise, commandName } from "../../../model/problems/advice-text.ts";
 import { idPattern, type NodeId } from "../../../model/ids.ts";
 import {
   isSecretKeyRotated,
   withSecretKeys,
+  isFull,
   isKnownTo,
   sharedChain,
   textOf,
@@ -135,6 +136,7 @@ export class ForgottenNodes {
   /** Rotates the keys. Resolves with the names of the members that have not received the new keys yet. */
   async #rotateKeys(forgotten: ForgottenNode, force: boolean): Promise<Outcome<readonly string[], Problem>> {
     const { membership, keyring, peers } = this.#ports;
+    if (isFull(keyring.chain)) return refused(fullChainProblem(keyring.chain));
     const staying = membership
       .allKnownMembers()
       .filter(({ id, status }) => status !== "left" && id !== forgotten.id && !keyring.isForgotten(id));
@@ -359,6 +361,14 @@ function minorityProblem({ up, staying, away }: Awaited<ReturnType<PartialRotati
     code: "no-quorum",
     message: `only ${up} of the ${staying} remaining machines are up, and changing the fleet's keys needs a majority: ${away.join(", ") || "the others"} may be running in another network partition, and would have to rejoin the fleet if both partitions changed the keys`,
     next: "start the machines that are down, or add --force if all of those machines are permanently gone",
+  };
+}
+
+function fullChainProblem({ changes }: KeyChain): Problem {
+  return {
+    code: "conflict",
+    message: `nothing was changed: the fleet has forgotten ${changes.length} machines, and has no room for another key change`,
+    next: `abandon a lost machine's data with ${commandName("forget-data")}; if the machine was stolen, move the deployments to a new fleet`,
   };
 }
 
