@@ -47,13 +47,15 @@ function setUp() {
     node = "n1",
     isAccepted = false,
     data = db,
+    atMs = Date.now(),
+    keep = 1,
   } = {}) => {
     const snapshots: OwnSnapshots = {
       take: async (of) => ({
         id: "",
         of,
         name: "",
-        atMs: Date.now(),
+        atMs,
         volumes: ["files"],
         bytes: 1,
         node,
@@ -67,10 +69,10 @@ function setUp() {
         self: { namespace: "shop", name },
         lineage,
         snapshots,
-        abandonedAtMs: async () => 0,
+        abandonments: async () => [],
         withRepository: (_options, work) => work(repository),
       },
-      1,
+      keep,
     );
     await destination.open({ mayCreate: true });
     const saved = await destination.save(data, isAccepted);
@@ -118,6 +120,15 @@ describe.skipIf(!canRun("the backup repository", ["restic", "setpriv"]))("a rest
     killed.kill("SIGKILL");
     await killed.exited;
     expect([await backUp()]).toEqual(await listed());
+  });
+
+  test("backups dated a year ahead or in 1970 are listed and removed in the order of their creation", async () => {
+    const { backUp, listed } = setUp();
+    const ids: string[] = [];
+    for (const atMs of [Date.now() + 365 * 86_400_000, 60_000, Date.now()]) {
+      ids.unshift(await backUp({ atMs, keep: 2 }));
+      expect(await listed()).toEqual(ids.slice(0, 2));
+    }
   });
 
   test("a new fleet saves only accepted data, and removes no backup of the old fleet", async () => {

@@ -1,5 +1,5 @@
 /** Tests of the add-on without restic. The long run has test/integration/backup-repository.test.ts and a lab. */
-import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
+import { afterAll, beforeAll, expect, setSystemTime, spyOn, test } from "bun:test";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { userAt } from "../../../test/callers.ts";
 import { programCaller } from "../../model/permissions/program.ts";
@@ -10,7 +10,7 @@ import { isKnown, type ListedDeployment } from "../../model/deployment/listed-de
 import { errorMessage } from "../../model/error-message.ts";
 import { formatData } from "../../model/storage/snapshot.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { discontinuityOf, lastAbandonmentMs } from "./continuity.ts";
+import { abandonmentsOf, discontinuityOf } from "./continuity.ts";
 import { Controller } from "./controller.ts";
 import { localDestination, ownSnapshots } from "./destinations.ts";
 import { reportOf } from "./report.ts";
@@ -22,6 +22,7 @@ const node = await createMemoryNode();
 const self = { namespace: "default", name: "backup" };
 const db = { namespace: "default", name: "db" };
 const hourMs = 3_600_000;
+const yearHours = 365 * 24;
 let views: readonly DeploymentView[] = [];
 afterAll(() => node.close());
 
@@ -155,6 +156,31 @@ test("a failure is stored, removes no backup, and is retried with a backoff", as
   expect(problemsAt(25)).toEqual([]);
 });
 
+test("backups continue on schedule after a backup or a failure with a clock that was ahead", async () => {
+  for (const error of ["", "full"]) {
+    const { state, roundAt } = controlled();
+    await roundAt(12);
+    state.error = error;
+    await roundAt(yearHours);
+    state.error = "";
+    expect([await roundAt(13), await roundAt(14), await roundAt(24)]).toEqual([
+      "open save expire",
+      "",
+      "open save expire",
+    ]);
+  }
+});
+
+test("a backup with a future time is overdue, for readers and in the stored deadline", async () => {
+  const { state, roundAt, problemsAt } = controlled();
+  await roundAt(yearHours);
+  expect(problemsAt(12)).toEqual(["overdue default/db"]);
+  state.error = "full";
+  await roundAt(12);
+  await roundAt(13);
+  expect(state.stored.data).toMatchObject([{ overdueAtMs: 18 * hourMs }]);
+});
+
 test("only an acceptance of this lineage causes a retry, and only one", async () => {
   const { state, roundAt } = controlled();
   state.error = "refused";
@@ -175,9 +201,9 @@ test("a deployment that does not respond keeps its status, and a deleted one los
   expect(state.stored.data).toEqual([]);
 });
 
-test("retention keeps the new backup even if its time is the oldest", () => {
-  const backups = [1, 2, 3].map((atMs) => ({ id: String(atMs), atMs }));
-  expect(expired(backups, "1", 2)).toEqual([{ id: "2", atMs: 2 }]);
+test("retention keeps the new backup even if its order is the lowest", () => {
+  const backups = [1, 2, 3].map((order) => ({ id: String(order), order }));
+  expect(expired(backups, "1", 2)).toEqual([{ id: "2", order: 2 }]);
 });
 
 test("local retention spares a user's snapshot with a name like the add-on's", async () => {
@@ -192,6 +218,32 @@ test("local retention spares a user's snapshot with a name like the add-on's", a
     saved.id,
   ]);
   await program.close();
+});
+
+test("local retention keeps the last snapshots, whatever their dates", async () => {
+  const program = userAt(node, programCaller({ deployment: "default/dated", replica: 0, api: "fleet" }));
+  const snapshots = ownSnapshots(
+    program.client,
+    { ...self, name: "dated" },
+    5_000,
+    new AbortController().signal,
+  );
+  const local = localDestination(snapshots, 2);
+  const names: string[] = [];
+  try {
+    for (const day of ["2031-01-01", "2030-01-02", "1970-01-01", "2030-01-04"]) {
+      setSystemTime(new Date(day));
+      const saved = await local.save({ of: db, sharedVolumes: [] }, false);
+      await local.expire([{ ...saved, of: db }]);
+      names.push(saved.id);
+      const kept = (await snapshots.list("backup")).map(({ name }) => name);
+      expect(kept.toSorted()).toEqual(names.slice(-2).toSorted());
+    }
+  } finally {
+    setSystemTime();
+    await program.close();
+  }
+  expect(names[0]).toBe("backup-20310101-000000.000");
 });
 
 test("an editor cannot list, start or restore backups", async () => {
@@ -223,21 +275,26 @@ test("a viewer reads the status, but no other or secret value", async () => {
 
 test("the backup of a shared volume does not vouch for another deployment's own volumes", async () => {
   const present = { of: db, sharedVolumes: ["dumps"], lineage: "new", node: "n9" };
-  const backup = { ...present, id: "", atMs: 1, bytes: 1, volumes: [], addOn: "backup", isComplete: true };
+  const times = { atMs: 1, order: 1, abandonments: [] };
+  const backup = { ...present, ...times, id: "", bytes: 1, volumes: [], addOn: "backup", isComplete: true };
   const earlier = [
     { ...backup, of: { ...db, name: "web" } },
     { ...backup, lineage: "old", node: "n1" },
   ];
-  expect(await discontinuityOf(present, earlier, async () => 0)).toContain("another installation");
+  expect(await discontinuityOf(present, earlier, async () => [])).toContain("another installation");
 });
 
 test("the add-on remembers abandoned data after the event has left the history", async () => {
   const client = new MusterClient(node.socketPath);
   const context = { client, self, signal: new AbortController().signal };
-  spyOn(client, "events").mockReturnValueOnce([{ reason: "data-abandoned", atMs: 7 }] as never);
-  expect(await lastAbandonmentMs(context, db, "new")).toBe(7);
-  expect(await lastAbandonmentMs(context, db, "new")).toBe(7);
-  expect(await lastAbandonmentMs(context, db, "other")).toBe(0);
+  const events = spyOn(client, "events");
+  // The second event is from a clock that is behind.
+  for (const atMs of [7, 3]) {
+    events.mockReturnValueOnce([{ reason: "data-abandoned", atMs }] as never);
+    expect(await abandonmentsOf(context, db, "new")).toContain(atMs);
+  }
+  expect(await abandonmentsOf(context, db, "new")).toEqual([7, 3]);
+  expect(await abandonmentsOf(context, db, "other")).toEqual([]);
 });
 
 test("two add-ons with the same schedule both get a snapshot", async () => {

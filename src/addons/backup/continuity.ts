@@ -8,56 +8,74 @@ import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import type { DataRef } from "../../model/storage/snapshot.ts";
 import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
 import type { RunContext } from "../addon.ts";
-import { abandonedKey } from "./requests.ts";
+import { abandonedKey, abandonmentsKey } from "./requests.ts";
 import type { Backup } from "./restic/repository.ts";
 import { backupsFor } from "./restore-plan.ts";
 
+/** Returns the times at which the data was abandoned. A time only identifies its event. */
+export type Abandonments = (data: DataRef) => Promise<readonly number[]>;
+
+const abandonmentsMax = 20;
+
+/** Returns the data of a backup, and each of its shared volumes. */
+export function partsOf({ of, sharedVolumes }: Pick<Backup, "of" | "sharedVolumes">): readonly DataRef[] {
+  return [of, ...sharedVolumes.map((volume) => ({ namespace: of.namespace, volume }))];
+}
+
 /** Returns why the data may be empty, or undefined. `earlier` has the complete backups, newest first. */
 export async function discontinuityOf(
-  { of, sharedVolumes, lineage, node }: Pick<Backup, "of" | "sharedVolumes" | "lineage" | "node">,
+  present: Pick<Backup, "of" | "sharedVolumes" | "lineage" | "node">,
   earlier: readonly Backup[],
-  abandonedAtMs: (data: DataRef) => Promise<number>,
+  abandonments: Abandonments,
 ): Promise<string | undefined> {
-  for (const data of [of, ...sharedVolumes.map((volume) => ({ namespace: of.namespace, volume }))]) {
+  const { lineage, node } = present;
+  for (const data of partsOf(present)) {
     const backups = backupsFor(earlier, data);
     if (backups.length === 0) continue;
     const last = backups.find((one) => one.lineage === lineage || one.node === node);
     if (last === undefined) return "the repository's backups are from another installation";
-    if (last.node !== node && (await abandonedAtMs(data)) > last.atMs)
+    const isEarlier = (atMs: number): boolean => last.abandonments?.includes(atMs) ?? atMs <= last.atMs;
+    if (last.node !== node && !(await abandonments(data)).every(isEarlier))
       return "lost data was abandoned after the last backup";
   }
   return undefined;
 }
 
 /**
- * Returns when a deployment with this data last gave up a lost node's volumes, or 0. The add-on's store keeps the
- * time, because newer events push the event out of the deployment's history.
+ * Returns when deployments with this data gave up a lost node's volumes. The add-on's store keeps the times,
+ * because newer events push an event out of the deployment's history.
  */
-export async function lastAbandonmentMs(
+export async function abandonmentsOf(
   { client, self, signal }: Pick<RunContext, "client" | "self" | "signal">,
   data: DataRef,
   lineage: string,
-): Promise<number> {
-  const key = abandonedKey(data, lineage);
-  const storedMs = Number(new TextDecoder().decode((await client.stores.get(self, key))?.bytes));
-  const foundMs = await abandonmentInHistoryMs(client, data, signal);
-  if (storedMs >= foundMs) return storedMs;
-  await client.stores.put(self, key, String(foundMs));
-  return foundMs;
+): Promise<readonly number[]> {
+  const read = async (key: string): Promise<readonly number[]> => {
+    const text = new TextDecoder().decode((await client.stores.get(self, key))?.bytes);
+    return text.split(",").flatMap((word) => Number(word) || []);
+  };
+  const [listKey, highestKey] = [abandonmentsKey(data, lineage), abandonedKey(data, lineage)];
+  const stored = new Set([...(await read(highestKey)), ...(await read(listKey))]);
+  const all = [...new Set([...stored, ...(await abandonmentsInHistory(client, data, signal))])];
+  if (all.length > stored.size) {
+    await client.stores.put(self, listKey, all.slice(-abandonmentsMax).join());
+    await client.stores.put(self, highestKey, String(Math.max(...all)));
+  }
+  return all;
 }
 
-async function abandonmentInHistoryMs(
+async function abandonmentsInHistory(
   client: MusterClient,
   { namespace, name, volume = "" }: DataRef,
   signal: AbortSignal,
-): Promise<number> {
-  let lastMs = 0;
+): Promise<readonly number[]> {
+  const times: number[] = [];
   for (const { spec, status } of (await client.deployments(namespace)).filter(isKnown)) {
     const hasData =
       spec.name === name || heldVolumeOf(spec) === volume || localSharedVolumesOf(spec).includes(volume);
     if (!hasData || status !== "active") continue;
     for await (const { reason, atMs } of client.events(spec, { follow: false, sinceIndex: 0, signal }))
-      if (reason === "data-abandoned" || reason === "no-usable-copy") lastMs = Math.max(lastMs, atMs);
+      if (reason === "data-abandoned" || reason === "no-usable-copy") times.push(atMs);
   }
-  return lastMs;
+  return times;
 }

@@ -8,7 +8,7 @@ import { formatData } from "../../model/storage/snapshot.ts";
 import type { ValueView } from "../../model/storage/store.ts";
 import type { Destination } from "./destinations.ts";
 import { acceptKey, runKey, runPrefix } from "./requests.ts";
-import { dueAtMs, overdueAtMs } from "./schedule.ts";
+import { deadlineOf, isDue, overdueAtMs } from "./schedule.ts";
 
 type Request = Pick<ValueView, "key" | "version">;
 
@@ -61,8 +61,7 @@ export class Controller {
       if (isNew && starting.includes(formatData(of)) && ports.now() < entry.overdueAtMs) return false;
       if (acceptance !== undefined) this.#triedAcceptances.add(acceptance.version);
       return (
-        (failure !== undefined && (isFirst || isAcceptanceNew)) ||
-        dueAtMs(this.#settings, entry) <= ports.now()
+        (failure !== undefined && (isFirst || isAcceptanceNew)) || isDue(this.#settings, entry, ports.now())
       );
     });
     if (isFirst || due.length > 0) await ports.removeLeftovers();
@@ -88,10 +87,7 @@ export class Controller {
   }
 
   #withDeadline(entry: DataBackupStatus): DataBackupStatus {
-    const { last } = entry;
-    return last
-      ? { ...entry, overdueAtMs: overdueAtMs(this.#settings, dueAtMs(this.#settings, { last })) }
-      : entry;
+    return { ...entry, overdueAtMs: deadlineOf(this.#settings, entry, this.#ports.now()) };
   }
 
   async #backUp(

@@ -13,10 +13,10 @@ import {
   type SnapshotView,
 } from "../../model/storage/snapshot.ts";
 import type { Instance } from "../addon.ts";
-import { discontinuityOf } from "./continuity.ts";
+import { discontinuityOf, partsOf, type Abandonments } from "./continuity.ts";
 import type { ContainerOptions } from "./restic/container.ts";
 import { shortBackupId, type Backup, type Repository } from "./restic/repository.ts";
-import { expired } from "./schedule.ts";
+import { expired, nextOrder } from "./schedule.ts";
 
 type Saved = NonNullable<DataBackupStatus["last"]>;
 
@@ -30,6 +30,18 @@ export interface Destination {
 const busyMaxMs = 30 * 60_000;
 
 const isSame = (one: DataRef, other: DataRef): boolean => formatData(one) === formatData(other);
+
+/** Returns `KIND-DATE-TIME`. The order follows if a wrong clock has made it differ from the time. */
+function snapshotName(kind: string, atMs: number, order: number): string {
+  const time = new Date(atMs).toISOString().replaceAll(/[-:Z]/g, "").replace("T", "-");
+  return `${kind}-${time}${order === atMs ? "" : `-${order}`}`;
+}
+
+function withOrder(snapshot: SnapshotView): SnapshotView & { readonly order: number } {
+  const [, time = "", order] = /^\w+-(\d{8}-[\d.]+)(?:-(\d+))?$/.exec(snapshot.name) ?? [];
+  const atMs = Date.parse(time.replace(/^(.{4})(..)(..)-(..)(..)(.*)/, "$1-$2-$3T$4:$5:$6Z"));
+  return { ...snapshot, order: Number(order ?? atMs) || snapshot.atMs };
+}
 
 /** Returns the snapshots of one add-on. The agent records who took a snapshot, so no user's snapshot is among them. */
 export async function snapshotsOfAddOn(client: MusterClient, { namespace, name }: Instance) {
@@ -53,12 +65,19 @@ export function ownSnapshots(client: MusterClient, self: Instance, withinMs: num
     }
   }
   return {
-    /** `kind` starts the name: `backup` for a snapshot that stays, and `upload` for a temporary one. */
-    async take(of: DataRef, kind: "backup" | "upload"): Promise<SnapshotView> {
-      const time = new Date().toISOString().replaceAll(/[-:Z]/g, "").replace("T", "-");
+    /**
+     * `kind` starts the name: `backup` for a snapshot that stays, and `upload` for a temporary one. The name orders
+     * the snapshot after those in `earlier`.
+     */
+    async take(
+      of: DataRef,
+      kind: "backup" | "upload",
+      earlier: readonly SnapshotView[] = [],
+    ): Promise<SnapshotView> {
+      const nowMs = Date.now();
       const begun = await begin({
         of,
-        name: `${kind}-${time}`,
+        name: snapshotName(kind, nowMs, nextOrder(earlier.map(withOrder), nowMs)),
         withinMs,
         ignoreQuota: kind === "upload",
       });
@@ -80,13 +99,14 @@ export function localDestination(snapshots: OwnSnapshots, keep: number): Destina
   return {
     open: async () => {},
     async save({ of }) {
-      const { name, atMs, bytes, volumes } = await snapshots.take(of, "backup");
+      const earlier = (await snapshots.list("backup")).filter((one) => isSame(one.of, of));
+      const { name, atMs, bytes, volumes } = await snapshots.take(of, "backup", earlier);
       return { id: name, atMs, bytes, volumes: [...volumes] };
     },
     async expire(saved) {
       const all = await snapshots.list("backup");
       for (const { of, id: name } of saved) {
-        const own = all.filter((one) => isSame(one.of, of));
+        const own = all.filter((one) => isSame(one.of, of)).map(withOrder);
         const latest = own.find((one) => one.name === name);
         for (const old of latest ? expired(own, latest.id, keep) : []) await snapshots.remove(old);
       }
@@ -98,7 +118,7 @@ export interface RepositoryPorts {
   readonly self: Instance;
   readonly lineage: string;
   readonly snapshots: OwnSnapshots;
-  abandonedAtMs(data: DataRef): Promise<number>;
+  readonly abandonments: Abandonments;
   withRepository<T>(
     options: Pick<ContainerOptions, "node" | "snapshot">,
     work: (repository: Repository) => Promise<T>,
@@ -106,7 +126,7 @@ export interface RepositoryPorts {
 }
 
 export function repositoryDestination(
-  { self, lineage, snapshots, abandonedAtMs, withRepository }: RepositoryPorts,
+  { self, lineage, snapshots, abandonments, withRepository }: RepositoryPorts,
   keep: number,
 ): Destination {
   let earlier: readonly Backup[] = [];
@@ -123,13 +143,28 @@ export function repositoryDestination(
       try {
         const reason = isAccepted
           ? undefined
-          : await discontinuityOf({ of, sharedVolumes, lineage, node }, earlier, abandonedAtMs);
+          : await discontinuityOf({ of, sharedVolumes, lineage, node }, earlier, abandonments);
         if (reason !== undefined)
           throw new Error(
             `${reason}, so this data may be empty: run muster volume restore ${formatData(of)} --backup latest, or keep this data with muster volume backup ${formatData(of)} --force`,
           );
+        // An abandonment that cannot be read now only makes the next check stricter.
+        const known = await Promise.all(
+          partsOf({ of, sharedVolumes }).map((data) => abandonments(data).catch(() => [])),
+        );
+        const position = { order: nextOrder(earlier, atMs), abandonments: [...new Set(known.flat())] };
         const backup = await withRepository({ node, snapshot: { id, readOnly: true } }, (repository) =>
-          repository.save({ of, atMs, bytes, volumes, sharedVolumes, addOn: self.name, lineage, node }),
+          repository.save({
+            of,
+            atMs,
+            bytes,
+            volumes,
+            sharedVolumes,
+            addOn: self.name,
+            lineage,
+            node,
+            ...position,
+          }),
         );
         earlier = [backup, ...earlier];
         return { id: shortBackupId(backup), atMs, bytes, volumes: [...volumes] };

@@ -17,6 +17,10 @@ export const acceptKey = (data: DataRef, lineage: string): string => `accept:${l
 /** The add-on itself writes this key, when it finds that the data was abandoned. */
 export const abandonedKey = (data: DataRef, lineage: string): string => `lost:${lineage}:${suffixOf(data)}`;
 
+/** Like `abandonedKey`, but with the times of all recent abandonments. 0.4.0 knows only the highest time. */
+export const abandonmentsKey = (data: DataRef, lineage: string): string =>
+  `losses:${lineage}:${suffixOf(data)}`;
+
 export async function acceptData(client: MusterClient, self: Instance, data: DataRef): Promise<void> {
   await client.stores.put(self, acceptKey(data, await ensureLineage(client, self)), "");
 }

@@ -15,6 +15,18 @@ export interface NamespaceState {
   readonly liveNodes: readonly NodeId[];
 }
 
+/** Merges the lists of several repositories, which are newest first. Only times compare across repositories. */
+export function newestFirst<One extends Backup>(lists: readonly (readonly One[])[]): readonly One[] {
+  const rests = lists.map((list) => list.toReversed());
+  const merged = new Map<string, One>();
+  const timeOf = (rest: readonly One[]): number => rest.at(-1)?.atMs ?? -1;
+  for (;;) {
+    const next = rests.toSorted((a, b) => timeOf(b) - timeOf(a))[0]?.pop();
+    if (next === undefined) return [...merged.values()];
+    merged.set(next.id, next);
+  }
+}
+
 /** Returns the backups that contain the data. A shared volume may be a part of a deployment's backup. */
 export function backupsFor<One extends Backup>(backups: readonly One[], data: DataRef): readonly One[] {
   const { volume } = data;

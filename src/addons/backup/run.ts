@@ -7,7 +7,7 @@ import { sleep } from "../../client/sleep.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { hasCode, ignoreRefusal } from "../../model/problems/problem.ts";
 import type { RunContext } from "../addon.ts";
-import { lastAbandonmentMs } from "./continuity.ts";
+import { abandonmentsOf } from "./continuity.ts";
 import { Controller } from "./controller.ts";
 import {
   localDestination,
@@ -129,7 +129,7 @@ function destinationOf(
       self,
       lineage,
       snapshots,
-      abandonedAtMs: (data) => lastAbandonmentMs({ client, self, signal }, data, lineage),
+      abandonments: (data) => abandonmentsOf({ client, self, signal }, data, lineage),
       withRepository: (options, work) =>
         withRepository(
           client,

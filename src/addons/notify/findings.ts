@@ -16,7 +16,7 @@ import type { DeploymentProblem } from "../../model/problems/deployment-problem.
 import { mayBeRebooting } from "../../model/fleet/maintenance.ts";
 import { isHolderName, withVolumeNames, wordedFor } from "../../format/volume-names.ts";
 import { volumeOfHolderName } from "../../model/storage/guest-volume.ts";
-import type { BackupStatus } from "../../client/queries/backup-status.ts";
+import { isOverdue, type BackupStatus } from "../../client/queries/backup-status.ts";
 import { shortList } from "../../model/short-list.ts";
 import { formatData } from "../../model/storage/snapshot.ts";
 import { commandOf } from "../../model/problems/advice-text.ts";
@@ -145,7 +145,7 @@ function warningFinding({ name, status, warnings = [] }: NodeView, topic: "disk"
 
 /** A stop must not look like the recovery from a failed backup, so the add-on is never `well`. */
 function withOverdue(finding: Finding, status: BackupStatus | undefined, nowMs: number): Finding {
-  const overdue = status?.data.filter(({ overdueAtMs }) => nowMs >= overdueAtMs) ?? [];
+  const overdue = status?.data.filter((entry) => isOverdue(entry, nowMs)) ?? [];
   if (overdue.length === 0) return { ...finding, state: "unsettled" };
   const { name: deployment } = finding;
   return {

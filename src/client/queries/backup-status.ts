@@ -1,6 +1,7 @@
 /** The status that the backup add-on keeps in its store, and the functions that read it. */
 import * as v from "valibot";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
+import { isFuture } from "../../model/future-time.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import type { DataRef } from "../../model/storage/snapshot.ts";
 import { publicStatusKey, type StoreKey } from "../../model/storage/store.ts";
@@ -107,12 +108,14 @@ export function backupsOf(installed: readonly InstalledBackup[], data: DataRef):
     .toSorted((a, b) => (b.last?.atMs ?? 0) - (a.last?.atMs ?? 0));
 }
 
+/** A backup with a future time may be of any age, so it counts as overdue. */
+export function isOverdue({ last, overdueAtMs }: DataBackupStatus, nowMs: number): boolean {
+  return nowMs >= overdueAtMs || isFuture(last?.beganMs, nowMs);
+}
+
 /** `pending` means that the first backup has not finished yet. */
-export function backupState(
-  { last, failure, overdueAtMs }: DataBackupStatus,
-  nowMs: number,
-): "ok" | "pending" | "failed" | "overdue" {
-  if (failure !== undefined) return "failed";
-  if (nowMs >= overdueAtMs) return "overdue";
-  return last === undefined ? "pending" : "ok";
+export function backupState(entry: DataBackupStatus, nowMs: number): "ok" | "pending" | "failed" | "overdue" {
+  if (entry.failure !== undefined) return "failed";
+  if (isOverdue(entry, nowMs)) return "overdue";
+  return entry.last === undefined ? "pending" : "ok";
 }

@@ -14,6 +14,10 @@ export interface Backup {
   readonly id: string;
   readonly of: DataRef;
   readonly atMs: number;
+  /** Orders the backups of a namespace in one repository, whatever the clocks showed. */
+  readonly order: number;
+  /** The times of the abandonments of the data before this backup. Undefined in a backup of 0.4.0. */
+  readonly abandonments: readonly number[] | undefined;
   readonly bytes: number;
   readonly volumes: readonly string[];
   /** The subset of `volumes` that belongs to the namespace. */
@@ -87,17 +91,30 @@ export class Repository {
       .parse(listSchema, outputOf(result))
       .flatMap((snapshot) => backupOf(snapshot) ?? [])
       .filter(({ of }) => of.namespace === namespace)
-      .toSorted((a, b) => b.atMs - a.atMs);
+      .toSorted((a, b) => b.order - a.order);
   }
 
   async save(backup: Omit<Backup, "id" | "isComplete">): Promise<Backup> {
-    const { of, atMs, addOn, lineage, node, bytes, volumes, sharedVolumes } = backup;
+    const {
+      of,
+      atMs,
+      order,
+      abandonments = [],
+      addOn,
+      lineage,
+      node,
+      bytes,
+      volumes,
+      sharedVolumes,
+    } = backup;
     const tags = [
       "muster",
       `add-on=${addOn}`,
       `lineage=${lineage}`,
       `node=${node}`,
       `bytes=${bytes}`,
+      `order=${order}`,
+      ...abandonments.map((ms) => `abandoned=${ms}`),
       ...sharedVolumes.map((volume) => `shared=${volume}`),
     ];
     const time = new Date(atMs).toISOString().replace("T", " ").replace("Z", "");
@@ -182,10 +199,13 @@ function backupOf({
     tags.flatMap((tag) => (tag.startsWith(`${key}=`) ? tag.slice(key.length + 1) : []));
   const [addOn] = values("add-on");
   if (namespace === undefined || addOn === undefined) return undefined;
+  const [order] = values("order");
   return {
     id,
     of: volume === undefined ? { namespace, name, replica: Number(replica) } : { namespace, volume },
     atMs: Date.parse(time),
+    order: Number(order) || Date.parse(time),
+    abandonments: order === undefined ? undefined : values("abandoned").map(Number),
     bytes: Number(values("bytes")[0]) || 0,
     volumes: paths.map((path) => basename(path)),
     sharedVolumes: values("shared"),

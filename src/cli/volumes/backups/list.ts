@@ -1,6 +1,7 @@
 /** `muster volume ls --backups`, and access to the repositories of a namespace's backup add-ons. */
 import { withRepository, type RepositoryAccess } from "../../../addons/backup/restic/container.ts";
 import { shortBackupId, type Backup } from "../../../addons/backup/restic/repository.ts";
+import { newestFirst } from "../../../addons/backup/restore-plan.ts";
 import { backup } from "../../../addons/backup/backup.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
@@ -61,7 +62,7 @@ export async function findBackups(
       message: "the backup add-on has no repository, so its backups are snapshots",
       next: "muster volume ls --snapshots lists them, and muster volume restore DATA@NAME restores one",
     });
-  const found = new Map<string, FoundBackup>();
+  const found = new Array<readonly FoundBackup[]>();
   for (const access of offSite) {
     const backups = await withRepository(
       client,
@@ -83,9 +84,9 @@ export async function findBackups(
             : "nothing was changed; muster add backup corrects the parameters",
       });
     });
-    for (const one of backups) if (one.isComplete) found.set(one.id, { ...one, access });
+    found.push(backups.filter(({ isComplete }) => isComplete).map((one) => ({ ...one, access })));
   }
-  return [...found.values()].toSorted((a, b) => b.atMs - a.atMs);
+  return newestFirst(found);
 }
 
 export async function listBackups(
@@ -97,7 +98,8 @@ export async function listBackups(
   const backups = await findBackups(client, context, await findAddOns(client, namespace));
   const rows = backups
     .map(({ id, of, volumes, bytes, atMs }) => ({ id, of, volumes, bytes, atMs }))
-    .toSorted((a, b) => formatData(a.of).localeCompare(formatData(b.of)) || a.atMs - b.atMs);
+    .toReversed()
+    .toSorted((a, b) => formatData(a.of).localeCompare(formatData(b.of)));
   await show(context, flags, rows, () =>
     formatTable(
       ["DATA", "BACKUP", "VOLUMES", "SIZE", "TAKEN"],
