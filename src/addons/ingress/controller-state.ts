@@ -41,6 +41,8 @@ export class ControllerState {
    */
   #unsure: readonly DeploymentName[] | undefined;
   #keys: Keys;
+  /** When this controller first saw each reservation, on the monotonic clock. */
+  #reservedSince: ReadonlyMap<string, number> = new Map();
   owners: Owners;
   /**
    * Whether saved state was loaded, which means that an earlier controller process has already configured the
@@ -115,13 +117,23 @@ export class ControllerState {
     const base = stored ?? this.owners;
     const possiblyStale = this.#unsure ?? [...base.values()].flatMap(({ places }) => Object.values(places));
     const missingRoutes = new Set(possiblyStale.filter((name) => !this.#routes.has(name)));
+    // Another controller's clock may have dated a reservation, so the date only identifies the reservation.
+    const [now, reservedSince] = [performance.now(), new Map<string, number>()];
+    const reservedForMs = (host: string): number => {
+      const key = `${host} ${base.get(host)?.unnamedSinceMs}`;
+      const since = this.#reservedSince.get(key) ?? now;
+      reservedSince.set(key, since);
+      return now - since;
+    };
     this.owners = settle({
       stored: base,
       before: this.owners,
       claims: this.claims,
       unheard: missingRoutes,
       nowMs,
+      reservedForMs,
     });
+    this.#reservedSince = reservedSince;
     return this.owners;
   }
 

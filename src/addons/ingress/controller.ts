@@ -188,7 +188,7 @@ class IngressController {
   }
 
   #wantedNow(): DesiredState {
-    if (this.#isStale || this.#wanted === undefined || Date.now() >= this.#declared.dueMs) {
+    if (this.#isStale || this.#wanted === undefined || this.#declared.isDue(Date.now())) {
       this.#isStale = false;
       this.#state.settle(this.#store.owners, Date.now());
       this.#wanted = this.#state.wanted(this.#declared.update(this.#ownedClaims(), Date.now()));

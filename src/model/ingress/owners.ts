@@ -42,6 +42,8 @@ export interface Settling {
    */
   readonly unheard: ReadonlySet<DeploymentName>;
   readonly nowMs: number;
+  /** Returns for how long a host has been reserved. The default compares `unnamedSinceMs` with `nowMs`. */
+  readonly reservedForMs?: (host: string) => number;
 }
 
 export const namespaceOf = (deployment: DeploymentName): string => deployment.split("/")[0] ?? "";
@@ -66,7 +68,14 @@ function ownerOf(namespace: string, places: Owner["places"], priority: number): 
   return priority === 0 ? { namespace, places } : { namespace, places, priority };
 }
 
-export function settle({ stored, before, claims, unheard: unknownDeployments, nowMs }: Settling): Owners {
+export function settle({
+  stored,
+  before,
+  claims,
+  unheard: unknownDeployments,
+  nowMs,
+  reservedForMs,
+}: Settling): Owners {
   const named = new Map(
     claims.map((claim) => [
       `${claim.deployment} ${claim.site.host}${placeOf(claim.site)}`,
@@ -86,7 +95,7 @@ export function settle({ stored, before, claims, unheard: unknownDeployments, no
     );
     if (kept.length > 0 || namedHosts.has(`${namespace} ${host}`))
       owners.set(host, ownerOf(namespace, Object.fromEntries(kept), highest));
-    else if (nowMs - unnamedSinceMs < hostReleaseMs)
+    else if ((reservedForMs?.(host) ?? nowMs - unnamedSinceMs) < hostReleaseMs)
       owners.set(host, { namespace, places: {}, unnamedSinceMs });
   }
   // Among simultaneous claims, an exact name comes first, so that a wildcard does not block it.

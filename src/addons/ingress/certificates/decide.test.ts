@@ -4,15 +4,19 @@ import {
   afterSelfCheck,
   coversNames,
   cleanupActionOf,
+  currentPace,
   nextStep,
   ordersMax,
   ordersWindowMs,
+  redated,
   renewalMs,
   retryAfterMs,
   type OrderContext,
   type SelfCheck,
   type NameFacts,
 } from "./decide.ts";
+import { ClockSteps } from "./clock-steps.ts";
+import { isPollDue } from "./renewal-info.ts";
 import { dayMs } from "./served.ts";
 import { rounds } from "../../../../test/rounds.ts";
 
@@ -151,10 +155,9 @@ test("a certificate is kept for a week after its host is removed", () => {
     cleanupActionOf(ordered, false, all),
     cleanupActionOf(marked, true, all),
   ]).toEqual([undefined, "mark", "unmark"]);
-  expect([6, 7].map((days) => cleanupActionOf(marked, false, { nowMs: days * dayMs }))).toEqual([
-    undefined,
-    "remove",
-  ]);
+  expect(
+    [6, 7].map((days) => cleanupActionOf(marked, false, { nowMs: days * dayMs, isClockSteady: true })),
+  ).toEqual([undefined, "remove"]);
 });
 
 test("Retry-After accepts seconds or a date, and is capped at a week", () => {
@@ -233,4 +236,47 @@ test("a wildcard covers its subdomains unless it cannot be ordered or its renewa
   expect([coversNames(failing, false, hooked), coversNames(failing, true, hooked)]).toEqual([true, false]);
   const covers = (nowMs: number) => coversNames({ ...failing, ordered }, true, { ...hooked, nowMs });
   expect([covers(70), covers(80)]).toEqual([true, false]);
+});
+
+const nextYearMs = 365 * dayMs;
+
+test("a failure or a self-check with a future time delays no order", () => {
+  const failed = { atMs: nextYearMs, retryAtMs: nextYearMs, why: "" };
+  const attempt = { host, authority: "a", isBlind: false, failures: 1, failed };
+  const today = { ...all, nowMs: dayMs };
+  expect(nextStep({ host, attempt, selfCheck: afterSelfCheck(undefined, good, dayMs) }, today)).toEqual({
+    action: "order",
+  });
+  const selfCheck = afterSelfCheck(undefined, bad, nextYearMs);
+  expect(nextStep({ host, selfCheck }, today)).toEqual({ action: "look" });
+  expect(afterSelfCheck(selfCheck, bad, dayMs).sinceMs).toBe(dayMs);
+});
+
+test("orders and a pause with a future time do not count towards the rate limit", () => {
+  const pause = { sinceMs: 0, untilMs: 2 * dayMs, why: "" };
+  expect(currentPace({ placedMs: [0, dayMs], pause }, 1)).toEqual({ placedMs: [0], pause });
+  for (const future of [
+    { ...pause, sinceMs: dayMs },
+    { untilMs: nextYearMs, why: "" },
+  ])
+    expect(currentPace({ placedMs: [], pause: future }, 1).pause).toBeUndefined();
+});
+
+test("a certificate that was obtained or polled at a future time is renewed and polled in time", () => {
+  const valid = { ...ordered, notAfterMs: 90 * dayMs, renewAtMs: 60 * dayMs, obtainedAtMs: 0 };
+  const misdated = { ...valid, obtainedAtMs: nextYearMs, renewAtMs: renewalMs(valid, nextYearMs, 0) };
+  expect([redated(valid, 0), redated(misdated, 0)]).toEqual([undefined, valid]);
+  expect(isPollDue({ ...valid, renewalInfo: { pollAtMs: nextYearMs } }, "a", 0)).toBe(true);
+});
+
+test("a wrong clock neither removes an unused certificate at once nor keeps it for a year", () => {
+  const clock = new ClockSteps();
+  const actionAt = (unwantedSinceMs: number, nowMs: number, monotonicMs: number) =>
+    cleanupActionOf({ ...ordered, notBeforeMs: dayMs, unwantedSinceMs }, false, {
+      nowMs,
+      isClockSteady: clock.isSteady(nowMs, monotonicMs),
+    });
+  expect([actionAt(0, 9 * dayMs, 0), actionAt(nextYearMs, 9 * dayMs, 0)]).toEqual(["mark", "mark"]);
+  expect(actionAt(9 * dayMs, nextYearMs, dayMs)).toBeUndefined();
+  expect(actionAt(9 * dayMs, nextYearMs + dayMs, 2 * dayMs)).toBe("remove");
 });

@@ -6,6 +6,7 @@
  * The constants stay below Let's Encrypt's rate limits: 300 new orders per account in 3 hours, and 5 failed
  * validations per host per hour.
  */
+import { isFuture } from "../../../model/future-time.ts";
 import type { CertificateObstacle } from "../../../model/ingress/status.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { dayMs, isOverdue, certificateCommand } from "./served.ts";
@@ -16,6 +17,7 @@ const hourMs = 60 * minuteMs;
 export const ordersMax = 250;
 export const ordersWindowMs = 3 * hourMs;
 const unwantedMs = 7 * dayMs;
+const retryAfterMaxMs = 7 * dayMs;
 /** Backoff after the first failure, the second, and so on. */
 const backoffMs = [minuteMs, 5 * minuteMs, 30 * minuteMs, 2 * hourMs, 6 * hourMs];
 /** Backoff after each failed order for a host that also fails the self-check. */
@@ -74,6 +76,8 @@ export interface OrderContext {
    * hosts must wait.
    */
   readonly full?: CertificateObstacle | undefined;
+  /** Whether the wall clock has run for an hour without a step. */
+  readonly isClockSteady?: boolean;
 }
 
 /**
@@ -95,9 +99,23 @@ export interface Step {
   readonly isExpected?: true;
 }
 
-export function nextStep(facts: NameFacts, all: OrderContext): Step {
-  const { host, ordered, selfCheck } = facts;
+/** A self-check or a failure with a future time delays nothing. */
+function withoutFutureTimes({ attempt, selfCheck, ...facts }: NameFacts, nowMs: number): NameFacts {
+  const { failed } = attempt ?? {};
+  return {
+    ...facts,
+    selfCheck: isFuture(selfCheck?.atMs, nowMs) ? undefined : selfCheck,
+    attempt:
+      attempt && failed && isFuture(failed.atMs, nowMs)
+        ? { ...attempt, failed: { ...failed, atMs: 0, retryAtMs: 0 } }
+        : attempt,
+  };
+}
+
+export function nextStep(stored: NameFacts, all: OrderContext): Step {
   const { nowMs } = all;
+  const facts = withoutFutureTimes(stored, nowMs);
+  const { host, ordered, selfCheck } = facts;
   if (ordered?.authority === all.authority && nowMs < ordered.renewAtMs) return {};
   const unissuable = whyUnissuable(host, all);
   const permanentReason = unissuable ?? (ordered === undefined ? all.full : undefined);
@@ -270,7 +288,8 @@ export function afterSelfCheck(
     (before.obstacle === undefined) === isGood &&
     (before.deadAddress === undefined) === (check.deadAddress === undefined) &&
     before.hasAddress === check.hasAddress;
-  if (isSame) return { ...check, atMs, sinceMs: before.sinceMs, hasRecovered: before.hasRecovered };
+  if (isSame)
+    return { ...check, atMs, sinceMs: Math.min(before.sinceMs, atMs), hasRecovered: before.hasRecovered };
   return { ...check, atMs, sinceMs: atMs, hasRecovered: isGood && before !== undefined };
 }
 
@@ -288,23 +307,49 @@ export function renewalMs(
   return Math.round(Math.max(drawnMs, nowMs + (notAfterMs - nowMs) / 2));
 }
 
+/** Returns the certificate with a renewal time from its own dates, if it was obtained at a future time. */
+export function redated(ordered: Stored["ordered"], nowMs: number): Stored["ordered"] | undefined {
+  if (!isFuture(ordered.obtainedAtMs, nowMs)) return undefined;
+  const renewAtMs = Math.min(ordered.renewAtMs, renewalMs(ordered, ordered.notBeforeMs, 0));
+  return { ...ordered, renewAtMs, obtainedAtMs: nowMs, earliestRenewalMs: undefined, renewalInfo: undefined };
+}
+
+/** Returns the rate limit state without the orders and the pause that have ended, or have a future time. */
+export function currentPace(
+  { placedMs, pause }: Pick<Stored["pace"], "placedMs" | "pause">,
+  nowMs: number,
+): Pick<Stored["pace"], "placedMs" | "pause"> {
+  // 0.4.0 does not store the start of a pause.
+  const isPaused =
+    pause !== undefined &&
+    nowMs < pause.untilMs &&
+    !isFuture(pause.sinceMs ?? pause.untilMs - retryAfterMaxMs, nowMs);
+  return {
+    placedMs: placedMs.filter((ms) => ms > nowMs - ordersWindowMs && !isFuture(ms, nowMs)),
+    pause: isPaused ? pause : undefined,
+  };
+}
+
 /**
  * Returns whether to mark a certificate as unused, clear that mark, or remove the certificate. An unused
  * certificate is kept for a week (an hour if the store is nearly full). Its host may be added again, and a CA
  * rate-limits repeated orders for the same host.
  */
 export function cleanupActionOf(
-  { unwantedSinceMs }: Stored["ordered"],
+  { unwantedSinceMs, notBeforeMs }: Stored["ordered"],
   isWanted: boolean,
-  { nowMs, full }: Pick<OrderContext, "nowMs" | "full">,
+  { nowMs, full, isClockSteady = false }: Pick<OrderContext, "nowMs" | "full" | "isClockSteady">,
 ): "mark" | "unmark" | "remove" | undefined {
   if (isWanted) return unwantedSinceMs === undefined ? undefined : "unmark";
-  if (unwantedSinceMs === undefined) return "mark";
-  return nowMs - unwantedSinceMs >= (full === undefined ? unwantedMs : hourMs) ? "remove" : undefined;
+  if (unwantedSinceMs === undefined || isFuture(unwantedSinceMs, nowMs)) return "mark";
+  // A mark that is older than its certificate is from a clock that was behind.
+  if (isFuture(notBeforeMs, unwantedSinceMs) && nowMs >= notBeforeMs) return "mark";
+  const ageMs = nowMs - unwantedSinceMs;
+  return (full === undefined ? isClockSteady && ageMs >= unwantedMs : ageMs >= hourMs) ? "remove" : undefined;
 }
 
 /** Parses a Retry-After header, which holds seconds or a date (RFC 9110). The result is capped at a week. */
 export function retryAfterMs(header: string | null, nowMs: number): number | undefined {
   const ms = /^\d+$/.test(header ?? "") ? Number(header) * 1_000 : Date.parse(header ?? "") - nowMs;
-  return ms > 0 ? Math.min(ms, 7 * dayMs) : undefined;
+  return ms > 0 ? Math.min(ms, retryAfterMaxMs) : undefined;
 }

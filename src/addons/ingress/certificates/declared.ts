@@ -3,6 +3,7 @@
  * successor has been read, also across a restart of the controller.
  */
 import { existsSync, readFileSync } from "node:fs";
+import { isFuture } from "../../../model/future-time.ts";
 import type { DocumentsClient } from "../../../client/documents-client.ts";
 import { digestOfPem, pemOfDocument } from "../../../client/ingress/certificate-document.ts";
 import { formatUtcTime, readPair, type PairFault } from "../../../client/ingress/pem.ts";
@@ -29,13 +30,14 @@ export class DeclaredCertificates {
   readonly #onChange: () => void;
   /** The PEM text by `idOf`. The value is undefined during the first read. */
   readonly #texts = new Map<string, string | PairFault | undefined>();
+  /** Times on the monotonic clock. */
   readonly #retryAtMs = new Map<string, number>();
   readonly #faults = new Map<string, string>();
   #sources = new Map<string, Source>();
   /** The certificates to serve, by host. */
   readonly pairs: Map<string, Pair & Source>;
-  /** The time at which `update` must run again, even if no claim changes. */
-  dueMs = Infinity;
+  #dueMs = Infinity;
+  #updatedMs = 0;
 
   constructor(directory: string, documents: Pick<DocumentsClient, "get">, onChange: () => void) {
     this.#directory = directory;
@@ -47,6 +49,11 @@ export class DeclaredCertificates {
 
   get isLoading(): boolean {
     return [...this.#texts.values()].includes(undefined);
+  }
+
+  /** Returns whether `update` must run again, even if no claim has changed. */
+  isDue(nowMs: number): boolean {
+    return nowMs >= this.#dueMs || isFuture(this.#updatedMs, nowMs);
   }
 
   /** Returns the sites whose host declares no certificate, or one that cannot be served. */
@@ -78,14 +85,15 @@ export class DeclaredCertificates {
     for (const [host, source] of this.#sources) {
       const held = this.pairs.get(host);
       if (held !== undefined && idOf(held) === idOf(source)) continue;
-      const text = this.#textOf(source, nowMs);
+      const text = this.#textOf(source);
       const pair = typeof text === "string" ? readPair(text, host, nowMs, { acceptsCommonName: true }) : text;
       if (pair === undefined) continue;
       if ("fault" in pair) this.#faults.set(host, pair.fault);
       else this.pairs.set(host, { ...pair, ...source, source: "declared" });
     }
     const expiries = this.pairs.values().map(({ notAfterMs }) => notAfterMs);
-    this.dueMs = this.#faults.size > 0 ? nowMs + retryMs : Math.min(...expiries);
+    this.#updatedMs = nowMs;
+    this.#dueMs = this.#faults.size > 0 ? nowMs + retryMs : Math.min(...expiries);
     writeAtomically(this.#directory, savedFile, JSON.stringify([...this.pairs]));
     return new Map([...this.pairs].map(([host, { pem }]) => [host, pem]));
   }
@@ -101,8 +109,8 @@ export class DeclaredCertificates {
       : undefined;
   }
 
-  #textOf(source: Source, nowMs: number): string | PairFault | undefined {
-    const id = idOf(source);
+  #textOf(source: Source): string | PairFault | undefined {
+    const [id, nowMs] = [idOf(source), performance.now()];
     if (nowMs >= (this.#retryAtMs.get(id) ?? 0)) {
       this.#retryAtMs.set(id, Infinity);
       if (!this.#texts.has(id)) this.#texts.set(id, undefined);

@@ -4,6 +4,7 @@
  * several hosts at a time. All state is in the ingress's store, so the next holder of the lock can resume the
  * work.
  */
+import { isFuture } from "../../../model/future-time.ts";
 import { machineHosts } from "../../../model/fleet/websocket-address.ts";
 import { withLock, type HeldLock } from "../../../client/locks/with-lock.ts";
 import { sleep } from "../../../client/sleep.ts";
@@ -12,8 +13,9 @@ import { errorMessage } from "../../../model/error-message.ts";
 import { storeBytesMax, storeKeysMax, storeName } from "../../../model/storage/store.ts";
 import type { RunContext } from "../../addon.ts";
 import { Authority, AuthorityError } from "./acme-client.ts";
-import { afterSelfCheck, coversNames, cleanupActionOf, nextStep, ordersWindowMs } from "./decide.ts";
+import { afterSelfCheck, coversNames, cleanupActionOf, currentPace, nextStep, redated } from "./decide.ts";
 import type { OrderContext, SelfCheckState, Method, NameFacts, Step } from "./decide.ts";
+import { ClockSteps } from "./clock-steps.ts";
 import { Dns } from "./dns.ts";
 import { selfCheck, type Machine } from "./self-check.ts";
 import { Mirror } from "./store-cache.ts";
@@ -128,12 +130,14 @@ class CertificateManager {
   readonly #jobs = new Map<string, { readonly job: Job; readonly done: Promise<void> }>();
   readonly #selfChecks = new Map<string, SelfCheckState>();
   #machines: readonly Machine[] = [];
-  #placedMs: readonly number[];
+  #placedMs: number[];
   readonly #notes: Notes;
   #pause: Stored["pace"]["pause"];
-  #pollsResumeMs = 0;
+  readonly #clock = new ClockSteps();
   #pausesInRow = 0;
-  #notedMs = 0;
+  /** These two times, and those of the notes, are on the monotonic clock. */
+  #pollsResumeMs = 0;
+  #notedMs = -Infinity;
   #isRefused = false;
 
   constructor(ordering: OrderDependencies, running: RunContext, thumbprint: string, port: number) {
@@ -141,7 +145,7 @@ class CertificateManager {
     const pace = ordering.mirror.get("pace");
     const isSame = pace?.authority === ordering.settings.authority;
     [this.#placedMs, this.#pause] = isSame ? [pace.placedMs, pace.pause] : [[], undefined];
-    this.#notes = new Notes(ordering.mirror.get("notes")?.byHost ?? [], Date.now());
+    this.#notes = new Notes(ordering.mirror.get("notes")?.byHost ?? [], performance.now());
   }
 
   async refresh(): Promise<void> {
@@ -171,7 +175,7 @@ class CertificateManager {
       const [{ host, ordered }, { action }] = [name, step];
       steps.set(host, step);
       if (action === undefined) {
-        const mayPoll = all.pause === undefined && all.nowMs >= this.#pollsResumeMs;
+        const mayPoll = all.pause === undefined && performance.now() >= this.#pollsResumeMs;
         if (mayPoll && ordered !== undefined && isPollDue(ordered, all.authority, all.nowMs))
           this.#start(host, "poll", () => this.#poll(ordered));
         continue;
@@ -179,7 +183,7 @@ class CertificateManager {
       const work = () => (action === "look" ? this.#selfCheck(host) : this.#order(host, action));
       if (this.#start(host, action, work)) all = this.#context();
     }
-    this.#notes.update(steps, all.nowMs);
+    this.#notes.update(steps, performance.now());
     try {
       await this.#cleanUp(wanted, all);
       await this.#saveNotes();
@@ -212,7 +216,8 @@ class CertificateManager {
   #context(): OrderContext {
     const { settings, mirror } = this.#ordering;
     const nowMs = Date.now();
-    this.#placedMs = this.#placedMs.filter((ms) => ms > nowMs - ordersWindowMs);
+    const pace = currentPace({ placedMs: this.#placedMs, pause: this.#pause }, nowMs);
+    [this.#placedMs, this.#pause] = [pace.placedMs, pace.pause];
     const { untilMs = 0, why = "", next } = this.#pause ?? {};
     const store = storeName(this.#running.self);
     const isFull = mirror.used.keys >= 0.95 * storeKeysMax || mirror.used.bytes >= 0.9 * storeBytesMax;
@@ -228,6 +233,7 @@ class CertificateManager {
       placedMs: this.#placedMs,
       pause: nowMs < untilMs ? { message: why, ...(next && { next }), retryAtMs: untilMs } : undefined,
       full: isFull ? full : undefined,
+      isClockSteady: this.#clock.isSteady(nowMs, performance.now()),
     };
   }
 
@@ -268,7 +274,7 @@ class CertificateManager {
   async #poll({ host, pem }: Stored["ordered"]): Promise<void> {
     const { authority, mirror, held, log } = this.#ordering;
     const url = await authority.renewalInfoUrl().catch(() => undefined);
-    if (url === undefined) return void (this.#pollsResumeMs = Date.now() + pollsPauseMs);
+    if (url === undefined) return void (this.#pollsResumeMs = performance.now() + pollsPauseMs);
     const info = await fetchRenewalInfo(authority, url, pem);
     const change = (one: Stored["ordered"]) => withRenewalInfo(one, info, Date.now(), Math.random());
     await mirror.updateOrdered(host, change, held);
@@ -307,7 +313,8 @@ class CertificateManager {
       return;
     const waitMs = Math.max(retryAfterMs ?? 0, backoffMs(2_000, 300_000, this.#pausesInRow));
     this.#pausesInRow += 1;
-    this.#pause = { untilMs: Date.now() + waitMs, why: errorMessage(error), next: refusal?.next };
+    const sinceMs = Date.now();
+    this.#pause = { sinceMs, untilMs: sinceMs + waitMs, why: errorMessage(error), next: refusal?.next };
     log(`${errorMessage(error)}; retrying in ${Math.ceil(waitMs / 1_000)} s`);
     if (retryAfterMs !== undefined) await this.#saveRateLimit().catch(() => {});
   }
@@ -322,11 +329,14 @@ class CertificateManager {
   }
 
   /**
-   * Cleans up unused certificates and finished attempts. Makes at most one write of each kind per tick,
+   * Cleans up wrong dates, unused certificates and finished attempts. Makes at most one write of each kind per tick,
    * because a store accepts only a few writes per second.
    */
   async #cleanUp(wanted: ReadonlySet<string>, all: OrderContext): Promise<void> {
     const { mirror, held } = this.#ordering;
+    const misdated = mirror.all("ordered").find((one) => redated(one, all.nowMs) !== undefined);
+    if (misdated !== undefined)
+      await mirror.updateOrdered(misdated.host, (one) => redated(one, all.nowMs) ?? one, held);
     const cleanupAction = (one: Parameters<typeof cleanupActionOf>[0]) =>
       this.#jobs.has(one.host) ? undefined : cleanupActionOf(one, wanted.has(one.host), all);
     const ordered = mirror.all("ordered").find((one) => cleanupAction(one) !== undefined);
@@ -341,7 +351,10 @@ class CertificateManager {
     const finishedAttempt = mirror.all("attempt").find(({ host, failed }) => {
       if (this.#jobs.has(host)) return false;
       if (!wanted.has(host))
-        return all.nowMs >= Math.max((failed?.atMs ?? 0) + dayMs, failed?.retryAtMs ?? 0);
+        return (
+          isFuture(failed?.atMs, all.nowMs) ||
+          all.nowMs >= Math.max((failed?.atMs ?? 0) + dayMs, failed?.retryAtMs ?? 0)
+        );
       const has = mirror.get("ordered", host);
       return has?.authority === all.authority && all.nowMs < has.renewAtMs;
     });
@@ -355,8 +368,9 @@ class CertificateManager {
   async #saveNotes(): Promise<void> {
     const { mirror, held } = this.#ordering;
     const byHost = this.#notes.fitted();
-    if (Bun.deepEquals(byHost, mirror.get("notes")?.byHost) || Date.now() - this.#notedMs < 1_000) return;
-    this.#notedMs = Date.now();
+    if (Bun.deepEquals(byHost, mirror.get("notes")?.byHost) || performance.now() - this.#notedMs < 1_000)
+      return;
+    this.#notedMs = performance.now();
     await mirror.put("notes", { byHost }, held);
   }
 }

@@ -4,6 +4,7 @@
  */
 import { X509Certificate } from "node:crypto";
 import * as v from "valibot";
+import { isFuture } from "../../../model/future-time.ts";
 import { AuthorityError, type Authority } from "./acme-client.ts";
 import { dayMs } from "./served.ts";
 import type { Stored } from "./stored.ts";
@@ -25,10 +26,11 @@ const responseSchema = v.object({ suggestedWindow: v.object({ start: v.string(),
  * for renewal are polled.
  */
 export function isPollDue(ordered: Ordered, authority: string, nowMs: number): boolean {
+  const { pollAtMs = 0 } = ordered.renewalInfo ?? {};
   return (
     ordered.authority === authority &&
     nowMs < Math.min(ordered.renewAtMs, ordered.notAfterMs) &&
-    nowMs >= (ordered.renewalInfo?.pollAtMs ?? 0)
+    (nowMs >= pollAtMs || isFuture(pollAtMs - pollMs.max, nowMs))
   );
 }
 

@@ -30,7 +30,14 @@ const schemas = {
   pace: v.object({
     authority: v.string(),
     placedMs: v.array(v.number()),
-    pause: v.optional(v.object({ untilMs: v.number(), why: v.string(), next: v.optional(v.string()) })),
+    pause: v.optional(
+      v.object({
+        sinceMs: v.optional(v.number()),
+        untilMs: v.number(),
+        why: v.string(),
+        next: v.optional(v.string()),
+      }),
+    ),
   }),
   /**
    * The reason why each host is waiting for a certificate. The controller that holds `orderLock` writes the
