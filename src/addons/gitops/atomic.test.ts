@@ -1,5 +1,5 @@
 /** Tests releases and `atomic=true` against an in-memory agent, with an editor's permissions. */
-import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
+import { afterEach, beforeEach, expect, setSystemTime, spyOn, test } from "bun:test";
 import { join } from "node:path";
 import { userAt, type User } from "../../../test/callers.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
@@ -103,6 +103,20 @@ test("a commit that cannot start is undone after the timeout, and prunes nothing
   expect((await until("undone")).faults).toEqual(["the release was not complete after 1s"]);
   expect(await webVersion()).toBe("1");
   expect(await view("worker")).toMatchObject({ status: "active" });
+});
+
+test("a step of the wall clock neither undoes a release nor postpones its timeout", async () => {
+  await push("b", web(2, "place: { on: [disk=none] }"));
+  await sync();
+  try {
+    setSystemTime(Date.now() + 365 * 86_400_000);
+    expect(await sync()).toMatchObject({ outcome: "applying" });
+    setSystemTime(60_000);
+    values["timeout"] = "1s";
+    await until("undone");
+  } finally {
+    setSystemTime();
+  }
 });
 
 test("a failed migration runs once, and no commit is applied in part around it", async () => {

@@ -61,21 +61,30 @@ export async function watchRelease(
   }
   const timeout = values["timeout"] ?? timeoutDefault;
   const changed = deployments.map(({ name }) => name);
-  if (Date.now() - (await timeoutStartMs(running, watch, changed)) >= intervalMs(timeout))
+  if ((await waitedMs(running, watch, changed)) >= intervalMs(timeout))
     return fail(`the release was not complete after ${timeout}`);
 }
 
-/** A migration may take any time, so the timeout starts when the release's jobs have ended. */
-async function timeoutStartMs(
+/** The current wait of each add-on, by its client. `since` is on the monotonic clock. */
+const waits = new WeakMap<RunContext["client"], { readonly id: string; readonly since: number }>();
+
+/**
+ * Returns for how long this process has waited for the release. A step of the wall clock must not undo a release,
+ * so a restart begins the wait again. A migration may take any time, so each job of the release does that too.
+ */
+async function waitedMs(
   { client, self }: RunContext,
   watch: Watch,
   changed: readonly string[],
 ): Promise<number> {
-  const ends = (await client.deployments(self.namespace))
+  const jobs = (await client.deployments(self.namespace))
     .filter(isKnown)
-    .filter(({ name, spec }) => changed.includes(name) && !isScheduledJob(spec))
-    .map(({ job, running }) => (job !== undefined && running > 0 ? Date.now() : (job?.last?.endedMs ?? 0)));
-  return Math.max(watch.sinceMs, ...ends);
+    .filter(({ name, spec, job }) => job !== undefined && changed.includes(name) && !isScheduledJob(spec));
+  const id = [watch.sinceMs, ...jobs.map(({ job }) => job?.last?.endedMs).toSorted()].join();
+  const [before, now] = [waits.get(client), performance.now()];
+  const since = before?.id === id && jobs.every(({ running }) => running === 0) ? before.since : now;
+  waits.set(client, { id, since });
+  return now - since;
 }
 
 async function undo(

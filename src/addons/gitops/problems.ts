@@ -54,8 +54,8 @@ export function problemsOf(
       message: "GitOps cannot read or update the deployments in the fleet",
       next,
     });
-  const isEarly = isOnlyWaiting === true && nowMs - (commit?.seenMs ?? 0) < pruneWaitMs;
-  const isSlow = nowMs - (status.watch?.sinceMs ?? nowMs) >= releaseWaitMs;
+  const isEarly = isOnlyWaiting === true && Math.abs(nowMs - (commit?.seenMs ?? 0)) < pruneWaitMs;
+  const isSlow = Math.abs(nowMs - (status.watch?.sinceMs ?? nowMs)) >= releaseWaitMs;
   const result = isSlow ? "is still being applied, and newer commits wait" : outcome && failureTexts[outcome];
   if (commit !== undefined && result !== undefined && !(outcome === "partly" && isEarly)) {
     problems.push({ id: "commit", message: `commit ${commit.id.slice(0, 12)} ${result}`, next });
