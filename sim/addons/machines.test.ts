@@ -462,3 +462,13 @@ test("a replica that runs everywhere, also on drained nodes, does not keep its m
   await model.run(30);
   expect(model.cloud.size).toBe(0);
 });
+
+test("a phase and a failure with a future time do not stop the creation of machines", async () => {
+  const model = full();
+  const nextYearMs = 365 * 86_400_000;
+  const machines: Machine[] = [{ name: "lost", phase: "joining", sinceMs: nextYearMs }];
+  model.state = { machines, refused: [], failure: { count: 1, atMs: nextYearMs, message: "failed" } };
+  model.deploy("web", 1);
+  await model.run(5);
+  expect(model.deployments.get("web")?.on).toEqual(["m1"]);
+});

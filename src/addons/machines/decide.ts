@@ -1,4 +1,5 @@
 /** The pure decisions of the machines add-on: the next actions, given the stored state and the fleet. */
+import { isFuture } from "../../model/future-time.ts";
 import type { ProgramProblem } from "../../client/problem-reporter.ts";
 import { fits, largestFirst, newBin, reserve } from "./bin-packing.ts";
 import { formatDuration } from "../../format/duration.ts";
@@ -96,9 +97,10 @@ export function decide(settings: Settings, state: State, seen: Observation, befo
     orphans.length +
     machines.filter(({ name, phase }) => !(phase in keptMs) || listed?.includes(name)).length;
   // After a failure, try one machine at a time.
+  const failedMs = isFuture(failure?.atMs, nowMs) ? -Infinity : (failure?.atMs ?? 0);
   const isBackingOff =
     failure !== undefined &&
-    (joining.length > 0 || nowMs < failure.atMs + backoffMs(settings.upAfterMs, backoffMsMax, failure.count));
+    (joining.length > 0 || nowMs < failedMs + backoffMs(settings.upAfterMs, backoffMsMax, failure.count));
   if (unplaced && going?.phase === "draining") actions.unshift({ kind: "cancel-drain", machine: going });
   else if (unplaced && count >= settings.max)
     problems.push({
@@ -169,7 +171,8 @@ const isDown = (node: NodeView | undefined): boolean =>
 function advance(settings: Settings, machine: Machine, seen: Observation): Action | undefined {
   const { name, phase } = machine;
   const node = nodeOf(machine, seen.nodes);
-  const ageMs = seen.nowMs - machine.sinceMs;
+  // A phase with a future start may be of any age.
+  const ageMs = isFuture(machine.sinceMs, seen.nowMs) ? Infinity : seen.nowMs - machine.sinceMs;
   const isListed = seen.listed?.includes(name);
   const enter = (next: Machine["phase"]) => ({ kind: "update", machine, to: { phase: next } }) as const;
   // A machine that joins at the last moment may already have replicas, so it is kept.

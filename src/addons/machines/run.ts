@@ -76,7 +76,8 @@ export function portsOf(
   let version: number | undefined;
   return {
     log,
-    now: Date.now,
+    // Unlike Date.now, this clock does not step, so a correction neither ends nor prolongs a wait.
+    now: () => Math.round(performance.timeOrigin + performance.now()),
     newName: () => `${self.name}-${suffix()}`,
     async load() {
       const stored = await readState(client, self);

@@ -2,6 +2,7 @@
  * Derives the health of each node, deployment and store for the notify add-on, with the same wording as the CLI and
  * dashboards. No I/O.
  */
+import { isFuture } from "../../model/future-time.ts";
 import { formatMissingVoters, missingVotersAdvice } from "../../format/store-status.ts";
 import { storeName, type StoreView } from "../../model/storage/store.ts";
 import { details, formatPlainSymptom, formatProblem, hintsOf } from "../../format/deployment-status.ts";
@@ -101,7 +102,10 @@ export function findingsOf(
   const deaths = [...state.histories.values()].flatMap((history) => history.filter(isDeath));
   const byNode = Map.groupBy(deaths, ({ node }) => node);
   for (const machine of state.machines.values()) {
-    const newDeaths = (byNode.get(machine.id) ?? []).filter(({ atMs }) => atMs > sinceMs(machine.id));
+    // A death with a future time would stay new after each report.
+    const newDeaths = (byNode.get(machine.id) ?? []).filter(
+      ({ atMs }) => atMs > sinceMs(machine.id) && !isFuture(atMs, nowMs),
+    );
     found.set(
       machine.id,
       nodeFinding(machine, [...new Set(newDeaths.map(({ deployment }) => deployment))], nowMs),

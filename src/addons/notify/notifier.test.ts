@@ -24,7 +24,12 @@ interface Listener {
   ledger(): Ledger;
 }
 
-async function listen(ledger?: Ledger, namespaces?: readonly string[]): Promise<Listener> {
+/** `clock.skewMs` is the error of the notifier's clock. */
+async function listen(
+  ledger?: Ledger,
+  namespaces?: readonly string[],
+  clock = { skewMs: 0 },
+): Promise<Listener> {
   const read = fleet.watch({ kinds: ["deployment", "node", "event"], tail: eventsKept });
   const state = new FleetState(namespaces);
   const texts: string[] = [];
@@ -34,8 +39,9 @@ async function listen(ledger?: Ledger, namespaces?: readonly string[]): Promise<
       state.apply(line);
       if (!("beat" in line) || state.unsure === undefined) continue;
       const isFirst = teller === undefined && ledger === undefined;
-      teller ??= new Notifier(ledger ?? { sinceMs: line.beat, told: {} }, pace);
-      const message = isFirst ? teller.greeting(state, line.beat, true) : teller.step(state, line.beat);
+      const nowMs = line.beat + clock.skewMs;
+      teller ??= new Notifier(ledger ?? { sinceMs: nowMs, told: {} }, pace);
+      const message = isFirst ? teller.greeting(state, nowMs, true) : teller.step(state, nowMs);
       if (message !== undefined) texts.push(textOf(message, 0));
     }
   }
@@ -66,6 +72,26 @@ test("the death of a node with fifty deployments is reported in one message, onc
   const third = await listen(second.ledger());
   await fleet.powerOn(3);
   expect(await third.within(25)).toEqual(["n3 is back"]);
+});
+
+test("a death and a return are reported once each while the clock is repeatedly set back", async () => {
+  fleet = await WatchedFleet.open({ nodes: 3 });
+  await fleet.muster("run web --name web --replicas 3");
+  const yearMs = 365 * 86_400_000;
+  const clock = { skewMs: yearMs };
+  const listener = await listen(undefined, undefined, clock);
+  await listener.within(1);
+  clock.skewMs = 0;
+  await listener.within(1);
+  await fleet.powerOff(3);
+  expect(await listener.within(35)).toEqual([expect.stringMatching(/^n3 died\n {2}default\/web/)]);
+  await fleet.powerOn(3);
+  await listener.within(5);
+  clock.skewMs = -yearMs;
+  expect(await listener.within(60)).toEqual(["n3 is back"]);
+  expect(
+    Object.values(listener.ledger().told).every(({ atMs }) => atMs < listener.ledger().sinceMs + yearMs / 2),
+  ).toBe(true);
 });
 
 test("a death that ended while the add-on was down is reported, except on its first start", async () => {

@@ -5,6 +5,7 @@
  * recorded in a `Ledger`. The ledger is saved, so after a failover the new replica sends whatever the
  * previous one had not yet reported.
  */
+import { isFuture } from "../../model/future-time.ts";
 import { counted, joined } from "../../format/counting.ts";
 import type { NodeId } from "../../model/ids.ts";
 import {
@@ -84,7 +85,7 @@ function summaryOf(state: FleetState, names: ReadonlySet<string>, nowMs: number)
 
 export class Notifier {
   readonly #timing: Timing;
-  readonly #sinceMs: number;
+  #sinceMs: number;
   readonly #reported: Map<string, ReportedState>;
   readonly #waiting = new Map<string, Waiting>();
   /** The nodes that were dead while this node saw only a minority of the fleet. */
@@ -120,6 +121,7 @@ export class Notifier {
 
   /** Returns the next message, if one is due. Call this about once per second, with a fully synced state. */
   step(fleetState: FleetState, nowMs: number): Message | undefined {
+    this.#resetFutureTimes(nowMs);
     const found = this.#findings(fleetState, nowMs);
     this.#dropFalseDeaths(fleetState);
     for (const [subject, finding] of found) this.#trackChange(subject, finding, nowMs);
@@ -184,6 +186,16 @@ export class Notifier {
       for (const [subject, { finding }] of this.#waiting)
         if (subject === id || !finding.isIncident) this.#waiting.delete(subject);
     }
+  }
+
+  /** A time from a clock that was ahead would hold back messages until that time. */
+  #resetFutureTimes(nowMs: number): void {
+    if (isFuture(this.#sinceMs, nowMs)) this.#sinceMs = nowMs;
+    if (isFuture(this.#dueMs, nowMs)) this.#dueMs = nowMs;
+    for (const [subject, one] of this.#reported)
+      if (isFuture(one.atMs, nowMs)) this.#reported.set(subject, { ...one, atMs: nowMs });
+    for (const [subject, one] of this.#waiting)
+      if (isFuture(one.sinceMs, nowMs)) this.#waiting.set(subject, { ...one, sinceMs: nowMs });
   }
 
   #findings(state: FleetState, nowMs: number): ReadonlyMap<string, Finding> {

@@ -1,4 +1,4 @@
-import { afterAll, expect, test } from "bun:test";
+import { afterAll, expect, setSystemTime, test } from "bun:test";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
@@ -35,6 +35,14 @@ test.each([
     code: 2,
     errors: expect.stringContaining(message),
   });
+});
+
+test("the add-on's clock ignores a step of the wall clock", () => {
+  const before = ports().now();
+  setSystemTime(before + 365 * 86_400_000);
+  const after = ports().now();
+  setSystemTime();
+  expect(after - before).toBeLessThan(60_000);
 });
 
 test("an editor or viewer of all namespaces cannot read the log of a hook's run", async () => {
