@@ -1,15 +1,17 @@
 import { expect, test } from "bun:test";
 import { entriesIn, mergeRecords, recordOf, type DirectoryRecord } from "../../../core/directory/record.ts";
 import type { RecordKind } from "../../../core/directory/kinds/table.ts";
+import type { MemberRecord } from "../../../model/fleet/member.ts";
 import { defaultRange, formatBlock } from "./address-blocks.ts";
 import { BlockLease, type BlockLeasePorts } from "./block-lease.ts";
 
 const hourMs = 3_600_000;
+const yearMs = 365 * 24 * hourMs;
 
 /** Returns nodes that share a range of two blocks, and the records of their directory. */
 function fleet() {
   const records = new Map<string, DirectoryRecord>();
-  const state = { now: 0, isReachable: true };
+  const state = { now: 0, skewMs: 0, isReachable: true, alive: "" };
   const directory: BlockLeasePorts["directory"] = {
     get: async ({ kind, key }) => {
       if (!state.isReachable) throw new Error("unreachable");
@@ -22,13 +24,18 @@ function fleet() {
       return entriesIn(ref.kind, records.get(ref.key));
     },
   };
-  const clock = { now: () => state.now, wallMs: () => state.now };
+  const clock = { now: () => state.now, wallMs: () => state.now + state.skewMs };
+  const member = { status: "alive", meta: {} } as MemberRecord;
+  const discovery: BlockLeasePorts["discovery"] = {
+    locate: async (id) =>
+      state.alive.includes(id.charAt(0)) ? { kind: "found", member } : { kind: "absent" },
+  };
   const context = { others: [], constraints: { range: { ...defaultRange, size: 128 }, avoided: [] } };
   /** Returns a function that runs the node's next check, and resolves with its block. */
   const node = (digit: string) => {
     let checked = Promise.withResolvers<void>();
     const lease = new BlockLease(
-      { clock, directory, checked: () => checked.resolve() },
+      { clock, directory, discovery, checked: () => checked.resolve() },
       digit.padEnd(32, "0"),
       undefined,
     );
@@ -70,4 +77,19 @@ test("a node that cannot reach the directory keeps its block, and takes no new o
   await a();
   state.isReachable = false;
   expect([await a(), await b()]).toEqual([first, undefined]);
+});
+
+test("a node whose clock is wrong takes no block of a live node", async () => {
+  const { state, a, b, c } = fleet();
+  [state.now, state.alive] = [yearMs, "ab"];
+  expect([await a(), await b()]).toEqual([first, second]);
+  for (state.skewMs of [yearMs, -yearMs]) expect(await c()).toBeUndefined();
+});
+
+test("a lease from a clock that was ahead is shortened by its owner, or is free once the owner is gone", async () => {
+  const { state, a, b, c } = fleet();
+  state.skewMs = yearMs;
+  expect([await a(), await b()]).toEqual([first, second]);
+  state.skewMs = 0;
+  expect([await a(), await c()]).toEqual([first, second]);
 });

@@ -3,10 +3,12 @@
  * lease regularly, because the other side of a partition may have leased the same block.
  */
 import type { Instant } from "../../../core/machine.ts";
+import { isFuture } from "../../../model/future-time.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { namespaceKeyOf } from "../../../wire/encoding/digest.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
+import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import { chooseBlock, fits, smallBlockSize } from "./address-blocks.ts";
 import type { ClaimContext } from "./block-claim.ts";
 
@@ -18,6 +20,7 @@ const triesPerCheck = 256;
 export interface BlockLeasePorts {
   readonly clock: Pick<Clock, "now" | "wallMs">;
   readonly directory: Pick<Directory, "get" | "put" | "claimEntry">;
+  readonly discovery: Pick<Discovery, "locate">;
   readonly checked: () => void;
 }
 
@@ -77,10 +80,21 @@ export class BlockLease {
     const [held] = (await directory.get(ref)).entries;
     const [node, nowMs] = [this.#self, Math.floor(clock.wallMs())];
     const isOwn = held?.node === node;
-    if (held !== undefined && held.untilMs > nowMs + (isOwn ? leaseMs / 2 : 0)) return isOwn;
-    const owner = isOwn ? held : { node, epoch: (held?.epoch ?? 0) + 1, sinceMs: nowMs };
+    // A lease that began in the future counts as expired. Only a new epoch can shorten such a lease.
+    const isMisdated = held !== undefined && isFuture(held.untilMs - leaseMs, nowMs);
+    if (held !== undefined && !isMisdated && held.untilMs > nowMs + (isOwn ? leaseMs / 2 : 0)) return isOwn;
+    if (held !== undefined && !isOwn && (await this.#mayUse(held.node, block))) return false;
+    const owner = isOwn && !isMisdated ? held : { node, epoch: (held?.epoch ?? 0) + 1, sinceMs: nowMs };
     const lease = { ...owner, untilMs: nowMs + leaseMs };
     if (block !== this.#leased && (await directory.claimEntry(ref, lease))?.entry.node !== node) return false;
     return (await directory.put(ref, lease)).every((stored) => stored.node === node);
+  }
+
+  /** Returns false if the node is gone or has another block. A wrong clock can make any lease look expired. */
+  async #mayUse(node: NodeId, block: number): Promise<boolean> {
+    const located = await this.#ports.discovery.locate(node);
+    if (located.kind !== "found") return located.kind === "failed";
+    const { status, meta } = located.member;
+    return (status === "alive" || status === "suspect") && (meta.block ?? meta.farBlock ?? block) === block;
   }
 }

@@ -16,7 +16,7 @@ import { formatBlock, fits } from "./address-blocks.ts";
 const recordSchema = v.object({ block: blockSchema, key: v.exactOptional(wireguardSchema) });
 
 export interface OwnBlockPorts extends PersistedRecordPorts, Omit<BlockLeasePorts, "clock"> {
-  readonly discovery: Pick<Discovery, "isPartial">;
+  readonly discovery: Pick<Discovery, "isPartial" | "locate">;
 }
 
 export class OwnBlock {
