@@ -157,8 +157,56 @@ test("a prune removes the builds that have left the history from all nodes, and 
   pins.push(await load(99, { image: "web:undeployed" }));
   expect(await prune()).toEqual(["web:2", "web:1"]);
   expect(pins.filter((pin) => having(pin).length > 0)).toEqual(pins.slice(2));
-  world.node(1).skewMs += 3_600_000;
+  world.skip(3_600_000);
+  await world.run(30_000);
   expect(await prune()).toEqual(["web:undeployed"]);
+});
+
+test("a prune keeps an undeployed load for an hour, whatever the clocks show", async () => {
+  await fleet(1);
+  const yearMs = 365 * 86_400_000;
+  await load(1, { image: "web:1" });
+  world.node(1).skewMs = yearMs;
+  await load(2, { image: "web:2" });
+  expect(await prune()).toEqual([]);
+  world.node(1).skewMs = 0;
+  world.skip(3_600_000);
+  await world.run(30_000);
+  expect(await prune()).toEqual(["web:2", "web:1"]);
+});
+
+test("a removal does not remove a later load of the same image on the other side of a partition", async () => {
+  await fleet(2);
+  await load(1, { build: false });
+  await world.run(5_000);
+  world.net.cut(world.node(1).id, world.node(2).id);
+  world.net.cut(world.node(2).id, world.node(1).id);
+  await world.run(30_000);
+  await done(agent(world.node(2)).images.remove("web"));
+  await load(1, { build: false });
+  world.net.healAll();
+  await world.run(120_000);
+  await declare({});
+  expect(await builds()).toBe("1");
+});
+
+test("a new secret reaches a deployment that was rolled back to a removed secret with a future time", async () => {
+  await fleet(1);
+  world.node(1).skewMs = 365 * 86_400_000;
+  await setSecret("first");
+  world.node(1).skewMs = 0;
+  for (const container of [withSecret, {}]) {
+    await declare(container);
+    await builds();
+  }
+  await accepted(agent().configs.remove({ ...key, kind: "secret" }));
+  await undo();
+  await builds();
+  const [before] = world.running();
+  await setSecret("second");
+  await builds();
+  expect(world.running()).toHaveLength(1);
+  expect(world.running()).not.toEqual([before]);
 });
 
 test("a prune keeps the builds of a held update and of a former sidecar", async () => {

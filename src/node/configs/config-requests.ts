@@ -194,7 +194,10 @@ export class ConfigRequests implements ConfigsApi {
       const next: StoredConfigVersion = {
         name: key.name,
         version: (before?.version ?? 0) + 1,
-        setMs: Math.max(Math.round(clock.wallMs()), (before?.setMs ?? 0) + 1),
+        setMs: Math.max(
+          Math.round(clock.wallMs()),
+          ...[before?.setMs ?? 0, ...heldTimes(views, key.name)].map((ms) => ms + 1),
+        ),
         ...(key.kind === "secret" ? { secret: true } : {}),
         ...byField(options.by),
         ...newContent,
@@ -218,6 +221,14 @@ export class ConfigRequests implements ConfigsApi {
       next: "try again",
     });
   }
+}
+
+/** Returns each `setMs` that a deployment knows. After a rollback, that may be one of a removed config. */
+function heldTimes(views: readonly ListedDeployment[], name: string): readonly number[] {
+  return views.filter(isKnown).flatMap(({ spec }) => {
+    const held = embeddedConfigOf(spec.template.configs, name);
+    return held === undefined ? [] : [held.setMs, held.declined?.setMs ?? 0];
+  });
 }
 
 function formatKey({ kind, namespace, name }: KindedKey): string {

@@ -4,6 +4,7 @@
  */
 import * as v from "valibot";
 import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
+import type { Instant } from "../../../core/machine.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { canonicalReference } from "../../../model/images/image-name.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
@@ -24,6 +25,8 @@ type Load = Pick<LoadEntry, "reference" | "digest" | "architecture" | "sizeBytes
 
 const writeAttemptsMax = 3;
 
+const idOf = ({ slot, version, loadedAtMs }: LoadEntry): string => `${slot} ${version} ${loadedAtMs}`;
+
 export class LoadRecord {
   readonly #ports: LoadRecordPorts;
   readonly #record: FleetRecord<"loaded-images">;
@@ -32,6 +35,8 @@ export class LoadRecord {
   #overrides: Record<string, number> = {};
   #index = new LoadIndex([]);
   readonly #overwritten: LoadEntry[] = [];
+  /** When this run of the agent first saw each load, by `idOf`. */
+  #knownSince: ReadonlyMap<string, Instant> = new Map();
   #isGossiped = false;
 
   constructor(ports: LoadRecordPorts) {
@@ -43,6 +48,9 @@ export class LoadRecord {
         ...this.#index.entries.filter(({ slot, digest }) => this.#record.get(slot)?.digest !== digest),
       );
       this.#index = new LoadIndex(this.#record.entries);
+      this.#knownSince = new Map(
+        this.#index.entries.map(idOf).map((id) => [id, this.#knownSince.get(id) ?? ports.clock.now()]),
+      );
       ports.recordChanged();
     });
     this.#storedOverrides = new PersistedRecord(ports, {
@@ -70,6 +78,12 @@ export class LoadRecord {
 
   get hasCaughtUp(): boolean {
     return this.#record.hasCaughtUp;
+  }
+
+  /** Returns a lower bound of the load's age that depends on no wall clock. */
+  knownForMs(load: LoadEntry): number {
+    const now = this.#ports.clock.now();
+    return now - (this.#knownSince.get(idOf(load)) ?? now);
   }
 
   /** Returns the loads that were overwritten since the last call, unless another load has the same image. */
@@ -100,7 +114,10 @@ export class LoadRecord {
       const same = this.#currentLike(load);
       const written = same ?? (await this.#newEntry(load, pinned));
       const loadedAtMs = isBuild ? (same?.loadedAtMs ?? 0) : Math.floor(this.#ports.clock.wallMs());
-      await this.#write([{ ...written, loadedAtMs, revision: written.revision + 1 }]);
+      // A removal that this node has not received yet must not remove a repeated load.
+      const isRepeated = !isBuild && same !== undefined && same === this.#index.loadsOf(load.reference)[0];
+      const version = isRepeated ? this.#nextVersion() : written.version;
+      await this.#write([{ ...written, version, loadedAtMs, revision: written.revision + 1 }]);
       const entry = this.#currentLike(load);
       if (entry !== undefined) return entry;
     }
@@ -151,6 +168,11 @@ export class LoadRecord {
       .find((one) => one.digest === digest && one.architecture === architecture);
   }
 
+  #nextVersion(): number {
+    const times = this.#index.entries.map(({ version, loadedAtMs }) => Math.max(version, loadedAtMs) + 1);
+    return Math.max(Math.floor(this.#ports.clock.wallMs()), ...times);
+  }
+
   async #obsoleteSlot(load: Load, pinned: () => Promise<readonly string[]>): Promise<string | undefined> {
     if (this.#index.obsolete(load).length === 0) return undefined;
     try {
@@ -167,10 +189,10 @@ export class LoadRecord {
     load: Load,
     pinned: () => Promise<readonly string[]>,
   ): Promise<Omit<LoadEntry, "loadedAtMs">> {
-    const { clock, peers } = this.#ports;
+    const { peers } = this.#ports;
     const obsolete = await this.#obsoleteSlot(load, pinned);
     const { entries } = this.#index;
-    const version = Math.max(Math.floor(clock.wallMs()), (entries[0]?.version ?? 0) + 1);
+    const version = this.#nextVersion();
     const slot =
       obsolete ??
       (entries.length < loadsMax ? sha256Hex(`${peers.self} ${version}`).slice(0, 32) : undefined);

@@ -39,11 +39,12 @@ export function neededLoads(index: LoadIndex, references: readonly string[]): Re
 /**
  * Returns the loads that no version needs. A tag that is still needed also keeps its newest images. A recent
  * load stays unless a later load of its repository is needed, because an apply may be about to deploy it.
+ * `ageMs` returns a lower bound of a load's age.
  */
 export function prunableLoads(
   index: LoadIndex,
   references: readonly string[],
-  nowMs: number,
+  ageMs: (load: LoadEntry) => number,
 ): readonly LoadEntry[] {
   const loadedMs = ({ version, loadedAtMs }: LoadEntry): number => Math.max(version, loadedAtMs);
   const repositoryOf = ({ reference }: LoadEntry): string => pulledName(splitVersion(reference).name);
@@ -52,7 +53,7 @@ export function prunableLoads(
   const loads = index.entries.filter(({ isRemoved }) => !isRemoved);
   const undeployed = loads.filter(
     (load) =>
-      nowMs - loadedMs(load) < undeployedKeptMs &&
+      ageMs(load) < undeployedKeptMs &&
       (neededOf.get(repositoryOf(load)) ?? []).every((one) => loadedMs(one) < loadedMs(load)),
   );
   const kept = new Set(

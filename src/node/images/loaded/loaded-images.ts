@@ -181,7 +181,7 @@ export class LoadedImages {
     await this.record.read();
     const needed = await this.#pinnedImages();
     const { index } = this.record;
-    const loads = prunableLoads(index, needed, this.#ports.clock.wallMs());
+    const loads = prunableLoads(index, needed, (load) => this.record.knownForMs(load));
     const names = loads.map((load) => (index.isCurrent(load) ? load.reference : digestReference(load)));
     return { images: [...new Set(names)], bytes: await this.#removeLoads(loads) };
   }
