@@ -68,6 +68,7 @@ test("waiters cause no writes and get the lock in order without delay, and delet
   };
   try {
     await world.boot();
+    for (const node of world.live) node.skewMs = 365 * 86_400_000;
     const [first, second, third] = [await reader(1), await reader(2), await reader(3)];
     const index = () => defined(agentOf(1).cohorts()[0]?.state, "the store").index;
     await world.run(5_000);
@@ -79,6 +80,8 @@ test("waiters cause no writes and get the lock in order without delay, and delet
     await world.until(() => second.fence > 0, 200, 1);
     expect([second.fence, third.fence]).toEqual([first.fence + 1, 0]);
 
+    // The heir's fence must grow although the clocks are corrected.
+    for (const node of world.live) node.skewMs = 0;
     await world.settle(agentOf(1).stores.delete(store, { requestId: "d" }), 5_000);
     const deletedAt = world.clock.now();
     const heir = await reader(1);

@@ -43,6 +43,9 @@ export const protocolVersions: readonly [min: number, max: number] = [oldestProt
 /** The protocol version that added the verification of copies, their warnings, and `keepsCurrent` and `staysCurrent`. */
 export const copyChecksSince = 5;
 
+/** The protocol version that added `fencesByEpoch` in a `locks` entry. */
+export const epochFencesSince = 6;
+
 /** The protocol version that added loads of builds, and `keepsLoaded` in a `configs` entry. */
 export const buildLoadsSince = 5;
 

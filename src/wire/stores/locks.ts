@@ -12,6 +12,7 @@ export const locksChange = {
   kind: v.literal("locks"),
   freed: v.array(holdingSchema),
   taken: v.array(v.object(claim)),
+  fencesByEpoch: v.exactOptional(v.literal(true)),
 };
 
 export const locksSchema = v.object({

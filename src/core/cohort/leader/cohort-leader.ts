@@ -4,6 +4,7 @@
  * leaders wrote. Nothing in this class is persisted: losing its fields only causes messages to be resent.
  */
 import { causeText } from "../../../model/causes/cause.ts";
+import { withLockFlags } from "../log/entry-flags.ts";
 import { LockManager } from "../locks/lock-manager.ts";
 import type { Calendar } from "../../../model/jobs/job.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
@@ -382,7 +383,7 @@ export class CohortLeader {
 
   #proposeLocks(step: LeaderStep): void {
     const change = this.#locks.advance(step, step.isInFlight("locks"));
-    if (change !== undefined) step.propose(change);
+    if (change !== undefined) step.propose(withLockFlags(change, step.state, step.fleet));
   }
 
   #sendCalls(step: LeaderStep): void {

@@ -4,11 +4,12 @@
  * as before.
  */
 import { numberInHash } from "../../../model/deployment/spec-version.ts";
-import { buildLoadsSince, handoverSince } from "../../../model/fleet/protocol.ts";
+import { buildLoadsSince, epochFencesSince, handoverSince } from "../../../model/fleet/protocol.ts";
 import { outdatedNodeNames, type KnownFleet } from "../fleet.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { RequestStamp, UserChange } from "./commands.ts";
+import type { LocksChange } from "../locks/apply-locks.ts";
 import { withoutRotation } from "../lineages/rotated-configs.ts";
 import { hasUnknownEnd, type CohortState } from "../state.ts";
 import { declaredHash } from "../versions/running-version.ts";
@@ -55,4 +56,14 @@ export function asLogged(
     ...(state?.rollout?.failure === undefined ? {} : { endsFailure: true }),
     keepsVersion: true,
   };
+}
+
+/** Returns the change of locks with its flag, which only the first such entry of an epoch needs. */
+export function withLockFlags(
+  change: LocksChange,
+  { locks, epoch }: CohortState,
+  fleet: KnownFleet,
+): LocksChange {
+  const isFlagged = locks?.epoch !== epoch && outdatedNodeNames(fleet, epochFencesSince).length === 0;
+  return isFlagged ? { ...change, fencesByEpoch: true } : change;
 }
