@@ -11,6 +11,7 @@ import { replicatedVolumes } from "./replicated-volumes.ts";
 import { returningNodes } from "./returning-nodes.ts";
 import { staleState } from "./stale-state.ts";
 import { voters } from "./voters.ts";
+import { wrongDates } from "./wrong-dates.ts";
 
 export const regressions: readonly Regression[] = [
   ...adoption,
@@ -24,4 +25,5 @@ export const regressions: readonly Regression[] = [
   ...returningNodes,
   ...staleState,
   ...voters,
+  ...wrongDates,
 ];
