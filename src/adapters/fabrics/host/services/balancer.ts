@@ -163,6 +163,7 @@ export class Balancer {
     const { name, ipv6 } = service;
     await this.setService({ deployment, name, ipv6, replicas: [], ports: [] });
     this.#services.delete(deployment);
+    this.#addresses.release(deployment);
     this.#changes++;
     const ipv4 = this.#addresses.of(deployment, () => true);
     for (const address of hexPair({ ...service, ipv4 })) this.#backends.delete(address);
@@ -189,6 +190,7 @@ export class Balancer {
     if (alias === undefined) return;
     const { ipv4 } = await this.setAlias({ id, name: alias.name, ports: [], replicas: [] });
     this.#aliases.delete(id);
+    this.#addresses.release(id);
     this.#changes++;
     this.#aliasElements.delete(ipv4Bytes(ipv4).toString("hex"));
   }
@@ -229,7 +231,11 @@ export class Balancer {
       if (this.#isSettled && this.#sweptChanges !== this.#changes) await this.#sweep();
       return repairs;
     };
-    return repairEach([repairFabric, () => this.#ports.repair()]);
+    const compactAddresses = (): readonly string[] => {
+      if (this.#isSettled) this.#addresses.compact((id) => this.#has(id));
+      return [];
+    };
+    return repairEach([repairFabric, () => this.#ports.repair(), compactAddresses]);
   }
 
   /** Deletes both tables. Used when the node leaves the fleet. */
@@ -245,7 +251,11 @@ export class Balancer {
   }
 
   #addressOf(id: string): string {
-    return this.#addresses.of(id, (other) => this.#services.has(other) || this.#aliases.has(other));
+    return this.#addresses.of(id, (other) => this.#has(other));
+  }
+
+  #has(id: string): boolean {
+    return this.#services.has(id) || this.#aliases.has(id);
   }
 
   #slotsOf(

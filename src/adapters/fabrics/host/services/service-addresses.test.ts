@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
-import { appendFileSync, mkdtempSync, rmSync } from "node:fs";
+import { appendFileSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { ServiceAddresses } from "./service-addresses.ts";
+import { ServiceAddresses, unusedKept } from "./service-addresses.ts";
 
 let directory: string;
 beforeEach(() => {
@@ -45,4 +45,32 @@ test("a line truncated by a power failure does not affect other lines", () => {
   const last = open();
   expect(last.of(deployment("a"), none)).toBe("10.223.0.1");
   expect(last.of(deployment("c"), none)).toBe("10.223.0.2");
+});
+
+const numbered = (number: number): string => number.toString(16).padStart(32, "0");
+const lineCount = (): number => readFileSync(join(directory, "state/addresses"), "utf8").split("\n").length;
+
+test("a long file keeps the addresses in use and the newest others, and reuses none of the rest early", () => {
+  const addresses = open("10.223.0.0/16");
+  const isUsed = (id: string): boolean => id === deployment("a");
+  for (const digit of "abc") addresses.of(deployment(digit), isUsed);
+  for (let number = 0; number < 2 * unusedKept; number++) addresses.of(numbered(number), isUsed);
+  addresses.release(deployment("b"));
+  addresses.compact(isUsed);
+  expect(lineCount()).toBeLessThan(unusedKept + 10);
+  for (const one of [open(), addresses]) {
+    expect(one.of(deployment("a"), isUsed)).toBe("10.223.0.1");
+    expect(one.of(deployment("b"), isUsed)).toBe("10.223.0.2");
+    expect(one.of(numbered(2 * unusedKept - 1), isUsed)).toBe("10.223.7.211");
+    expect(one.of(deployment("c"), isUsed)).toBe("10.223.7.212");
+  }
+});
+
+test("the file of a small range stays short, although its addresses are reassigned again and again", () => {
+  const addresses = open();
+  for (let number = 0; number < 2 * unusedKept; number++) addresses.of(numbered(number), none);
+  const last = addresses.of(deployment("a"), none);
+  addresses.compact(none);
+  expect(lineCount()).toBeLessThan(10);
+  expect(open().of(deployment("a"), none)).toBe(last);
 });
