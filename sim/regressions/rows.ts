@@ -3,6 +3,7 @@ import { adoption } from "./adoption.ts";
 import { copySync } from "./copy-sync.ts";
 import { creation } from "./creation.ts";
 import { fleetState } from "./fleet-state.ts";
+import { growth } from "./growth.ts";
 import { merges } from "./merges.ts";
 import { nodeStartup } from "./node-startup.ts";
 import { recovery } from "./recovery.ts";
@@ -18,6 +19,7 @@ export const regressions: readonly Regression[] = [
   ...copySync,
   ...creation,
   ...fleetState,
+  ...growth,
   ...merges,
   ...nodeStartup,
   ...recovery,

@@ -3,6 +3,7 @@ import type { NodeId } from "../../model/ids.ts";
 import type { MemberCondition } from "../../model/fleet/member.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { NodeLine } from "../../model/watch/stream.ts";
+import { keepNewest } from "../../model/keep-newest.ts";
 import { formatAge } from "../../format/duration.ts";
 
 export interface NodeEvent {
@@ -43,6 +44,9 @@ interface Known {
  */
 const sameReturnMs = 1_000;
 
+/** The number of names that a long-running client remembers for nodes that are no longer listed. */
+export const formerNamesMax = 1_000;
+
 const conditionMessages: Readonly<Record<MemberCondition | "open", string>> = {
   open: "accepts replicas again",
   cordoned: "is cordoned, and accepts no new replicas",
@@ -76,6 +80,7 @@ export class NodeEventTracker {
     const after = knownOf(line.is, before, nowMs);
     this.#known.set(id, after);
     this.#names.set(id, name);
+    if (before === undefined) keepNewest(this.#names, formerNamesMax, (node) => this.#known.has(node));
     const all = before === undefined ? arrival(line.is, nowMs) : changes(line.is, { before, after, nowMs });
     return all
       .filter(({ kind }) => (!isFirst && (listsAll || before !== undefined)) || kind === "dead")

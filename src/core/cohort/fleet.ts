@@ -3,6 +3,7 @@ import { toleratesCordon } from "../../model/scheduling/constraints.ts";
 import type { Place } from "../../model/scheduling/place.ts";
 import { causeText, type Cause } from "../../model/causes/cause.ts";
 import { shortId, type NodeId } from "../../model/ids.ts";
+import { keepNewest } from "../../model/keep-newest.ts";
 import type { Candidate, Members, NamedNode } from "./messages.ts";
 
 export interface KnownFleet extends Pick<Members, "shutDown" | "partial"> {
@@ -31,6 +32,14 @@ function byId<T extends NamedNode>(nodes: readonly T[]): Map<NodeId, T> {
  */
 export function isUnknown(fleet: KnownFleet, node: NodeId): boolean {
   return !fleet.alive.has(node) && !fleet.suspect.has(node) && !fleet.dead.has(node);
+}
+
+/** The number of unknown nodes for which each of a leader's tables keeps an entry. */
+export const unknownNodesMax = 256;
+
+/** Bounds a leader's table of nodes. One term can outlast any number of replaced machines. */
+export function forgetUnknownNodes(table: Map<NodeId, unknown> | Set<NodeId>, fleet: KnownFleet): void {
+  keepNewest(table, unknownNodesMax, (node) => !isUnknown(fleet, node));
 }
 
 /** Returns whether the node supports a protocol version. */

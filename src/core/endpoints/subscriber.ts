@@ -6,6 +6,7 @@
 import { isDeposedBy, type CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { deploymentOf, type DeploymentId, type GroupId, type NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
+import { keepNewest } from "../../model/keep-newest.ts";
 import type { Instant } from "../machine.ts";
 import type { Rng } from "../rng.ts";
 import type { EndpointsOptions } from "./options.ts";
@@ -31,6 +32,9 @@ interface Replies {
   readonly ask: Version[];
   readonly leave: GroupId[];
 }
+
+/** The number of absent nodes that are not sent another `hello` when they return. */
+const absentGreetedMax = 4_096;
 
 export class Subscriber {
   readonly #self: NodeId;
@@ -90,6 +94,9 @@ export class Subscriber {
       (node) => node !== this.#self && !this.#greeted.has(node),
     );
     for (const node of newNodes) this.#greeted.add(node);
+    // Reinsert the live nodes, so that the node that has been absent the longest is forgotten first.
+    for (const node of this.#nodes) if (this.#greeted.delete(node)) this.#greeted.add(node);
+    keepNewest(this.#greeted, absentGreetedMax, (node) => this.#nodes.has(node));
     if (newNodes.length > 0) this.#effects.push({ kind: "send", to: newNodes, message: { kind: "hello" } });
     for (const node of this.#leaders.membersChanged(nodes, now)) this.#loseAll(node, now);
   }

@@ -34,6 +34,8 @@ export class NamespaceQueue {
   #dirtySinceMs: number | undefined;
   /** Whether a write has happened since the last successful reconciliation. */
   #hasWrites = false;
+  /** The number of tasks and reconciliations that are queued or running. */
+  #active = 0;
   #isClosed = false;
 
   constructor(client: MusterClient, namespace: string, log: (line: string) => void) {
@@ -48,14 +50,17 @@ export class NamespaceQueue {
     this.#log = (reason) => log(`cannot update the deployments in ${namespace}: ${reason}`);
   }
 
+  /** Whether the queue has nothing left to do, so that a new queue can replace it. */
+  get isIdle(): boolean {
+    return this.#active === 0 && this.#dirtySinceMs === undefined;
+  }
+
   run<Result>(task: () => Promise<Result>): Promise<Result> {
-    const result = this.#last.then(async () => {
+    return this.#enqueue(async () => {
       if (performance.now() - (this.#dirtySinceMs ?? Infinity) > delayMsMax) await this.#flush();
       clearTimeout(this.#timer);
       return task().finally(() => this.#schedule(this.isReleasePending ? quietDuringReleaseMs : quietMs));
     });
-    this.#last = result.catch(() => {});
-    return result;
   }
 
   /** Asks for a reconciliation. Call this from a task, before a write whose outcome may stay unknown. */
@@ -86,10 +91,17 @@ export class NamespaceQueue {
     return isPending;
   }
 
+  #enqueue<Result>(work: () => Promise<Result>): Promise<Result> {
+    this.#active += 1;
+    const result = this.#last.then(work).finally(() => (this.#active -= 1));
+    this.#last = result.catch(() => {});
+    return result;
+  }
+
   #schedule(delayMs: number): void {
     clearTimeout(this.#timer);
     if (this.#isClosed) return;
-    this.#timer = setTimeout(() => (this.#last = this.#last.then(() => this.#flush())), delayMs);
+    this.#timer = setTimeout(() => void this.#enqueue(() => this.#flush()), delayMs);
   }
 
   async #flush(): Promise<void> {

@@ -27,6 +27,7 @@ import {
   type WriteOptions,
 } from "./stored-object.ts";
 import { demandOf } from "../../model/quota/quota.ts";
+import { keepNewest } from "../../model/keep-newest.ts";
 import { dryRunChanges, checkRemoval } from "./dry-run.ts";
 import { isOperatorOnly } from "./operator-workloads.ts";
 import { isReplaceable, ownedJobs } from "./job-settings.ts";
@@ -50,6 +51,9 @@ type DeleteOptions = NonNullable<Parameters<ObjectStore["delete"]>[1]>;
 export function openObjectStore(client: MusterClient, log: (line: string) => void): ObjectStore {
   return new FleetObjectStore(client, log);
 }
+
+/** The number of recently used namespaces whose queue stays although it has nothing to do. */
+export const idleQueuesMax = 256;
 
 class FleetObjectStore implements ObjectStore {
   readonly #client: MusterClient;
@@ -184,6 +188,8 @@ class FleetObjectStore implements ObjectStore {
 
   #queueOf(namespace: string): NamespaceQueue {
     const queue = this.#queues.get(namespace) ?? new NamespaceQueue(this.#client, namespace, this.#log);
+    this.#queues.delete(namespace);
+    keepNewest(this.#queues, idleQueuesMax, (other) => this.#queues.get(other)?.isIdle !== true);
     this.#queues.set(namespace, queue);
     return queue;
   }

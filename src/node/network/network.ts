@@ -251,7 +251,8 @@ export class Network {
 
   fleetEvent(event: MembershipEvent): void {
     if (event.kind === "member-given-up") this.#seen.delete(event.id);
-    if (event.kind === "member-out-of-view") this.#seen.delete(event.member.id);
+    if (event.kind === "member-out-of-view" || event.kind === "member-forgotten")
+      this.#seen.delete(event.member.id);
     else if ("member" in event) {
       const { id } = event.member;
       const facts = networkFingerprint(event.member);
@@ -385,6 +386,7 @@ export class Network {
    */
   #sweep(): void {
     this.tunnels?.sweep(this.#services.known().flatMap((id) => holdersOf(this.#services.endpoints(id))));
+    this.names.sweep();
     this.promiseTableChanged();
     for (const deployment of this.#services.known())
       if (this.#ports.endpointsDriver.current(deployment) === undefined)

@@ -27,7 +27,7 @@ import { plainSinceMs, volumeNamesOf } from "./plain-volumes.ts";
 import { Primary } from "./primary.ts";
 import { Promotion, type PromotionSignals } from "./promotion.ts";
 import type { MountedImage, ReplicationPorts } from "./replication-ports.ts";
-import { Secondary } from "./secondary.ts";
+import { abandonedServerMs, Secondary } from "./secondary.ts";
 import type { ResyncProgress } from "../../model/views.ts";
 
 export interface ListedCopy extends StoredCopy {
@@ -36,9 +36,6 @@ export interface ListedCopy extends StoredCopy {
   /** The size of the file system and its used part, while the copy is mounted. */
   readonly usage?: VolumeUsage;
 }
-
-/** A server is ended when its primary has made no call for this long. */
-const abandonedServerMs = 120_000;
 
 export class Replication implements VolumeMounter {
   readonly #ports: ReplicationPorts;

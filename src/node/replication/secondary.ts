@@ -26,6 +26,8 @@ interface Session {
 }
 
 export const errorLengthMax = 1_000;
+/** A server is ended when its primary has made no call for this long. No caller asks about earlier calls. */
+export const abandonedServerMs = 120_000;
 
 export class Secondary {
   readonly #ports: ReplicationPorts;
@@ -101,6 +103,14 @@ export class Secondary {
     const { clock, disks } = this.#ports;
     if (clock.now() >= (this.#calledAt.get(id) ?? this.#startedAt) + withinMs) return false;
     return this.#sessions.get(id)?.id === this.#copies.token(id) || disks.isServing(id);
+  }
+
+  #called(id: CopyId): void {
+    const now = this.#ports.clock.now();
+    if (!this.#calledAt.has(id))
+      for (const [other, at] of this.#calledAt)
+        if (now >= at + abandonedServerMs) this.#calledAt.delete(other);
+    this.#calledAt.set(id, now);
   }
 
   async #inspect(call: Request<"inspectCopy">) {
@@ -264,7 +274,7 @@ export class Secondary {
     const id = copyIdOf(call);
     const { metadata } = await this.#copies.get(id);
     if (!isSecondaryOf(metadata, from, call.generation)) throw new Error("the copy has another generation");
-    this.#calledAt.set(id, this.#ports.clock.now());
+    this.#called(id);
     if (!(await this.#ports.disks.isServing(id))) throw new Error("the link has ended");
     return metadata;
   }
@@ -290,7 +300,7 @@ export class Secondary {
       const session = this.#sessions.get(id);
       if (session?.id !== call.session || session.id !== this.#copies.token(id))
         throw new Error("the resync was interrupted");
-      this.#calledAt.set(id, this.#ports.clock.now());
+      this.#called(id);
       try {
         return await act(id, session);
       } catch (error) {

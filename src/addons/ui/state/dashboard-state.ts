@@ -19,7 +19,9 @@ import type {
   WatchedDeployment,
   WatchLine,
 } from "../../../model/watch/stream.ts";
+import { keepNewest } from "../../../model/keep-newest.ts";
 import type { BackupSummary } from "../../../format/backup-summary.ts";
+import { formerNamesMax } from "../../../client/streams/node-events.ts";
 
 /**
  * An event with the network status, which the watch does not include. While `needsNetwork` is true, a
@@ -197,6 +199,7 @@ export class DashboardState {
     if (self) this.#connectedNode = name;
     if (this.#names.get(id) === name) return;
     this.#names.set(id, name);
+    keepNewest(this.#names, formerNamesMax, (node) => this.#nodes.get(this.nodeName(node))?.id === node);
     for (const history of this.#histories.values()) history.timeline = undefined;
   }
 

@@ -9,6 +9,7 @@
  *   finished before the next one starts.
  */
 import type { DeploymentId, GroupId, NodeId } from "../../../model/ids.ts";
+import { keepNewest } from "../../../model/keep-newest.ts";
 import type { Instant, Machine } from "../../machine.ts";
 
 /** A cohort for which this node has the log or, as a directory node, the spec. */
@@ -56,6 +57,9 @@ export const majorityDefaults: Omit<MajorityOptions, "waitMs"> = {
   turnMs: 1_000,
   retryMs: 3_000,
 };
+
+/** The number of deaths that are remembered for nodes that are no longer listed as dead. */
+const droppedDeathsMax = 256;
 
 interface Due {
   readonly cohort: WatchedCohort;
@@ -109,6 +113,9 @@ export class MajorityWatch implements Machine<MajorityInput, RecoverEffect> {
     }
     this.#dead = new Set(dead);
     for (const node of dead) if (!this.#diedAt.has(node)) this.#diedAt.set(node, this.#diedFor(node, now));
+    // After `unseenMs`, every death counts at once.
+    if (now >= this.#startedAt + this.#options.unseenMs) this.#seenAlive.clear();
+    keepNewest(this.#diedAt, droppedDeathsMax, (node) => this.#dead.has(node));
     const lost = new Set<GroupId>();
     for (const cohort of cohorts) {
       const at = this.#dueAt(cohort);

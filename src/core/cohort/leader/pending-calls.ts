@@ -8,7 +8,7 @@ import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { pinsField } from "../../../model/images/pin.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { Instant } from "../../machine.ts";
-import { isUnknown, nodeName } from "../fleet.ts";
+import { forgetUnknownNodes, isUnknown, nodeName } from "../fleet.ts";
 import { termsOfTry } from "../jobs/tries.ts";
 import { isRunning, type CohortState, type PromiseRecord } from "../state.ts";
 import { earlier, type LeaderStep } from "./leader-step.ts";
@@ -185,6 +185,8 @@ export class PendingCalls {
       this.#nextInquiry += 1;
     }
     this.#toInquire.clear();
+    // A partial view drops its unknown nodes below, after they have had time to respond.
+    if (step.fleet.partial === undefined) forgetUnknownNodes(this.#inquiries, step.fleet);
     for (const [to, inquiry] of this.#inquiries) {
       if (step.isLost(to)) this.#inquiries.delete(to);
       // A node with replicas of another lineage may never enter a partial view.

@@ -3,7 +3,7 @@
  * because its disk may have been restored to an older state.
  */
 import type { NodeId } from "../../../model/ids.ts";
-import { type KnownFleet, lossOf } from "../fleet.ts";
+import { forgetUnknownNodes, type KnownFleet, lossOf } from "../fleet.ts";
 import type { CohortState } from "../state.ts";
 
 export class ReturningNodes {
@@ -24,6 +24,7 @@ export class ReturningNodes {
     const replicaNodes = new Set([...promises.values()].map(({ node }) => node));
     for (const node of this.#awaited)
       if (fleet.alive.has(node) && this.#awaited.delete(node)) replicaNodes.add(node);
+    for (const table of [this.#bootIds, this.#awaited]) forgetUnknownNodes(table, fleet);
     return [...replicaNodes].filter((node) => {
       const then = before?.alive.get(node);
       const now = fleet.alive.get(node);

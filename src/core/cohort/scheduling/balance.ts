@@ -27,6 +27,7 @@ import { lacksRuntime, neededRuntime } from "../../../model/runtimes/advertised.
 import { shortageOf } from "../../../model/scheduling/resources.ts";
 import { withinHolderLimit } from "./fleet-search.ts";
 import { forbidsMoves } from "../../../model/deployment/disruption.ts";
+import { forgetUnknownNodes } from "../fleet.ts";
 
 export interface Move {
   readonly promise: PromiseId;
@@ -79,6 +80,7 @@ export class Balance {
       if (state.promises.get(promise)?.stage === "promised") this.#avoided.add(to);
       this.#move = undefined;
     }
+    forgetUnknownNodes(this.#avoided, fleet);
     const open = withinHolderLimit(step, [...fleet.alive.values()], ({ id }) => id).filter(
       ({ id }) => !this.#avoided.has(id),
     );

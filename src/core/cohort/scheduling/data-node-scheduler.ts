@@ -14,6 +14,7 @@ import { waitingReasons, type BoundSlot } from "./data-nodes.ts";
 import { joined, refusedData, type Reasons } from "./reasons.ts";
 import { dataNodesOf, outdatedReasons } from "../storage/copy-choice.ts";
 import { backoffMs } from "../../../model/backoff.ts";
+import { forgetUnknownNodes } from "../fleet.ts";
 
 interface Refused {
   readonly refusal: Refusal;
@@ -73,6 +74,7 @@ export class DataNodeScheduler {
     bound: readonly BoundSlot[],
     { uncleared, call }: { readonly uncleared: ReadonlySet<NodeId>; readonly call: Call },
   ): { readonly reasons: Reasons; readonly againAt: Instant | undefined } {
+    forgetUnknownNodes(this.#refused, step.fleet);
     const choices = bound.flatMap((slot) => dataNodesOf(step, slot));
     const willing = new Set<NodeId>();
     const reasons: Reasons[] = [];

@@ -22,7 +22,14 @@ import { OfferRound } from "./offer-round.ts";
 import { DataNodeScheduler } from "./data-node-scheduler.ts";
 import { awaited, slotsByDataNode, type BoundSlot } from "./data-nodes.ts";
 import { areLogged, joined, noPlace, noReasons, type Reasons } from "./reasons.ts";
-import { hintsImproved, supportsProtocol, nodeName, type KnownFleet, isCordonTolerated } from "../fleet.ts";
+import {
+  forgetUnknownNodes,
+  hintsImproved,
+  supportsProtocol,
+  nodeName,
+  type KnownFleet,
+  isCordonTolerated,
+} from "../fleet.ts";
 import type { Candidate } from "../messages.ts";
 import { awaitsOwnSlot } from "./everywhere.ts";
 import { heldInZones, unreachableHolders } from "./misplaced.ts";
@@ -189,6 +196,7 @@ export class Scheduler {
 
   /** Advances the scheduling of the missing slots by one step. */
   advance(step: LeaderStep, missing: readonly number[], update: Reasons = noReasons): void {
+    forgetUnknownNodes(this.#backoffs, step.fleet);
     const { bound, free } = slotsByDataNode(step.state, missing);
     this.#awardExpected(step, free);
     const dataNode = this.#dataNodes.advance(step, bound, {

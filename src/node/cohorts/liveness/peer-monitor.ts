@@ -106,7 +106,7 @@ export class PeerMonitor {
   }
 
   #refreshPeers(): void {
-    const { clock, cohortMembers, discovery } = this.#ports;
+    const { clock, cohortMembers, discovery, membership } = this.#ports;
     this.#refreshAt = clock.now() + peerRefreshMs;
     // With partial views, nearly every peer costs keepalives, so a follower monitors only its leader.
     const isPartial = discovery?.isPartial === true;
@@ -117,9 +117,9 @@ export class PeerMonitor {
           isPartial && leader !== this.#self ? leader : peers.ids,
         ),
     );
-    if (isPartial)
-      for (const table of [this.#postedAt, this.#probeMissedAt, this.#sentAt, this.#bootIds])
-        for (const id of table.keys()) if (!ids.has(id)) table.delete(id);
+    for (const table of [this.#postedAt, this.#probeMissedAt, this.#sentAt, this.#bootIds])
+      for (const id of table.keys())
+        if (!ids.has(id) && (isPartial || membership.record(id) === undefined)) table.delete(id);
     ids.delete(this.#self);
     this.#peers = ids;
   }

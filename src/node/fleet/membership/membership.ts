@@ -543,6 +543,8 @@ export class Membership {
       this.#met.delete(id);
       this.#forget(id);
     }
+    // A member that leaves keeps sending datagrams for a moment.
+    if (event.kind === "member-forgotten") this.#lastDatagramAt.delete(event.member.id);
     if (event.kind === "self-left") for (const resolve of this.#leftWaiters.splice(0)) resolve();
     for (const listener of this.#listeners) listener(event);
   }

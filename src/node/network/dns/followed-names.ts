@@ -93,6 +93,12 @@ export class FollowedNames implements NameDirectory {
     return this.#find(namespace, deploymentIdOf(namespace, name), name);
   }
 
+  /** Drops the cached names of deployments that no longer have a service. */
+  sweep(): void {
+    for (const deployment of this.#known.keys())
+      if (this.#ports.services.get(deployment) === undefined) this.#known.delete(deployment);
+  }
+
   async #find(
     namespace: string,
     deployment: DeploymentId,

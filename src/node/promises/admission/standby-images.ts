@@ -21,12 +21,17 @@ export class StandbyImages {
 
   keep(deployment: DeploymentId, template: ReplicaTemplate, pins: readonly Pin[] = []): void {
     const references = [...imagesOf(template), ...pins.map(pinnedReference)];
+    this.#dropExpired();
     this.#kept.set(deployment, { references, until: this.#clock.now() + keepMs });
   }
 
   references(): readonly string[] {
+    this.#dropExpired();
+    return [...this.#kept.values()].flatMap(({ references }) => references);
+  }
+
+  #dropExpired(): void {
     for (const [deployment, { until }] of this.#kept)
       if (until <= this.#clock.now()) this.#kept.delete(deployment);
-    return [...this.#kept.values()].flatMap(({ references }) => references);
   }
 }

@@ -62,8 +62,8 @@ export interface EndpointWiringPorts {
 export class EndpointWiring {
   readonly #ports: EndpointWiringPorts;
   readonly #key: string;
-  /** Cache of the addresses that were added to running replicas. */
-  readonly #added = new Set<string>();
+  /** Cache of the address that was added to each running replica, by endpoint. */
+  readonly #added = new Map<string, string>();
 
   constructor(ports: EndpointWiringPorts, options: { readonly key: string }) {
     this.#ports = ports;
@@ -141,6 +141,7 @@ export class EndpointWiring {
    */
   unroute(record: EndpointRecord): void {
     const { veth, machine } = this.#ports;
+    this.#added.delete(record.id);
     if (veth.exists) for (const route of veth.routesTo(record)) deleteRoute(machine, route);
   }
 
@@ -205,7 +206,7 @@ export class EndpointWiring {
    * `fleetIpv4` as their source. The replica also keeps its original address.
    */
   #addFleetAddress({ id, ipv4, fleetIpv4, networkNamespace }: EndpointRecord): void {
-    if (fleetIpv4 === undefined || fleetIpv4 === ipv4 || this.#added.has(`${id} ${fleetIpv4}`)) return;
+    if (fleetIpv4 === undefined || fleetIpv4 === ipv4 || this.#added.get(id) === fleetIpv4) return;
     const { libc, namespaces } = this.#ports;
     const replica = namespaces.within(networkNamespace, () => new NetlinkSocket(libc));
     try {
@@ -213,7 +214,7 @@ export class EndpointWiring {
       addIfMissing(() => addAddress(replica, { address: `${fleetIpv4}/32`, link }));
       replaceRoute(replica, { to: `${replicaGateway.ipv4}/32`, link, source: fleetIpv4 });
       replaceRoute(replica, { to: "0.0.0.0/0", link, via: replicaGateway.ipv4, source: fleetIpv4 });
-      this.#added.add(`${id} ${fleetIpv4}`);
+      this.#added.set(id, fleetIpv4);
     } finally {
       replica.close();
     }
