@@ -2,7 +2,7 @@
  * Invariants of exclusive deployments. They must hold at every instant under any fault, provided that clock
  * rates are off by at most 10%.
  */
-import type { World } from "../world/world.ts";
+import type { Running, World } from "../world/world.ts";
 
 /**
  * Checks two invariants after every simulated event:
@@ -19,18 +19,21 @@ export class ExclusiveChecker {
   /** Registers a check that runs after every simulated event. */
   constructor(world: World) {
     this.#world = world;
-    world.afterEvent = () => this.#check();
+    world.afterEvent = () => this.check();
   }
 
-  #check(): void {
-    const tokens = new Map<string, number>();
-    for (const { deployment, replica, token, node } of this.#world.running()) {
+  check(): void {
+    const instances = new Map<string, Running>();
+    for (const instance of this.#world.running()) {
+      const { deployment, replica, token, node } = instance;
       if (token === undefined) continue;
       const slot = `${deployment}/${replica}`;
-      const other = tokens.get(slot);
-      tokens.set(slot, token);
-      if (other !== undefined && other !== token)
-        this.violations.add(`W9: ${slot} runs with tokens ${other} and ${token}, the latter on ${node.name}`);
+      const other = instances.get(slot);
+      instances.set(slot, instance);
+      if (other !== undefined && (other.token !== token || other.node !== node))
+        this.violations.add(
+          `W9: ${slot} runs with tokens ${other.token} and ${token}, the latter on ${node.name}`,
+        );
       const newest = this.#newest.get(slot) ?? 0;
       if (token > newest) {
         this.#newest.set(slot, token);

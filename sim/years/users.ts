@@ -1,0 +1,151 @@
+/** Users who create, change and delete objects, and compare what they read with the model. */
+import type { DeploymentKey } from "../../src/api/deployments.ts";
+import type { SimulatedNode } from "../world/world.ts";
+import { absent, Expected } from "./expected.ts";
+import type { Fleet, Response } from "./fleet.ts";
+import { document, exclusive, ordinary, store, type Kind } from "./kinds.ts";
+
+/** One name, which users may delete and use again. */
+export class Subject {
+  readonly kind: Kind;
+  readonly key: DeploymentKey;
+  readonly expected = new Expected();
+  /** Set for a name that is not used again after its deletion. */
+  isFresh = false;
+  /** Set after a violation, which would otherwise be reported at every later check. */
+  isBroken = false;
+
+  constructor(kind: Kind, name: string, namespace = "default") {
+    this.kind = kind;
+    this.key = { namespace, name };
+  }
+
+  get path(): string {
+    return `${this.key.namespace}/${this.key.name}`;
+  }
+
+  get label(): string {
+    return `${this.kind.noun} ${this.path}`;
+  }
+
+  get exists(): boolean {
+    return this.expected.acknowledged !== absent;
+  }
+}
+
+export interface UsersOptions {
+  readonly pool: readonly Subject[];
+  /** The most objects with fresh names that exist at once. */
+  readonly freshMax: number;
+  /** Whether nodes may evict a tombstone before a machine that has missed the deletion returns. */
+  readonly evictsTombstones: boolean;
+}
+
+export class Users {
+  subjects: readonly Subject[];
+  readonly #fleet: Fleet;
+  readonly #options: UsersOptions;
+  #values = 0;
+
+  constructor(fleet: Fleet, options: UsersOptions) {
+    this.#fleet = fleet;
+    this.#options = options;
+    this.subjects = options.pool;
+  }
+
+  get intact(): readonly Subject[] {
+    return this.subjects.filter(({ isBroken }) => !isBroken);
+  }
+
+  nextValue(): string {
+    return `v${++this.#values}`;
+  }
+
+  /** Changes or deletes one object on the main side. */
+  async work(): Promise<void> {
+    const fleet = this.#fleet;
+    const pool = this.intact.filter(({ isFresh }) => !isFresh);
+    const fresh = this.intact.filter(({ isFresh, exists }) => isFresh && exists);
+    if (pool.length > 0 && !fleet.oneIn(4)) {
+      const subject = fleet.pick(pool);
+      if (subject.exists && !fleet.oneIn(3)) await this.change(subject, absent);
+      else await this.change(subject, this.nextValue());
+    } else if (fresh.length >= this.#options.freshMax) await this.change(fleet.pick(fresh), absent);
+    else await this.change(this.#fresh(fleet.pick([ordinary, exclusive, store, document])), this.nextValue());
+  }
+
+  /** Creates the same exclusive deployment on both sides of a partition, and changes another object on the smaller. */
+  async workOnBothSides(): Promise<void> {
+    const fleet = this.#fleet;
+    const cutOff = fleet.cutOff.filter(({ agent }) => agent !== undefined);
+    if (cutOff.length === 0) return;
+    const unused = this.intact.find(({ kind, exists, isFresh }) => kind === exclusive && !exists && !isFresh);
+    const subject = unused ?? this.#fresh(exclusive);
+    for (const side of fleet.oneIn(2) ? [cutOff, fleet.mainSide] : [fleet.mainSide, cutOff])
+      await this.#send(subject, this.nextValue(), fleet.pick(side));
+    const others = this.intact.filter(({ kind }) => kind.volume === undefined);
+    await this.#send(fleet.pick(others), fleet.oneIn(2) ? absent : this.nextValue(), fleet.pick(cutOff));
+  }
+
+  /** Writes a value, or deletes the object. A whole fleet must accept the request. */
+  async change(subject: Subject, value: string): Promise<void> {
+    const fleet = this.#fleet;
+    // The write would hide a loss.
+    if ((await this.verify(subject, [fleet.pick(fleet.mainSide)])) === undefined && subject.isBroken) return;
+    subject.isBroken = !(await fleet.eventually(async () => {
+      const response = await this.#send(subject, value, fleet.pick(fleet.mainSide));
+      if (response.ok || !fleet.isWhole || (value === absent && response.error.code === "not-found")) return;
+      return `Y4: a whole fleet refuses to make ${subject.label} ${value}: ${response.error.message}`;
+    }));
+  }
+
+  /** Waits until the nodes agree on an allowed value, and returns it. Only a whole fleet must respond. */
+  async verify(subject: Subject, nodes: readonly SimulatedNode[]): Promise<string | undefined> {
+    const fleet = this.#fleet;
+    let agreed: string | undefined;
+    subject.isBroken = !(await fleet.eventually(async () => {
+      agreed = undefined;
+      for (const node of nodes) {
+        const read = await fleet.ask(node, subject.kind.read(subject.key));
+        if (!read.ok && read.error.code !== "not-found")
+          return fleet.isWhole
+            ? `Y4: ${node.name} cannot read ${subject.label}: ${read.error.message}`
+            : undefined;
+        const found = read.ok ? read.value : absent;
+        const problem = subject.expected.problemWith(found, `${subject.label} on ${node.name}`);
+        if (problem !== undefined) return problem;
+        if (found !== (agreed ??= found)) return `Y3: ${subject.label} is both ${agreed} and ${found}`;
+      }
+      return undefined;
+    }));
+    return subject.isBroken ? undefined : agreed;
+  }
+
+  /** Drops the deleted objects with fresh names. If one of them returns, the listings show it. */
+  dropDeleted(): void {
+    this.subjects = this.subjects.filter(({ isFresh, exists, isBroken }) => !isFresh || exists || isBroken);
+  }
+
+  async #send(subject: Subject, value: string, node: SimulatedNode): Promise<Response> {
+    const fleet = this.#fleet;
+    const { kind, key, expected } = subject;
+    fleet.world.trace(`user on ${node.name}: make ${subject.label} ${value}`);
+    const response = await fleet.ask(node, value === absent ? kind.remove(key) : kind.write(key, value));
+    fleet.world.trace(`user on ${node.name}: ${response.ok ? "done" : response.error.message}`);
+    if (value === absent && this.#options.evictsTombstones && !fleet.isWhole)
+      expected.allow(expected.acknowledged);
+    if (fleet.cutOff.includes(node)) expected.allowFromOtherSide(value);
+    else if (response.ok) expected.acknowledge(value);
+    else expected.allow(value);
+    if (response.ok) fleet.acknowledged += 1;
+    return response;
+  }
+
+  #fresh(kind: Kind): Subject {
+    const name = `fresh-${this.nextValue()}`;
+    const subject = new Subject(kind, name, kind === ordinary ? name : "default");
+    subject.isFresh = true;
+    this.subjects = [...this.subjects, subject];
+    return subject;
+  }
+}
