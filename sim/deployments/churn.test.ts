@@ -14,7 +14,7 @@ const rounds = 12;
 /** The files with a collection whose limit this test does not reach. */
 const limits = {
   "core/cohort/leader/report-batcher.ts": "100 removed promises",
-  "core/directory/record-store.ts": "tombstones last a day",
+  "core/directory/record-store.ts": "10,000 tombstones of each kind",
   "core/supervisor/promises/promise-table.ts": "4,096 tombstones",
   "core/supervisor/promises/tombstones.ts": "4,096 tombstones",
   "node/containers/usage-rings.ts": "4,000 rings, for an hour",

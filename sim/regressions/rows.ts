@@ -10,6 +10,7 @@ import { recovery } from "./recovery.ts";
 import type { Regression } from "./regression.ts";
 import { replicatedVolumes } from "./replicated-volumes.ts";
 import { returningNodes } from "./returning-nodes.ts";
+import { reusedNames } from "./reused-names.ts";
 import { staleState } from "./stale-state.ts";
 import { voters } from "./voters.ts";
 import { wrongDates } from "./wrong-dates.ts";
@@ -25,6 +26,7 @@ export const regressions: readonly Regression[] = [
   ...recovery,
   ...replicatedVolumes,
   ...returningNodes,
+  ...reusedNames,
   ...staleState,
   ...voters,
   ...wrongDates,

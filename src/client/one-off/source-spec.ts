@@ -1,13 +1,14 @@
 /** The settings that a one-off run copies from its source deployment, for `run --from` and for hooks. */
 import { deploymentName, type ContainerTemplate, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { boundPathsOf, keepsData, localVolumeMountsOf } from "../../model/deployment/template.ts";
+import { runNameOf } from "../../model/deployment/run-name.ts";
 import { constraintParts } from "../../model/scheduling/constraints.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isGuest } from "../../model/storage/guest.ts";
 import type { Place } from "../../model/scheduling/place.ts";
 
 export function randomRunName(stem: string): string {
-  return `${stem.slice(0, 52).replace(/-+$/, "")}-run-${crypto.randomUUID().slice(0, 6)}`;
+  return runNameOf(stem, crypto.randomUUID());
 }
 
 /** Returns the spec of a run of `chosen`, which is a container of `view`. The run has a random name. */

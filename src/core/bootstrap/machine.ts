@@ -243,6 +243,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
       (participantsMax - Math.min(participants, participantsMax)).toString(16) + random.slice(1);
     const group = groupIdOf(deployment, epoch, lineage);
     const founder = this.#self;
+    const series = declared.series === "new" ? group : declared.series;
     return {
       deployment,
       namespace,
@@ -254,7 +255,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
       deleted: false,
       // Equals the record version that the cohort's first leader will compute.
       version: 1 + (declaration?.specVersion ?? 0),
-      ...omitUndefined({ ancestry, declaration, documentName: declared.documentName }),
+      ...omitUndefined({ series, ancestry, declaration, documentName: declared.documentName }),
     };
   }
 

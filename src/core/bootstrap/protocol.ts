@@ -4,6 +4,7 @@
  */
 import type { Ancestry, CohortRecord, RecordDeclaration } from "../../model/cohort/cohort-record.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
+import type { Succession } from "./succession.ts";
 import type { WitnessResponse } from "./witnesses.ts";
 
 /** A request to create a deployment that has no cohort yet. */
@@ -12,6 +13,8 @@ export interface Declared {
   readonly namespace: string;
   readonly name: string;
   readonly epoch: number;
+  /** See `Succession`. */
+  readonly series?: Succession["series"];
   /**
    * Eight random hex digits for the lineage ID, so that a retried bootstrap never collides with the state of
    * an earlier attempt.

@@ -103,5 +103,6 @@ function cohortRecordOf(state: CohortState): CohortRecord {
     founder: state.founder,
     voters: state.voters,
     deleted: state.status !== "active",
+    ...omitUndefined({ series: state.series }),
   };
 }

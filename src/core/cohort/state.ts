@@ -162,6 +162,8 @@ export interface CohortState {
   readonly hadCopies?: true;
   /** The `longestLeaseMs` of a deleted deployment of this name, until this cohort has waited for that lease. */
   readonly priorLeaseMs?: number;
+  /** As in `CohortRecord`. */
+  readonly series?: GroupId;
   /** With `ordinals: ordered`: the slots that have had their turn to start. See `ordered-slots.ts`. */
   readonly startedSlots?: readonly number[];
   /** With `update.partition`: the version of the slots below the partition. `templates` has its template. */

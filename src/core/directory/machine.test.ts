@@ -21,7 +21,7 @@ const ref = { kind: "charter", key: cohortRecord.deployment } as const;
 function pending() {
   const machine = new DirectoryMachine({ id: "n1", rng: createRng(1) }, directoryDefaults);
   const step = (input: DirectoryInput, now: number): readonly DirectoryEffect[] => machine.step(input, now);
-  step({ kind: "start", records: [] }, 0);
+  step({ kind: "start", copies: [] }, 0);
   step({ kind: "members-changed", live: ["n1", "n2"] }, 0);
   const effects = step({ kind: "get", requestId: 7, ref }, 0);
   const [sequence = 0] = effects.flatMap((effect) =>
@@ -64,7 +64,7 @@ function readIndex(counts: Readonly<Record<string, number>>) {
     const tombstone = { id: ref.key, epoch: 1, version: 1, lineage: "a", isPresent: false };
     const entries = Array.from({ length }, (_, at) => ({ ...tombstone, name: `web-${1_000 + at}` }));
     const machine = new DirectoryMachine({ id, rng: createRng(1) }, directoryDefaults);
-    machine.step({ kind: "start", records: [{ ...index, entries }] }, 0);
+    machine.step({ kind: "start", copies: [{ record: { ...index, entries }, gone: [] }] }, 0);
     machine.step({ kind: "members-changed", live: Object.keys(counts) }, 0);
     machines.set(id, machine);
   }

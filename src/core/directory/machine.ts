@@ -98,15 +98,22 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
   }
 
   /** Returns the local records whose directory nodes are unknown. */
-  misplaced(now: Instant): Copy[] {
+  misplaced(): Copy[] {
     const held = [...this.#replicator.all()].filter(({ directoryNodes }) => directoryNodes.length === 0);
-    return held.map((one) => this.#replicator.copyOf(one, now));
+    return held.map((one) => this.#replicator.copyOf(one));
   }
 
   step(input: DirectoryInput, now: Instant): readonly DirectoryEffect[] {
     this.#handleInput(input, now);
     if (this.#isStarted) this.#tick(now);
-    return this.#outbox.take();
+    const evictions = this.#replicator.evictions.state;
+    return this.#outbox
+      .take()
+      .map((effect) =>
+        effect.kind === "send" && evictions !== undefined
+          ? { ...effect, message: { ...effect.message, evictions } }
+          : effect,
+      );
   }
 
   deadline(): Instant | undefined {
@@ -124,7 +131,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
       case "start":
         assert(!this.#isStarted, "a directory starts once");
         this.#isStarted = true;
-        return this.#replicator.start(input.records, now);
+        return this.#replicator.start(input.copies, input.evictions, now);
       case "members-changed": {
         this.#replicator.setLive(input.live, now);
         const present = new Set(input.live);
@@ -140,7 +147,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
       case "put":
         return this.#put(input.requestId, { record: input.record, gone: input.gone ?? [] }, now);
       case "forwarded":
-        return this.#replicator.forwarded(input.record, input.isSettled, now);
+        return this.#replicator.forwarded(input.record, input.isSettled);
       case "claim":
         return this.#claim(input.requestId, input.record, now);
       case "unclaim": {
@@ -165,8 +172,8 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
       this.#outbox.push({ kind: "put-refused", requestId, reason: fault });
       return;
     }
-    const held = this.#replicator.merge({ record, gone }, now);
-    // A forwarded copy may have only expired tombstones.
+    const held = this.#replicator.merge({ record, gone });
+    // A forwarded copy may have only evicted tombstones.
     if (held === undefined) return this.#outbox.push({ kind: "put-done", requestId, acks: 0, record });
     const sequence = this.#replicator.nextSequence();
     const waitingFor = this.#otherDirectoryNodes(record.key);
@@ -174,7 +181,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     this.#puts.set(sequence, { requestId, record: held.record, waitingFor, ackedBy: new Set(), endsAt });
     // Send only the entries that were put. Anti-entropy supplies any other entries that a directory node
     // lacks.
-    const copies = [this.#replicator.copyOf(held, now, record)];
+    const copies = [this.#replicator.copyOf(held, record)];
     for (const to of waitingFor) this.#outbox.send(to, { kind: "store", sequence, copies });
     this.#replicator.postponeRetryUntil(endsAt);
   }
@@ -203,11 +210,12 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
   }
 
   #handleMessage(from: NodeId, message: DirectoryMessage, now: Instant): void {
+    if (message.evictions !== undefined) this.#replicator.adopt(message.evictions);
     switch (message.kind) {
       case "store":
-        return this.#store(from, message, now);
+        return this.#store(from, message);
       case "stored":
-        return this.#stored(from, message, now);
+        return this.#stored(from, message);
       case "claim": {
         const { sequence, record } = message;
         const response = this.#claims.admit(record, this.held(record), now);
@@ -221,7 +229,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
         const held = this.#replicator.get(message.ref);
         if (held !== undefined && message.knownHash !== undefined && hashOf(held) === message.knownHash)
           return this.#outbox.send(from, { kind: "found", sequence: message.sequence, isSameCopy: true });
-        const copy = held === undefined ? undefined : this.#replicator.copyOf(held, now);
+        const copy = held === undefined ? undefined : this.#replicator.copyOf(held);
         return this.#outbox.send(from, { kind: "found", sequence: message.sequence, copy });
       }
       case "found":
@@ -235,16 +243,16 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     }
   }
 
-  #store(from: NodeId, message: MessageOf<"store">, now: Instant): void {
+  #store(from: NodeId, message: MessageOf<"store">): void {
     const digests: Digest[] = [];
     const newer: Copy[] = [];
     for (const copy of message.copies) {
-      const held = this.#replicator.mergeFrom(from, copy, now);
+      const held = this.#replicator.mergeFrom(from, copy);
       if (held === undefined) continue;
       // The response has no digest for a large record, to avoid hashing after each change. The sender
       // compares such a record once, after a series of changes has ended.
       if (sizeOf(held.record) <= eagerHashEntriesMax) digests.push(digestOf(held));
-      const here = this.#replicator.copyOf(held, now, copy.record);
+      const here = this.#replicator.copyOf(held, copy.record);
       if (isChangedBy(copy.record, here.record)) newer.push(here);
     }
     this.#outbox.send(from, {
@@ -255,10 +263,10 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     });
   }
 
-  #stored(from: NodeId, message: MessageOf<"stored">, now: Instant): void {
+  #stored(from: NodeId, message: MessageOf<"stored">): void {
     const put = this.#puts.get(message.sequence);
     for (const copy of message.newer) {
-      const held = this.#replicator.mergeFrom(from, copy, now);
+      const held = this.#replicator.mergeFrom(from, copy);
       if (put !== undefined && held !== undefined && refText(held.record) === refText(put.record)) {
         put.record = held.record;
       }
@@ -299,12 +307,12 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
         get.endsAt = now + this.#options.getTimeoutMs + this.#leewayMs;
       if (get.waitingFor.size > 0 && now < get.endsAt) continue;
       this.#gets.delete(sequence);
-      this.#finishGet(get, now);
+      this.#finishGet(get);
     }
     this.#replicator.tick(now);
   }
 
-  #finishGet(get: Get, now: Instant): void {
+  #finishGet(get: Get): void {
     const copies = [...get.responses.values()].filter((copy) => copy !== undefined);
     const held = this.#replicator.get(get.ref);
     const own = held?.record ?? get.known;
@@ -312,17 +320,19 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     for (const { record } of copies) newest = newest === undefined ? record : mergeRecords(newest, record);
     if (own !== undefined) newest = newest === undefined ? own : mergeRecords(newest, own);
     if (newest !== undefined && get.responses.size > 0) {
-      if (held !== undefined) copies.push(this.#replicator.copyOf(held, now));
-      // Merge each copy separately instead of merging `newest`, because only the copies carry the age of
+      if (held !== undefined) copies.push(this.#replicator.copyOf(held));
+      // Merge each copy separately instead of merging `newest`, because only the copies carry the serial numbers of
       // their tombstones.
       if (this.directoryNodesOf(get.ref.key).includes(this.#id)) {
-        for (const copy of copies) this.#replicator.merge(copy, now);
+        for (const copy of copies) this.#replicator.merge(copy);
       }
       this.#repair(get, newest, copies);
     }
     const isComplete = get.waitingFor.size === 0;
     const respondents = [this.#id, ...get.sameOn, ...get.responses.keys()];
-    this.#outbox.push({ kind: "reply", requestId: get.requestId, record: newest, isComplete, respondents });
+    const evictedEpoch = this.#replicator.evictions.epochOf(get.ref.kind);
+    const reply = { requestId: get.requestId, record: newest, isComplete, respondents };
+    this.#outbox.push({ kind: "reply", ...reply, ...(evictedEpoch > 0 && { evictedEpoch }) });
   }
 
   /** Read repair: sends all copies found to the directory nodes that returned a stale copy or none. */

@@ -1,22 +1,27 @@
 /** Messages, inputs, effects and options of the directory state machine. */
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../model/ids.ts";
+import type { EvictionState } from "./evictions.ts";
 import type { DirectoryRecord, RecordRef } from "./record.ts";
 
-/**
- * A record in transit, with the age of each tombstone, so that all nodes drop a tombstone at about the same
- * time.
- */
+/** A record in transit or on disk, with the serial number of each tombstone (evictions.ts). */
 export interface Copy {
   readonly record: DirectoryRecord;
-  readonly gone: readonly { readonly name: string; readonly forMs: number }[];
+  /**
+   * Omits new deletions. A node with protocol version 5 sends no `serial`. Such a node drops a tombstone by its age
+   * `forMs`, so later versions send the age 0.
+   */
+  readonly gone: readonly { readonly name: string; readonly forMs: number; readonly serial?: number }[];
 }
 
 export interface Digest extends RecordRef {
   readonly hash: string;
 }
 
-export type DirectoryMessage =
+/** Every message carries the sender's evictions, so that an evicted tombstone never meets a later record. */
+export type DirectoryMessage = MessageBody & { readonly evictions?: EvictionState };
+
+type MessageBody =
   /** Asks the receiver to merge these copies and report the result. */
   | { readonly kind: "store"; readonly sequence: number; readonly copies: readonly Copy[] }
   /**
@@ -77,8 +82,12 @@ export type DirectoryMessage =
     };
 
 export type DirectoryInput =
-  /** `records` are those persisted by an earlier agent run. */
-  | { readonly kind: "start"; readonly records: readonly DirectoryRecord[] }
+  /** Has everything that an earlier agent run persisted. */
+  | {
+      readonly kind: "start";
+      readonly copies: readonly Copy[];
+      readonly evictions?: EvictionState | undefined;
+    }
   | { readonly kind: "timeout" }
   /** All nodes not known to be dead or to have left. Including the local node is optional. */
   | { readonly kind: "members-changed"; readonly live: readonly NodeId[] }
@@ -116,7 +125,9 @@ export type DirectoryEffect =
   /** Delivery is best effort; important messages are retried. */
   | { readonly kind: "send"; readonly to: NodeId; readonly message: DirectoryMessage }
   /** Stores the listed entries. The record's other entries are unchanged. */
-  | { readonly kind: "persist"; readonly record: DirectoryRecord }
+  | ({ readonly kind: "persist" } & Copy)
+  /** Precedes the deletion of the evicted tombstones. */
+  | { readonly kind: "persist-evictions"; readonly evictions: EvictionState }
   /**
    * Deletes the listed entries of a record, possibly all of them, from the local database. The deletion need
    * not be durable.
@@ -145,6 +156,8 @@ export type DirectoryEffect =
       readonly isComplete: boolean;
       /** The nodes that responded, plus this node. */
       readonly respondents: readonly NodeId[];
+      /** The highest epoch that an evicted tombstone of this kind has had. Absent before the first eviction. */
+      readonly evictedEpoch?: number;
     }
   | { readonly kind: "event"; readonly event: DirectoryEvent };
 
@@ -153,8 +166,10 @@ export type DirectoryEvent =
   | { readonly kind: "record-changed"; readonly record: DirectoryRecord }
   /** This node has a record whose directory nodes it does not know, so the driver must forward the record. */
   | { readonly kind: "record-misplaced" }
-  /** A record was handed over to its directory nodes, or its tombstones expired. */
-  | { readonly kind: "record-dropped"; readonly ref: RecordRef; readonly reason: "handed-over" | "expired" }
+  /** A record was handed over to its directory nodes, or its tombstones were evicted. */
+  | { readonly kind: "record-dropped"; readonly ref: RecordRef; readonly reason: "handed-over" | "evicted" }
+  /** These live entries have lost to tombstones that may belong to other objects of the same name. */
+  | { readonly kind: "entries-hidden"; readonly record: DirectoryRecord }
   /**
    * Cohort records of two lineages of one deployment met in a merge, and the losing lineage must shut
    * down.
@@ -181,8 +196,8 @@ export interface DirectoryOptions {
   readonly retryMs: number;
   /** Interval of anti-entropy comparisons with a random neighbour. */
   readonly compareIntervalMs: number;
-  /** Tombstone lifetime. A node that is offline for longer may resurrect deleted entries. */
-  readonly tombstoneMs: number;
+  /** Maximum number of tombstones of one kind. A node that misses more deletions may resurrect deleted entries. */
+  readonly tombstonesMax: number;
   /** Maximum number of records or digests in one message. */
   readonly batch: number;
 }
@@ -194,6 +209,6 @@ export const directoryDefaults: DirectoryOptions = {
   putTimeoutMs: 500,
   retryMs: 1_000,
   compareIntervalMs: 10_000,
-  tombstoneMs: 86_400_000,
+  tombstonesMax: 10_000,
   batch: 256,
 };

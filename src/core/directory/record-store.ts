@@ -1,6 +1,6 @@
-/** A locally stored record, with the age of its tombstones and the nodes known to have the record. */
+/** The locally stored records, with the order of their tombstones and the nodes known to have each record. */
 import type { NodeId } from "../../model/ids.ts";
-import type { Instant } from "../machine.ts";
+import { Evictions, oldestSerial, oneOffTable, type EvictionState } from "./evictions.ts";
 import type { Copy } from "./protocol.ts";
 import {
   difference,
@@ -17,15 +17,14 @@ import {
   withoutTombstones,
   type DirectoryRecord,
   type RecordRef,
+  type Tombstone,
 } from "./record.ts";
 
-/** Each deleted deployment leaves one of these for a day, so it has no Map or Set of its own. */
+/** Each deleted deployment leaves one of these, so it has no Map or Set of its own. */
 export interface StoredRecord {
   record: DirectoryRecord;
   /** Cached hash of the record, computed on demand by `hashOf`. */
   hash: string | undefined;
-  /** Tombstones created before this time were evicted early, and are not accepted again. */
-  forgottenUntil: Instant;
   directoryNodes: readonly NodeId[];
   /** Nodes that confirmed having an identical copy. */
   confirmed: readonly NodeId[];
@@ -52,21 +51,30 @@ export function hashOf(held: StoredRecord): string {
   return (held.hash ??= recordHash(held.record));
 }
 
+/** A record with this many entries has its tombstones evicted, until `crowdedTarget` entries remain. */
+const crowdedSize = entriesMax * 0.9;
+const crowdedTarget = entriesMax * 0.7;
+/** The number of changed entries after which a sweep is due. A crowded record has room for twice as many. */
+const sweepEveryMax = 500;
+
 export class RecordStore {
-  readonly #tombstoneMs: number;
+  readonly evictions = new Evictions();
+  readonly #tombstonesMax: number;
+  readonly #sweepEvery: number;
   readonly #directoryNodesOf: (key: string) => readonly NodeId[];
   readonly #held = new Map<string, StoredRecord>();
   readonly #withTombstones = new Set<StoredRecord>();
-  /** The earliest known creation time of each tombstone on any node. */
-  readonly #goneSince = new WeakMap<object, Instant>();
+  readonly #serials = new WeakMap<object, number>();
+  #changesUntilSweep = 0;
 
-  constructor(tombstoneMs: number, directoryNodesOf: (key: string) => readonly NodeId[]) {
-    this.#tombstoneMs = tombstoneMs;
+  constructor(tombstonesMax: number, directoryNodesOf: (key: string) => readonly NodeId[]) {
+    this.#tombstonesMax = tombstonesMax;
+    this.#sweepEvery = Math.min(sweepEveryMax, Math.ceil(tombstonesMax / 20));
     this.#directoryNodesOf = directoryNodesOf;
   }
 
-  get hasTombstones(): boolean {
-    return this.#withTombstones.size > 0;
+  get isSweepDue(): boolean {
+    return this.#changesUntilSweep <= 0;
   }
 
   get(ref: RecordRef): StoredRecord | undefined {
@@ -83,147 +91,134 @@ export class RecordStore {
     this.#held.delete(refText(ref));
   }
 
+  /** Adopts the evictions of another node or of an earlier agent run. A sweep is then due if they go further. */
+  adopt({ newest, evicted }: EvictionState): void {
+    this.evictions.observe(newest);
+    for (const eviction of evicted) if (this.evictions.add(eviction)) this.#changesUntilSweep = 0;
+  }
+
   /**
-   * Merges a copy into the store. Returns undefined if the record is unknown and the copy has only expired
+   * Merges a copy into the store. Returns undefined if the record is unknown and the copy has only evicted
    * tombstones.
    */
-  merge(copy: Copy, now: Instant): Merged | undefined {
+  merge(copy: Copy): Merged | undefined {
     const text = refText(copy.record);
     const known = this.#held.get(text);
-    const incoming = this.#withoutExpired(copy, known, now);
-    if (known === undefined) {
-      if (incoming === undefined) return undefined;
-      const fresh: StoredRecord = {
-        record: incoming,
-        hash: undefined,
-        forgottenUntil: -Infinity,
-        directoryNodes: this.#directoryNodesOf(incoming.key),
-        confirmed: [],
-      };
-      this.#updateTombstoneAges(fresh.record, undefined, copy, now);
-      this.#held.set(text, fresh);
-      this.#trackTombstones(fresh);
-      return { held: fresh, hasChanged: true, before: undefined };
+    const before = known?.record;
+    const serials = incomingSerials(copy, before);
+    const evicted = tombstonesOf(copy.record).filter(({ name, table }) =>
+      this.evictions.isEvicted(table, serials.get(name) ?? Infinity),
+    );
+    const incoming = withoutTombstones(copy.record, new Set(evicted.map(({ name }) => name)));
+    if (incoming === undefined) return known && { held: known, hasChanged: false, before };
+    const held = known ?? {
+      record: incoming,
+      hash: undefined,
+      directoryNodes: this.#directoryNodesOf(incoming.key),
+      confirmed: [],
+    };
+    const hasChanged = before === undefined || isChangedBy(before, incoming);
+    if (hasChanged) {
+      this.#held.set(text, held);
+      this.#replace(held, before === undefined ? incoming : mergeRecords(before, incoming));
+      this.#changesUntilSweep -= sizeOf(incoming);
     }
-    const before = known.record;
-    const hasChanged = incoming !== undefined && isChangedBy(before, incoming);
-    if (hasChanged) known.record = mergeRecords(before, incoming);
-    this.#updateTombstoneAges(known.record, before, copy, now);
-    if (!hasChanged) return { held: known, hasChanged, before };
-    known.hash = undefined;
-    known.confirmed = [];
-    this.#trackTombstones(known);
-    return { held: known, hasChanged, before };
+    for (const { name, entry } of tombstonesOf(overlap(held.record, incoming))) {
+      const remote = equalEntryIn(incoming, entry) && serials.get(name);
+      const serial = Math.max(remote ?? 0, this.#serials.get(entry) ?? 0) || this.evictions.nextSerial();
+      this.evictions.observe(serial);
+      this.#serials.set(entry, serial);
+    }
+    return { held, hasChanged, before };
   }
 
   /** Returns a copy to send, limited to the entries whose names occur in `about`. */
-  copyOf({ record: held }: StoredRecord, now: Instant, about = held): Copy {
+  copyOf({ record: held }: StoredRecord, about = held): Copy {
     const record = about === held ? held : overlap(held, about);
-    const gone = this.#agesOf(record, now);
+    const gone = tombstonesOf(record).map(({ name, entry }) => ({
+      name,
+      forMs: 0,
+      serial: this.#serialOf(entry),
+    }));
     return { record, gone };
   }
 
-  /** Drops expired tombstones. */
-  sweep(now: Instant): Swept {
-    const isExpired = (entry: object): boolean =>
-      now - (this.#goneSince.get(entry) ?? now) >= this.#tombstoneMs;
+  /** Evicts the oldest tombstones of full tables and crowded records, and drops all evicted tombstones. */
+  sweep(): Swept {
+    this.#changesUntilSweep = this.#sweepEvery;
+    const records = Array.from(this.#withTombstones, (held) => ({
+      held,
+      tombstones: tombstonesOf(held.record),
+    }));
+    const all = records.flatMap(({ tombstones }) => tombstones);
+    for (const [table, tombstones] of Map.groupBy(all, (one) => one.table)) {
+      const room = this.#tombstonesMax - this.#sweepEvery;
+      this.#evictOldest(tombstones, tombstones.length - Math.ceil(table === oneOffTable ? room / 10 : room));
+    }
+    for (const { held, tombstones } of records) {
+      if (sizeOf(held.record) < crowdedSize) continue;
+      // The newest tombstones may not have reached the other directory nodes yet.
+      const older = tombstones.filter(
+        ({ entry }) => this.#serialOf(entry) < this.evictions.newest - this.#sweepEvery,
+      );
+      this.#evictOldest(older, sizeOf(held.record) - crowdedTarget);
+    }
     const gone: StoredRecord[] = [];
     const changed: { held: StoredRecord; dropped: DirectoryRecord }[] = [];
-    for (const held of this.#withTombstones) {
-      if (sizeOf(held.record) < evictionStartSize && !held.record.entries.some(isExpired)) continue;
-      const ages = this.#agesOf(held.record, now);
-      const expired = new Set(evictOldestTombstones(held, ages, now));
-      for (const { name, forMs } of ages) if (forMs >= this.#tombstoneMs) expired.add(name);
-      if (expired.size === 0) continue;
-      const rest = withoutTombstones(held.record, expired);
+    for (const { held, tombstones } of records) {
+      const evicted = tombstones.filter(({ table, entry }) =>
+        this.evictions.isEvicted(table, this.#serialOf(entry)),
+      );
+      if (evicted.length === 0) continue;
+      // Another node may have begun this eviction, without knowing the epochs of these tombstones.
+      this.#evictOldest(evicted, evicted.length);
+      const rest = withoutTombstones(held.record, new Set(evicted.map(({ name }) => name)));
       if (rest === undefined) {
         this.remove(held.record);
         gone.push(held);
         continue;
       }
-      const dropped = difference(held.record, rest);
-      held.record = rest;
-      held.hash = undefined;
-      held.confirmed = [];
-      this.#trackTombstones(held);
-      changed.push({ held, dropped });
+      changed.push({ held, dropped: difference(held.record, rest) });
+      this.#replace(held, rest);
     }
     return { gone, changed };
   }
 
-  /**
-   * Removes from an incoming copy the tombstones that must not be added: expired tombstones and, while the
-   * record is nearly full, tombstones that were evicted before. An expired tombstone is kept if it deletes a
-   * local entry; the next sweep drops that tombstone.
-   */
-  #withoutExpired(copy: Copy, known: StoredRecord | undefined, now: Instant): DirectoryRecord | undefined {
-    const added = copy.gone.filter(({ name }) => known === undefined || !hasName(known.record, name));
-    const isCrowded = known !== undefined && sizeOf(known.record) + added.length >= evictionStartSize;
-    const endMs = isCrowded ? Math.min(this.#tombstoneMs, now - known.forgottenUntil) : this.#tombstoneMs;
-    const expired = new Set(added.filter(({ forMs }) => forMs >= endMs).map(({ name }) => name));
-    return withoutTombstones(copy.record, expired);
+  #evictOldest(tombstones: readonly Tombstone[], count: number): void {
+    if (count <= 0) return;
+    const oldestFirst = tombstones.toSorted((a, b) => this.#serialOf(a.entry) - this.#serialOf(b.entry));
+    for (const { table, entry, epoch } of oldestFirst.slice(0, count))
+      this.evictions.add({ table, serial: this.#serialOf(entry), epoch });
   }
 
-  #trackTombstones(held: StoredRecord): void {
-    if (hasTombstones(held.record)) this.#withTombstones.add(held);
+  #serialOf(tombstone: object): number {
+    return this.#serials.get(tombstone) ?? oldestSerial;
+  }
+
+  #replace(held: StoredRecord, record: DirectoryRecord): void {
+    held.record = record;
+    held.hash = undefined;
+    held.confirmed = [];
+    if (hasTombstones(record)) this.#withTombstones.add(held);
     else this.#withTombstones.delete(held);
-  }
-
-  #agesOf(record: DirectoryRecord, now: Instant): Copy["gone"] {
-    return tombstonesOf(record).map(({ name, entry }) => ({
-      name,
-      forMs: Math.max(0, now - (this.#goneSince.get(entry) ?? now)),
-    }));
-  }
-
-  /**
-   * Updates the creation time of each tombstone named in `copy`, to the earliest time that either the local
-   * record or the copy has for that same tombstone.
-   */
-  #updateTombstoneAges(
-    record: DirectoryRecord,
-    before: DirectoryRecord | undefined,
-    copy: Copy,
-    now: Instant,
-  ): void {
-    const reportedSince = new Map(copy.gone.map(({ name, forMs }) => [name, now - forMs]));
-    for (const { name, entry } of tombstonesOf(overlap(record, copy.record))) {
-      const remoteSince = equalEntryIn(copy.record, entry) && reportedSince.get(name);
-      const local = before && equalEntryIn(before, entry);
-      const localSince = local && this.#goneSince.get(local);
-      this.#goneSince.set(entry, Math.min(now, remoteSince ?? now, localSince ?? now));
-    }
   }
 }
 
 /**
- * A record that reaches `evictionStartSize` entries evicts tombstones early, until only `evictionTargetSize`
- * entries remain.
+ * Returns the serial numbers of a copy's tombstones by name. A new deletion has none yet. A node with protocol
+ * version 5 sends none either, and its tombstone counts as a new deletion only if it meets a local entry. Otherwise
+ * such a node would bring back each evicted tombstone as the newest.
  */
-const evictionStartSize = entriesMax * 0.9;
-const evictionTargetSize = entriesMax * 0.7;
-/** Allowed error in a tombstone's age, which differs between nodes by the network delay. */
-const ageErrorMs = 1_000;
-
-/**
- * Picks the oldest tombstones to evict, so that names which are constantly created and deleted cannot fill
- * the record. Nodes disagree slightly on tombstone ages, so a peer may keep a tombstone that this node
- * evicts. To let the copies converge, a tombstone within `ageErrorMs` of the newest evicted one is accepted
- * again from a peer.
- */
-function evictOldestTombstones(held: StoredRecord, ages: Copy["gone"], now: Instant): readonly string[] {
-  const size = sizeOf(held.record);
-  if (size < evictionStartSize) return [];
-  const oldest = ages.toSorted((a, b) => b.forMs - a.forMs).slice(0, size - evictionTargetSize);
-  const last = oldest.at(-1);
-  if (last !== undefined) held.forgottenUntil = now - last.forMs - ageErrorMs;
-  return oldest.map(({ name }) => name);
+function incomingSerials(
+  { gone }: Copy,
+  local: DirectoryRecord | undefined,
+): Map<string, number | undefined> {
+  const isLocal = (name: string): boolean => local !== undefined && entryOf(local, name) !== undefined;
+  return new Map(
+    gone.map(({ name, serial }) => [name, serial ?? (isLocal(name) ? undefined : oldestSerial)]),
+  );
 }
 
 export function sizeOf(record: DirectoryRecord): number {
   return record.entries.length;
-}
-
-function hasName(record: DirectoryRecord, name: string): boolean {
-  return entryOf(record, name) !== undefined;
 }

@@ -4,6 +4,7 @@
  * and repetition (invariant D1 in docs/internals/protocols/directory.md).
  */
 import { idPattern } from "../../model/ids.ts";
+import { oneOffTable } from "./evictions.ts";
 import type { Creation } from "./kinds/kind.ts";
 import { kinds, type Entries, type RecordKind } from "./kinds/table.ts";
 
@@ -175,12 +176,43 @@ export function withoutTombstones<K extends RecordKind>(
   return entries.length === 0 ? undefined : recordOf(record, entries);
 }
 
+export interface Tombstone<K extends RecordKind = RecordKind> {
+  readonly name: string;
+  readonly entry: Entries[K];
+  /** The table whose bound the tombstone counts towards (evictions.ts). */
+  readonly table: string;
+  /** The epoch of the deleted object, or 0 for a kind without claims. */
+  readonly epoch: number;
+}
+
 export function tombstonesOf<K extends RecordKind>({
   kind,
   entries,
-}: DirectoryRecord<K>): readonly { readonly name: string; readonly entry: Entries[K] }[] {
-  const gone = entries.filter((entry) => isTombstone(kind, entry));
-  return gone.map((entry) => ({ name: kinds[kind].name(entry), entry }));
+}: DirectoryRecord<K>): readonly Tombstone<K>[] {
+  const { name, isOneOff, creation } = kinds[kind];
+  return entries
+    .filter((entry) => isTombstone(kind, entry))
+    .map((entry) => ({
+      name: name(entry),
+      entry,
+      table: isOneOff?.(entry) === true ? oneOffTable : kind,
+      epoch: creation?.(entry).epoch ?? 0,
+    }));
+}
+
+/** Returns the live entries of `loser` that have lost to the tombstone of another object in the record `merged`. */
+export function hiddenIn<K extends RecordKind>(
+  merged: DirectoryRecord<K>,
+  loser: DirectoryRecord<K>,
+): DirectoryRecord<K> {
+  const { kind } = merged;
+  const entries = loser.entries.filter((entry) => {
+    const winner = isTombstone(kind, entry) ? undefined : entryOf(merged, kinds[kind].name(entry));
+    return (
+      winner !== undefined && isTombstone(kind, winner) && kinds[kind].deletes?.(winner, entry) === false
+    );
+  });
+  return recordOf(merged, entries);
 }
 
 /** Returns the record's entry that has the same canonical text as `entry`. */

@@ -8,12 +8,14 @@ import { nearestOnRing } from "../../model/fleet/ring.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { Rng } from "../rng.ts";
+import type { Evictions, EvictionState } from "./evictions.ts";
 import { nearestIds } from "./nearest-nodes.ts";
 import type { Outbox } from "./outbox.ts";
 import type { Copy, Digest, DirectoryMessage, DirectoryOptions } from "./protocol.ts";
 import {
   difference,
   entriesIn,
+  hiddenIn,
   isChangedBy,
   overlap,
   validateRecord,
@@ -57,6 +59,7 @@ export class Replicator {
    */
   #backoff = 1;
   #sequence: number;
+  #persistedEvictions = "[]";
 
   constructor(parts: ReplicatorParts, options: DirectoryOptions) {
     this.#parts = parts;
@@ -64,7 +67,7 @@ export class Replicator {
     this.#live = [parts.id];
     // Start at a random number, so that responses meant for an earlier agent run do not match.
     this.#sequence = parts.rng.int(0x8000_0000);
-    this.#store = new RecordStore(options.tombstoneMs, (key) => this.directoryNodesOf(key));
+    this.#store = new RecordStore(options.tombstonesMax, (key) => this.directoryNodesOf(key));
   }
 
   directoryNodesOf(key: string, count: number = this.#options.directoryNodes): readonly NodeId[] {
@@ -74,8 +77,8 @@ export class Replicator {
   }
 
   /** Merges the result of a forwarded put, and drops the local copy if its directory nodes have all of it. */
-  forwarded(record: DirectoryRecord, isSettled: boolean, now: Instant): void {
-    const held = this.mergeFrom(this.#parts.id, { record, gone: [] }, now);
+  forwarded(record: DirectoryRecord, isSettled: boolean): void {
+    const held = this.mergeFrom(this.#parts.id, { record, gone: [] });
     if (isSettled && held?.directoryNodes.length === 0 && !isChangedBy(record, held.record))
       this.#drop(held.record, "handed-over");
   }
@@ -88,8 +91,8 @@ export class Replicator {
     return this.#store.all();
   }
 
-  copyOf(held: StoredRecord, now: Instant, about?: DirectoryRecord): Copy {
-    return this.#store.copyOf(held, now, about);
+  copyOf(held: StoredRecord, about?: DirectoryRecord): Copy {
+    return this.#store.copyOf(held, about);
   }
 
   nextSequence(): number {
@@ -97,11 +100,22 @@ export class Replicator {
     return this.#sequence;
   }
 
-  start(records: readonly DirectoryRecord[], now: Instant): void {
-    for (const record of records) {
-      const merged = this.#store.merge({ record, gone: [] }, now);
+  get evictions(): Pick<Evictions, "state" | "epochOf"> {
+    return this.#store.evictions;
+  }
+
+  adopt(evictions: EvictionState): void {
+    this.#store.adopt(evictions);
+    this.#sweepIfDue();
+  }
+
+  start(copies: readonly Copy[], evictions: EvictionState | undefined, now: Instant): void {
+    for (const copy of copies) {
+      const merged = this.#store.merge(copy);
       if (merged !== undefined) this.#review(merged.held);
     }
+    if (evictions !== undefined) this.#store.adopt(evictions);
+    this.#persistedEvictions = JSON.stringify(evictions?.evicted ?? []);
     this.#scheduleCompare(now);
   }
 
@@ -125,16 +139,20 @@ export class Replicator {
     this.#retryAt = Math.max(this.#retryAt, at);
   }
 
-  /** Merges a copy. Returns undefined if the record is unknown and the copy has only expired tombstones. */
-  merge(copy: Copy, now: Instant): StoredRecord | undefined {
-    const merged = this.#store.merge(copy, now);
+  /** Merges a copy. Returns undefined if the record is unknown and the copy has only evicted tombstones. */
+  merge(copy: Copy): StoredRecord | undefined {
+    const merged = this.#store.merge(copy);
     if (merged === undefined) return undefined;
     const { held, before } = merged;
     const { outbox } = this.#parts;
     if (merged.hasChanged) {
       const changed = overlap(held.record, copy.record);
       const record = before === undefined ? changed : difference(changed, overlap(before, copy.record));
-      outbox.push({ kind: "persist", record });
+      outbox.push({ kind: "persist", ...this.copyOf(held, record) });
+    }
+    for (const loser of before === undefined ? [] : [copy.record, overlap(before, copy.record)]) {
+      const record = hiddenIn(held.record, loser);
+      if (record.entries.length > 0) outbox.event({ kind: "entries-hidden", record });
     }
     const [winner] = entriesIn("charter", held.record);
     const met = [...entriesIn("charter", before), ...entriesIn("charter", copy.record)];
@@ -148,13 +166,13 @@ export class Replicator {
   }
 
   /** Validates and merges a copy from a peer. */
-  mergeFrom(from: NodeId, copy: Copy, now: Instant): StoredRecord | undefined {
+  mergeFrom(from: NodeId, copy: Copy): StoredRecord | undefined {
     const fault = validateRecord(copy.record);
     if (fault !== undefined) {
       this.#parts.outbox.event({ kind: "message-rejected", from, reason: fault });
       return undefined;
     }
-    const held = this.merge(copy, now);
+    const held = this.merge(copy);
     // A partial copy does not prove that the peer has the whole record.
     if (held !== undefined && sizeOf(copy.record) === sizeOf(held.record))
       this.confirm(from, { ...refOf(copy.record), hash: recordHash(copy.record) });
@@ -182,7 +200,7 @@ export class Replicator {
         continue;
       }
       wanted.push(refOf(digest));
-      if (held !== undefined) copies.push(this.copyOf(held, now));
+      if (held !== undefined) copies.push(this.copyOf(held));
     }
     if (wanted.length > 0) this.#resetBackoff(now);
     if (message.range !== undefined) {
@@ -192,7 +210,7 @@ export class Replicator {
         if (copies.length >= this.#options.batch) break;
         if (text <= after || text > through || named.has(text) || !held.directoryNodes.includes(from))
           continue;
-        copies.push(this.copyOf(held, now));
+        copies.push(this.copyOf(held));
       }
     }
     this.#parts.outbox.send(from, { kind: "compared", same, wanted, copies: boundedPage(copies) });
@@ -204,12 +222,12 @@ export class Replicator {
     now: Instant,
   ): void {
     for (const digest of message.same) this.confirm(from, digest);
-    for (const copy of message.copies) this.mergeFrom(from, copy, now);
+    for (const copy of message.copies) this.mergeFrom(from, copy);
     if (message.wanted.length > 0 || message.copies.length > 0) this.#resetBackoff(now);
     const copies: Copy[] = [];
     for (const ref of message.wanted.slice(0, this.#options.batch)) {
       const held = this.#store.get(ref);
-      if (held !== undefined) copies.push(this.copyOf(held, now));
+      if (held !== undefined) copies.push(this.copyOf(held));
     }
     if (copies.length > 0)
       this.#parts.outbox.send(from, {
@@ -222,15 +240,15 @@ export class Replicator {
   }
 
   deadline(): Instant | undefined {
-    if (this.#live.length === 1) return this.#store.hasTombstones ? this.#compareAt : undefined;
+    if (this.#live.length === 1) return undefined;
     return this.#unsettled.size > 0 ? Math.min(this.#compareAt, this.#retryAt) : this.#compareAt;
   }
 
   tick(now: Instant): void {
+    this.#sweepIfDue();
     if (this.#unsettled.size > 0 && now >= this.#retryAt) this.#retryUnconfirmed(now);
     if (now < this.#compareAt) return;
     this.#scheduleCompare(now);
-    this.#sweep(now);
     this.#compareWithNeighbour();
   }
 
@@ -289,16 +307,22 @@ export class Replicator {
     outbox.send(peer, { kind: "compare", digests: page.map(digestOf), range: { after, through } });
   }
 
-  #sweep(now: Instant): void {
-    const { gone, changed } = this.#store.sweep(now);
-    for (const { record } of gone) this.#drop(record, "expired");
+  #sweepIfDue(): void {
+    if (!this.#store.isSweepDue) return;
+    const { gone, changed } = this.#store.sweep();
+    const evictions = this.evictions.state;
+    const text = JSON.stringify(evictions?.evicted ?? []);
+    if (evictions !== undefined && text !== this.#persistedEvictions)
+      this.#parts.outbox.push({ kind: "persist-evictions", evictions });
+    this.#persistedEvictions = text;
+    for (const { record } of gone) this.#drop(record, "evicted");
     for (const { held, dropped } of changed) {
       this.#parts.outbox.push({ kind: "unpersist", record: dropped });
       this.#review(held);
     }
   }
 
-  #drop(record: DirectoryRecord, reason: "handed-over" | "expired"): void {
+  #drop(record: DirectoryRecord, reason: "handed-over" | "evicted"): void {
     const ref = refOf(record);
     this.#store.remove(ref);
     this.#unsettled.delete(refText(ref));

@@ -2,23 +2,51 @@
  * The on-disk form of records. Each entry has its own row, so the cost of a write does not depend on the
  * record's size.
  */
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { compareText } from "./kinds/kind.ts";
 import { kinds, type Entries, type RecordKind } from "./kinds/table.ts";
-import { recordOf, refText, type DirectoryRecord, type RecordRef } from "./record.ts";
+import type { Copy } from "./protocol.ts";
+import { recordOf, refText, tombstonesOf, type DirectoryRecord, type RecordRef } from "./record.ts";
 
 export interface Row<K extends RecordKind = RecordKind> {
   readonly key: string;
   readonly record: DirectoryRecord<K>;
 }
 
-export function rowsOf<K extends RecordKind>(record: DirectoryRecord<K>): readonly Row<K>[] {
-  return record.entries.map((entry) => {
-    const name = kinds[record.kind].name(entry);
-    return {
-      key: name === "" ? refText(record) : `${refText(record)}:${name}`,
-      record: recordOf(record, [entry]),
-    };
+/** A row's value. A tombstone has its serial number, unless a release before 0.5.0 stored the row. */
+export type StoredRow = DirectoryRecord & { readonly serial?: number };
+
+export function storedRowsOf({ record, gone }: Copy): ReadonlyMap<string, StoredRow> {
+  const serials = new Map(gone.map(({ name, serial }) => [keyOf(record, name), serial]));
+  return new Map(
+    rowsOf(record).map(({ key, record: row }) => [
+      key,
+      { ...row, ...omitUndefined({ serial: serials.get(key) }) },
+    ]),
+  );
+}
+
+/** Adds the serial numbers from the stored rows to a record. */
+export function storedCopyOf(
+  record: DirectoryRecord,
+  rows: ReadonlyMap<string, { readonly serial?: number }>,
+): Copy {
+  const gone = tombstonesOf(record).flatMap(({ name }) => {
+    const serial = rows.get(keyOf(record, name))?.serial;
+    return serial === undefined ? [] : { name, forMs: 0, serial };
   });
+  return { record, gone };
+}
+
+function keyOf(ref: RecordRef, name: string): string {
+  return name === "" ? refText(ref) : `${refText(ref)}:${name}`;
+}
+
+export function rowsOf<K extends RecordKind>(record: DirectoryRecord<K>): readonly Row<K>[] {
+  return record.entries.map((entry) => ({
+    key: keyOf(record, kinds[record.kind].name(entry)),
+    record: recordOf(record, [entry]),
+  }));
 }
 
 /** Reassembles records from their rows. Entries with the same name are merged. */

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
 import { createRng, type Rng } from "../rng.ts";
+import type { EvictionState } from "./evictions.ts";
 import { DirectoryMachine } from "./machine.ts";
 import {
   directoryDefaults,
@@ -9,7 +10,7 @@ import {
   type DirectoryOptions,
 } from "./protocol.ts";
 import { entriesIn, mergeRecords, recordHash, type DirectoryRecord, type RecordRef } from "./record.ts";
-import { joinRows, rowsOf } from "./rows.ts";
+import { joinRows, rowsOf, storedCopyOf, storedRowsOf, type StoredRow } from "./rows.ts";
 import { isLong, rounds } from "../../../test/rounds.ts";
 
 interface Node {
@@ -18,7 +19,8 @@ interface Node {
   isUp: boolean;
   life: number;
   /** The node's disk, which survives a restart unless the test discards it. */
-  readonly disk: Map<string, DirectoryRecord>;
+  readonly disk: Map<string, StoredRow>;
+  evictions?: EvictionState;
   readonly log: DirectoryEffect[];
 }
 
@@ -46,7 +48,7 @@ class World {
     const id = this.hex();
     const node: Node = { id, machine: this.#machine(id), isUp: true, life: 0, disk: new Map(), log: [] };
     this.nodes.push(node);
-    this.feed(node, { kind: "start", records: [] });
+    this.feed(node, { kind: "start", copies: [] });
     return node;
   }
 
@@ -74,7 +76,8 @@ class World {
     node.machine = this.#machine(node.id);
     this.feed(node, {
       kind: "start",
-      records: joinRows([...node.disk.values()]),
+      copies: joinRows([...node.disk.values()]).map((record) => storedCopyOf(record, node.disk)),
+      evictions: keepsDisk ? node.evictions : undefined,
     });
   }
 
@@ -171,8 +174,8 @@ class World {
     const text = `${this.now}${node.id}${JSON.stringify(effect)}`;
     for (let i = 0; i < text.length; i++) this.hash = Math.imul(this.hash ^ text.charCodeAt(i), 0x01000193);
     node.log.push(effect);
-    if (effect.kind === "persist")
-      for (const { key, record } of rowsOf(effect.record)) node.disk.set(key, record);
+    if (effect.kind === "persist") for (const [key, row] of storedRowsOf(effect)) node.disk.set(key, row);
+    if (effect.kind === "persist-evictions") node.evictions = effect.evictions;
     if (effect.kind === "unpersist") for (const { key } of rowsOf(effect.record)) node.disk.delete(key);
     if (effect.kind !== "send") return;
     this.messages += 1;
@@ -186,11 +189,11 @@ class World {
 function cohortRecord(
   key: string,
   version: number,
-  changes: { founder?: string; deleted?: boolean; epoch?: number } = {},
+  changes: { founder?: string; deleted?: boolean; epoch?: number; name?: string } = {},
 ): DirectoryRecord {
-  const { founder = "f".repeat(32), deleted = false, epoch = 1 } = changes;
+  const { founder = "f".repeat(32), deleted = false, epoch = 1, name = key.slice(0, 4) } = changes;
   const group = `${key}.${epoch}.${founder.slice(0, 8)}`;
-  const names = { deployment: key, namespace: "shop", name: key.slice(0, 4), group };
+  const names = { deployment: key, namespace: "shop", name, group };
   return {
     kind: "charter",
     key,
@@ -455,14 +458,25 @@ describe("churn", () => {
 });
 
 describe("tombstones", () => {
-  const hour = 3_600_000;
+  const day = 86_400_000;
+  const keysOf = ({ machine }: Node): string[] =>
+    machine
+      .records()
+      .map(({ key }) => key)
+      .toSorted();
 
-  test("a node that was offline cannot undo a delete, and all nodes drop the tombstone after a day", () => {
-    const world = new World(10, 4, { compareIntervalMs: 60_000 });
+  /** Puts new tombstones through random nodes, and returns their keys. */
+  function deleteMany(world: World, count: number, changes = {}): string[] {
+    const keys = Array.from({ length: count }, () => world.hex());
+    for (const key of keys) world.put(world.anyUp(), cohortRecord(key, 2, { deleted: true, ...changes }));
+    return keys;
+  }
+
+  test("a node that was offline for a year cannot undo a delete", () => {
+    const world = new World(10, 4, { compareIntervalMs: 10 * day });
     world.run(10);
     const [key, indexKey] = [world.hex(), world.hex()];
     const [writer, away] = [defined(world.nodes[0], "writer"), defined(world.nodes[3], "away")];
-    const refs = [{ kind: "charter", key } as const, { kind: "index", key: indexKey } as const];
     world.put(writer, cohortRecord(key, 1));
     world.put(writer, index(indexKey, "web", 1));
     world.put(writer, index(indexKey, "db", 1));
@@ -470,18 +484,88 @@ describe("tombstones", () => {
     world.announce(0);
     world.put(writer, cohortRecord(key, 2, { deleted: true }));
     world.put(writer, index(indexKey, "web", 2, false));
-    world.run(20 * hour);
+    world.run(365 * day);
     world.restart(away, true);
     world.announce(0);
     world.run(5_000);
     for (const node of world.nodes) {
       expect(node.machine.held({ kind: "charter", key })).toEqual(cohortRecord(key, 2, { deleted: true }));
     }
-    world.run(4 * hour + 10 * 60_000);
+  });
+
+  test("a full table evicts its oldest tombstones, also after a restart of all nodes", () => {
+    const world = new World(11, 3, { tombstonesMax: 40 });
+    world.run(10);
+    const first = deleteMany(world, 30);
+    for (const node of world.nodes) world.stop(node);
+    for (const node of world.nodes) world.restart(node, true);
+    world.announce(0);
+    world.run(10);
+    const all = [...first, ...deleteMany(world, 20)];
+    world.run(60_000);
     for (const node of world.nodes) {
-      expect(refs.map((ref) => node.machine.held(ref))).toEqual([undefined, index(indexKey, "db", 1)]);
-      expect(node.disk.size).toBe(1);
+      expect(node.disk.size).toBeWithin(38, 41);
+      expect(keysOf(node)).toEqual(all.slice(-node.disk.size).toSorted());
     }
+  });
+
+  test("a returning node drops the tombstones that the others have evicted, instead of sending them back", () => {
+    const world = new World(12, 3, { tombstonesMax: 20 });
+    world.run(10);
+    const [stays, away] = [defined(world.nodes[0], "stays"), defined(world.nodes[2], "away")];
+    const [key = ""] = deleteMany(world, 5, { epoch: 7 });
+    world.stop(away);
+    world.announce(0);
+    world.run(10);
+    deleteMany(world, 30);
+    // The tombstone in epoch 7 would outrank this record.
+    world.put(stays, cohortRecord(key, 1));
+    const before = keysOf(stays);
+    for (const node of world.up()) world.stop(node);
+    for (const node of world.nodes) world.restart(node, true);
+    world.announce(0);
+    world.run(60_000);
+    expect(world.get(away, { kind: "charter", key })).toEqual(cohortRecord(key, 1));
+    expect(away.log.findLast(({ kind }) => kind === "reply")).toMatchObject({ evictedEpoch: 7 });
+    for (const node of world.nodes) expect(keysOf(node)).toEqual(keysOf(stays));
+    expect(before).toContainValues(keysOf(stays));
+  });
+
+  test("one-off runs evict only each other", () => {
+    const world = new World(13, 1, { tombstonesMax: 100 });
+    const kept = deleteMany(world, 50);
+    deleteMany(world, 200, { name: "web-run-0a1b2c" });
+    expect(keysOf(world.anyUp())).toContainValues(kept);
+    expect(world.anyUp().disk.size).toBeLessThanOrEqual(65);
+  });
+
+  test("a tombstone from protocol version 5 is refused after an eviction, unless it deletes a local entry", () => {
+    const world = new World(14, 1, { tombstonesMax: 20 });
+    const [node, live, unknown] = [world.anyUp(), world.hex(), world.hex()];
+    world.put(node, cohortRecord(live, 1));
+    deleteMany(world, 30);
+    const copies = [live, unknown].map((key) => ({
+      record: cohortRecord(key, 2, { deleted: true }),
+      gone: [{ name: "", forMs: 0 }],
+    }));
+    world.feed(node, { kind: "message", from: world.hex(), message: { kind: "store", sequence: 1, copies } });
+    expect([live, unknown].map((key) => node.machine.held({ kind: "charter", key }))).toEqual([
+      copies[0]?.record,
+      undefined,
+    ]);
+  });
+
+  test("nodes with different records fall silent after evictions", () => {
+    const world = new World(15, 9, { tombstonesMax: 20 });
+    world.run(10);
+    deleteMany(world, 150);
+    world.run(600_000);
+    for (const node of world.nodes) node.log.length = 0;
+    world.run(600_000);
+    const effects = world.nodes.flatMap(({ log }) => log);
+    expect(effects.filter(({ kind }) => kind !== "send")).toEqual([]);
+    expect(effects.length / 9 / 10).toBeLessThan(2.7);
+    for (const node of world.nodes) expect(node.disk.size).toBeLessThanOrEqual(20);
   });
 });
 

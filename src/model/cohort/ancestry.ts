@@ -4,7 +4,7 @@
  * of them changed the spec.
  */
 import { creationEpochOf, type Ancestor, type Ancestry, type CohortRecord } from "./cohort-record.ts";
-import type { GroupId } from "../ids.ts";
+import { epochOf, type GroupId } from "../ids.ts";
 import type { InstanceReport } from "./promise.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 
@@ -97,18 +97,48 @@ export function groupsBefore(relations: Relations | undefined): readonly GroupId
   return relations === undefined ? [] : [...relations.line, ...relations.met].map(({ group }) => group);
 }
 
-type Descent = Pick<CohortRecord, "group" | "ancestry">;
+type Descent = Pick<CohortRecord, "group" | "ancestry" | "series">;
 
 /**
- * Returns whether the lineage `one` belongs to the same deployment as the winning lineage `holding`. Returns
+ * Returns whether the lineage `one` merges into the winning lineage `holding`. Returns
  * false if the deployment was deleted and created again in between, which makes the replicas of `one`
  * obsolete. `before` lists the Raft groups whose promises `one` inherited. Creation epochs are compared
- * instead of current epochs, because a cohort also raises its epoch when it outranks another lineage.
+ * instead of current epochs, because a cohort also raises its epoch when it outranks another lineage. The epochs of
+ * two different series say nothing about their order.
  */
 export function isRelated(one: Descent, before: readonly GroupId[], holding: Descent): boolean {
-  const theirs = new Set(groupsOf(holding));
-  const hasCommonGroup = [...groupsOf(one), ...before].some((group) => theirs.has(group));
-  return hasCommonGroup || creationEpochOf(one) >= creationEpochOf(holding);
+  if (hasCommonGroup([...groupsOf(one), ...before], holding)) return true;
+  const areSeriesKnown = [one, holding].every((it) => it.series !== undefined || creationEpochOf(it) === 1);
+  return creationEpochOf(one) >= creationEpochOf(holding) || (areSeriesKnown && !isSameSeries(one, holding));
+}
+
+/**
+ * Returns whether two lineages belong to one deployment, or one deployment was created after the other's deletion.
+ * Only then does the tombstone of the higher-ranked lineage delete the other (rule R5).
+ */
+export function isSameSeries(a: Descent, b: Descent): boolean {
+  return seriesOf(a) === seriesOf(b) || hasCommonGroup(groupsOf(a), b);
+}
+
+/** Returns whether the record is the tombstone of this Raft group, or of a cohort that was recovered from it. */
+export function isTombstoneOf(record: CohortRecord, group: GroupId): boolean {
+  return record.deleted && groupsOf(record).includes(group);
+}
+
+/** Returns the series of a deployment, which its successor inherits. */
+export function seriesOf({ series, group, ancestry }: Descent): GroupId {
+  return series ?? ancestry?.line[0]?.group ?? group;
+}
+
+export type Origin = Pick<CohortRecord, "epoch" | "series"> & { readonly group?: GroupId };
+
+/** Returns whether an earlier cohort of this name may still have leases. The first cohort of a series follows none. */
+export function hasPredecessor({ epoch, group, series }: Origin): boolean {
+  return epoch > (series !== undefined && series === group ? epochOf(series) : 1);
+}
+
+function hasCommonGroup(groups: readonly GroupId[], other: Descent): boolean {
+  return groupsOf(other).some((group) => groups.includes(group));
 }
 
 function groupsOf({ group, ancestry }: Descent): readonly GroupId[] {

@@ -29,6 +29,11 @@ export interface CohortRecord {
   readonly deleted: boolean;
   /** In a tombstone: the longest lease under which a replica may still run, if that is longer than `leaseMs`. */
   readonly longestLeaseMs?: number;
+  /**
+   * Identifies a series of deployments of this name, each created on the tombstone of the one before, by the group of
+   * its first cohort. Absent in epoch 1, after a restore, and in the records of 0.4.0.
+   */
+  readonly series?: GroupId;
   /** Set if the cohort was recovered from the surviving members of an earlier cohort. */
   readonly ancestry?: Ancestry;
   /**

@@ -11,6 +11,7 @@ import { declarationIfSmall, declarationFromState } from "../../core/cohort/coho
 import { protocolOfState } from "../../core/cohort/state.ts";
 import { toleranceNotes, votersTarget } from "../../core/cohort/voters.ts";
 import type { BootstrapFailure } from "../../core/bootstrap/protocol.ts";
+import type { Succession } from "../../core/bootstrap/succession.ts";
 import { defined } from "../../model/assert.ts";
 import type { CohortRecord, RecordDeclaration } from "../../model/cohort/cohort-record.ts";
 import { errorMessage } from "../../model/error-message.ts";
@@ -68,12 +69,7 @@ export interface BootstrapPorts extends OfferRequestPorts, InitialPlacementPorts
   readonly isSearching: () => boolean;
 }
 
-export interface BootstrapRequest extends InitialSpec {
-  /**
-   * The new lineage's epoch: one more than that of the deleted or lost lineage, or 1 for a name that was
-   * never used.
-   */
-  readonly epoch: number;
+export interface BootstrapRequest extends InitialSpec, Succession {
   /** The responses to the request for offers, if it was already sent. */
   readonly offerResults: Promise<OfferResults> | undefined;
   /**
@@ -133,6 +129,7 @@ class BootstrapNode {
       namespace,
       name,
       epoch,
+      series: left?.state.series ?? this.#request.series,
       random,
       isExclusive: spec.guarantee === "exclusive",
       ...ancestry,

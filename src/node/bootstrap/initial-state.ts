@@ -3,6 +3,7 @@
  * receives.
  */
 import type { Cause } from "../../model/causes/cause.ts";
+import type { Succession } from "../../core/bootstrap/succession.ts";
 import { recoveredState } from "../../core/cohort/lineages/recovered-state.ts";
 import { initialCohortState } from "../../core/cohort/bootstrap.ts";
 import { dataNodesAmong, type DataNodes } from "../../core/cohort/scheduling/data-nodes.ts";
@@ -53,8 +54,6 @@ export interface InitialSpec {
   readonly mayWait?: true;
   /** Ignore the spec's dependencies, because the deployment had already started before it was restored. */
   readonly hasBegun?: true;
-  /** The `longestLeaseMs` of the tombstone that this deployment replaces. */
-  readonly priorLeaseMs?: number | undefined;
   /** The last run of a job that is restored from a backup. */
   readonly lastRun?: Run;
   /** The contents of a store that is restored from a backup. */
@@ -190,7 +189,7 @@ export function initialState(
     store,
     left,
     priorLeaseMs,
-  }: InitialSpec,
+  }: InitialSpec & Succession,
   { places, homes: dataNodes, hadCopies }: InitialPlacement,
   { lead, atMs }: { readonly lead: NodeId; readonly atMs: number },
 ): InitialState {
@@ -225,7 +224,7 @@ export function initialState(
           sharedVersion: left.sharedVersion,
         });
   const state = chained(
-    { ...base, ...(hadCopies && { hadCopies }), ...omitUndefined({ priorLeaseMs }) },
+    { ...base, ...(hadCopies && { hadCopies }), ...omitUndefined({ priorLeaseMs, series: record.series }) },
     omitUndefined({ left, hasBegun }),
   );
   const { snapshot } = bootstrapState(voters, encode(encodeState(state)).slice());

@@ -6,7 +6,6 @@
  */
 import type { WriteResponse } from "../../api/writes.ts";
 import type { Members } from "../../core/cohort/messages.ts";
-import type { CohortState } from "../../core/cohort/state.ts";
 import { RecoveryMachine } from "../../core/bootstrap/recovery/machine.ts";
 import type {
   RecoveryResponse,
@@ -26,12 +25,16 @@ import type { CohortMember } from "../cohorts/cohort-member.ts";
 import { serveWitnesses } from "./witnesses.ts";
 import { recoverCohort } from "./recover-cohort.ts";
 import { fleetInputOf, localStateOf, surveyOf, type HoldingsPorts } from "./recovery-inputs.ts";
+import { repairHidden, type ForeignTombstonePorts } from "./foreign-tombstones.ts";
 import { settleBootstrap, type LateBootstrapPorts } from "./late-bootstrap.ts";
 import { runRecoveryQuery, queryTimeoutMs, type RecoveryQueryPorts } from "./recovery-queries.ts";
 import { isolatedNote, logRecovery, refusalProblem } from "./recovery-messages.ts";
 import { locatedView } from "../cohorts/views/located-view.ts";
 
-export type RecoveryPorts = RecoveryQueryPorts & HoldingsPorts & LateBootstrapPorts;
+export type RecoveryPorts = RecoveryQueryPorts &
+  HoldingsPorts &
+  LateBootstrapPorts &
+  Omit<ForeignTombstonePorts, "recovery">;
 
 type Recovered = Outcome<WriteResponse, Problem>;
 
@@ -51,6 +54,7 @@ export class Recovery {
     this.#machine = new RecoveryMachine({ self: ports.peers.self, recoverAfterMs }, ports.clock.now());
     ports.discovery.serve(methods.remains, ({ newest, held }) => newest !== undefined || held.length > 0);
     serveWitnesses(ports);
+    ports.directory.onHidden((entries) => void repairHidden({ ...ports, recovery: this }, entries));
   }
 
   start(): void {
@@ -72,7 +76,12 @@ export class Recovery {
     this.#feed({ kind: "deposed", group, holding });
   }
 
-  overruled({ deployment, group, voters, epoch }: CohortState): void {
+  overruled({
+    deployment,
+    group,
+    voters,
+    epoch,
+  }: Pick<CohortRecord, "deployment" | "group" | "voters" | "epoch">): void {
     this.#feed({ kind: "overruled", cohort: { deployment, group, voters }, epoch });
   }
 

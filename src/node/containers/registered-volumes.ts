@@ -129,11 +129,10 @@ export class RegisteredVolumes implements VolumeStore {
       return this.#store.directory(owner, volume, user);
     }
     const place = await this.#store.directory(owner, volume, user);
-    void this.#places.register(owner.deployment, {
-      node: this.#self,
-      replica: user.replica,
-      atMs: place.sinceMs,
-    });
+    const location = { node: this.#self, replica: user.replica, atMs: place.sinceMs };
+    // After a restart of the same promise, another node may have newer data.
+    if (place.sinceMs === user.atMs) void this.#places.registerNewest(owner.deployment, location);
+    else void this.#places.register(owner.deployment, location);
     return place;
   }
 

@@ -9,6 +9,7 @@ import type { BootstrapPorts } from "../bootstrap/bootstrap-node.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 import { locatedView } from "../cohorts/views/located-view.ts";
 import { documentIndexRefOf } from "../fleet/directory/cohort-records.ts";
+import type { LookedUp } from "../fleet/directory/directory.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import { lookUp, missingDirectoryNodes, witnessesOf } from "../requests/deployments/look-up.ts";
 import { unknownDocument } from "./document-messages.ts";
@@ -36,7 +37,7 @@ export async function voterNamesOf(
 }
 
 /**
- * Returns the document's cohort record or tombstone, or undefined if the name is unused.
+ * Looks up the document's cohort record or tombstone. The result has no record only if the name is unused.
  *
  * Clients read before they create, so the last machine of a fleet must be able to report a name as unused.
  * Without most directory nodes, the namespace's index decides, provided that a node that normally stores
@@ -45,13 +46,13 @@ export async function voterNamesOf(
 export async function lookUpDocument(
   ports: DocumentsPorts,
   key: DocumentKey,
-): Promise<Outcome<CohortRecord | undefined, Problem>> {
+): Promise<Outcome<LookedUp, Problem>> {
   const { discovery, directory } = ports;
   const id = documentIdOf(key);
-  const { record, ...read } = await lookUp(ports, id);
-  if (record !== undefined) return ok(record);
+  const read = await lookUp(ports, id);
+  if (read.record !== undefined) return ok(read);
   const silent = missingDirectoryNodes(discovery, id, read);
-  if (silent.length === 0) return ok(undefined);
+  if (silent.length === 0) return ok(read);
   const ref = documentIndexRefOf(key.namespace);
   const index = await directory.get(ref);
   const isWitnessed = (recordKey: string, one: Witnessed): boolean =>
@@ -60,5 +61,5 @@ export async function lookUpDocument(
     !ports.isSearching() &&
     (isWitnessed(id, read) || isWitnessed(ref.key, index)) &&
     !index.entries.some((entry) => entry.id === id && entry.isPresent);
-  return isUnused ? ok(undefined) : refused(unknownDocument(key, silent));
+  return isUnused ? ok(read) : refused(unknownDocument(key, silent));
 }

@@ -31,7 +31,9 @@ import { readFromCohort } from "./document-members.ts";
 import { documentChanged, documentExists, tooManyDocuments, unconfirmedWrite } from "./document-messages.ts";
 import { documentTransferMs } from "../../model/deployment/template-document.ts";
 import { mayRespond } from "../cohorts/views/deployment-views.ts";
-import { lookUp } from "../requests/deployments/look-up.ts";
+import type { Succession } from "../../core/bootstrap/succession.ts";
+import type { LookedUp } from "../fleet/directory/directory.ts";
+import { lookUp, successionOf } from "../requests/deployments/look-up.ts";
 import { locatedView } from "../cohorts/views/located-view.ts";
 import type { WithDeadline, WriteDeadline } from "../cohorts/routing/write-deadline.ts";
 import {
@@ -68,10 +70,10 @@ export class DocumentWrites {
     const change = { kind: "declare", spec, templateHash, createOnly, ...omitUndefined({ basis }) } as const;
     const written = await this.#write(stored, options, (timed) => ({
       ifPresent: (record) => this.#change(stored, record, change, timed),
-      ifAbsent: async (epoch) => {
+      ifAbsent: async (lookedUp) => {
         if (ifMatch !== undefined) return refused(documentChanged(stored));
         if (await this.#isFull(stored.namespace)) return refused(tooManyDocuments(stored));
-        return this.#create(stored, spec, epoch, timed);
+        return this.#create(stored, spec, successionOf(this.#ports, documentIdOf(stored), lookedUp), timed);
       },
     }));
     if (!written.ok) return written;
@@ -106,7 +108,7 @@ export class DocumentWrites {
       const { record } = await lookUp(this.#ports, id);
       if ((record?.epoch ?? 0) > saved.epoch) return ok({ changed: false });
       const spec = cohortSpecOf(saved, documentCohortName(saved.name));
-      return this.#create(saved, spec, saved.epoch + 1, { requestId: "restore" });
+      return this.#create(saved, spec, { epoch: saved.epoch + 1 }, { requestId: "restore" });
     });
   }
 
@@ -125,13 +127,10 @@ export class DocumentWrites {
   #write(
     key: DocumentKey,
     options: DocumentWriteOptions,
-    stepsOf: (options: WithDeadline) => Pick<CohortWrite<unknown, Changed>, "ifAbsent" | "ifPresent">,
+    stepsOf: (options: WithDeadline) => Pick<CohortWrite<LookedUp, Changed>, "ifAbsent" | "ifPresent">,
   ): Promise<Written> {
     const { clock, writes } = this.#ports;
-    const find = async () => {
-      const found = await lookUpDocument(this.#ports, key);
-      return found.ok ? ok({ record: found.value }) : found;
-    };
+    const find = () => lookUpDocument(this.#ports, key);
     return writes.run(formatDocument(key), options, (timed) =>
       this.#mutex.run(documentIdOf(key), () =>
         writeToCohort(clock, timed.deadline, { ...stepsOf(timed), lookUp: find, retry }),
@@ -151,10 +150,10 @@ export class DocumentWrites {
   async #create(
     key: DocumentKey,
     spec: DeploymentSpec,
-    epoch: number,
+    succession: Succession,
     { requestId, by, deadline }: DocumentWriteOptions & { readonly deadline?: WriteDeadline },
   ): Promise<Written> {
-    const request = { deployment: documentIdOf(key), spec, templateHash, epoch, requestId, deadline };
+    const request = { deployment: documentIdOf(key), spec, templateHash, ...succession, requestId, deadline };
     const created = await bootstrapCohort(this.#ports, {
       ...request,
       offerResults: undefined,
@@ -163,7 +162,7 @@ export class DocumentWrites {
     // In a small fleet, a bootstrap does not wait for the directory (rule F2). Lists and the last surviving
     // machine depend on the index, so wait for it here.
     const member = created.ok ? await this.#ports.cohortMembers.createdOf(request.deployment) : undefined;
-    if (member?.record.epoch === epoch) await this.#ports.directory.confirm(member.record);
+    if (member?.record.epoch === succession.epoch) await this.#ports.directory.confirm(member.record);
     return created;
   }
 

@@ -109,7 +109,7 @@ export class Documents implements DocumentsApi {
   async #stored(key: DocumentKey): Promise<Outcome<MemberRead & { readonly document: Document }, Problem>> {
     const found = await lookUpDocument(this.#ports, key);
     if (!found.ok) return found;
-    const record = found.value;
+    const { record } = found.value;
     if (record?.deleted !== false) return refused(noDocument(key));
     const read = await this.#read(record, "content");
     if (read === undefined) return refused(unavailableDocument(key, await voterNamesOf(this.#ports, record)));

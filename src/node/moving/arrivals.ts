@@ -29,7 +29,7 @@ export interface ArrivalsPorts extends NotifyCohortsPorts {
   readonly promiseTable: PromiseTableDriver;
   readonly copier: VolumeCopier;
   readonly volumes: Pick<VolumeStore, "owners">;
-  readonly dataPlaces: Pick<DataLocations, "register">;
+  readonly dataPlaces: Pick<DataLocations, "registerNewest">;
   readonly volumeLocations: Pick<VolumeLocations, "arrived">;
   /** Returns whether a restore needs the incoming copies of this name. */
   readonly isInstalling: (id: string) => boolean;
@@ -152,7 +152,7 @@ export class Arrivals {
       .filter(({ deployment }) => volumes.some(({ owner }) => owner.deployment === deployment))
       .flatMap(({ deployment, slots }) =>
         slots.map((replica) =>
-          dataPlaces.register(deployment, { node: move.to, replica, atMs: clock.wallMs() }),
+          dataPlaces.registerNewest(deployment, { node: move.to, replica, atMs: clock.wallMs() }),
         ),
       );
     await Promise.all([...registrations, notifyCohorts(this.#ports, move, "moved")]);

@@ -31,7 +31,7 @@ import { callLeader, callLeaderForUser, type LeaderResponse } from "../cohorts/r
 import { mayRespond, nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 import type { LookedUp } from "../fleet/directory/directory.ts";
 import { bootstrapCohort, type BootstrapPorts } from "../bootstrap/bootstrap-node.ts";
-import { missingDirectoryNodes, lookUp } from "../requests/deployments/look-up.ts";
+import { missingDirectoryNodes, lookUp, successionOf } from "../requests/deployments/look-up.ts";
 import { KeyedMutex } from "../../model/keyed-mutex.ts";
 import type { Read } from "./store-members.ts";
 import {
@@ -201,7 +201,8 @@ export class StoreRoute {
     const deployment = storeIdOf(store);
     return this.creations.run(deployment, async () => {
       deadline?.throwIfCancelled();
-      const { record } = await lookUp(this.#ports, deployment);
+      const lookedUp = await lookUp(this.#ports, deployment);
+      const { record } = lookedUp;
       const exists = saved === undefined ? record?.deleted === false : (record?.epoch ?? 0) > saved.epoch;
       if (exists) return ok(false);
       if (saved === undefined && (await this.#ports.directory.storesOf(store.namespace)).length >= storesMax)
@@ -212,10 +213,11 @@ export class StoreRoute {
         spec,
         templateHash: templateHashOf(spec.template),
         requestId: "first write",
-        epoch: ((saved ?? record)?.epoch ?? 0) + 1,
         offerResults: undefined,
         deadline,
-        ...(saved === undefined ? {} : { store: saved.state }),
+        ...(saved === undefined
+          ? successionOf(this.#ports, deployment, lookedUp)
+          : { epoch: saved.epoch + 1, store: saved.state }),
       });
       return created.ok ? ok(true) : created;
     });

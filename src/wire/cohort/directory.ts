@@ -36,8 +36,21 @@ export function copyMethodOf<Entry>(kind: string, entries: v.GenericSchema<unkno
 const refTextSchema = v.pipe(v.string(), v.maxLength(64));
 const listMax = 1_024;
 const gone = v.array(
-  v.object({ name: v.pipe(v.string(), v.maxLength(63)), forMs: v.pipe(v.number(), v.finite()) }),
+  v.object({
+    name: v.pipe(v.string(), v.maxLength(63)),
+    forMs: v.pipe(v.number(), v.finite()),
+    serial: v.exactOptional(countSchema),
+  }),
 );
+
+/** How far the tombstones are evicted, as sent and stored. */
+export const evictionStateSchema = v.object({
+  newest: countSchema,
+  evicted: v.pipe(
+    v.array(v.object({ table: nameSchema, serial: countSchema, epoch: countSchema })),
+    v.maxLength(64),
+  ),
+});
 
 /** Returns the RPCs that run a request on a directory node of its key. Only partial views use them. */
 export function forwardMethodsOf<Kind extends string, Record>(
@@ -49,7 +62,12 @@ export function forwardMethodsOf<Kind extends string, Record>(
     get: {
       name: "directory.get",
       request: v.object({ kind: v.picklist(kinds), key: idSchema }),
-      response: v.object({ record: v.optional(record), isComplete: v.boolean(), respondents }),
+      response: v.object({
+        record: v.optional(record),
+        isComplete: v.boolean(),
+        respondents,
+        evictedEpoch: v.exactOptional(countSchema),
+      }),
     },
     put: {
       name: "directory.put",
@@ -81,31 +99,36 @@ export function directoryMessageSchemaOf<Kind extends string, Record>(
   const copies = v.pipe(v.array(copy), v.maxLength(listMax));
   const digests = v.pipe(v.array(digest), v.maxLength(listMax));
   const sequence = countSchema;
+  const evictions = v.exactOptional(evictionStateSchema);
   return byKind([
-    v.object({ kind: v.literal("store"), sequence, copies }),
-    v.object({ kind: v.literal("stored"), sequence, digests, newer: copies }),
-    v.object({ kind: v.literal("claim"), sequence, record }),
-    v.object({ kind: v.literal("claimed"), sequence, record, isPublished: v.boolean() }),
-    v.object({ kind: v.literal("unclaim"), record }),
+    v.object({ kind: v.literal("store"), evictions, sequence, copies }),
+    v.object({ kind: v.literal("stored"), evictions, sequence, digests, newer: copies }),
+    v.object({ kind: v.literal("claim"), evictions, sequence, record }),
+    v.object({ kind: v.literal("claimed"), evictions, sequence, record, isPublished: v.boolean() }),
+    v.object({ kind: v.literal("unclaim"), evictions, record }),
     v.object({
       kind: v.literal("fetch"),
+      evictions,
       sequence,
       ref,
       knownHash: v.exactOptional(v.pipe(v.string(), v.maxLength(64))),
     }),
     v.object({
       kind: v.literal("found"),
+      evictions,
       sequence,
       copy: v.optional(copy),
       isSameCopy: v.exactOptional(v.literal(true)),
     }),
     v.object({
       kind: v.literal("compare"),
+      evictions,
       digests,
       range: v.optional(v.object({ after: refTextSchema, through: refTextSchema })),
     }),
     v.object({
       kind: v.literal("compared"),
+      evictions,
       same: digests,
       wanted: v.pipe(v.array(ref), v.maxLength(listMax)),
       copies,

@@ -458,6 +458,7 @@ export const cohortStateSchema = v.object({
   homes: v.exactOptional(v.array(v.tuple([countSchema, idSchema]))),
   copies: v.exactOptional(v.array(v.tuple([countSchema, slotCopiesSchema]))),
   hadCopies: v.exactOptional(v.literal(true)),
+  series: v.exactOptional(groupIdSchema),
   priorLeaseMs: v.exactOptional(leaseMsSchema),
   closed: v.exactOptional(v.array(countSchema)),
   replacements: v.exactOptional(v.array(v.tuple([countSchema, countSchema]))),

@@ -316,6 +316,7 @@ export const cohortRecordSchema = v.object({
   founder: idSchema,
   voters: v.pipe(v.array(idSchema), v.maxLength(64)),
   deleted: v.boolean(),
+  series: v.exactOptional(groupIdSchema),
   ancestry: v.exactOptional(
     v.object({
       first: v.exactOptional(lineageSchema),

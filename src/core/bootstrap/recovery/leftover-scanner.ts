@@ -7,6 +7,7 @@
  */
 import { causeText } from "../../../model/causes/cause.ts";
 import { defined, unreachable } from "../../../model/assert.ts";
+import { isTombstoneOf } from "../../../model/cohort/ancestry.ts";
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import type { CohortRef } from "../../../model/cohort/promise.ts";
@@ -242,7 +243,8 @@ export class LeftoverScanner {
 
   #releasePromises(all: ReadonlySet<GroupId>, results: readonly LookedUp[]): void {
     for (const [group, { living, isDeposed }] of this.#cohortRefs.judge(all, results)) {
-      if (living.deleted) this.#context.emit({ kind: "release", group, reason: causeText("deleted") });
+      if (living.deleted && (!isDeposed || isTombstoneOf(living, group)))
+        this.#context.emit({ kind: "release", group, reason: causeText("deleted") });
       else if (isDeposed) this.#merger.merge(group, living);
       else
         this.#context.emit({

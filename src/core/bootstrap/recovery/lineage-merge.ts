@@ -1,17 +1,24 @@
 /**
  * The merge of a losing lineage into the winning one. A node of the losing lineage hands over its spec and
  * its running replicas, then deletes its Raft member. The cohort records decide which lineage wins, except
- * under R4 and R7, where the leader makes its own cohort win with a new epoch. The rules are from
+ * under R4, R5 and R7, where the leader makes its own cohort win with a new epoch. The rules are from
  * docs/internals/protocols/bootstrap.md:
  *
  * - R1: A spec is not dropped until it is in the log of the winning lineage's leader.
  * - R2: A replica keeps running until that leader decides whether to adopt the replica.
  * - R4: A leader that has led without interruption does not yield to a cohort that recovery created from the
  *   leader's own cohort, unless the deployment has replicated volumes.
+ * - R5: A tombstone ends only the cohorts of its own series.
  * - R7: A cohort does not yield to a rival cohort if most of the rival's voters have lost their state.
  */
 import { causeText } from "../../../model/causes/cause.ts";
-import { branchOf, commonVersion, groupsBefore, isRelated } from "../../../model/cohort/ancestry.ts";
+import {
+  branchOf,
+  commonVersion,
+  groupsBefore,
+  isRelated,
+  isSameSeries,
+} from "../../../model/cohort/ancestry.ts";
 import {
   compareCohortRecords,
   isDeposedBy,
@@ -24,7 +31,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { SendRequest, RecoveryContext } from "./context.ts";
 import type { QuorumRecovery } from "./quorum-recovery.ts";
 import type { LocalCohortState, LineageChange, LineageState, Member } from "./protocol.ts";
-import { isForgottenBy, anyHasLeader } from "./voter-responses.ts";
+import { isForgottenBy, anyHasLeader, countUnknownGroup } from "./voter-responses.ts";
 
 export const retryMinMs = 500;
 /** Maximum retry delay. The winning cohort may have no leader until a machine is repaired. */
@@ -103,25 +110,47 @@ export class LineageMerger {
 
   #begin(round: Round, here: LocalCohortState): void {
     const { group, holding, send, over, again } = round;
-    const { member, cohortRefs } = here;
+    const { member } = here;
     if (hasWon(here, holding)) {
       this.#context.emit({ kind: "stand", group, news: "holds" });
       return over();
     }
-    if (member?.isCurrentLeader === true) {
-      // This leader never lost its quorum, so it does not yield to a cohort that recovery created from the
-      // local cohort (rule R4). With replicated volumes it does, because a user has chosen the other copy.
-      const hasCopies = [member.applied?.spec, holding.declaration?.spec].some(
-        (spec) => spec?.template.copies !== undefined,
-      );
-      if (isDescendant(holding, group) && !hasCopies) return this.#hold(round, member);
-      this.#context.emit({ kind: "stand", group, news: "yields" });
-    }
-    const voters = member?.voters ?? cohortRefs[0]?.voters ?? [];
-    // If the cohort still has a leader, that leader decides.
-    send({ kind: "poll", cohort: { group, voters } }, (now, { responses }) =>
-      anyHasLeader(responses) ? again() : this.#yieldToWinner(round, now),
+    if (member?.isCurrentLeader !== true) return this.#pollOwnVoters(round, here);
+    // This leader never lost its quorum, so it does not yield to a cohort that recovery created from the
+    // local cohort (rule R4). With replicated volumes it does, because a user has chosen the other copy.
+    const hasCopies = [member.applied?.spec, holding.declaration?.spec].some(
+      (spec) => spec?.template.copies !== undefined,
     );
+    if (isDescendant(holding, group) && !hasCopies) return this.#hold(round, member);
+    const stepDown = (now: LocalCohortState): void => {
+      this.#context.emit({ kind: "stand", group, news: "yields" });
+      this.#pollOwnVoters(round, now);
+    };
+    if (!isActiveInOtherSeries(member, holding)) return stepDown(here);
+    if (holding.deleted) return this.#hold(round, member);
+    // The winner may be the stale record of a deployment whose tombstone is gone (rule R7).
+    send({ kind: "poll", cohort: holding }, (now, { responses }) => {
+      if (hasWon(now, holding)) again();
+      else if (isForgottenBy(responses)) this.#holdUnlessOvertaken(round);
+      else stepDown(now);
+    });
+  }
+
+  /** If the cohort still has a leader, that leader decides. */
+  #pollOwnVoters(round: Round, { member, cohortRefs }: LocalCohortState): void {
+    const { group, holding, send, again } = round;
+    const voters = member?.voters ?? cohortRefs[0]?.voters ?? [];
+    send({ kind: "poll", cohort: { group, voters } }, (now, { responses }) => {
+      if (anyHasLeader(responses)) return again();
+      // Only the other voters can confirm that this cohort was deleted too. Otherwise the member keeps its data
+      // for a later leader (rule R5).
+      const mayLeadAgain = countUnknownGroup(responses) < voters.length / 2;
+      if (!holding.deleted || !mayLeadAgain || !isActiveInOtherSeries(now.member, holding))
+        return this.#yieldToWinner(round, now);
+      if (now.isRunning && !hasWon(now, holding))
+        this.#context.emit({ kind: "release", group, reason: causeText("lineage-deleted") });
+      again();
+    });
   }
 
   #yieldToWinner(round: Round, here: LocalCohortState): void {
@@ -208,7 +237,7 @@ export class LineageMerger {
     });
     // Start from the higher of the two epochs, because the cohort in `holding` can take precedence even with
     // a lower epoch.
-    const epoch = Math.max(holding.epoch, applied?.record.epoch ?? 0);
+    const epoch = Math.max(holding.deleted ? epochAbove(holding) : holding.epoch, applied?.record.epoch ?? 0);
     const change: LineageChange = isDeletedThere ? { kind: "delete" } : holdAfter(epoch);
     const requestId = `hold/${group.slice(-12)}/${holding.group.slice(-12)}/${holding.epoch}`;
     send({ kind: "propose", requestId, change }, (_now, { isTaken }) => (isTaken ? over() : again()));
@@ -222,6 +251,19 @@ export function outranks(state: LineageState, other: CohortRecord): boolean {
 
 export function holdAfter(epoch: number): LineageChange {
   return { kind: "hold", epoch: epoch + 1 };
+}
+
+/**
+ * Returns the epoch that a cohort must exceed to outrank a tombstone. A user who has seen the tombstone may be
+ * creating a cohort in that epoch.
+ */
+export function epochAbove(tombstone: { readonly epoch: number }): number {
+  return tombstone.epoch + 1;
+}
+
+function isActiveInOtherSeries(member: Member | undefined, holding: CohortRecord): boolean {
+  if (member?.applied?.status !== "active" || member.isUntouched) return false;
+  return !isSameSeries(member.applied.record, holding);
 }
 
 /** Returns true if the local cohort's epoch has risen in the meantime, so that it outranks `holding`. */
@@ -238,7 +280,7 @@ function isRelatedHere(
   const relations = member?.applied?.relations;
   const ancestry = relations ?? (own?.first === undefined ? undefined : { first: own.first, line: [] });
   const before = [...groupsBefore(relations), ...(own?.groupsBefore ?? [])];
-  return isRelated({ group, ...omitUndefined({ ancestry }) }, before, holding);
+  return isRelated({ group, ...omitUndefined({ ancestry, series: member?.record.series }) }, before, holding);
 }
 
 /**

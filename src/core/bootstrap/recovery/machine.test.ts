@@ -142,7 +142,7 @@ test("R4, R5: a leader wins over a cohort recovered from its own, unless a delet
   const deleted = changed(recovered, { kind: "delete" });
   expect(meeting(own, recovered)).toEqual(["event holds", "propose hold 3"]);
   expect(meeting(own, deleted)).toEqual(["event deleted-elsewhere", "propose delete"]);
-  expect(meeting(declared(own, 2), deleted)).toEqual(["event holds", "propose hold 3"]);
+  expect(meeting(declared(own, 2), deleted)).toEqual(["event holds", "propose hold 4"]);
 });
 
 test("R6: a leader retries applying the directory's newer spec for as long as it leads", () => {
@@ -162,7 +162,8 @@ test("R6: a leader retries applying the directory's newer spec for as long as it
 function yielding(): Harness {
   const node = new Harness(memberOf(own, "leader"));
   node.feed({ kind: "deposed", group, holding: cohortRecordOf(rival) });
-  expect(node.respond({ kind: "look" })).toEqual(["yields", "poll"]);
+  expect(node.respond({ kind: "look" })).toEqual(["poll"]);
+  expect(node.polled("leads")).toEqual(["yields", "poll"]);
   expect(node.polled("not-steward", "not-steward", "silent")).toEqual(["hand-over"]);
   return node;
 }

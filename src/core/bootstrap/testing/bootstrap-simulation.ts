@@ -72,7 +72,7 @@ export class BootstrapSimulation {
         ...{ joining: new Map(), members: new Map(), pending: new Map() },
       });
     }
-    for (const node of this.nodes) this.#stepDirectory(node, { kind: "start", records: [] });
+    for (const node of this.nodes) this.#stepDirectory(node, { kind: "start", copies: [] });
     this.#announce();
     this.#elections();
     this.#scan();
@@ -101,7 +101,10 @@ export class BootstrapSimulation {
   powerOn(node: SimulatedNode): void {
     node.isUp = true;
     node.directory = this.#directoryOf(node.id);
-    this.#stepDirectory(node, { kind: "start", records: [...node.records.values()] });
+    this.#stepDirectory(node, {
+      kind: "start",
+      copies: Array.from(node.records.values(), (record) => ({ record, gone: [] })),
+    });
     for (const [group, member] of node.disk) {
       member.leader = undefined;
       node.members.set(group, member);

@@ -8,6 +8,7 @@
  * starts counting before it sends its request, so the lease expires on the node first.
  */
 import type { PromiseId } from "../../../model/ids.ts";
+import { hasPredecessor } from "../../../model/cohort/ancestry.ts";
 import { expiryWaitMs, type DurationChange, type LeaseGrant } from "../../../model/cohort/lease.ts";
 import type { Instant } from "../../machine.ts";
 import type { CohortInput } from "../messages.ts";
@@ -51,7 +52,7 @@ export class Leases {
     this.#hasBegun = true;
     if (!usesLeases(state)) return;
     const isNew = [...state.promises.values()].every(({ phase }) => !hasRun(phase));
-    if (state.epoch > 1 && isNew) this.#opensAt = now + expiryWaitMs(state.priorLeaseMs);
+    if (hasPredecessor(state) && isNew) this.#opensAt = now + expiryWaitMs(state.priorLeaseMs);
     // No lease can have been granted before the first leader's term.
     for (const { id, stage } of state.promises.values())
       if (term > bootstrapTerm || stage !== "awarded") this.#grantedAt.set(id, now);

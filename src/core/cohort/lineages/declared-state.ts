@@ -6,6 +6,7 @@ import { defined } from "../../../model/assert.ts";
 import type { CohortRecord, Fallback } from "../../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { pinsField } from "../../../model/images/pin.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { UserChange } from "../log/commands.ts";
 import { initialCohortState } from "../bootstrap.ts";
 import type { CohortState } from "../state.ts";
@@ -33,6 +34,7 @@ export function declaredState(record: CohortRecord): CohortState | undefined {
     ...state,
     ...(declaration.fallback === undefined ? {} : onTrial(state, declaration.fallback)),
     ...(spec.ordinals === "ordered" && { startedSlots: wantedSlots(state) }),
+    ...omitUndefined({ series: record.series }),
     specVersion,
     job: declaration.job ?? state.job,
     requests: new Map(),

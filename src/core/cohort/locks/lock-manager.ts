@@ -2,6 +2,7 @@
  * The leader's in-memory view of a store's locks for one term: the wait queue and each holder's lease. The
  * rules are in docs/internals/protocols/locks.md.
  */
+import { hasPredecessor, type Origin } from "../../../model/cohort/ancestry.ts";
 import { leaseWaitMs } from "../../../model/cohort/lease.ts";
 import { lockBeatMs, locksMax, waitersMax } from "../../../model/storage/lock.ts";
 import type { Claim, ClaimResponse, Holding, Leaving, Locks } from "../../../model/storage/lock.ts";
@@ -11,7 +12,7 @@ import type { LocksChange } from "./apply-locks.ts";
 
 export interface LockView {
   readonly now: Instant;
-  readonly state: { readonly locks?: Locks | undefined; readonly epoch: number; readonly status: string };
+  readonly state: Origin & { readonly locks?: Locks | undefined; readonly status: string };
 }
 
 /** Time for which a waiter keeps its position in the queue after its last request. */
@@ -117,7 +118,7 @@ export class LockManager {
     const isFirst = this.#epoch !== state.epoch;
     this.#epoch = state.epoch;
     // A previous cohort may have granted locks in entries that this cohort lacks.
-    const isSuccessor = state.epoch > 1 && state.locks?.epoch !== state.epoch;
+    const isSuccessor = hasPredecessor(state) && state.locks?.epoch !== state.epoch;
     if (isFirst) this.#opensAt = isSuccessor ? now + leaseWaitMs : now;
     const held = state.locks?.held ?? [];
     for (const { id, fence } of held) {

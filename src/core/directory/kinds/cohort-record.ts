@@ -1,4 +1,6 @@
 /** The record kind for a deployment's cohort record, keyed by deployment ID. */
+import { isSameSeries } from "../../../model/cohort/ancestry.ts";
+import { isRunName } from "../../../model/deployment/run-name.ts";
 import { compareCohortRecords, type CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { cohortRecordSchema } from "../../../wire/schemas/domain.ts";
 import { compareText, type Kind } from "./kind.ts";
@@ -10,13 +12,16 @@ export const cohortRecord: Kind<CohortRecord> = {
     const order =
       compareCohortRecords(a, b) ||
       compareText(text(a), text(b)) ||
-      Number(a.declaration !== undefined) - Number(b.declaration !== undefined);
+      Number(a.declaration !== undefined) - Number(b.declaration !== undefined) ||
+      Number(a.series !== undefined) - Number(b.series !== undefined);
     return order >= 0 ? a : b;
   },
   text,
   fault: ({ deployment }, key) =>
     deployment === key ? undefined : "the cohort record belongs to another deployment",
   isTombstone: ({ deleted }) => deleted,
+  isOneOff: ({ name }) => isRunName(name),
+  deletes: isSameSeries,
   creation: ({ epoch, group }) => ({ epoch, lineage: group }),
 };
 
@@ -31,6 +36,7 @@ function text({
   documentName: _documentName,
   programNames: _programNames,
   longestLeaseMs: _longestLeaseMs,
+  series: _series,
   ...rest
 }: CohortRecord): string {
   return JSON.stringify(Object.entries(rest).sort(([a], [b]) => compareText(a, b)));

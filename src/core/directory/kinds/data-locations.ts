@@ -11,7 +11,10 @@ export interface DataPlaceEntry {
   readonly node: NodeId;
   /** Undefined if the node does not know which replica the data belongs to. */
   readonly replica?: number;
-  /** Wall-clock time when the replica last requested its data, or when the data was removed. */
+  /**
+   * Wall-clock time when the replica last requested its data, or when the data was removed. Raised if necessary, to
+   * exceed the entries that the writer knew.
+   */
   readonly atMs: number;
   readonly isGone: boolean;
   /** The data is a copy of replicated volumes. `atMs` then does not tell whether it is the latest. */

@@ -3,6 +3,7 @@
  * With a partial view, further records list the deployments that have aliases, or routes for a program.
  */
 import * as v from "valibot";
+import { isRunName } from "../../../model/deployment/run-name.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 import { countSchema, idSchema, nameSchema, reachEntries } from "../../../wire/schemas/scalars.ts";
 import { compareText, type Kind } from "./kind.ts";
@@ -49,4 +50,6 @@ export const deploymentIndex: Kind<IndexEntry> = {
   text: ({ name, id, epoch, version, lineage, isPresent, names = [] }) =>
     JSON.stringify([name, id, epoch, version, lineage, isPresent, ...names]),
   isTombstone: ({ isPresent }) => !isPresent,
+  isOneOff: ({ name }) => isRunName(name),
+  deletes: (tombstone, entry) => tombstone.lineage === entry.lineage,
 };

@@ -24,8 +24,15 @@ export interface Kind<Entry> {
   readonly text: (entry: Entry) => string;
   /** Returns a validation error for an entry that fits the schema but is invalid under this key. */
   readonly fault?: (entry: Entry, key: string) => string | undefined;
-  /** Identifies tombstones, which are dropped when they expire. If omitted, entries are kept forever. */
+  /** Identifies tombstones, which are evicted when there are too many. If omitted, entries are kept forever. */
   readonly isTombstone?: (entry: Entry) => boolean;
+  /** Identifies the entries of one-off runs, whose tombstones have a lower bound. */
+  readonly isOneOff?: (entry: Entry) => boolean;
+  /**
+   * Returns whether a tombstone that outranks a live entry was meant for it. If not, the driver checks whether the
+   * entry's object still exists. Omitted if the merge order alone keeps a tombstone from hiding a later object.
+   */
+  readonly deletes?: (tombstone: Entry, entry: Entry) => boolean;
   /**
    * Identifies the create operation that an entry comes from. Only for kinds whose first record must be
    * claimed before it is written (see ../claims.ts).

@@ -47,5 +47,6 @@ export const volumeLocation: Kind<VolumeLocation> = {
   text: ({ volume, node, epoch, reach, isMade, isGivenUp }) =>
     JSON.stringify([volume, node, epoch, reach, isMade, isGivenUp]),
   isTombstone: ({ isGivenUp }) => isGivenUp,
+  deletes: (a, b) => a.epoch === b.epoch && a.reach === b.reach && a.node === b.node,
   creation: ({ epoch, reach, node }) => ({ epoch, lineage: `${epoch}.${reach}.${node}` }),
 };

@@ -11,8 +11,8 @@ export type RetryPolicy = (error: Problem, attempt: number, elapsedMs: number) =
 
 export interface CohortWrite<Found, T> {
   readonly lookUp: () => Promise<Outcome<Found, Problem>>;
-  /** Called if the lookup found no record, or a tombstone. `epoch` is the epoch for a new cohort. */
-  readonly ifAbsent: (epoch: number, found: Found) => Promise<Outcome<T, Problem>>;
+  /** Called if the lookup found no record, or a tombstone. */
+  readonly ifAbsent: (found: Found) => Promise<Outcome<T, Problem>>;
   readonly ifPresent: (record: CohortRecord) => Promise<Outcome<T, Problem>>;
   /** A mutex to hold during `lookUp` and `ifAbsent`, so that concurrent requests create only one cohort. */
   readonly withLock?: <Result>(steps: () => Promise<Result>) => Promise<Result>;
@@ -44,7 +44,7 @@ export async function writeToCohort<Found extends { readonly record: CohortRecor
       const found = await lookUp();
       if (!found.ok) return found;
       const { record } = found.value;
-      return record?.deleted === false ? record : ifAbsent((record?.epoch ?? 0) + 1, found.value);
+      return record?.deleted === false ? record : ifAbsent(found.value);
     });
     const outcome = "ok" in result ? result : await ifPresent(result);
     const pauseMs = outcome.ok ? undefined : retry(outcome.error, attempt, clock.now() - deadline.startedAt);

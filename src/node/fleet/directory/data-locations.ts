@@ -2,6 +2,7 @@
  * The directory record that lists the nodes with a deployment's volume data. The record outlives the
  * deployment. Each node adds an entry for its own data, which stays valid until that data is deleted.
  */
+import type { DataPlaceEntry } from "../../../core/directory/kinds/data-locations.ts";
 import type { RecordRef } from "../../../core/directory/record.ts";
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -59,13 +60,34 @@ export class DataLocations {
     return this.#put(deployment, place, false);
   }
 
-  /** Marks the data as deleted or abandoned. */
-  unregister(deployment: DeploymentId, place: DataLocation): Promise<void> {
-    return this.#put(
-      deployment,
-      { ...place, atMs: Math.max(place.atMs + 1, this.#ports.clock.wallMs()) },
-      true,
+  /**
+   * Registers data that has just arrived or come into use. Its entry outranks all known ones of the deployment,
+   * whatever clock dated them.
+   */
+  async registerNewest(deployment: DeploymentId, place: DataLocation): Promise<void> {
+    const rivals = (await this.#known(deployment)).filter(
+      ({ node, replica, isGone }) =>
+        (replica ?? place.replica) === place.replica && (isGone || node !== place.node),
     );
+    await this.register(deployment, {
+      ...place,
+      atMs: Math.max(place.atMs, ...rivals.map(({ atMs }) => atMs + 1)),
+    });
+  }
+
+  /** Marks the data as deleted or abandoned. */
+  async unregister(deployment: DeploymentId, place: DataLocation): Promise<void> {
+    const stored = (await this.#known(deployment)).find(
+      ({ node, replica }) => node === place.node && replica === place.replica,
+    );
+    const atMs = Math.max(place.atMs + 1, (stored?.atMs ?? 0) + 1, this.#ports.clock.wallMs());
+    await this.#put(deployment, { ...place, atMs }, true);
+  }
+
+  /** Returns no entries if the directory is unreachable, so that a write is still stored and forwarded later. */
+  async #known(deployment: DeploymentId): Promise<readonly DataPlaceEntry[]> {
+    const found = await this.#ports.directory.get(refOf(deployment)).catch(() => undefined);
+    return found?.entries ?? [];
   }
 
   async #put(

@@ -22,16 +22,15 @@ import {
   type DirectoryRecord,
   type RecordRef,
 } from "../../../core/directory/record.ts";
-import { rowsOf } from "../../../core/directory/rows.ts";
 import { createRng } from "../../../core/rng.ts";
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { isUp, type MemberRecord } from "../../../model/fleet/member.ts";
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import type { Logger } from "../../../ports/logger.ts";
-import type { Store, StoreWrite } from "../../../ports/store.ts";
+import type { Store } from "../../../ports/store.ts";
 import { directoryMessageSchemaOf } from "../../../wire/cohort/directory.ts";
-import { decodeAs, encode } from "../../../wire/encoding/codec.ts";
+import { decodeAs } from "../../../wire/encoding/codec.ts";
 import {
   documentIndexRefOf,
   idsIn,
@@ -51,10 +50,8 @@ import {
   type ForwarderPorts,
 } from "./forwarder.ts";
 import { readIndexes } from "./read-indexes.ts";
-import { eitherRecordSchema } from "./legacy/records.ts";
-import { migrateRows } from "./legacy/rows.ts";
+import { loadDirectory, writesOf, type WriteEffect } from "./stored-directory.ts";
 import { MachineLane } from "../../turn/machine-lane.ts";
-import { readableRecords } from "../../turn/stored-records.ts";
 import type { Turn, Work } from "../../turn/turn.ts";
 import { withTimeout } from "../../turn/with-timeout.ts";
 import type { IndexCheck, Witnessed, Found } from "./read-result.ts";
@@ -98,6 +95,7 @@ export class Directory {
   readonly #puts = new Map<number, (done: PutDone | undefined) => void>();
   readonly #claims = new Map<number, (outcome: ClaimOutcome) => void>();
   readonly #deposedListeners: ((loser: CohortRecord, winner: CohortRecord) => void)[] = [];
+  #onHidden: (record: DirectoryRecord) => void = () => {};
   readonly #listeners = new Map<string, () => void>();
   #nextRequest = 1;
   /** The extra timeout for high-latency links that was last passed to the state machine. */
@@ -130,13 +128,11 @@ export class Directory {
 
   async start(): Promise<void> {
     const { turn } = this.#ports;
-    const stored = await readableRecords(this.#ports, "directory", eitherRecordSchema);
-    const { records, rewritten, obsoleteKeys } = migrateRows(stored);
-    const writes = [...obsoleteKeys.map(deletionOf), ...rewritten.flatMap(writesOf)];
+    const { start, writes } = await loadDirectory(this.#ports);
     // Write through the turn, which retries a failed commit and orders it before the state machine's own
     // writes. A legacy row therefore cannot remain on disk after its record is deleted.
     if (writes.length > 0) turn.enqueue(() => turn.runEffects(this.#lane, [{ kind: "write", writes }]));
-    this.#lane.feed({ kind: "start", records });
+    this.#lane.feed(start);
   }
 
   close(): void {
@@ -179,8 +175,8 @@ export class Directory {
   async get<K extends RecordKind>({ kind, key }: RecordRef<K>): Promise<Found<Entries[K]>> {
     const ref = { kind, key };
     if (!this.#ports.discovery.isPartial) {
-      const { record, isComplete, respondents } = await this.#getHere(ref);
-      return { entries: entriesIn(kind, record), isComplete, respondents };
+      const { record, isComplete, respondents, evictedEpoch } = await this.#getHere(ref);
+      return { entries: entriesIn(kind, record), isComplete, respondents, evictedEpoch };
     }
     // The local copy may have writes that are still on their way to the directory nodes.
     const own = this.#machine.held(ref);
@@ -270,8 +266,8 @@ export class Directory {
 
   /** Like `cohortRecordOf`, but also returns the nodes that responded. */
   async lookUp(deployment: DeploymentId): Promise<LookedUp> {
-    const { entries, respondents, witnesses } = await this.get({ kind: "charter", key: deployment });
-    return { record: entries[0], respondents, witnesses };
+    const { entries, ...read } = await this.get({ kind: "charter", key: deployment });
+    return { ...read, record: entries[0] };
   }
 
   /** Calls `claimEntry` for a deployment record. */
@@ -369,6 +365,11 @@ export class Directory {
     this.#deposedListeners.push(listener);
   }
 
+  /** Calls `listener` with the live entries that have lost a merge to the tombstone of another object. */
+  onHidden(listener: (record: DirectoryRecord) => void): void {
+    this.#onHidden = listener;
+  }
+
   /** See `DirectoryMachine.directoryNodesOf`. A larger `count` adds the next live nodes. */
   directoryNodesOf(key: string, count?: number): readonly NodeId[] {
     return this.#machine.directoryNodesOf(key, count);
@@ -402,7 +403,7 @@ export class Directory {
   }
 
   async #handOverAll(): Promise<void> {
-    const copies = this.#machine.misplaced(this.#ports.clock.now());
+    const copies = this.#machine.misplaced();
     await inBatches(this.#ports.discovery, copies, (copy) => this.#handOver(copy).catch(() => undefined));
     this.#cancelHandOver = undefined;
     if (copies.length > 0) this.#scheduleHandOver();
@@ -448,9 +449,9 @@ export class Directory {
   #work(effect: DirectoryEffect): Work {
     switch (effect.kind) {
       case "persist":
-        return { kind: "write", writes: writesOf(effect.record) };
       case "unpersist":
-        return { kind: "write", writes: rowsOf(effect.record).map(({ key }) => deletionOf(key)) };
+      case "persist-evictions":
+        return { kind: "write", writes: writesOf(effect) };
       case "send":
         return { kind: "do", run: () => this.#ports.peers.post(effect.to, directoryChannel, effect.message) };
       default:
@@ -458,7 +459,7 @@ export class Directory {
     }
   }
 
-  #runEffect(effect: Exclude<DirectoryEffect, { kind: "persist" | "unpersist" | "send" }>): void {
+  #runEffect(effect: Exclude<DirectoryEffect, WriteEffect | { kind: "send" }>): void {
     switch (effect.kind) {
       case "put-done":
         this.#resolve(this.#puts, effect.requestId, effect);
@@ -478,6 +479,7 @@ export class Directory {
           this.#subscribeToVoters();
         if (effect.event.kind === "record-misplaced") this.#scheduleHandOver();
         if (effect.event.kind === "record-changed") this.#listeners.get(effect.event.record.key)?.();
+        if (effect.event.kind === "entries-hidden") this.#onHidden(effect.event.record);
         if (effect.event.kind === "lineage-deposed")
           for (const listener of this.#deposedListeners) listener(effect.event.loser, effect.event.winner);
         return;
@@ -489,17 +491,4 @@ export class Directory {
     waiting.get(requestId)?.(reply);
     waiting.delete(requestId);
   }
-}
-
-function writesOf(record: DirectoryRecord): readonly StoreWrite[] {
-  return rowsOf(record).map((row) => ({
-    kind: "put",
-    table: "directory",
-    key: row.key,
-    value: encode(row.record),
-  }));
-}
-
-function deletionOf(key: string): StoreWrite {
-  return { kind: "delete", table: "directory", key };
 }

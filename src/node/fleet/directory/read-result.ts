@@ -10,6 +10,8 @@ export interface Witnessed {
   readonly respondents: readonly NodeId[];
   /** With a partial view, the nodes that would store the record if all machines were up. */
   readonly witnesses?: readonly MemberRecord[] | undefined;
+  /** If there is no record, an object of this name may still have existed, in this epoch at most. */
+  readonly evictedEpoch?: number | undefined;
 }
 
 /** The result of reading a record from its directory nodes. */

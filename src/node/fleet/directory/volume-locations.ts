@@ -140,6 +140,15 @@ export class VolumeLocations {
     if (location?.node === node && !location.isGivenUp) await this.#publish({ ...location, isGivenUp: true });
   }
 
+  /** Publishes a location again that the tombstone of another one has replaced, if its node still has the volume. */
+  async restoreIfKept(location: VolumeLocation): Promise<void> {
+    const { volume, node, isMade } = location;
+    if (!isMade || this.#ports.keyring.isForgotten(node)) return;
+    const { isKept } = await this.#ports.peers.call(node, methods.keepsVolume, { volume }, requestTimeoutMs);
+    const known = isKept ? await this.#known(volume) : undefined;
+    if (known?.isGivenUp === true) await this.#publish({ ...location, epoch: known.epoch + 1 });
+  }
+
   async #firstElsewhere(
     volumes: readonly SharedVolume[],
     deployment: DeploymentId,
@@ -178,14 +187,19 @@ export class VolumeLocations {
 
   /** Returns the volume's record, after claiming the volume for this node if it was unassigned. */
   async #claim(volume: SharedVolume): Promise<VolumeLocation> {
-    const known = await this.#known(volume);
+    const {
+      entries: [known],
+      evictedEpoch = 0,
+    } = await this.#ports.directory.get(refOf(volume));
     if (known !== undefined && !(await this.#isVoid(known))) return this.#noted(known);
     // With partial views, both sides of a partition refill their views, so `reach` cannot pick the larger one.
     if (this.#ports.discovery.isPartial && !(await this.#seesMajority(volume)))
       throw new ProblemError(unreachableDirectory);
+    // A claim on the smaller side of a partition must not outrank a volume that exists on the other side.
+    const floor = evictedEpoch > 0 && (await this.#seesMajority(volume)) ? evictedEpoch : 0;
     const claim = await this.#ports.directory.claimEntry(
       refOf(volume),
-      this.#here(volume, (known?.epoch ?? 0) + 1),
+      this.#here(volume, (known?.epoch ?? floor) + 1),
     );
     if (claim === undefined)
       throw new ProblemError({

@@ -50,7 +50,8 @@ import { DeploymentReads } from "./deployment-reads.ts";
 import { restoreRequestOf, registerSavedData } from "./restore-request.ts";
 import { runsOf } from "./job-runs.ts";
 import { DataAbandonment } from "../volumes/abandon-data.ts";
-import { absenceProblem, liveRecord, lookUp, notFound } from "./look-up.ts";
+import { successionAfter } from "../../../core/bootstrap/succession.ts";
+import { absenceProblem, liveRecord, lookUp, notFound, successionOf } from "./look-up.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import type { SavedDeployment } from "../../identity/pending-restore.ts";
 import type { Recovery } from "../../bootstrap/recovery.ts";
@@ -194,13 +195,17 @@ export class DeploymentRequests implements DeploymentsApi {
           createOnly && !this.#ports.isSearching() ? requestOffers(this.#ports, deployment, spec) : undefined;
         return ok({ ...(await lookup), offerResults });
       },
-      ifAbsent: async (epoch, { offerResults, ...lookedUp }) => {
+      ifAbsent: async ({ offerResults, ...lookedUp }) => {
         if (basis !== undefined) return refused(absenceProblem(this.#ports, spec, lookedUp));
         const prepared = await prepareSpec(this.#ports, spec, "absent", options);
         if (!prepared.ok) return prepared;
-        const creation = { deployment, ...prepared.value, requestId, epoch, offerResults, deadline };
-        const priorLeaseMs = lookedUp.record?.longestLeaseMs;
-        return bootstrapCohort(this.#ports, { ...creation, priorLeaseMs, ...byField(by) });
+        const creation = { deployment, ...prepared.value, requestId, offerResults, deadline };
+        // The witnesses refuse an exclusive deployment on the smaller side, and its fencing tokens must grow.
+        const succession =
+          spec.guarantee === "exclusive"
+            ? successionAfter(lookedUp.record, lookedUp.evictedEpoch ?? 0)
+            : successionOf(this.#ports, deployment, lookedUp);
+        return bootstrapCohort(this.#ports, { ...creation, ...succession, ...byField(by) });
       },
       ifPresent: (record) => this.#declareExisting(record, spec, options),
     });

@@ -1,0 +1,175 @@
+/** Bugs of tombstones, and of names that are used again. */
+import type { Regression } from "./regression.ts";
+
+const scenarios = "./sim/fleet/reused-names.test.ts";
+const directory = "./src/core/directory/simulation.test.ts";
+const merge = "core/bootstrap/recovery/lineage-merge.ts";
+const repair = "node/bootstrap/foreign-tombstones.ts";
+
+export const reusedNames: readonly Regression[] = [
+  {
+    bug: "a restart loses the order of the tombstones",
+    patches: [
+      {
+        file: "core/directory/rows.ts",
+        original: "serial: serials.get(key)",
+        replacement: "serial: undefined",
+      },
+    ],
+    testFile: directory,
+    testName: "also after a restart of all nodes",
+  },
+  {
+    bug: "a returning node keeps the tombstones that the others have evicted",
+    patches: [
+      {
+        file: "core/directory/machine.ts",
+        original: "this.#replicator.adopt(message.evictions)",
+        replacement: "void 0",
+      },
+    ],
+    testFile: directory,
+    testName: "drops the tombstones that the others have evicted",
+  },
+  {
+    bug: "one-off runs evict the tombstones of deployments",
+    patches: [
+      { file: "core/directory/record.ts", original: "? oneOffTable : kind", replacement: "? kind : kind" },
+    ],
+    testFile: directory,
+    testName: "one-off runs evict only each other",
+  },
+  {
+    bug: "a node of 0.4.0 brings evicted tombstones back as the newest",
+    patches: [
+      {
+        file: "core/directory/record-store.ts",
+        original: "? undefined : oldestSerial",
+        replacement: "? undefined : undefined",
+      },
+    ],
+    testFile: directory,
+    testName: "is refused after an eviction",
+  },
+  {
+    bug: "a fencing token falls after its tombstone is evicted",
+    patches: [
+      { file: "core/bootstrap/succession.ts", original: "evictedEpoch === 0 ?", replacement: "true ?" },
+    ],
+    testFile: scenarios,
+    testName: "fencing tokens and store versions grow",
+  },
+  {
+    bug: "a restart forgets the epochs of the evicted tombstones",
+    patches: [
+      {
+        file: "node/fleet/directory/stored-directory.ts",
+        original: '{ kind: "start", copies, evictions }',
+        replacement: '{ kind: "start", copies }',
+      },
+    ],
+    testFile: scenarios,
+    testName: "fencing tokens and store versions grow",
+  },
+  {
+    bug: "after an eviction, each new exclusive deployment waits for a lease",
+    patches: [
+      { file: "model/cohort/ancestry.ts", original: "? epochOf(series) : 1", replacement: "? 1 : 1" },
+    ],
+    testFile: scenarios,
+    testName: "waits for no lease",
+  },
+  {
+    bug: "a tombstone deletes a cohort of another series",
+    patches: [
+      {
+        file: merge,
+        original: "return !isSameSeries(member.applied.record, holding);",
+        replacement: "return false;",
+      },
+      { file: repair, original: "tombstone?.deleted === true &&", replacement: "false &&" },
+    ],
+    testFile: scenarios,
+    testName: "spares the deployment that the smaller side has created",
+  },
+  {
+    bug: "a tombstone deletes the members of another series while they have no leader",
+    patches: [
+      { file: merge, original: "countUnknownGroup(responses) < voters.length / 2", replacement: "false" },
+    ],
+    testFile: scenarios,
+    testName: "a cohort without a leader keeps its data",
+  },
+  {
+    bug: "the stale record of a deleted store replaces a later store",
+    patches: [
+      {
+        file: merge,
+        original: "else if (isForgottenBy(responses)) this.#holdUnlessOvertaken(round);",
+        replacement: "",
+      },
+    ],
+    testFile: scenarios,
+    testName: "the new store keeps its values",
+  },
+  {
+    bug: "a recovered deployment outlives the deletion of its successor",
+    patches: [
+      {
+        file: "core/bootstrap/succession.ts",
+        original: "series: seriesOf(tombstone)",
+        replacement: "series: undefined",
+      },
+    ],
+    testFile: scenarios,
+    testName: "has deleted it and its successor",
+  },
+  {
+    bug: "after an eviction, the losing creation of a partition leaves no conflict",
+    patches: [{ file: "model/cohort/ancestry.ts", original: "(areSeriesKnown &&", replacement: "(false &&" }],
+    testFile: scenarios,
+    testName: "and records the conflict",
+  },
+  {
+    bug: "an old index tombstone hides a later deployment",
+    patches: [{ file: repair, original: 'if (hidden.kind === "index")', replacement: "if (false)" }],
+    testFile: scenarios,
+    testName: "an old index tombstone alone",
+  },
+  {
+    bug: "an old tombstone abandons a later shared volume",
+    patches: [
+      {
+        file: "node/fleet/directory/volume-locations.ts",
+        original: "isKept ? await this.#known(volume) : undefined",
+        replacement: "undefined",
+      },
+    ],
+    testFile: scenarios,
+    testName: "the new shared volume stays on its node",
+  },
+  {
+    bug: "the registration of a volume loses to a tombstone from a clock that was ahead",
+    patches: [
+      {
+        file: "node/fleet/directory/data-locations.ts",
+        original: "...rivals.map(({ atMs }) => atMs + 1)",
+        replacement: "0",
+      },
+    ],
+    testFile: scenarios,
+    testName: "that has left that machine and returned",
+  },
+  {
+    bug: "the removal of a volume loses to its raised registration",
+    patches: [
+      {
+        file: "node/fleet/directory/data-locations.ts",
+        original: "(stored?.atMs ?? 0) + 1",
+        replacement: "0",
+      },
+    ],
+    testFile: scenarios,
+    testName: "and then removed for good",
+  },
+];
