@@ -1,6 +1,7 @@
 import { afterEach, expect, test } from "bun:test";
 import { createRng } from "../../src/core/rng.ts";
 import { assert, defined } from "../../src/model/assert.ts";
+import { keyChangesMax } from "../../src/model/fleet/key-chain.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { keyChainIdOf } from "../../src/wire/membership/key-chain.ts";
@@ -258,4 +259,23 @@ test("a machine that was cut off during a key change returns when the network he
   await fleet.until(() => namesKnownTo(fleet.node(1)).includes("n3 alive"), 40_000);
   expect(namesKnownTo(fleet.node(1))).toEqual(["n1 alive", "n2 alive", "n3 alive"]);
   expect(marksOf(fleet)).toHaveLength(1);
+});
+
+test.each([
+  { limit: "count", length: keyChangesMax, members: 1 },
+  { limit: "size", length: 30, members: 16_000 },
+])("a key chain at its $limit limit refuses a further change", async ({ length, members }) => {
+  const fleet = await fleetOf(1);
+  const node = fleet.node(1);
+  fleet.powerOff(node);
+  const forgotten = { id: "0".repeat(32), name: "gone", atMs: 0 };
+  const authority = { rootPem: "root", issuingKeyPem: "key", datagramKey: "0".repeat(64) };
+  const change = { ...authority, forgotten, members: Array.from({ length: members }, () => node.id) };
+  node.keys = { ...node.keys, changes: Array.from({ length }, () => change) };
+  await fleet.startAgent(node);
+  const outcome = await fleet.settle(forget(node, "1".repeat(32)), 10_000);
+  expect(outcome).toMatchObject({
+    error: { message: expect.stringContaining("no room for another key change") },
+  });
+  expect(node.keys.changes).toHaveLength(length);
 });

@@ -87,7 +87,7 @@ test("the limits reference matches the constants in the code", () => {
     "Pending writes per deployment": waitingRequestsMax,
     "Lifetime of an invite": inviteTtlMsMax,
     "Users with [access](access.md)": usersMax,
-    "User names that have ever had access": accessNamesMax,
+    "User names that have had access, while a machine runs 0.4.0": accessNamesMax,
     "Namespaces per grant": grantNamespacesMax,
     "Size of a backup file": backupBytesMax,
     "Replicas per deployment": replicasMax,

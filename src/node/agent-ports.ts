@@ -65,7 +65,7 @@ export interface AgentPorts extends ResourceReaders {
   readonly logger: Logger;
   readonly invites: {
     create(wanted: InviteRequest): Promise<{ readonly token: string; readonly expiresAtMs: number }>;
-    readonly inviteStore: Pick<InviteStore, "listValid" | "revoke" | "revoked">;
+    readonly inviteStore: InviteStore;
   };
   /**
    * Records that this machine is a clone of the machine at `original`, which had the same node identity

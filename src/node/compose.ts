@@ -467,6 +467,7 @@ function openTransport(
       ],
       inviteStore: invites,
       isTakenBack: async (id) => (await agentNow()?.fleet.invites.isRevoked(id)) ?? false,
+      isInDoubt: async (invite) => (await agentNow()?.fleet.invites.isInDoubt(invite)) ?? false,
       chain: () => keyring.chain,
       refusal: (isWebSocketOnly) => agentNow()?.joinRefusal(isWebSocketOnly),
       isInUse: (version) => agentNow()?.discovery.behind(version).length === 0,

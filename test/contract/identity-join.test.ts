@@ -56,6 +56,7 @@ async function startMember(identity: Identity, refusals: string[] = [], inUse = 
       seeds: () => [{ id: identity.id, addresses: transport.addresses() }],
       inviteStore,
       isTakenBack: async (id) => (await inviteStore.revoked()).some((one) => one.id === id),
+      isInDoubt: async ({ madeAtMs = 0 }) => madeAtMs > Date.now(),
       chain: () => identity.chain,
       isInUse: (version) => version <= inUse,
       refusal: () => refusals.shift(),
@@ -210,6 +211,17 @@ test("the invite store lists valid invites, and a revoked invite is rejected", a
   await inviteStore.revoke(many.made, nowMs);
   expect(await good()).toEqual([]);
   await expect(join1("third", many.token)).rejects.toThrow("the invite was revoked");
+});
+
+test("a member refuses an invite whose dates it doubts, and names its clock", async () => {
+  const first = await createIdentity("home");
+  const addresses = (await startMember(first)).addresses();
+  const { token } = createInvite(first, { ttlMs, addresses, nowMs: nowMs + 365 * ttlMs });
+  const joining = joinFleet(
+    { dial: requestJoin },
+    { dataDirectory: join(directory, "new"), addresses: [], token },
+  );
+  await expect(joining).rejects.toThrow("do not fit this member's clock");
 });
 
 test("any member can admit a machine, and the new member can admit the next", async () => {

@@ -80,6 +80,6 @@ test("a full access list accepts no new user, but grants can still be changed an
   expect(await refusal("p3000")).toContain("500 users have access");
   expect(await refusal("p1")).toBe("");
   await output("rm p0");
-  expect(await refusal("ann")).toContain("4000 different names have had access");
-  expect(await refusal("p3000")).toBe("");
+  expect(await refusal("ann")).toBe("");
+  expect(node.agent.access.revokedNames()).toEqual(["p0"]);
 });

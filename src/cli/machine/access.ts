@@ -159,6 +159,7 @@ function formatGrants(grants: readonly Grant[]): string {
 
 function formatExpiry(token: KeptToken): string {
   if (token.expiresMs === undefined) return "";
+  if (token.isExpired === true && token.expiresMs > Date.now()) return ", expired";
   const time = new Date(token.expiresMs).toISOString().replace(/\.\d+/, "");
   return `, ${isExpired(token, Date.now()) ? "expired" : "until"} ${time}`;
 }

@@ -46,6 +46,9 @@ export const copyChecksSince = 5;
 /** The protocol version that added `fencesByEpoch` in a `locks` entry. */
 export const epochFencesSince = 6;
 
+/** The protocol version that added the horizon of the access record. */
+export const accessHorizonSince = 6;
+
 /** The protocol version that added loads of builds, and `keepsLoaded` in a `configs` entry. */
 export const buildLoadsSince = 5;
 

@@ -28,10 +28,12 @@ export interface KeptToken {
   readonly sha256: string;
   /** Wall-clock expiry. If absent, the token is valid until it is revoked. */
   readonly expiresMs?: number;
+  /** Set once the token's lifetime has certainly ended, whatever any clock says. */
+  readonly isExpired?: true;
 }
 
 export function isExpired(token: KeptToken | undefined, wallMs: number): boolean {
-  return token?.expiresMs !== undefined && token.expiresMs <= wallMs;
+  return token?.isExpired === true || (token?.expiresMs ?? Infinity) <= wallMs;
 }
 
 /**

@@ -23,6 +23,8 @@ export interface Invite {
   readonly fingerprint: string;
   /** Wall clock, milliseconds since 1970. */
   readonly expiresAtMs: number;
+  /** By the creator's wall clock. Earlier releases omit it. */
+  readonly madeAtMs?: number | undefined;
   readonly id: string;
   /**
    * The only member that accepts this single-use invite. If undefined, every member accepts the invite any
@@ -52,6 +54,7 @@ const inviteSchema = v.object({
   addresses: v.pipe(v.array(v.pipe(v.string(), v.maxLength(128))), v.maxLength(addressesMax)),
   fingerprint: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/)),
   expiresAtMs: v.pipe(v.number(), v.safeInteger()),
+  madeAtMs: v.optional(v.pipe(v.number(), v.safeInteger())),
   id: v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/)),
   admitter: v.optional(v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/))),
 });
@@ -76,6 +79,7 @@ export function createInvite(
     addresses: options.addresses.slice(0, addressesMax),
     fingerprint: identity.fingerprint,
     expiresAtMs: Math.round(options.nowMs + Math.min(options.ttlMs, inviteTtlMsMax)),
+    madeAtMs: Math.round(options.nowMs),
     id: options.id ?? newInviteId(),
     ...(options.isSingle === true ? { admitter: identity.id } : {}),
   };

@@ -313,6 +313,8 @@ export interface JoinServicePorts {
    * revoked.
    */
   readonly isTakenBack: (inviteId: string) => Promise<boolean>;
+  /** Returns true if this node's clock cannot judge the invite, and its creator does not confirm it. */
+  readonly isInDoubt?: (invite: Invite) => Promise<boolean>;
   /** Returns the fleet's current key chain. */
   readonly chain: () => KeyChain;
   /** Returns the reason why the fleet cannot take a machine that has a valid invite, if any. */
@@ -361,10 +363,15 @@ export class JoinService {
         { isObjection: true },
       );
     if (await this.#ports.isTakenBack(invite.id))
-      throw invalidInviteError("refused", "the invite was revoked");
+      throw invalidInviteError("refused", "the invite was revoked, or has expired");
+    if (await this.#ports.isInDoubt?.(invite))
+      throw new IdentityError(
+        "refused",
+        `the invite's dates do not fit this member's clock, which says ${new Date(nowMs).toISOString()}, and the machine that created the invite does not confirm it; correct the clock that is wrong, and create a new invite with ${commandName("invite")}`,
+      );
     const refusal = this.#refusal(protocol, machine);
     if (refusal !== undefined) throw new IdentityError("unsupported", refusal, { isObjection: true });
-    if (invite.admitter !== undefined) await this.#spend(invite, publicKey, nowMs);
+    if (invite.admitter !== undefined) await this.#spend(invite, publicKey);
     const response: v.InferOutput<typeof responseSchema> = {
       certificatePem: await issueNodeCertificate({
         id: nodeIdOf(raw),
@@ -394,10 +401,10 @@ export class JoinService {
   }
 
   /** Uses up a single-use invite. Rejects if another node created it or another machine has used it. */
-  async #spend(invite: Invite, publicKey: string, nowMs: number): Promise<void> {
+  async #spend(invite: Invite, publicKey: string): Promise<void> {
     if (invite.admitter !== this.#identity.id)
       throw new IdentityError("refused", "this invite is valid only at the machine that created it");
-    if (!(await this.#ports.inviteStore.spend(invite, publicKey, nowMs)))
+    if (!(await this.#ports.inviteStore.spend(invite, publicKey)))
       throw invalidInviteError("refused", "the invite is single-use and has already been used");
   }
 }

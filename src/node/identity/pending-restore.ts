@@ -11,7 +11,7 @@ import type { AccessView } from "../../model/permissions/access.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { NamedQuota } from "../../model/quota/quota.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
-import { accountSchema, grantFieldsSchema } from "../../wire/schemas/access.ts";
+import { accountSchema, grantFieldsSchema, keptTokenSchema } from "../../wire/schemas/access.ts";
 import { runFields } from "../../wire/schemas/job.ts";
 import { pinsSchema, specSchema } from "../../wire/schemas/domain.ts";
 import { quotaFieldsOf } from "../../wire/schemas/quota.ts";
@@ -58,7 +58,15 @@ const fileName = "restored.json";
  * have restricted a grant.
  */
 export const usersSchema = v.strictObject({
-  access: v.array(v.strictObject({ name: accountSchema, ...grantFieldsSchema.entries })),
+  access: v.array(
+    v.strictObject({
+      name: accountSchema,
+      ...grantFieldsSchema.entries,
+      token: v.exactOptional(
+        v.object({ ...keptTokenSchema.entries, isExpired: v.exactOptional(v.literal(true)) }),
+      ),
+    }),
+  ),
   takenBack: v.array(accountSchema),
 });
 

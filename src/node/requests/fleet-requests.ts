@@ -136,6 +136,7 @@ export class FleetRequests implements FleetApi {
   }
 
   close(): void {
+    this.invites.close();
     this.#forgottenNodes.close();
   }
 

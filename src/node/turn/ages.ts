@@ -13,8 +13,8 @@ import { PersistedRecord, type PersistedRecordPorts } from "./persisted-record.t
 /** A key and a timestamp together identify a thing, so a thing with a new timestamp starts at age 0. */
 export interface Dated {
   readonly key: string;
-  /** The wall-clock time of the thing's creation, by any machine's clock. */
-  readonly atMs: number;
+  /** The wall-clock time of the thing's creation, by any machine's clock. Without it, a new thing has age 0. */
+  readonly atMs?: number;
 }
 
 /** A restart loses at most this much of each age, plus the interval between two listings. */
@@ -45,24 +45,30 @@ export class Ages {
    * because it forgets the age of any other. Never rejects.
    */
   async olderThan<T>(ageMs: number, all: readonly T[], dated: (one: T) => Dated): Promise<readonly T[]> {
+    const ages = await this.of(all, dated);
+    return all.filter((_, at) => (ages[at] ?? 0) >= ageMs);
+  }
+
+  /** Like `olderThan`, but returns the age of each thing. */
+  async of<T>(all: readonly T[], dated: (one: T) => Dated): Promise<readonly number[]> {
     await (this.#loaded ??= this.#load());
     const { clock } = this.#ports;
     const [now, wallMs] = [clock.now(), clock.wallMs()];
     const origins = new Map<string, Instant>();
-    const old = all.filter((one) => {
-      const { key, atMs } = dated(one);
+    const ages = all.map((one) => {
+      const { key, atMs = Infinity } = dated(one);
       const id = `${key}@${atMs}`;
       // A new thing appeared after the last listing. Its timestamp is believed only if it says the same.
       const claimed = now - (wallMs - atMs);
       const origin =
         this.#origins.get(id) ?? (this.#listedAt - 1 <= claimed && claimed <= now ? claimed : now);
       origins.set(id, origin);
-      return now - origin >= ageMs;
+      return now - origin;
     });
     this.#origins = origins;
     this.#listedAt = now;
     if (now - this.#savedAt >= saveIntervalMs) this.#save(now);
-    return old;
+    return ages;
   }
 
   async #load(): Promise<void> {

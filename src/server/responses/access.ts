@@ -15,7 +15,11 @@ const grant = v.strictObject({
   by: v.string(),
   token: v.exactOptional(
     v.pipe(
-      v.strictObject({ sha256: v.string(), expiresMs: v.exactOptional(count) }),
+      v.strictObject({
+        sha256: v.string(),
+        expiresMs: v.exactOptional(count),
+        isExpired: v.exactOptional(v.literal(true)),
+      }),
       v.description("If present, the grant is for the bearer of this token instead of a system account."),
     ),
   ),

@@ -9,16 +9,16 @@ export const accountSchema = v.pipe(
   v.check((name) => accountNameError(name) === undefined, "expected the name of an account"),
 );
 
+export const keptTokenSchema = v.object({
+  sha256: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/)),
+  expiresMs: v.exactOptional(countSchema),
+});
+
 /** The fields of an access grant, without the name of the account that it is for. */
 export const grantFieldsSchema = v.object({
   role: v.picklist(roles),
   namespaces: v.exactOptional(v.pipe(v.array(nameSchema), v.minLength(1))),
   sinceMs: countSchema,
   by: v.pipe(v.string(), v.maxLength(256)),
-  token: v.exactOptional(
-    v.object({
-      sha256: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/)),
-      expiresMs: v.exactOptional(countSchema),
-    }),
-  ),
+  token: v.exactOptional(keptTokenSchema),
 });

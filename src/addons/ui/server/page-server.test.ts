@@ -1,5 +1,5 @@
 /** Tests the web dashboard's server against a fake agent. */
-import { afterEach, describe, expect, setSystemTime, test } from "bun:test";
+import { afterEach, describe, expect, setSystemTime, spyOn, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -160,6 +160,14 @@ describe("authentication", () => {
     expect((await trade(crowded)).status).toBe(401);
     setSystemTime(Date.now() + sessionLimits.linkMs + 1_000);
     expect((await trade(late)).status).toBe(401);
+  });
+
+  test("a link expires although the wall clock has gone back", async () => {
+    const { server, trade } = await start();
+    const link = server.newLink();
+    const laterMs = performance.now() + sessionLimits.linkMs + 1_000;
+    const now = spyOn(performance, "now").mockReturnValue(laterMs);
+    expect((await trade(link).finally(() => now.mockRestore())).status).toBe(401);
   });
 
   test("only a session token is accepted, not a link key, a cookie or a token in the URL", async () => {

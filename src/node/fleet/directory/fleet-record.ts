@@ -49,6 +49,15 @@ export interface FleetRecordOptions<K extends RecordKind> {
   readonly kind: K;
   /** A description of the record for log messages. */
   readonly subject: string;
+  /** Set for a record whose entries say what to drop. It stays out of the directory, which would drop nothing. */
+  readonly pruning?: {
+    readonly prune: (all: readonly Entries[K][]) => readonly Entries[K][];
+    /** Returns further entries for the response to a node that has sent dropped ones. */
+    readonly corrections: (
+      received: readonly Entries[K][],
+      all: readonly Entries[K][],
+    ) => readonly Entries[K][];
+  };
   /**
    * Set for a record that most fleets never write. The record is polled only while this returns true. It also
    * stays out of the directory's own messages, which a node that lacks the kind would reject as a whole.
@@ -108,7 +117,8 @@ export class FleetRecord<K extends RecordKind> {
     ports.peers.handle(this.#method, async (_from, { hash, entries }) => {
       this.merge(entries);
       if (entries.length > 0) await this.save();
-      return hash === this.#ownHash() ? {} : { entries: this.entries };
+      if (hash === this.#ownHash()) return {};
+      return { entries: [...(options.pruning?.corrections(entries, this.entries) ?? []), ...this.entries] };
     });
     ports.discovery.serve(this.#method, ({ entries }) => entries !== undefined);
   }
@@ -181,7 +191,7 @@ export class FleetRecord<K extends RecordKind> {
     if (this.#ports.discovery.isPartial) return this.#query(entries);
     const names = new Set(entries.map(kinds[kind].name));
     const merged = this.entries.filter((entry) => names.has(kinds[kind].name(entry)));
-    if (merged.length > 0 && this.#options.isUsed === undefined)
+    if (merged.length > 0 && (this.#options.isUsed ?? this.#options.pruning) === undefined)
       directory.putAll(recordOf<RecordKind>(this.#ref, merged)).catch((error: unknown) => {
         logger.debug("failed to write entries to the directory", { kind, error: String(error) });
       });
@@ -285,6 +295,7 @@ export class FleetRecord<K extends RecordKind> {
   /** Adds entries without a broadcast. */
   merge(found: readonly Entries[K][]): void {
     if (!this.#known.mergeAll(found)) return;
+    if (this.#options.pruning) this.#known.replace(this.#options.pruning.prune(this.entries));
     this.#hash = undefined;
     this.#disk.saveInBackground(() => this.entries);
     this.#changed();

@@ -33,6 +33,14 @@ export class KnownEntries<Entry> {
     return hasChanged;
   }
 
+  /** Replaces all entries. `all` must be sorted by name. */
+  replace(all: readonly Entry[]): void {
+    if (all === this.#all) return;
+    this.#all = all;
+    this.#byName.clear();
+    for (const entry of all) this.#byName.set(this.#kind.name(entry), entry);
+  }
+
   /** Returns the local entries that another node's entries (`theirs`) lack or have in an older form. */
   missingFrom(theirs: readonly Entry[]): readonly Entry[] {
     const { name, merge } = this.#kind;

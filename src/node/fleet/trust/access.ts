@@ -6,9 +6,13 @@ import type { AccessApi } from "../../../api/access.ts";
 import {
   changedAccess,
   grantOf,
+  horizonOf,
+  withExpiryMark,
   type AccessEntry,
   type Given,
 } from "../../../core/directory/kinds/access.ts";
+import { nextHorizon, replacementsFor, withinHorizon } from "../../../core/directory/kinds/access-horizon.ts";
+import { accessHorizonSince } from "../../../model/fleet/protocol.ts";
 import {
   accessNamesMax,
   accountNameError,
@@ -28,6 +32,7 @@ import type { Problem } from "../../../model/problems/problem.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
 import { caughtUpWithinMs, FleetRecord, type FleetRecordPorts } from "../directory/fleet-record.ts";
+import { Lifetimes } from "./lifetimes.ts";
 
 /** Maximum delay before token expiry is rechecked, because the wall clock may be adjusted in the meantime. */
 const expiryRecheckMs = 60_000;
@@ -35,6 +40,7 @@ const expiryRecheckMs = 60_000;
 export class Access implements AccessApi {
   readonly #ports: FleetRecordPorts;
   readonly #record: FleetRecord<"access">;
+  readonly #lifetimes: Lifetimes<Grant>;
   #grants: readonly Grant[] = [];
   #writer: string | undefined;
   readonly #listeners: (() => void)[] = [];
@@ -45,9 +51,22 @@ export class Access implements AccessApi {
     this.#record = new FleetRecord(ports, {
       kind: "access",
       subject: "access grants",
+      pruning: { prune: withinHorizon, corrections: replacementsFor },
+    });
+    this.#lifetimes = new Lifetimes(ports, {
+      subject: "tokens",
+      list: async () =>
+        this.#grants.filter(({ token }) => token?.expiresMs !== undefined && !token.isExpired),
+      describe: ({ token, sinceMs }) => ({
+        key: `${token?.sha256.slice(0, 16)} ${sinceMs} ${token?.expiresMs}`,
+        lifetimeMs: (token?.expiresMs ?? Infinity) - sinceMs,
+      }),
+      // Every node makes the same marks, and the record's anti-entropy spreads them.
+      end: async (ended) => this.#record.merge(ended.flatMap((grant) => this.#marked(grant))),
     });
     this.#record.listen(() => {
       this.#grants = this.#record.entries.flatMap((entry) => grantOf(entry) ?? []);
+      this.#lifetimes.check();
       this.#notify();
     });
   }
@@ -58,6 +77,7 @@ export class Access implements AccessApi {
 
   close(): void {
     this.#cancelExpiry();
+    this.#lifetimes.close();
     this.#record.close();
   }
 
@@ -92,7 +112,9 @@ export class Access implements AccessApi {
   }
 
   revokedNames(): readonly string[] {
-    return this.#record.entries.filter((entry) => grantOf(entry) === undefined).map(({ name }) => name);
+    return this.#record.entries
+      .filter((entry) => entry.changes.length > 0 && grantOf(entry) === undefined)
+      .map(({ name }) => name);
   }
 
   /**
@@ -101,9 +123,15 @@ export class Access implements AccessApi {
    * grants are on this node's disk.
    */
   async restore({ access, takenBack }: AccessView): Promise<void> {
+    const above = this.#newestCount();
     const saved = [
-      ...access.map(({ name, ...given }) => this.#entryWith(name, given)),
-      ...takenBack.map((name) => this.#entryWith(name, "taken-back")),
+      ...access.map(({ name, token, ...given }) => {
+        if (token === undefined) return this.#entryWith(name, given, above);
+        const { isExpired: isMarked, ...kept } = token;
+        const entry = this.#entryWith(name, { ...given, token: kept }, above);
+        return isMarked ? withExpiryMark(entry, token, above) : entry;
+      }),
+      ...takenBack.map((name) => this.#entryWith(name, "taken-back", above)),
     ];
     await this.#record.broadcast(saved.filter(({ name }) => this.#record.get(name) === undefined));
     await this.#record.save();
@@ -117,9 +145,10 @@ export class Access implements AccessApi {
     const fault = nameProblem(name) ?? permissionProblem(wanted) ?? this.#record.unsettled();
     if (fault !== undefined) return refused(fault);
     await this.#record.read();
+    await this.#compact();
     const before = this.#grantOf(name);
     const nowMs = Math.floor(this.#ports.clock.wallMs());
-    const problem = this.#limitProblem(name) ?? tokenProblem(given, before, nowMs);
+    const problem = this.#limitProblem(name, nowMs) ?? tokenProblem(given, before, nowMs);
     if (problem !== undefined) return refused(problem);
     const newToken =
       given.token === true ? tokenPrefix + this.#ports.entropy.bytes(tokenBytes).toHex() : undefined;
@@ -127,8 +156,13 @@ export class Access implements AccessApi {
     const token =
       tokenHash && given.ttlMs !== undefined ? { ...tokenHash, expiresMs: nowMs + given.ttlMs } : tokenHash;
     const isSame = before !== undefined && isSamePermission(before, wanted) && token === before.token;
-    const { sinceMs, by } = isSame ? before : { sinceMs: nowMs, by: options.by };
-    const change = await this.#change(name, { ...right, sinceMs, by, ...(token && { token }) });
+    // A token's remaining lifetime is counted from `sinceMs`, and must not grow when a clock goes back.
+    const earliestMs = token?.expiresMs !== undefined && token === before?.token ? before.sinceMs : nowMs;
+    const { sinceMs, by } = isSame ? before : { sinceMs: Math.max(nowMs, earliestMs), by: options.by };
+    // A change of an existing grant gets a low count. If this node has missed the grant's revocation, the
+    // horizon that drops the revocation then drops this change too.
+    const above = before === undefined || newToken !== undefined ? this.#newestCount() : this.#horizonCount();
+    const change = await this.#change(name, { ...right, sinceMs, by, ...(token && { token }) }, above);
     const { grant } = change;
     if (grant !== undefined && isSamePermission(grant, wanted) && grant.token?.sha256 === token?.sha256)
       return ok({ ...change, changed: !isSame, ...omitUndefined({ token: newToken }) });
@@ -152,7 +186,7 @@ export class Access implements AccessApi {
       if (this.#record.get(name) === undefined && !(mayHave && this.#record.entries.length < accessNamesMax))
         return refused(this.#unknown(name));
     }
-    const change = await this.#change(name, "taken-back");
+    const change = await this.#change(name, "taken-back", this.#newestCount());
     return ok({ ...change, changed: change.before !== undefined });
   }
 
@@ -167,9 +201,42 @@ export class Access implements AccessApi {
     for (const listener of this.#listeners) listener();
   }
 
-  async #change(name: string, value: Given | "taken-back"): Promise<Omit<AccessChange, "changed">> {
+  /** Drops old changes if the record has too many. Only a grant adds a name, so only a grant needs this. */
+  async #compact(): Promise<void> {
+    const isDue = nextHorizon(this.#record.entries) !== undefined;
+    if (!isDue || this.#ports.discovery.behind(accessHorizonSince).length > 0) return;
+    // The horizon drops each old change that it does not list, so first collect those of all nodes.
+    await this.#record.broadcast([]);
+    const entry = nextHorizon(this.#record.entries);
+    if (entry !== undefined) await this.#record.broadcast([entry]);
+  }
+
+  #horizonCount(): number {
+    return horizonOf(this.#record.entries)?.upTo ?? 0;
+  }
+
+  /** The wall clock is only a lower bound. It keeps a new change of a stale node above the fleet's horizon. */
+  #newestCount(): number {
+    return this.#record.entries
+      .flatMap(({ changes }) => changes)
+      .reduce(
+        (most, { count }) => Math.max(most, count),
+        Math.max(this.#horizonCount(), Math.floor(this.#ports.clock.wallMs())),
+      );
+  }
+
+  #marked({ name, token }: Grant): readonly AccessEntry[] {
+    const entry = this.#record.get(name);
+    return entry && token ? [withExpiryMark(entry, token, this.#horizonCount())] : [];
+  }
+
+  async #change(
+    name: string,
+    value: Given | "taken-back",
+    above: number,
+  ): Promise<Omit<AccessChange, "changed">> {
     const before = this.#grantOf(name);
-    const confirmations = await this.#record.broadcast([this.#entryWith(name, value)]);
+    const confirmations = await this.#record.broadcast([this.#entryWith(name, value, above)]);
     const grant = this.#grantOf(name);
     return {
       name,
@@ -180,17 +247,18 @@ export class Access implements AccessApi {
     };
   }
 
-  #entryWith(name: string, value: Given | "taken-back"): AccessEntry {
+  #entryWith(name: string, value: Given | "taken-back", above: number): AccessEntry {
     this.#writer ??= this.#ports.entropy.bytes(6).toHex();
-    return changedAccess(this.#record.get(name) ?? { name, changes: [] }, this.#writer, value);
+    return changedAccess(this.#record.get(name) ?? { name, changes: [] }, this.#writer, value, above);
   }
 
   #grantOf(name: string): Grant | undefined {
     return this.#grants.find((grant) => grant.name === name);
   }
 
-  #limitProblem(name: string): Problem | undefined {
-    if (this.#grantOf(name) === undefined && this.#grants.length >= usersMax)
+  #limitProblem(name: string, nowMs: number): Problem | undefined {
+    const valid = this.#grants.filter(({ token }) => !isExpired(token, nowMs));
+    if (!valid.some((grant) => grant.name === name) && valid.length >= usersMax)
       return {
         code: "conflict",
         message: `cannot grant access to ${name}: ${usersMax} users have access, which is the limit for a fleet`,
@@ -200,7 +268,7 @@ export class Access implements AccessApi {
       return {
         code: "conflict",
         message: `cannot grant access to ${name}: ${accessNamesMax} different names have had access, which is the limit for a fleet`,
-        next: "use the name of an account that had access before",
+        next: "use the name of an account that had access before, or upgrade all machines, which frees old names",
       };
     return undefined;
   }
@@ -210,7 +278,7 @@ export class Access implements AccessApi {
     const some = `${names.slice(0, 5).join(", ")}${names.length > 5 ? " and others" : ""}`;
     return {
       code: "not-found",
-      message: `${name} has never had access`,
+      message: `${name} has ${horizonOf(this.#record.entries) === undefined ? "never had" : "no"} access`,
       next: names.length === 0 ? "only root has access" : `users with access: ${some}`,
     };
   }

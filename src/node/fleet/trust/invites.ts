@@ -2,46 +2,60 @@
  * Fleet-wide listing and revocation of invites. Any fleet member accepts any invite, so every member must
  * know about revocations. Reachable members are notified immediately. A member may have missed the revocation
  * or joined later, so it queries a few others before it admits a machine.
+ *
+ * The creator also revokes an invite at the end of its lifetime, so that no wrong clock makes it valid again.
  */
 import { advise } from "../../../model/problems/advice-text.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
-import type { InvitesView } from "../../../model/views.ts";
-import type { Clock } from "../../../ports/clock.ts";
-import type { Logger } from "../../../ports/logger.ts";
+import type { InvitesView, MadeInvite } from "../../../model/views.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import { jsonAs } from "../../../wire/encoding/codec.ts";
 import { knownInvitesSchema, type KnownInvites } from "../../../wire/membership/invites.ts";
 import type { Keyring } from "../../identity/keyring.ts";
 import type { ExpiringInvite, InviteStore } from "../../identity/invite-store.ts";
-import { inviteTtlMsMax } from "../../identity/invite.ts";
+import { inviteTtlMsMax, type Invite } from "../../identity/invite.ts";
 import { queryMembers, queryTimeoutMs } from "../../peers/query-members.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { unreachableIn } from "../listings.ts";
 import type { Discovery } from "../discovery/discovery.ts";
+import type { PersistedRecordPorts } from "../../turn/persisted-record.ts";
+import { Lifetimes } from "./lifetimes.ts";
 
-export interface FleetInvitesPorts {
+export interface FleetInvitesPorts extends PersistedRecordPorts {
   readonly discovery: Discovery;
   readonly peers: Peers;
-  readonly clock: Clock;
-  readonly inviteStore: Pick<InviteStore, "listValid" | "revoke" | "revoked">;
+  readonly inviteStore: InviteStore;
   readonly keyring: Pick<Keyring, "listen">;
-  readonly logger: Logger;
 }
 
 /** Number of members to query: enough that one of them has probably seen the revocation. */
 const queriedMax = 5;
+/** An invite that was created this far in the future shows that a clock is wrong. */
+const clockErrorMs = 600_000;
 
 const validIn = ({ json }: { readonly json: string }): KnownInvites["good"] =>
   jsonAs(knownInvitesSchema, json).good;
 
 export class FleetInvites {
   readonly #ports: FleetInvitesPorts;
+  readonly #lifetimes: Lifetimes<MadeInvite>;
   /** Resolves once all invites from before the last key rotation have been revoked. */
   #revocation: Promise<void> = Promise.resolve();
 
   constructor(ports: FleetInvitesPorts) {
     this.#ports = ports;
     const { peers, inviteStore, clock, keyring, logger } = ports;
+    this.#lifetimes = new Lifetimes(ports, {
+      subject: "invites",
+      list: () => inviteStore.created(),
+      describe: ({ id, madeAtMs, expiresAtMs }) => ({
+        key: `${id} ${madeAtMs}`,
+        lifetimeMs: expiresAtMs - madeAtMs,
+      }),
+      end: (ended) => this.#end(ended),
+    });
+    inviteStore.listen(() => this.#lifetimes.check());
+    this.#lifetimes.check();
     keyring.listen(() => {
       this.#revocation = this.#revocation
         .then(() => this.#revokeOwn())
@@ -58,11 +72,24 @@ export class FleetInvites {
     });
   }
 
+  close(): void {
+    this.#lifetimes.close();
+  }
+
+  async #end(ended: readonly MadeInvite[]): Promise<void> {
+    const { inviteStore, discovery, clock } = this.#ports;
+    for (const { id, expiresAtMs, once } of ended) {
+      await inviteStore.end({ id, expiresAtMs }, clock.wallMs());
+      // No other member accepts a single-use invite. A member that misses this query asks before it admits.
+      if (!once) await discovery.query(methods.takeBackInvite, { id, expiresAtMs }).catch(() => undefined);
+    }
+  }
+
   /** Revokes this node's invites, because they were signed with a key that the fleet has replaced. */
   async #revokeOwn(): Promise<void> {
     const { inviteStore, clock } = this.#ports;
     const nowMs = clock.wallMs();
-    for (const invite of await inviteStore.listValid(nowMs)) await inviteStore.revoke(invite, nowMs);
+    for (const invite of await inviteStore.listValid(-Infinity)) await inviteStore.revoke(invite, nowMs);
   }
 
   async list(): Promise<InvitesView> {
@@ -102,6 +129,18 @@ export class FleetInvites {
     const found = responses.flatMap(({ takenBack }) => takenBack).find((one) => one.id === id);
     if (found !== undefined) await inviteStore.revoke(found, clock.wallMs());
     return found !== undefined;
+  }
+
+  /**
+   * Returns true if this node's clock says too little about the invite, and the creator does not confirm it.
+   * The invite then comes from the future, or this node may have dropped its revocation.
+   */
+  async isInDoubt(invite: Pick<Invite, "id" | "expiresAtMs" | "madeAtMs">): Promise<boolean> {
+    const { clock, inviteStore } = this.#ports;
+    const { madeAtMs = invite.expiresAtMs - inviteTtlMsMax } = invite;
+    if (madeAtMs <= clock.wallMs() + clockErrorMs && !(await inviteStore.mayBeDropped(invite))) return false;
+    const isIn = (list: readonly MadeInvite[]): boolean => list.some(({ id }) => id === invite.id);
+    return !isIn(await inviteStore.created()) && !isIn((await this.list()).invites);
   }
 
   async #find(wanted: string): Promise<ExpiringInvite> {
