@@ -52,7 +52,7 @@ async function reboot(nodes: readonly SimulatedNode[], skewMs: number): Promise<
 }
 
 async function invite(node: SimulatedNode, id: string, ttlMs: number) {
-  const { expiresAtMs } = await settled(agentOf(node).fleet.invite({ id, ttlMs }));
+  const { expiresAtMs } = await settled(agentOf(node).fleet.invite({ id, ttlMs, isSingle: false }));
   return { id, expiresAtMs, madeAtMs: expiresAtMs - ttlMs };
 }
 
@@ -74,6 +74,16 @@ test("an expired token or invite stays expired when all clocks go back, also on 
   world.destroy(creator);
   await reboot([world.node(2), away], -minuteMs);
   expect([inForce(), await refuses(away, made)]).toEqual([[""], true]);
+});
+
+test("a token that expired while the fleet was off stays expired after a boot with a much earlier date", async () => {
+  await fleet(2);
+  await add(world.node(1), "ci", { token: true, ttlMs: 30 * dayMs });
+  for (const node of world.nodes) world.powerOff(node);
+  world.skip(31 * dayMs);
+  await reboot([world.node(1)], 0);
+  await reboot(world.nodes, -yearMs);
+  expect(inForce()).toEqual([""]);
 });
 
 test("days with a clock a year ahead end no token or invite", async () => {

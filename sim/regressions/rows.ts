@@ -12,6 +12,7 @@ import { replicatedVolumes } from "./replicated-volumes.ts";
 import { returningNodes } from "./returning-nodes.ts";
 import { reusedNames } from "./reused-names.ts";
 import { staleState } from "./stale-state.ts";
+import { trust } from "./trust.ts";
 import { voters } from "./voters.ts";
 import { wrongDates } from "./wrong-dates.ts";
 
@@ -28,6 +29,7 @@ export const regressions: readonly Regression[] = [
   ...returningNodes,
   ...reusedNames,
   ...staleState,
+  ...trust,
   ...voters,
   ...wrongDates,
 ];

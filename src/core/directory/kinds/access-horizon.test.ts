@@ -1,7 +1,11 @@
-import { expect, test } from "bun:test";
+import { afterAll, beforeAll, expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
 import { deadChangeLimits, nextHorizon, replacementsFor, withinHorizon } from "./access-horizon.ts";
-import { access, changedAccess, grantOf, withExpiryMark, type AccessEntry } from "./access.ts";
+import { access, changedAccess, grantOf, withMark, type AccessEntry } from "./access.ts";
+
+const productionLimits = { ...deadChangeLimits };
+beforeAll(() => void Object.assign(deadChangeLimits, { max: 40, kept: 20 }));
+afterAll(() => void Object.assign(deadChangeLimits, productionLimits));
 
 const viewer = { role: "viewer", sinceMs: 0, by: "root" } as const;
 const granted = (name: string, above: number, writer = "a"): AccessEntry =>
@@ -23,7 +27,7 @@ test("30 years of daily tokens, each from a new agent run, leave a bounded recor
       const [name, token] = [day % 2 === 0 ? "ci" : `ci${day}`, { sha256: "0".repeat(64), expiresMs: day }];
       const known = all.find((entry) => entry.name === name) ?? { name, changes: [] };
       const entry = changedAccess(known, `run${day}`, { ...viewer, token }, 10 * day);
-      all = [...all.filter((other) => other !== known), withExpiryMark(entry, token, 0)];
+      all = [...all.filter((other) => other !== known), withMark(entry, "expired", token, 0)];
     }
     most = Math.max(most, all.flatMap(({ changes }) => changes).length);
     const next = nextHorizon(all);

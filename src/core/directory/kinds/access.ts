@@ -107,17 +107,28 @@ export function changedAccess(
   return { name: known.name, changes: latestPerWriter([...replaced, { writer, count, says }]) };
 }
 
+/** `expired`: the token's lifetime has certainly ended. `overdue`: some wall clock has passed its expiry. */
+export type Mark = "expired" | "overdue";
+
 /**
- * Returns the entry with a mark that this token has expired. The mark has the form of a replaced change, so it
- * conflicts with no concurrent change, and 0.4.0 passes it on.
+ * Returns the entry with a mark for this token. A mark has the form of a replaced change, so it conflicts with no
+ * concurrent change, and 0.4.0 passes it on.
  */
-export function withExpiryMark(known: AccessEntry, token: KeptToken, above: number): AccessEntry {
-  const mark: Change = { writer: markWriterOf(token), count: nextCount(known, above), says: "replaced" };
-  return { name: known.name, changes: latestPerWriter([...known.changes, mark]) };
+export function withMark(known: AccessEntry, mark: Mark, token: KeptToken, above: number): AccessEntry {
+  const change: Change = {
+    writer: markWriterOf(mark, token),
+    count: nextCount(known, above),
+    says: "replaced",
+  };
+  return { name: known.name, changes: latestPerWriter([...known.changes, change]) };
 }
 
-function markWriterOf({ sha256, expiresMs }: KeptToken): string {
-  return `expired-${sha256.slice(0, 16)}-${expiresMs}`;
+export function hasMark(changes: readonly Change[], mark: Mark, token: KeptToken): boolean {
+  return changes.some(({ writer }) => writer === markWriterOf(mark, token));
+}
+
+function markWriterOf(mark: Mark, { sha256, expiresMs }: KeptToken): string {
+  return `${mark}-${sha256.slice(0, 16)}-${expiresMs}`;
 }
 
 function nextCount({ changes }: AccessEntry, above: number): number {
@@ -132,7 +143,7 @@ export function grantOf({ name, changes }: AccessEntry): Grant | undefined {
   const effective = first && others.reduce(intersectGrants, first);
   if (effective === undefined || effective.namespaces?.length === 0) return undefined;
   const { token } = effective;
-  const isMarked = token !== undefined && changes.some(({ writer }) => writer === markWriterOf(token));
+  const isMarked = token !== undefined && hasMark(changes, "expired", token);
   return { name, ...effective, ...(isMarked && { token: { ...token, isExpired: true } }) };
 }
 

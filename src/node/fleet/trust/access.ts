@@ -6,10 +6,12 @@ import type { AccessApi } from "../../../api/access.ts";
 import {
   changedAccess,
   grantOf,
+  hasMark,
   horizonOf,
-  withExpiryMark,
+  withMark,
   type AccessEntry,
   type Given,
+  type Mark,
 } from "../../../core/directory/kinds/access.ts";
 import { nextHorizon, replacementsFor, withinHorizon } from "../../../core/directory/kinds/access-horizon.ts";
 import { accessHorizonSince } from "../../../model/fleet/protocol.ts";
@@ -55,14 +57,12 @@ export class Access implements AccessApi {
     });
     this.#lifetimes = new Lifetimes(ports, {
       subject: "tokens",
-      list: async () =>
-        this.#grants.filter(({ token }) => token?.expiresMs !== undefined && !token.isExpired),
+      list: async () => this.#unended(),
       describe: ({ token, sinceMs }) => ({
         key: `${token?.sha256.slice(0, 16)} ${sinceMs} ${token?.expiresMs}`,
         lifetimeMs: (token?.expiresMs ?? Infinity) - sinceMs,
       }),
-      // Every node makes the same marks, and the record's anti-entropy spreads them.
-      end: async (ended) => this.#record.merge(ended.flatMap((grant) => this.#marked(grant))),
+      end: async (ended) => this.#mark(ended, "expired"),
     });
     this.#record.listen(() => {
       this.#grants = this.#record.entries.flatMap((entry) => grantOf(entry) ?? []);
@@ -83,7 +83,7 @@ export class Access implements AccessApi {
 
   current(): readonly Grant[] {
     const nowMs = this.#ports.clock.wallMs();
-    return this.#record.hasCaughtUp ? this.#grants.filter(({ token }) => !isExpired(token, nowMs)) : [];
+    return this.#record.hasCaughtUp ? this.#grants.filter((grant) => this.#isValid(grant, nowMs)) : [];
   }
 
   hasCaughtUp(): boolean {
@@ -129,7 +129,7 @@ export class Access implements AccessApi {
         if (token === undefined) return this.#entryWith(name, given, above);
         const { isExpired: isMarked, ...kept } = token;
         const entry = this.#entryWith(name, { ...given, token: kept }, above);
-        return isMarked ? withExpiryMark(entry, token, above) : entry;
+        return isMarked ? withMark(entry, "expired", token, above) : entry;
       }),
       ...takenBack.map((name) => this.#entryWith(name, "taken-back", above)),
     ];
@@ -225,9 +225,36 @@ export class Access implements AccessApi {
       );
   }
 
-  #marked({ name, token }: Grant): readonly AccessEntry[] {
-    const entry = this.#record.get(name);
-    return entry && token ? [withExpiryMark(entry, token, this.#horizonCount())] : [];
+  /**
+   * An overdue token is valid again once a clock that was ahead is corrected. A clock before the token's creation
+   * shows no such correction.
+   */
+  #isValid(grant: Grant, nowMs: number): boolean {
+    return !isExpired(grant.token, nowMs) && (nowMs >= grant.sinceMs || !this.#isOverdue(grant));
+  }
+
+  #isOverdue({ name, token }: Grant): boolean {
+    return token !== undefined && hasMark(this.#record.get(name)?.changes ?? [], "overdue", token);
+  }
+
+  /** Returns the tokens whose end is not stored yet, and marks those that are overdue. */
+  #unended(): readonly Grant[] {
+    const nowMs = this.#ports.clock.wallMs();
+    const all = this.#grants.filter(({ token }) => token?.expiresMs !== undefined && !token.isExpired);
+    this.#mark(
+      all.filter((grant) => isExpired(grant.token, nowMs) && !this.#isOverdue(grant)),
+      "overdue",
+    );
+    return all;
+  }
+
+  /** Every node makes the same marks, and the record's anti-entropy spreads them. */
+  #mark(grants: readonly Grant[], mark: Mark): void {
+    const marked = grants.flatMap(({ name, token }) => {
+      const entry = this.#record.get(name);
+      return entry && token ? withMark(entry, mark, token, this.#horizonCount()) : [];
+    });
+    this.#record.merge(marked);
   }
 
   async #change(

@@ -13,6 +13,7 @@ import { methods } from "../../../wire/rpc/methods.ts";
 import { countSchema } from "../../../wire/schemas/scalars.ts";
 import type { Keyring } from "../../identity/keyring.ts";
 import type { Peers } from "../../peers/peers.ts";
+import { Ages } from "../../turn/ages.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
 import type { Discovery } from "../discovery/discovery.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -31,7 +32,7 @@ export const partialAgreementTtlMs = 60_000;
 const queryMsMax = partialAgreementTtlMs / 2;
 const sampleMs = 30_000;
 /** A partition drops the other side from its ring, so a majority refers to the largest recent census. */
-const peakHours = 24;
+const peakKeptMs = 24 * 3_600_000;
 const peakSchema = v.object({ size: countSchema, hour: countSchema });
 const confirmAttempts = 5;
 const confirmPauseMs = 1_000;
@@ -178,12 +179,17 @@ export class PartialRotation {
 
   async #trackPeak(): Promise<void> {
     const { discovery, keyring, clock } = this.#ports;
+    const ages = new Ages(this.#ports, "peak-size");
     this.#peak = (await this.#record.read()) ?? this.#peak;
     for (const { signal } = this.#closing; !signal.aborted; await pause(clock, sampleMs, signal)) {
       const { alive, suspect } = discovery.census().counts;
       const size = alive + suspect + keyring.forgotten.length;
       const hour = Math.floor(clock.wallMs() / 3_600_000);
-      if (size >= this.#peak.size || hour > this.#peak.hour + peakHours) this.#peak = { size, hour };
+      const above = size < this.#peak.size ? [this.#peak] : [];
+      const expired = await ages.olderThan(peakKeptMs, above, (peak) => ({
+        key: `${peak.size} ${peak.hour}`,
+      }));
+      if (above.length === expired.length) this.#peak = { size, hour };
       this.#record.saveInBackground(() => this.#peak);
     }
   }
