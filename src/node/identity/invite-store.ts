@@ -24,7 +24,7 @@ export class InviteStore {
   readonly #created: StoredList<MadeInvite>;
   readonly #spent: StoredList<ExpiringInvite & { readonly publicKey: string }>;
   readonly #revoked: StoredList<ExpiringInvite>;
-  /** Of all invites that were dropped from `#revoked`, the one with the latest expiry. */
+  /** The invite with the latest expiry among those that were dropped from `#revoked`. */
   readonly #dropped: StoredList<ExpiringInvite>;
   readonly #listeners: (() => void)[] = [];
 
