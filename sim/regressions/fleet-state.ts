@@ -20,8 +20,8 @@ export const fleetState: readonly Regression[] = [
     patches: [
       {
         file: "node/fleet/namespaces.ts",
-        original: "await this.#compare(held);",
-        replacement: "this.#learn(held);",
+        original: "return this.#compare(held);",
+        replacement: "return this.#learn(held);",
       },
     ],
     testFile: "./src/node/fleet/namespaces.test.ts",

@@ -5,6 +5,7 @@ import { creation } from "./creation.ts";
 import { fleetState } from "./fleet-state.ts";
 import { growth } from "./growth.ts";
 import { merges } from "./merges.ts";
+import { namespaces } from "./namespaces.ts";
 import { nodeStartup } from "./node-startup.ts";
 import { recovery } from "./recovery.ts";
 import type { Regression } from "./regression.ts";
@@ -23,6 +24,7 @@ export const regressions: readonly Regression[] = [
   ...fleetState,
   ...growth,
   ...merges,
+  ...namespaces,
   ...nodeStartup,
   ...recovery,
   ...replicatedVolumes,

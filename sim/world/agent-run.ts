@@ -220,6 +220,7 @@ export function mortalOverlay(overlay: Overlay, life: AgentRun): Overlay {
     serviceNetwork: () => overlay.serviceNetwork(),
     setPrivateDeployments: async (deployments) =>
       call(async () => overlay.setPrivateDeployments(deployments)),
+    setNetworkIds: async (ids) => call(async () => overlay.setNetworkIds(ids)),
     setOpenNamespaces: async (namespaces) => call(async () => overlay.setOpenNamespaces(namespaces)),
     settled: async () => call(async () => overlay.settled()),
     leave: async () => call(async () => overlay.leave()),

@@ -108,6 +108,7 @@ export class Agent implements NodeApi {
     await this.namespaces.start();
     await this.access.start();
     await modules.quotas.start();
+    modules.requests.namespaceSweeper.start();
     await modules.loadedImages.record.start();
     this.images.start();
     await modules.network?.start();
@@ -174,6 +175,7 @@ export class Agent implements NodeApi {
     modules.blobSharing.close();
     modules.configs.close();
     this.namespaces.close();
+    modules.requests.namespaceSweeper.close();
     this.access.close();
     modules.secretKeys.close();
     modules.quotas.close();

@@ -299,6 +299,12 @@ export interface Overlay {
    */
   serviceNetwork(): string | undefined;
   /**
+   * Sets the network ID of each Muster namespace. Replicas in a namespace without an ID accept no other replica,
+   * and reach only deployments that allow them. Until the first call, each namespace has the ID that its name
+   * hashes to. Established connections are not affected. A call before `join` takes effect on joining.
+   */
+  setNetworkIds(ids: ReadonlyMap<string, number>): Promise<void>;
+  /**
    * Sets the open Muster namespaces, whose replicas can all reach each other. Replicas in any other namespace
    * accept connections only from their own namespace, from clients in `allow`, and through published ports.
    * Established connections are not affected. A call before `join` takes effect on joining.

@@ -16,6 +16,7 @@ import type { PacketTraceRequest, PacketStep } from "../../ports/overlay.ts";
 export class MemoryRoutes {
   place: OverlayPlace | undefined;
   peers: readonly OverlayPeer[] = [];
+  networkIds: ReadonlyMap<string, number> = new Map();
   openNamespaces: readonly string[] = [];
   privateDeployments: readonly DeploymentName[] = [];
   readonly services = new Map<DeploymentId, OverlayService & ServicePlace>();
@@ -34,6 +35,7 @@ export class MemoryRoutes {
   clear(): void {
     this.place = undefined;
     this.peers = [];
+    this.networkIds = new Map();
     this.openNamespaces = [];
     this.privateDeployments = [];
     this.services.clear();
@@ -95,6 +97,10 @@ export class MemoryOverlay implements Overlay {
 
   serviceNetwork(): string {
     return "10.223.0.0/16";
+  }
+
+  async setNetworkIds(ids: ReadonlyMap<string, number>): Promise<void> {
+    this.#routes.networkIds = ids;
   }
 
   async setOpenNamespaces(namespaces: readonly string[]): Promise<void> {

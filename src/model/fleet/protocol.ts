@@ -67,6 +67,12 @@ export const resourceWarningsSince = 5;
 /** The protocol version that added ordered replicas, disruption budgets, sidecars and related fields. */
 export const podLifecycleSince = 5;
 
+/** The protocol version that added `stage` and `skippedIds` to a namespace's entry. */
+export const namespaceReuseSince = 6;
+
+/** The protocol version that added the eviction of tombstones from the records that every node holds. */
+export const evictionSince = 6;
+
 /**
  * Returns whether a node whose newest protocol version is `protocol` is too old to take part in the fleet at
  * all.

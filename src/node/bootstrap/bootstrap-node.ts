@@ -74,7 +74,7 @@ export interface BootstrapRequest extends InitialSpec, Succession {
   readonly offerResults: Promise<OfferResults> | undefined;
   /**
    * If the namespace does not exist yet, create it as open to other namespaces. Used when a deployment is
-   * restored or recovered.
+   * restored.
    */
   readonly isOpen?: true;
   /** The deadline of the user's request. A restore or recovery has none. */
@@ -232,10 +232,11 @@ class BootstrapNode {
   }
 
   async #admit(): Promise<void> {
-    const { isOpen, spec, deadline } = this.#request;
-    // Admission may create the namespace.
+    const { isOpen = false, left, spec, deadline } = this.#request;
+    // Admission may create the namespace. A recovered cohort's namespace exists already.
     deadline?.beginWrite();
-    const objection = isOpen === true ? undefined : await this.#ports.namespaces.admit(spec.namespace);
+    const objection =
+      left === undefined ? await this.#ports.namespaces.admit(spec.namespace, { isOpen }) : undefined;
     deadline?.throwIfCancelled();
     if (objection === undefined) this.#driver.feed({ kind: "admitted" });
     else this.#object(objection);

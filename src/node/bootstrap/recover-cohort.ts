@@ -109,7 +109,6 @@ export async function recoverCohort(
     requestId: "anew",
     mayWait: true,
     hasBegun: true,
-    isOpen: true,
     left: { state, cause, sharedVersion: sharedVersionOf(left) },
   });
   if (outcome.ok)

@@ -1,6 +1,6 @@
 import { expect, spyOn, test } from "bun:test";
 import * as v from "valibot";
-import type { NamespaceEntry } from "../../core/directory/kinds/namespaces.ts";
+import { namespaces as kind, type NamespaceEntry } from "../../core/directory/kinds/namespaces.ts";
 import type { RecordKind } from "../../core/directory/kinds/table.ts";
 import { entriesIn, recordOf, type RecordRef } from "../../core/directory/record.ts";
 import { defined } from "../../model/assert.ts";
@@ -11,7 +11,7 @@ import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";
 import { namespaceKeyOf, namespaceNumberOf } from "../../wire/encoding/digest.ts";
 import { indexEntryOf, namespacesRef } from "./directory/cohort-records.ts";
-import { propagationMs, Namespaces } from "./namespaces.ts";
+import { namespacesMax, propagationMs, Namespaces } from "./namespaces.ts";
 import { namespacesIn } from "./directory/legacy/records.ts";
 
 const self = "a".repeat(32);
@@ -53,12 +53,14 @@ function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())
         v.parse(response, { versions: [...defined(state.index, "a response")] }),
     },
     membership: { isSettled: true },
+    discovery: { behind: () => ["old"] },
     cohortMembers: { allCreated: async () => state.cohorts.map((record) => ({ record })) },
     directory: {
       get: async (ref) => ({ entries: entries(ref), isComplete: state.index !== undefined, respondents: [] }),
       heldEntries: entries,
       listen: (_key, listener) => void listeners.push(listener),
       directoryNodesOf: () => [state.directoryNode],
+      putAll: async () => {},
       put: async (ref, entry) => {
         for (const one of entriesIn("namespaces", recordOf<RecordKind>(ref, [entry])))
           state.index?.set(
@@ -81,23 +83,19 @@ test("a new namespace is registered as closed, and an existing one is unchanged"
   const { namespaces, state } = fleet(new Map([["shop", 0]]));
   expect(await namespaces.admit("shop")).toBeUndefined();
   expect(await namespaces.admit("blog")).toBeUndefined();
-  expect(state.index).toEqual(
-    new Map([
-      ["shop", 0],
-      ["blog", 1],
-    ]),
-  );
+  expect(state.index?.get("shop")).toBe(0);
+  expect(namespaces.existing).toMatchObject([{ name: "blog", isOpen: false }, { name: "shop" }]);
   expect(namespaces.open).toEqual(["shop"]);
 });
 
-test("a namespace whose network number collides with another's is refused", async () => {
+test("a namespace whose network number collides with another's is refused beside an earlier release", async () => {
   const names = ["shop", "team-8134"];
   expect(new Set(names.map(namespaceNumberOf)).size).toBe(1);
   const { namespaces, state } = fleet(new Map([["shop", 1]]));
   expect(await namespaces.admit("team-8134")).toMatchObject({
     code: "conflict",
     message: expect.stringContaining("shop"),
-    next: "choose another name for the namespace",
+    next: "choose another name for the namespace, or upgrade old",
   });
   expect(state.index?.size).toBe(1);
 });
@@ -139,7 +137,7 @@ test.each([
     state.index = new Map([["shop", 0]]);
     poll();
     await new Promise(setImmediate);
-    expect(state.index.get("shop")).toBe(1);
+    expect(namespacesIn([...state.index])).toMatchObject([{ name: "shop", isOpen: false }]);
   },
 );
 
@@ -180,4 +178,45 @@ test("a local cohort is counted before the directory lists it, and not after the
   expect(await count()).toBe(0);
   state.cohorts = [created(1), created(2)];
   expect(await count()).toBe(1);
+});
+
+test("a node registers the missing namespace of its cohort as closed", async () => {
+  using timers = spyOn(clock, "at");
+  const { namespaces, state } = fleet(new Map([["blog", 0]]));
+  const group = groupIdOf(self, 1, "0aaaaaaa");
+  const record = { deployment: self, namespace: "shop", name: "web", group, epoch: 1, version: 1 };
+  state.cohorts = [{ ...record, founder: self, voters: [self], deleted: false }];
+  await namespaces.start();
+  await namespaces.ensureLoaded();
+  defined(timers.mock.lastCall, "the timer of the first poll")[1]();
+  await new Promise(setImmediate);
+  expect(state.index?.get("shop")).toBe(1);
+});
+
+test("a namespace that is used again after its mark is not freed", async () => {
+  const { namespaces } = fleet(new Map([["shop", 1]]));
+  await namespaces.ensureLoaded();
+  await namespaces.setStage(namespaces.existing, "unused");
+  const marked = defined(namespaces.existing[0], "an entry");
+  await namespaces.admit("shop");
+  await namespaces.setStage([marked], "freed");
+  const renewed = defined(namespaces.existing[0], "an entry");
+  expect([marked.stage, renewed.stage]).toEqual(["unused", undefined]);
+  expect(kind.merge({ ...marked, stage: "freed" }, renewed)).toBe(renewed);
+});
+
+test("a new network ID does not undo a concurrent closing", () => {
+  const open = { name: "shop", isOpen: true, reopenings: 1 };
+  const [moved, closed] = [
+    { ...open, skippedIds: 1 },
+    { ...open, isOpen: false },
+  ];
+  for (const merged of [kind.merge(moved, closed), kind.merge(closed, moved)])
+    expect(merged).toEqual({ ...closed, skippedIds: 1 });
+});
+
+test("a namespace beyond the limit is refused", async () => {
+  const { namespaces } = fleet(new Map(Array.from({ length: namespacesMax }, (_none, at) => [`a${at}`, 1])));
+  expect((await namespaces.admit("shop"))?.message).toContain("limit of 9000 namespaces");
+  expect(await namespaces.admit("a1")).toBeUndefined();
 });

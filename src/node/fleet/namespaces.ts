@@ -1,16 +1,23 @@
 /**
- * The fleet's namespaces, and whether each is open (reachable from other namespaces) or closed.
+ * The fleet's namespaces: their network IDs, and whether each is open (reachable from other namespaces) or closed.
  *
- * Each namespace is an entry in a single directory record. Publishing a deployment's record also adds an
- * entry for its namespace, unless one exists. A node keeps every entry that it has received, also on disk. An
+ * Each namespace is an entry in a single directory record. Every node keeps a copy, also on disk. An
  * entry that a directory node lacks is not treated as removed, because that directory node may just be
  * partitioned from the others. The namespace record is not a `FleetRecord`, because its RPC and stored format
  * predate that class and must stay compatible.
  */
 import type { NamespacesApi } from "../../api/namespaces.ts";
 import type { IndexEntry } from "../../core/directory/kinds/deployment-index.ts";
-import { firstEntryOf, toggled, type NamespaceEntry } from "../../core/directory/kinds/namespaces.ts";
+import {
+  firstEntryOf,
+  isFreed,
+  toggled,
+  withoutFreed,
+  type NamespaceEntry,
+} from "../../core/directory/kinds/namespaces.ts";
 import { kinds } from "../../core/directory/kinds/table.ts";
+import { recordOf } from "../../core/directory/record.ts";
+import { namespaceReuseSince } from "../../model/fleet/protocol.ts";
 import { advise } from "../../model/problems/advice-text.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -18,13 +25,15 @@ import type { NamespaceChange, NamespaceView } from "../../model/network/network
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import { namespaceNumberOf, sha256Hex } from "../../wire/encoding/digest.ts";
+import { sha256Hex } from "../../wire/encoding/digest.ts";
 import { knownNamespacesSchema, type KnownNamespaces } from "../../wire/cohort/directory.ts";
 import type { Peers } from "../peers/peers.ts";
-import { PersistedRecord, type PersistedRecordPorts } from "../turn/persisted-record.ts";
+import { PersistedRecord } from "../turn/persisted-record.ts";
 import type { Directory } from "./directory/directory.ts";
 import { indexEntryOf, indexRefOf, namespacesRef } from "./directory/cohort-records.ts";
-import { KnownEntries } from "./directory/known-entries.ts";
+import { KnownEntries, type RemovalRules } from "./directory/known-entries.ts";
+import { StoredHorizon, type StoredHorizonPorts } from "./directory/stored-horizon.ts";
+import { collisionLosers, namesWithIdOf, networkIdOf, withFreeId } from "./network-ids.ts";
 import type { Membership } from "./membership/membership.ts";
 import { namespacesIn } from "./directory/legacy/records.ts";
 import { isDeployment } from "../../model/deployment/workload.ts";
@@ -41,60 +50,86 @@ const pollIntervalMs = 8_000;
  */
 const negativeCacheMs = 2_000;
 /**
- * How long a true result of `isInUse` is cached. The time can be long, because a namespace stays in use for a
- * day after its last deployment is deleted.
+ * How long a true result of `isInUse` is cached. The time can be long, because a namespace stays in use until it
+ * is freed.
  */
 const inUseMs = 600_000;
 /** Poll interval until the first response. */
 const initialPollIntervalMs = 500;
 const requestTimeoutMs = 1_000;
 const attemptsMax = 5;
+const noIds: ReadonlyMap<string, number> = new Map();
+/** Leaves room for tombstones in the record. */
+export const namespacesMax = 9_000;
 
-export interface NamespacesPorts extends PersistedRecordPorts {
+export interface NamespacesPorts extends StoredHorizonPorts {
   readonly peers: Pick<Peers, "self" | "handle" | "call">;
-  readonly directory: Pick<Directory, "get" | "put" | "heldEntries" | "listen" | "directoryNodesOf">;
+  readonly directory: Pick<
+    Directory,
+    "get" | "put" | "putAll" | "heldEntries" | "listen" | "directoryNodesOf"
+  >;
   /** The cohorts that this node is a member of. */
   readonly cohortMembers: { allCreated(): Promise<readonly { readonly record: CohortRecord }[]> };
   readonly membership: Pick<Membership, "isSettled">;
 }
 
-type Known = KnownEntries<NamespaceEntry>;
+const subject = "the fleet's namespaces";
+
+/** A removed entry that returns is closed, but not freed at once, because the namespace may have cohorts. */
+const removal: RemovalRules<NamespaceEntry> = {
+  counter: ({ reopenings }) => reopenings,
+  isTombstone: isFreed,
+  supersede: (entry) => ({ ...entry, isOpen: false, stage: "unused" }),
+};
 
 /** With a partial view, a `FleetRecord` spreads and stores the entries, so that no node polls the directory. */
 export function namespacesRecord(ports: FleetRecordPorts): FleetRecord<"namespaces"> | undefined {
-  const options = { kind: "namespaces", subject: "the fleet's namespaces" } as const;
-  return ports.discovery.isPartial ? new FleetRecord(ports, options) : undefined;
+  return ports.discovery.isPartial
+    ? new FleetRecord(ports, { kind: "namespaces", subject, removal })
+    : undefined;
+}
+
+interface Derived {
+  readonly entries: readonly NamespaceEntry[];
+  readonly existing: readonly NamespaceEntry[];
+  readonly open: readonly string[];
+  readonly networkIds: ReadonlyMap<string, number>;
+  /** The namespaces that need another network ID. */
+  readonly losers: readonly NamespaceEntry[];
 }
 
 export class Namespaces implements NamespacesApi {
   readonly #ports: NamespacesPorts;
   readonly #fleetRecord: FleetRecord<"namespaces"> | undefined;
   readonly #record: PersistedRecord<KnownNamespaces>;
-  /**
-   * The namespace entries. Undefined until this or an earlier agent run has received the directory record.
-   */
-  #known: Known | undefined;
-  #open = "";
+  readonly #known: KnownEntries<NamespaceEntry>;
+  readonly #horizon: StoredHorizon<NamespaceEntry>;
+  /** Derived from `entries`. Undefined until this or an earlier agent run has received the directory record. */
+  #derived: Derived | undefined;
   #readAt = -Infinity;
   #reading: Promise<void> | undefined;
   /** Cached `isInUse` results, for known namespaces only. */
   readonly #uses = new Map<string, { readonly response: Promise<boolean>; until: number }>();
   readonly #listeners: (() => void)[] = [];
+  readonly #idListeners: (() => void)[] = [];
   #cancel = (): void => {};
   #isClosed = false;
 
   constructor(ports: NamespacesPorts, fleetRecord?: FleetRecord<"namespaces">) {
     this.#ports = ports;
     this.#fleetRecord = fleetRecord;
-    fleetRecord?.listen(() => this.#merge(fleetRecord.entries));
+    this.#known = fleetRecord?.known ?? new KnownEntries(kinds.namespaces, removal);
+    this.#horizon = new StoredHorizon(ports, this.#known, { kind: "namespaces", subject });
+    fleetRecord?.listen(() => this.#refresh());
     this.#record = new PersistedRecord(ports, {
       key: "known-namespaces",
       schema: knownNamespacesSchema,
-      subject: "the fleet's namespaces",
+      subject,
     });
     const { peers, directory } = ports;
     peers.handle(methods.namespaces, (from, { digest }) => {
-      const versions = [...directory.heldEntries(namespacesRef)];
+      // The directory's copy has many more tombstones.
+      const versions = [...(this.#derived?.entries ?? directory.heldEntries(namespacesRef))];
       return digestOfNamespaces(versions) === digest ? {} : { versions };
     });
   }
@@ -102,10 +137,10 @@ export class Namespaces implements NamespacesApi {
   async start(): Promise<void> {
     const { directory } = this.#ports;
     const remembered = await this.#record.read();
-    if (remembered !== undefined) this.#merge(namespacesIn(remembered));
-    if (this.#fleetRecord !== undefined) await this.#fleetRecord.start();
+    if (remembered !== undefined) this.#learn(namespacesIn(remembered));
+    await (this.#fleetRecord?.start() ?? this.#horizon.load());
     directory.listen(namespacesRef.key, () => {
-      if (this.#known !== undefined) this.#learn(directory.heldEntries(namespacesRef));
+      if (this.#derived !== undefined) this.#learn(directory.heldEntries(namespacesRef));
     });
     this.#schedulePoll(this.#ports.clock.now());
   }
@@ -119,7 +154,19 @@ export class Namespaces implements NamespacesApi {
 
   /** Fetches the namespaces if none are known yet. */
   async ensureLoaded(): Promise<void> {
-    if (this.#known === undefined) await this.#read().catch(() => {});
+    if (this.#derived === undefined) await this.#read().catch(() => {});
+  }
+
+  /** Reads the record if one of the namespaces is missing here. Never rejects. */
+  async ensureKnown(names: readonly string[]): Promise<void> {
+    // The first read may be one that began before the namespace was created.
+    for (let reads = 0; reads < 2 && !names.every((name) => this.#knows(name)); reads++)
+      await this.#read().catch(() => {});
+  }
+
+  /** Calls `listener` when `networkIds` or `open` may have changed. */
+  listenForIds(listener: () => void): void {
+    this.#idListeners.push(listener);
   }
 
   /** Calls `listener` when the set of open namespaces changes. */
@@ -134,9 +181,9 @@ export class Namespaces implements NamespacesApi {
   async has(namespace: string): Promise<boolean> {
     if (this.#knows(namespace)) return true;
     if (this.#fleetRecord?.hasCaughtUp === true) return false;
-    if (this.#known === undefined || this.#ports.clock.now() >= this.#readAt + negativeCacheMs)
+    if (this.#derived === undefined || this.#ports.clock.now() >= this.#readAt + negativeCacheMs)
       await this.#read().catch((error: unknown) => {
-        if (this.#known === undefined) throw error;
+        if (this.#derived === undefined) throw error;
       });
     return this.#knows(namespace);
   }
@@ -164,33 +211,53 @@ export class Namespaces implements NamespacesApi {
 
   /** The sorted names of the open namespaces, or undefined if the record has not been received. */
   get open(): readonly string[] | undefined {
-    return this.#known && openOf(this.#known);
+    return this.#derived?.open;
+  }
+
+  /** The network ID of each namespace that has one. The same object is returned until an entry changes. */
+  get networkIds(): ReadonlyMap<string, number> {
+    return this.#derived?.networkIds ?? noIds;
+  }
+
+  /** The entries of all namespaces that are not freed. */
+  get existing(): readonly NamespaceEntry[] {
+    return this.#derived?.existing ?? [];
+  }
+
+  /** True if all nodes understand freed namespaces and skipped network IDs. */
+  get isFleetUpgraded(): boolean {
+    const { discovery, membership } = this.#ports;
+    return membership.isSettled && discovery.behind(namespaceReuseSince).length === 0;
   }
 
   /**
-   * Registers a new namespace as closed, before its first deployment is created. Returns an error if the name
-   * cannot be used.
+   * Registers a new namespace as closed, or renews an unused one, before a cohort or quota is created in it.
+   * Returns an error if the name cannot be used. A restore passes `isOpen`, and is never refused.
    */
-  async admit(namespace: string): Promise<Problem | undefined> {
-    if (this.#knows(namespace)) return undefined;
-    await this.#read();
-    if (this.#knows(namespace)) return undefined;
-    const [collision] = this.#colliding(namespace);
-    if (collision !== undefined)
-      return {
-        code: "conflict",
-        message: `the namespace ${namespace} cannot be created: its name hashes to the same network ID as ${collision}, so their traffic could not be isolated (there are 65,535 IDs)`,
-        next: "choose another name for the namespace",
-      };
-    // Do not await the publication: the entry is sent to the directory nodes before the deployment's record
-    // anyway, and is stored on this node's disk.
-    this.#change(toggled(firstEntryOf(namespace))).catch((error: unknown) => {
-      this.#ports.logger.warn("failed to record a namespace in the fleet's directory", {
-        namespace,
-        error: String(error),
-      });
-    });
-    return undefined;
+  async admit(namespace: string, { isOpen = false } = {}): Promise<Problem | undefined> {
+    if (!this.#knows(namespace)) await this.#read();
+    const known = this.#known.get(namespace);
+    if (known !== undefined && !isFreed(known)) {
+      if (known.stage !== undefined) this.#changeInBackground(this.#renewed(known));
+      return undefined;
+    }
+    const wallMs = Math.floor(this.#ports.clock.wallMs());
+    const wanted = isOpen ? firstEntryOf(namespace) : this.#renewed(known ?? firstEntryOf(namespace), wallMs);
+    const entry = this.isFleetUpgraded ? withFreeId(wanted, this.#known.all) : wanted;
+    const problem = isOpen ? undefined : this.#objectionTo(entry);
+    // The entry is sent to the directory nodes before the deployment's record, and is stored on this node's disk.
+    if (problem === undefined) this.#changeInBackground(entry);
+    return problem;
+  }
+
+  /** Marks or frees namespaces. Skips each entry that has changed since the caller got it from `existing`. */
+  async setStage(entries: readonly NamespaceEntry[], stage: "unused" | "freed"): Promise<void> {
+    const unchanged = entries.filter((entry) => this.#known.get(entry.name) === entry);
+    // Below the horizon, a tombstone could be evicted before it spreads.
+    const lowest = stage === "freed" ? this.#known.horizon + 1 : 0;
+    await this.#changeAll(
+      unchanged.map((entry) => ({ ...entry, stage, reopenings: Math.max(entry.reopenings, lowest) })),
+    );
   }
 
   async list(): Promise<readonly NamespaceView[]> {
@@ -199,7 +266,7 @@ export class Namespaces implements NamespacesApi {
     const own = (await cohortMembers.allCreated()).map(({ record }) => record);
     const views = await inBatches(
       { isPartial: this.#fleetRecord !== undefined },
-      this.#known?.all ?? [],
+      this.existing,
       async ({ name, isOpen }) => {
         const { entries } = await directory.get(indexRefOf(name));
         // Merge the directory's index with the records of this node's cohorts, because either may lag: a new
@@ -226,10 +293,10 @@ export class Namespaces implements NamespacesApi {
     await this.#read();
     let confirmations: Confirmations | undefined;
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
-      const entry = this.#known?.get(namespace);
-      if (entry === undefined) return refused(await this.#unknown(namespace));
+      const entry = this.#known.get(namespace);
+      if (entry === undefined || isFreed(entry)) return refused(await this.#unknown(namespace));
       if (entry.isOpen === isOpen) {
-        const colliding = isOpen ? [] : this.#colliding(namespace);
+        const colliding = isOpen ? [] : namesWithIdOf(entry, this.existing);
         const response = {
           name: namespace,
           isOpen,
@@ -250,17 +317,56 @@ export class Namespaces implements NamespacesApi {
   }
 
   #knows(namespace: string): boolean {
-    return this.#known?.get(namespace) !== undefined;
+    const entry = this.#known.get(namespace);
+    return entry !== undefined && !isFreed(entry);
+  }
+
+  #objectionTo(entry: NamespaceEntry): Problem | undefined {
+    const refusal = `the namespace ${entry.name} cannot be created`;
+    if (this.existing.length >= namespacesMax)
+      return {
+        code: "conflict",
+        message: `${refusal}: the fleet has reached its limit of ${namespacesMax} namespaces`,
+        next: "close the namespaces that you no longer use, delete their deployments, stores, documents and quotas, and wait 20 minutes",
+      };
+    const [collision] = namesWithIdOf(entry, this.existing);
+    if (collision === undefined) return undefined;
+    const behind = this.#ports.discovery.behind(namespaceReuseSince).join(", ");
+    return {
+      code: "conflict",
+      message: `${refusal}: its name hashes to the same network ID as ${collision}, so their traffic could not be isolated (there are 65,535 IDs)`,
+      next: `choose another name for the namespace, or ${behind === "" ? "try again in a few seconds" : `upgrade ${behind}`}`,
+    };
+  }
+
+  /** Returns a closed entry in use that outranks every change that this node has seen. */
+  #renewed({ stage: _stage, ...entry }: NamespaceEntry, lowest = 0): NamespaceEntry {
+    return { ...entry, isOpen: false, reopenings: Math.max(lowest, this.#known.nextCounter) };
   }
 
   /**
-   * Returns the other namespaces whose names hash to the same 16-bit network ID (`namespaceNumberOf`).
-   * `admit` prevents new collisions, but namespaces that an older release created may collide.
+   * Renews the namespaces of this node's cohorts if they are marked, freed or, with `addsMissing`, unknown. The
+   * other side of a partition may have freed a namespace, or its creator may have died before it sent the entry.
    */
-  #colliding(namespace: string): readonly string[] {
-    const number = namespaceNumberOf(namespace);
-    const others = (this.#known?.all ?? []).map(({ name }) => name).filter((other) => other !== namespace);
-    return others.filter((other) => namespaceNumberOf(other) === number);
+  async #keepUsed(addsMissing: boolean): Promise<void> {
+    const records = (await this.#ports.cohortMembers.allCreated()).map(({ record }) => record);
+    const names = new Set(records.filter(({ deleted }) => !deleted).map(({ namespace }) => namespace));
+    if (addsMissing && names.values().some((name) => this.#known.get(name) === undefined)) await this.#read();
+    for (const name of names) {
+      const known = this.#known.get(name);
+      if (known === undefined ? !addsMissing : known.stage === undefined) continue;
+      // A missing entry may exist elsewhere, so its replacement has the lowest counter.
+      const entry = known === undefined ? toggled(firstEntryOf(name)) : this.#renewed(known);
+      const keepsId = this.networkIds.has(name) || (known === undefined && !this.isFleetUpgraded);
+      this.#changeInBackground(keepsId ? entry : withFreeId(entry, this.#known.all));
+    }
+  }
+
+  /** Gives another network ID to a namespace that shares one, after a partition or concurrent creations. */
+  #resolveCollision(): void {
+    const loser = this.#derived?.losers[0];
+    if (loser !== undefined && this.isFleetUpgraded)
+      this.#changeInBackground(withFreeId(loser, this.#known.all));
   }
 
   async #unknown(namespace: string): Promise<Problem> {
@@ -276,6 +382,22 @@ export class Namespaces implements NamespacesApi {
 
   async #change(entry: NamespaceEntry): Promise<Confirmations | undefined> {
     return (await Promise.all([this.#publish(entry), this.#fleetRecord?.broadcast([entry])]))[1];
+  }
+
+  async #changeAll(entries: readonly NamespaceEntry[]): Promise<void> {
+    if (entries.length === 0) return;
+    const entered = this.#ports.directory.putAll(recordOf(namespacesRef, entries));
+    this.#learn(entries);
+    await Promise.all([entered, this.#fleetRecord?.broadcast(entries)]);
+  }
+
+  #changeInBackground(entry: NamespaceEntry): void {
+    this.#change(entry).catch((error: unknown) => {
+      this.#ports.logger.warn("failed to record a namespace in the fleet's directory", {
+        namespace: entry.name,
+        error: String(error),
+      });
+    });
   }
 
   async #publish(entry: NamespaceEntry): Promise<void> {
@@ -299,19 +421,22 @@ export class Namespaces implements NamespacesApi {
   }
 
   #learn(found: readonly NamespaceEntry[]): void {
-    this.#merge(found);
-    if (this.#fleetRecord !== undefined) return this.#fleetRecord.merge(found);
-    this.#record.saveInBackground(() => this.#known && [...this.#known.all]);
+    if (this.#fleetRecord === undefined) this.#known.mergeAll(found);
+    else this.#fleetRecord.merge(found);
+    this.#refresh();
   }
 
-  #merge(found: readonly NamespaceEntry[]): void {
-    const isFirst = this.#known === undefined;
-    const known = (this.#known ??= new KnownEntries(kinds.namespaces));
-    known.mergeAll(found);
-    const open = openOf(known).join();
-    if (open === this.#open && !isFirst) return;
-    this.#open = open;
-    for (const listener of this.#listeners) listener();
+  /** Applies a change of the known entries. */
+  #refresh(): void {
+    const before = this.#derived;
+    if (before?.entries === this.#known.all) return;
+    this.#derived = derive(this.#known.all);
+    if (this.#fleetRecord === undefined) this.#record.saveInBackground(() => [...this.#known.all]);
+    for (const name of this.#uses.keys()) if (!this.#knows(name)) this.#uses.delete(name);
+    this.#resolveCollision();
+    void this.#keepUsed(false);
+    if (this.#derived.open.join() !== before?.open.join()) for (const listener of this.#listeners) listener();
+    for (const listener of this.#idListeners) listener();
   }
 
   #schedulePoll(when: number): void {
@@ -333,24 +458,30 @@ export class Namespaces implements NamespacesApi {
    * nothing has changed.
    */
   async #poll(): Promise<number> {
-    const { directory, membership, peers } = this.#ports;
-    if (!membership.isSettled) return initialPollIntervalMs;
-    if (this.#known === undefined) {
+    if (!this.#ports.membership.isSettled) return initialPollIntervalMs;
+    if (this.#derived === undefined) {
       await this.#read();
       return initialPollIntervalMs;
     }
+    await this.#synchronize();
+    this.#resolveCollision();
+    await this.#keepUsed(true);
+    const save = (): Promise<void> => this.#record.save([...this.#known.all]);
+    if (this.#fleetRecord === undefined && (await this.#horizon.polled(save))) this.#refresh();
+    return pollIntervalMs;
+  }
+
+  async #synchronize(): Promise<void> {
+    const { directory, peers } = this.#ports;
     const held = directory.heldEntries(namespacesRef);
     const directoryNodes = directory.directoryNodesOf(namespacesRef.key);
-    if ((held.length > 0 || this.#fleetRecord !== undefined) && directoryNodes.includes(peers.self)) {
-      await this.#compare(held);
-      return pollIntervalMs;
-    }
-    if (this.#fleetRecord !== undefined) return pollIntervalMs;
+    if ((held.length > 0 || this.#fleetRecord !== undefined) && directoryNodes.includes(peers.self))
+      return this.#compare(held);
+    if (this.#fleetRecord !== undefined) return;
     const directoryNode = directoryNodes[Number.parseInt(peers.self.slice(0, 8), 16) % directoryNodes.length];
-    const news = await this.#fetchChanges(directoryNode, this.#known);
+    const news = await this.#fetchChanges(directoryNode);
     if (news === undefined) await this.#read();
     else if (news !== "none") await this.#compare(news);
-    return pollIntervalMs;
   }
 
   /**
@@ -358,21 +489,22 @@ export class Namespaces implements NamespacesApi {
    * that first wrote such an entry may have reached no directory node, or may have died before it could.
    */
   async #compare(held: readonly NamespaceEntry[]): Promise<void> {
-    const missing = this.#known?.missingFrom(held) ?? [];
     this.#learn(held);
+    const names = new Set(held.map(({ name }) => name));
+    // The other copy may have evicted a tombstone.
+    const missing = this.#known.missingFrom(held).filter((entry) => !isFreed(entry) || names.has(entry.name));
     for (const entry of missing) await this.#publish(entry);
   }
 
   /**
-   * Fetches a directory node's entries if they differ from `known`. Returns undefined if it does not respond.
+   * Fetches a directory node's entries if they differ from the known ones. Returns undefined if it does not respond.
    */
   async #fetchChanges(
     directoryNode: NodeId | undefined,
-    known: Known,
   ): Promise<readonly NamespaceEntry[] | "none" | undefined> {
     if (directoryNode === undefined) return undefined;
     const { peers } = this.#ports;
-    const request = { digest: digestOfNamespaces(known.all) };
+    const request = { digest: digestOfNamespaces(this.existing) };
     return peers.call(directoryNode, methods.namespaces, request, requestTimeoutMs).then(
       ({ versions }) => (versions === undefined ? "none" : namespacesIn(versions)),
       () => undefined,
@@ -380,9 +512,9 @@ export class Namespaces implements NamespacesApi {
   }
 }
 
-/** Returns a digest that is equal on two nodes with the same entries. */
+/** Returns a digest that is equal on two nodes with the same namespaces, whichever tombstones they keep. */
 function digestOfNamespaces(entries: readonly NamespaceEntry[]): string {
-  return sha256Hex(entries.map(kinds.namespaces.text).toSorted().join("\n")).slice(0, 32);
+  return sha256Hex(withoutFreed(entries).map(kinds.namespaces.text).toSorted().join("\n")).slice(0, 32);
 }
 
 /** Returns the names of the deployments that exist according to the winning entry for each name. */
@@ -394,6 +526,12 @@ function presentIn(entries: readonly IndexEntry[]): readonly string[] {
   return [...byName].flatMap(([name, same]) => (same.reduce(kinds.index.merge).isPresent ? name : []));
 }
 
-function openOf(known: Known): readonly string[] {
-  return known.all.filter(({ isOpen }) => isOpen).map(({ name }) => name);
+function derive(entries: readonly NamespaceEntry[]): Derived {
+  const existing = withoutFreed(entries);
+  const losers = collisionLosers(entries);
+  const networkIds = new Map(entries.map((entry) => [entry.name, networkIdOf(entry)]));
+  // Two namespaces in use keep sharing their ID until all nodes are upgraded.
+  for (const { name, stage } of losers) if (stage !== undefined) networkIds.delete(name);
+  const open = existing.filter(({ isOpen }) => isOpen).map(({ name }) => name);
+  return { entries, existing, open, networkIds, losers: withoutFreed(losers) };
 }

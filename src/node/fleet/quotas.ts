@@ -2,6 +2,9 @@
  * Namespace quotas. The quotas are in two records that are replicated to every node, so a node needs no RPC to
  * learn that a namespace has no quota.
  */
+import type { QuotaEntry } from "../../core/directory/kinds/quotas.ts";
+import type { StorageQuotaEntry } from "../../core/directory/kinds/storage-quotas.ts";
+import { evictionSince } from "../../model/fleet/protocol.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import {
@@ -13,6 +16,7 @@ import {
   type Quota,
 } from "../../model/quota/quota.ts";
 import { FleetRecord, type Confirmations, type FleetRecordPorts } from "./directory/fleet-record.ts";
+import type { RemovalRules } from "./directory/known-entries.ts";
 import type { Namespaces } from "./namespaces.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 
@@ -24,18 +28,35 @@ export interface QuotaWriteResult extends Confirmations {
   readonly changed: boolean;
 }
 
+const quotaRemoval: RemovalRules<QuotaEntry> = {
+  counter: ({ atMs }) => atMs,
+  isTombstone: ({ quota }) => isEmptyQuota(quota),
+  supersede: ({ name }, horizon) => ({ name, atMs: horizon + 1, quota: {} }),
+};
+
+const storageRemoval: RemovalRules<StorageQuotaEntry> = {
+  counter: ({ atMs }) => atMs,
+  isTombstone: ({ bytes }) => bytes === undefined,
+  supersede: ({ name }, horizon) => ({ name, atMs: horizon + 1 }),
+};
+
 export class Quotas {
   readonly #ports: QuotasPorts;
   readonly #record: FleetRecord<"quotas">;
-  /** Each namespace in this record also has an entry in the other one, possibly without limits. */
+  /** A change of this record also writes an entry to the other one, possibly without limits. */
   readonly #storage: FleetRecord<"storage-quotas">;
 
   constructor(ports: QuotasPorts) {
     this.#ports = ports;
     const subject = "the quotas of namespaces";
-    this.#record = new FleetRecord(ports, { kind: "quotas", subject });
+    this.#record = new FleetRecord(ports, { kind: "quotas", subject, removal: quotaRemoval });
     const isUsed = (): boolean => this.#record.entries.length > 0;
-    this.#storage = new FleetRecord(ports, { kind: "storage-quotas", subject, isUsed });
+    this.#storage = new FleetRecord(ports, {
+      kind: "storage-quotas",
+      subject,
+      isUsed,
+      removal: storageRemoval,
+    });
   }
 
   async start(): Promise<void> {
@@ -53,7 +74,7 @@ export class Quotas {
    */
   async of(namespace: string): Promise<Quota | undefined> {
     if (!this.#record.hasCaughtUp) await this.#record.read();
-    if (!this.#storage.hasCaughtUp && this.#record.get(namespace) !== undefined) await this.#storage.read();
+    if (!this.#storage.hasCaughtUp && this.#record.entries.length > 0) await this.#storage.read();
     const quota = this.#quotaOf(namespace);
     return isBounding(quota) || quota.storageBytes !== undefined ? quota : undefined;
   }
@@ -68,8 +89,7 @@ export class Quotas {
   async all(): Promise<ReadonlyMap<string, Quota>> {
     await this.#record.read();
     if (this.#record.entries.length > 0) await this.#storage.read();
-    const all = this.#record.entries.map(({ name }) => [name, this.#quotaOf(name)] as const);
-    return new Map(all.filter(([, quota]) => !isEmptyQuota(quota)));
+    return this.#current();
   }
 
   /** Replaces the namespace's quota. An empty quota removes it. */
@@ -78,12 +98,14 @@ export class Quotas {
     const problem = record.unsettled();
     if (problem !== undefined) return refused(problem);
     await Promise.all([record.read(), this.#storage.read()]);
-    const [known, before] = [record.get(name), this.#quotaOf(name)];
-    if (known === undefined && isEmptyQuota(quota)) return ok({ changed: false, unreachable: [] });
-    const objection = known === undefined ? await this.#admit(name) : undefined;
+    const before = this.#quotaOf(name);
+    const isNew = isEmptyQuota(before);
+    // A repeated removal is sent again, so that its response names the nodes that still lack it.
+    if (isNew && isEmptyQuota(quota) && record.get(name) === undefined)
+      return ok({ changed: false, unreachable: [] });
+    const objection = isNew && !isEmptyQuota(quota) ? await this.#admit(name) : undefined;
     if (objection !== undefined) return refused(objection);
-    const latestMs = Math.max(known?.atMs ?? 0, this.#storage.get(name)?.atMs ?? 0);
-    const atMs = Math.max(Math.floor(this.#ports.clock.wallMs()), latestMs + 1);
+    const atMs = isEmptyQuota(quota) ? this.#removalCounter(name) : this.#nextCounter();
     const confirmations = await this.#broadcast([{ name, quota }], atMs);
     if (isSameQuota(this.#quotaOf(name), quota))
       return ok({ changed: !isSameQuota(before, quota), ...confirmations });
@@ -100,11 +122,35 @@ export class Quotas {
    * by its restored deployments, whose cohort records may still be in flight.
    */
   async restore(saved: readonly NamedQuota[], createdNamespaces: ReadonlySet<string>): Promise<void> {
-    const atMs = Math.floor(this.#ports.clock.wallMs());
+    const atMs = this.#nextCounter();
     const unknown = saved.filter(({ name }) => this.#record.get(name) === undefined);
     for (const { name } of unknown)
       if (!createdNamespaces.has(name)) await this.#ports.namespaces.admit(name);
     await this.#broadcast(unknown, atMs);
+  }
+
+  /** Returns a counter that outranks all that this node has seen, and usually the changes that it has missed. */
+  #nextCounter(): number {
+    const wallMs = Math.floor(this.#ports.clock.wallMs());
+    return Math.max(wallMs, this.#record.known.nextCounter, this.#storage.known.nextCounter);
+  }
+
+  /**
+   * Returns a counter that outranks only the known quota, so that a removal loses to a quota that this node has
+   * missed. Below the horizon, the tombstone could be evicted before it spreads.
+   */
+  #removalCounter(name: string): number {
+    const records = [this.#record.known, this.#storage.known];
+    const latest = Math.max(...records.map((known) => known.get(name)?.atMs ?? 0));
+    // A repeated removal keeps its counter, which would otherwise catch up with a missed quota.
+    const own = isEmptyQuota(this.#quotaOf(name)) ? latest : latest + 1;
+    return Math.max(own, ...records.map(({ horizon }) => horizon + 1));
+  }
+
+  #current(): ReadonlyMap<string, Quota> {
+    const names = [...this.#record.entries, ...this.#storage.entries].map(({ name }) => name).sort();
+    const all = names.map((name) => [name, this.#quotaOf(name)] as const);
+    return new Map(all.filter(([, quota]) => !isEmptyQuota(quota)));
   }
 
   #quotaOf(name: string): Quota {
@@ -128,11 +174,21 @@ export class Quotas {
 
   /** Registers the namespace as closed if it has no deployment yet. */
   async #admit(name: string): Promise<Problem | undefined> {
-    if (this.#record.entries.length < quotaNamesMax) return this.#ports.namespaces.admit(name);
-    return {
+    const { discovery, namespaces } = this.#ports;
+    const problem = (counted: string, next: string): Problem => ({
       code: "conflict",
-      message: `cannot set the quota: the fleet has reached its limit of ${quotaNamesMax} namespaces that have ever had a quota`,
-      next: "use a namespace that had a quota before",
-    };
+      message: `cannot set the quota: the fleet has reached its limit of ${quotaNamesMax} namespaces that ${counted}`,
+      next,
+    });
+    const { entries } = this.#record;
+    if (
+      entries.length + this.#storage.entries.length >= quotaNamesMax &&
+      this.#current().size >= quotaNamesMax
+    )
+      return problem("have a quota", "remove the quota of a namespace that you no longer use");
+    const behind = discovery.behind(evictionSince);
+    if (behind.length > 0 && entries.length >= quotaNamesMax && this.#record.get(name) === undefined)
+      return problem("have ever had a quota", `upgrade ${behind.join(", ")}, or use one of those namespaces`);
+    return namespaces.admit(name);
   }
 }

@@ -28,7 +28,10 @@ export interface NetworkPorts
   readonly promiseTable: ListenedFamiliesPorts["promiseTable"] & Pick<PromiseTableDriver, "endpointsChanged">;
   readonly fabric: ListenedFamiliesPorts["fabric"];
   readonly runtime: ListenedFamiliesPorts["runtime"];
-  readonly namespaces: Pick<Namespaces, "has" | "isInUse" | "ensureLoaded" | "open" | "listen">;
+  readonly namespaces: Pick<
+    Namespaces,
+    "has" | "isInUse" | "ensureLoaded" | "ensureKnown" | "open" | "networkIds" | "listenForIds"
+  >;
   readonly deploymentsOf: (namespace: string) => Promise<readonly DeploymentId[]>;
   /** If undefined, replicas use the host's resolvers. */
   readonly nameServer?: NameServer;

@@ -211,7 +211,7 @@ export class Network {
     this.#peers.remember(blocks);
     this.#cleanup.start([...blocks.keys()]);
     overlay.watchPaths(() => void this.#pathsChanged());
-    namespaces.listen(() => void this.#passes.changed());
+    namespaces.listenForIds(() => void this.#passes.changed());
     this.#stopListening = endpointsDriver.listen((followed) => this.#followedChanged(followed));
     await this.#resolved.start();
     await this.#reach.start();
@@ -306,6 +306,11 @@ export class Network {
    */
   async dnsServerAddress(): Promise<string | undefined> {
     await this.#resumed.promise;
+    // A replica whose namespace has no network ID on this node would start without its neighbours.
+    const { namespaces, promiseTable } = this.#ports;
+    const running = promiseTable.entries().filter(({ report }) => report.phase !== "stopped");
+    await namespaces.ensureKnown([...running].map(({ terms }) => terms.namespace));
+    await this.#openNamespaces.sync();
     // The `private` of a new promise must be in force before the replica starts.
     if (this.#ports.discovery.isPartial) await this.#passes.changed().then(() => this.#syncRules());
     return this.#nameService.address();

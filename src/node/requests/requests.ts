@@ -11,6 +11,7 @@ import { RaftTransport } from "./peers/raft-transport.ts";
 import { installHandlers, type HandlerPorts } from "./peers/handlers.ts";
 import { NetworkRequests, type NetworkRequestsPorts } from "./network/network-requests.ts";
 import { NodeVolumes, type NodeVolumesPorts } from "./volumes/node-volumes.ts";
+import { NamespaceSweeper, type NamespaceSweeperPorts } from "./namespace-sweeper.ts";
 import { QuotaRequests, type QuotaRequestsPorts } from "./quotas/quota-requests.ts";
 import { withCsiVolumes } from "./volumes/with-csi.ts";
 import type { VolumesApi } from "../../api/volumes.ts";
@@ -24,6 +25,7 @@ export type RequestsPorts = Omit<
     ContainersPorts &
     NodeVolumesPorts &
     QuotaRequestsPorts &
+    NamespaceSweeperPorts &
     NetworkRequestsPorts &
     FleetRequestsPorts &
     FloatingIpMonitorPorts &
@@ -38,6 +40,7 @@ export interface Requests {
   readonly volumes: VolumesApi;
   readonly localVolumes: Pick<NodeVolumes, "addRemovalCheck">;
   readonly quotas: QuotaRequests;
+  readonly namespaceSweeper: NamespaceSweeper;
   readonly network: NetworkRequests;
   readonly fleet: FleetRequests;
   readonly floatingIps: FloatingIpMonitor;
@@ -71,6 +74,7 @@ export function openRequests(dependencies: RequestsPorts, options: AgentOptions)
     floatingIps: ports.floatingIps,
     volumes: withCsiVolumes(localVolumes, ports.csiVolumes.requests, deployments),
     quotas: new QuotaRequests({ ...ports, gate: deployments.gate }),
+    namespaceSweeper: new NamespaceSweeper(ports),
     containers: new Containers(ports, options),
     network: new NetworkRequests(ports, options),
     fleet: new FleetRequests(ports, options),

@@ -1,4 +1,5 @@
 /** The queries that the watch state machine sends to the directory and to cohort members. */
+import { withoutFreed } from "../../core/directory/kinds/namespaces.ts";
 import { originOf } from "../../core/watch/position.ts";
 import { namespaceIn, type DirectoryLookup, type HistoryRead } from "../../core/watch/protocol.ts";
 import type { DeploymentName } from "../../model/ids.ts";
@@ -32,7 +33,7 @@ export async function listDeploymentNames(
   refsOf: readonly (typeof indexRefOf)[] = [indexRefOf],
   namespaces?: readonly { readonly name: string }[],
 ): Promise<readonly DeploymentName[]> {
-  const names = (namespaces ?? (await directory.get(namespacesRef)).entries).map(
+  const names = (namespaces ?? withoutFreed((await directory.get(namespacesRef)).entries)).map(
     async ({ name: namespace }) => {
       const indexes = await Promise.all(refsOf.map((refOf) => directory.get(refOf(namespace))));
       return indexes
@@ -54,7 +55,8 @@ export class WatchQueries {
   /** Includes the cohorts of documents, which the state machine tracks like deployments. */
   async listDeployments(scope: readonly string[] | undefined): Promise<readonly DeploymentName[]> {
     const { clock, directory, discovery } = this.#ports;
-    const left = scope?.map((name) => ({ name })) ?? [...(await directory.get(namespacesRef)).entries];
+    const left =
+      scope?.map((name) => ({ name })) ?? withoutFreed((await directory.get(namespacesRef)).entries);
     for (let names: DeploymentName[] = []; ; await pause(clock, 1_000)) {
       const batch = left.splice(0, discovery.isPartial ? namespacesPerSecond : Infinity);
       names = names.concat(await listDeploymentNames(directory, [indexRefOf, documentIndexRefOf], batch));

@@ -7,6 +7,8 @@ export const namespaceEntrySchema = v.object({
   name: nameSchema,
   isOpen: v.boolean(),
   reopenings: countSchema,
+  stage: v.exactOptional(v.picklist(["unused", "freed"])),
+  skippedIds: v.exactOptional(countSchema),
 });
 
 /**

@@ -74,7 +74,7 @@ export function canonicalJson(value: unknown): string {
 /**
  * Returns the numeric ID of a Muster namespace, which identifies a connection's source in packets between
  * nodes. The ID ranges from 1 to 65535, because the packet field has 16 bits. Two namespaces with the same ID
- * could reach each other, so a fleet refuses a new namespace whose ID is taken.
+ * could reach each other, so a new namespace whose ID is taken gets another one (`networkIdOf`).
  */
 export function namespaceNumberOf(namespace: string): number {
   return (Number.parseInt(namespaceKeyOf(namespace).slice(0, 8), 16) % 65_535) + 1;

@@ -90,6 +90,7 @@ export class HostOverlay implements Overlay {
   #place: OverlayPlace | undefined;
   #peers: readonly OverlayPeer[] = [];
   #otherBlocks = noOtherBlocks;
+  #networkIds: ReadonlyMap<string, number> | undefined;
   #openNamespaces: readonly string[] | undefined;
   #privateDeployments: readonly DeploymentName[] = [];
   /** Until `setPeers` is called, the host keeps the routes that the previous agent run installed. */
@@ -121,6 +122,7 @@ export class HostOverlay implements Overlay {
     const { link } = this.#ports.fabric.kernel().veth;
     this.#isJoining = true;
     try {
+      if (this.#networkIds !== undefined) await rules.setNetworkIds(this.#networkIds);
       if (this.#openNamespaces !== undefined) await rules.setOpenNamespaces(this.#openNamespaces);
       await rules.setPrivateDeployments(this.#privateDeployments);
       await rules.write(this.#ports.fabric.records);
@@ -192,6 +194,11 @@ export class HostOverlay implements Overlay {
 
   serviceNetwork(): string | undefined {
     return this.#parts?.balancer.range;
+  }
+
+  async setNetworkIds(ids: ReadonlyMap<string, number>): Promise<void> {
+    this.#networkIds = ids;
+    await this.#parts?.rules.setNetworkIds(ids);
   }
 
   async setOpenNamespaces(namespaces: readonly string[]): Promise<void> {
@@ -424,6 +431,7 @@ export class HostOverlay implements Overlay {
   async #reapplyAll({ node, fleetPrefix, block }: OverlayPlace): Promise<void> {
     const { balancer, gate, rules, tunnel } = (this.#parts = this.#open());
     const { link } = this.#ports.fabric.kernel().veth;
+    if (this.#networkIds !== undefined) await rules.setNetworkIds(this.#networkIds);
     if (this.#openNamespaces !== undefined) await rules.setOpenNamespaces(this.#openNamespaces);
     await rules.setPrivateDeployments(this.#privateDeployments);
     for (const service of this.#services.values()) await rules.setService(service);

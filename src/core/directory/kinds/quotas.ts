@@ -1,6 +1,4 @@
-/**
- * Namespace quotas, all in one record. Entries are never removed; a deleted quota is an entry without limits.
- */
+/** Namespace quotas, all in one record. A removed quota is an entry without limits. */
 import * as v from "valibot";
 import { computeResources, type NamedQuota, type Quota } from "../../../model/quota/quota.ts";
 import { quotaFieldsOf } from "../../../wire/schemas/quota.ts";
@@ -8,7 +6,7 @@ import { countSchema, nameSchema } from "../../../wire/schemas/scalars.ts";
 import type { Kind } from "./kind.ts";
 
 export interface QuotaEntry extends NamedQuota {
-  /** Wall-clock time of the change, raised if necessary to be later than the `atMs` of the replaced entry. */
+  /** A counter that orders changes. The wall clock is only its lower bound, and only when a limit is set. */
   readonly atMs: number;
 }
 

@@ -1,9 +1,8 @@
 /**
- * The directory records of a deployment: its own record (`CohortRecord`), its entry in the namespace's index, and
- * the namespace's entry in the list of namespaces.
+ * The directory records of a deployment: its own record (`CohortRecord`), and its entry in the namespace's
+ * index.
  */
 import type { IndexEntry } from "../../../core/directory/kinds/deployment-index.ts";
-import { firstEntryOf } from "../../../core/directory/kinds/namespaces.ts";
 import type { DirectoryRecord, RecordRef } from "../../../core/directory/record.ts";
 import { firstOf, lineageOf, type CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
@@ -58,7 +57,6 @@ export function recordsOf(cohortRecord: CohortRecord): readonly DirectoryRecord[
           entries: [{ ...indexEntryOf(cohortRecord), name: storeKeyOf(cohortRecord).name }],
         }
       : { ...index, entries: [indexEntryOf(cohortRecord)] },
-    { ...namespacesRef, entries: [firstEntryOf(namespace)] },
   ];
 }
 

@@ -22,7 +22,8 @@ import { queryMembers, queryTimeoutMs } from "../../peers/query-members.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
 import type { Directory } from "./directory.ts";
-import { KnownEntries } from "./known-entries.ts";
+import { KnownEntries, type RemovalRules } from "./known-entries.ts";
+import { StoredHorizon } from "./stored-horizon.ts";
 import { DroppedMembers, type DroppedMembersSource } from "../membership/dropped-members.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { Discovery } from "../discovery/discovery.ts";
@@ -63,6 +64,11 @@ export interface FleetRecordOptions<K extends RecordKind> {
    * stays out of the directory's own messages, which a node that lacks the kind would reject as a whole.
    */
   readonly isUsed?: () => boolean;
+  /**
+   * Set for a record whose old tombstones are evicted. Such a record also stays out of the directory, whose copy
+   * has no horizon.
+   */
+  readonly removal?: RemovalRules<Entries[K]>;
 }
 
 /**
@@ -89,11 +95,13 @@ const searching: Problem = {
 };
 
 export class FleetRecord<K extends RecordKind> {
+  /** Only for reading. Entries are added with `merge`. */
+  readonly known: KnownEntries<Entries[K]>;
   readonly #ports: FleetRecordPorts;
   readonly #options: FleetRecordOptions<K>;
   readonly #ref: RecordRef<K>;
   readonly #method: ReturnType<typeof copyMethodOf<Entries[K]>>;
-  readonly #known: KnownEntries<Entries[K]>;
+  readonly #horizon: StoredHorizon<Entries[K]> | undefined;
   readonly #disk: PersistedRecord<readonly Entries[K][]>;
   readonly #longLost: DroppedMembers;
   readonly #listeners: (() => void)[] = [];
@@ -109,7 +117,8 @@ export class FleetRecord<K extends RecordKind> {
     this.#ports = ports;
     this.#options = options;
     this.#ref = { kind, key: sha256Hex(`fleet-record\0${kind}`).slice(0, 32) };
-    this.#known = new KnownEntries(kinds[kind]);
+    this.known = new KnownEntries(kinds[kind], options.removal);
+    this.#horizon = options.removal && new StoredHorizon(ports, this.known, options);
     this.#longLost = new DroppedMembers(ports.membership);
     const schema = v.pipe(v.array(kinds[kind].schema), v.maxLength(entriesMax));
     this.#disk = new PersistedRecord<readonly Entries[K][]>(ports, { key: `known-${kind}`, schema, subject });
@@ -125,7 +134,9 @@ export class FleetRecord<K extends RecordKind> {
 
   async start(): Promise<void> {
     const { directory, clock } = this.#ports;
-    this.merge([...((await this.#disk.read()) ?? []), ...directory.heldEntries(this.#ref)]);
+    this.merge((await this.#disk.read()) ?? []);
+    await this.#horizon?.load();
+    this.merge(directory.heldEntries(this.#ref));
     directory.listen(this.#ref.key, () => this.merge(directory.heldEntries(this.#ref)));
     this.#schedulePoll(clock.now());
   }
@@ -139,11 +150,11 @@ export class FleetRecord<K extends RecordKind> {
 
   /** The locally known entries, sorted by name. The same array object is returned until an entry changes. */
   get entries(): readonly Entries[K][] {
-    return this.#known.all;
+    return this.known.all;
   }
 
   get(name: string): Entries[K] | undefined {
-    return this.#known.get(name);
+    return this.known.get(name);
   }
 
   /**
@@ -191,7 +202,8 @@ export class FleetRecord<K extends RecordKind> {
     if (this.#ports.discovery.isPartial) return this.#query(entries);
     const names = new Set(entries.map(kinds[kind].name));
     const merged = this.entries.filter((entry) => names.has(kinds[kind].name(entry)));
-    if (merged.length > 0 && (this.#options.isUsed ?? this.#options.pruning) === undefined)
+    const { isUsed, pruning, removal } = this.#options;
+    if (merged.length > 0 && (isUsed ?? pruning ?? removal) === undefined)
       directory.putAll(recordOf<RecordKind>(this.#ref, merged)).catch((error: unknown) => {
         logger.debug("failed to write entries to the directory", { kind, error: String(error) });
       });
@@ -253,7 +265,7 @@ export class FleetRecord<K extends RecordKind> {
   async #compare(directoryNode: NodeId): Promise<boolean> {
     try {
       const theirs = await this.#exchange(directoryNode, [], queryTimeoutMs);
-      const missing = theirs === undefined ? [] : this.#known.missingFrom(theirs);
+      const missing = theirs === undefined ? [] : this.known.missingFrom(theirs);
       if (missing.length === 0) return true;
       if (this.#ports.discovery.isPartial) await this.#exchange(directoryNode, missing, broadcastTimeoutMs);
       else void this.broadcast(missing);
@@ -287,6 +299,7 @@ export class FleetRecord<K extends RecordKind> {
       : directoryNodes[Number.parseInt(peers.self.slice(0, 8), 16) % directoryNodes.length];
     if (!this.hasCaughtUp || directoryNode === undefined || !(await this.#compare(directoryNode)))
       await this.read();
+    if (this.hasCaughtUp && (await this.#horizon?.polled(() => this.save()))) this.#entriesChanged();
     const isCutOff =
       directoryNode === undefined && membership.allKnownMembers().some(({ status }) => status === "dead");
     return this.hasCaughtUp && !isCutOff ? pollIntervalMs : fastPollIntervalMs;
@@ -294,8 +307,12 @@ export class FleetRecord<K extends RecordKind> {
 
   /** Adds entries without a broadcast. */
   merge(found: readonly Entries[K][]): void {
-    if (!this.#known.mergeAll(found)) return;
-    if (this.#options.pruning) this.#known.replace(this.#options.pruning.prune(this.entries));
+    if (!this.known.mergeAll(found)) return;
+    if (this.#options.pruning) this.known.replace(this.#options.pruning.prune(this.entries));
+    this.#entriesChanged();
+  }
+
+  #entriesChanged(): void {
     this.#hash = undefined;
     this.#disk.saveInBackground(() => this.entries);
     this.#changed();

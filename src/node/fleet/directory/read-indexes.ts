@@ -1,5 +1,6 @@
 /** Reads the index of one namespace, or those of all namespaces. */
 import type { IndexEntry } from "../../../core/directory/kinds/deployment-index.ts";
+import { withoutFreed } from "../../../core/directory/kinds/namespaces.ts";
 import type { Entries, RecordKind } from "../../../core/directory/kinds/table.ts";
 import type { RecordRef } from "../../../core/directory/record.ts";
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
@@ -29,7 +30,8 @@ export async function readIndexes(
     check?.(ref.key, found);
     return found.entries;
   };
-  const namespaces = namespace === undefined ? await read(namespacesRef) : [{ name: namespace }];
+  const namespaces =
+    namespace === undefined ? withoutFreed(await read(namespacesRef)) : [{ name: namespace }];
   let count = 0;
   const indexes = await inBatches(discovery, namespaces, async ({ name }) => {
     const entries = await read(refOf(name));

@@ -1,24 +1,28 @@
 /**
- * Sends the list of open namespaces to the overlay, once the list is known and whenever it changes. Replicas
- * in open namespaces may all reach each other.
+ * Sends the namespaces' network IDs and the list of open namespaces to the overlay, whenever they change.
+ * Replicas in open namespaces may all reach each other.
  */
 import type { Overlay } from "../../../ports/overlay.ts";
 import type { Namespaces } from "../../fleet/namespaces.ts";
 
 export interface OpenNamespacesPorts {
-  readonly overlay: Pick<Overlay, "setOpenNamespaces">;
-  readonly namespaces: Pick<Namespaces, "open">;
+  readonly overlay: Pick<Overlay, "setNetworkIds" | "setOpenNamespaces">;
+  readonly namespaces: Pick<Namespaces, "networkIds" | "open">;
 }
 
 export class OpenNamespaces {
   readonly #ports: OpenNamespacesPorts;
   #synced: string | undefined;
+  #syncedIds: ReadonlyMap<string, number> | undefined;
 
   constructor(ports: OpenNamespacesPorts) {
     this.#ports = ports;
   }
 
   async sync(): Promise<void> {
+    const { networkIds } = this.#ports.namespaces;
+    if (networkIds !== this.#syncedIds) await this.#ports.overlay.setNetworkIds(networkIds);
+    this.#syncedIds = networkIds;
     const open = this.#ports.namespaces.open;
     const text = open?.join();
     if (open === undefined || text === this.#synced) return;

@@ -4,9 +4,10 @@
  */
 import type { DeploymentId, DeploymentName } from "../../../../model/ids.ts";
 import type { OverlayService } from "../../../../ports/overlay.ts";
+import { namespaceNumberOf } from "../../../../wire/encoding/digest.ts";
 import { changesTo, type ElementChange } from "../services/managed-elements.ts";
 import { ManagedTable, type NetfilterAccess } from "../services/managed-table.ts";
-import { ruleElements, type LocalReplica, type RuleElements } from "./rule-elements.ts";
+import { ruleElements, type LocalReplica, type NetworkIdOf, type RuleElements } from "./rule-elements.ts";
 import { allRuleSets, openSenders, portSets, ruleSets, ruleTable } from "./rule-table.ts";
 import { listIdOf } from "./port-lists.ts";
 
@@ -23,6 +24,7 @@ export class NamespaceRules {
   readonly #table: ManagedTable;
   readonly #name: string;
   #localReplicas: readonly LocalReplica[] = [];
+  #networkIdOf: NetworkIdOf = namespaceNumberOf;
   /** While undefined, the setting from the previous agent run stays in effect. */
   #openNamespaces: readonly string[] | undefined;
   #privateDeployments: ReadonlySet<DeploymentName> = new Set();
@@ -60,6 +62,11 @@ export class NamespaceRules {
       else this.#applied.get(set)?.set(key, value);
     }
     await this.#table.change("update isolation rules for local replicas", changes);
+  }
+
+  async setNetworkIds(ids: ReadonlyMap<string, number>): Promise<void> {
+    this.#networkIdOf = (namespace) => ids.get(namespace);
+    await this.#sync("network IDs");
   }
 
   async setOpenNamespaces(namespaces: readonly string[]): Promise<void> {
@@ -124,6 +131,7 @@ export class NamespaceRules {
   #elementsOf(guests: readonly LocalReplica[]): RuleElements {
     return ruleElements({
       guests,
+      networkIdOf: this.#networkIdOf,
       openNamespaces: this.#openNamespaces ?? [],
       privateDeployments: this.#privateDeployments,
       services:

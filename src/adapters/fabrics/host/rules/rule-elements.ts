@@ -7,36 +7,43 @@ import type { DeploymentName } from "../../../../model/ids.ts";
 import type { OverlayService } from "../../../../ports/overlay.ts";
 import { addressHex } from "../../../../linux/network/addresses.ts";
 import type { EndpointRecord } from "../endpoints/endpoint-records.ts";
-import { allowedMark } from "./sender-mark.ts";
-import { allRuleSets, markOfNamespace, namespaceOf, openSenders, ruleSets } from "./rule-table.ts";
+import { allowedMark, senderMark } from "./sender-mark.ts";
+import { allRuleSets, namespaceOf, openSenders, ruleSets } from "./rule-table.ts";
 import { PortLists } from "./port-lists.ts";
 
 export type LocalReplica = Pick<EndpointRecord, "owner" | "countsAs" | "ipv4" | "ipv6" | "fleetIpv4">;
+
+export type NetworkIdOf = (namespace: string) => number | undefined;
 
 /** Elements by set, then by key. Values are empty in sets that are not maps. */
 export type RuleElements = ReadonlyMap<string, Map<string, string>>;
 
 export function ruleElements(wanted: {
   readonly guests: readonly LocalReplica[];
+  readonly networkIdOf: NetworkIdOf;
   readonly openNamespaces: readonly string[];
   readonly privateDeployments: ReadonlySet<DeploymentName>;
   /** The services that are private or have an `allow` list. */
   readonly services: Iterable<OverlayService>;
 }): RuleElements {
-  const { privateDeployments, services } = wanted;
+  const { networkIdOf, privateDeployments, services } = wanted;
   const guests = wanted.guests.map(guestOf);
   const openNamespaces = new Set(wanted.openNamespaces);
   const elements = new Map<string, Map<string, string>>(allRuleSets.map((set) => [set, new Map()]));
   const put = (set: string, key: string, value = ""): void => void elements.get(set)?.set(key, value);
-  for (const namespace of openNamespaces) put(openSenders, hexMark(namespace));
+  for (const id of wanted.openNamespaces.map(networkIdOf))
+    if (id !== undefined) put(openSenders, hexMark(id));
   for (const replica of guests) {
     const namespace = namespaceOf(replica.deployment);
-    const mark = hexMark(namespace);
+    const id = networkIdOf(namespace);
+    // No replica accepts the ID 0. Without the flag, the tunnel would deliver such a packet as unmarked.
+    const mark = hexMark(id ?? allowedMark);
     const isPrivate = privateDeployments.has(replica.deployment);
     for (const { address, version } of replica.addresses) {
       put(ruleSets.sender[version], address, mark);
       put(ruleSets.guarded[version], address);
-      put(ruleSets.reached[version], hexMark(namespace, allowedMark) + address);
+      if (id === undefined) continue;
+      put(ruleSets.reached[version], hexMark(id | allowedMark) + address);
       if (!isPrivate) put(ruleSets.reached[version], mark + address);
       if (!isPrivate && openNamespaces.has(namespace)) put(ruleSets.open[version], address);
     }
@@ -45,6 +52,7 @@ export function ruleElements(wanted: {
   for (const service of services)
     for (const { set, key, value } of allowedElements(
       service,
+      networkIdOf(namespaceOf(service.name)),
       guests,
       privateDeployments.has(service.name),
       lists,
@@ -57,6 +65,7 @@ export function ruleElements(wanted: {
 /** Yields the elements that let local replicas connect to a service that allows them. */
 function* allowedElements(
   { name, allow = [], allowPorts = [], replicas, draining = [], unready = [] }: OverlayService,
+  networkId: number | undefined,
   guests: readonly Guest[],
   isPrivate: boolean,
   lists: PortLists,
@@ -69,8 +78,8 @@ function* allowedElements(
     const list = ports && lists.add(ports);
     return guest.addresses.map((address) => ({ ...address, list }));
   });
-  if (callers.length === 0) return;
-  const value = hexMark(namespaceOf(name), allowedMark);
+  if (callers.length === 0 || networkId === undefined) return;
+  const value = hexMark(networkId | allowedMark);
   const targets = [...replicas, ...draining, ...unready].flatMap(addressesOf);
   for (const { address, version, list } of callers)
     for (const target of targets.filter((one) => one.version === version)) {
@@ -106,8 +115,8 @@ function addressesOf({ ipv4, ipv6, fleetIpv4 = ipv4 }: Omit<LocalReplica, "owner
 }
 
 /** Marks are in host byte order, unlike addresses. */
-function hexMark(namespace: string, more = 0): string {
+function hexMark(bits: number): string {
   const bytes = Buffer.alloc(4);
-  bytes.writeUInt32LE(markOfNamespace(namespace) | more);
+  bytes.writeUInt32LE(senderMark | bits);
   return bytes.toString("hex");
 }

@@ -2,14 +2,13 @@
  * The nftables table that isolates Muster namespaces from each other, as an `nft` script. The rules are
  * static, and replicas and namespaces are set elements.
  *
- * The first packet of a connection gets a packet mark with the numeric ID (`namespaceNumberOf`) of the
+ * The first packet of a connection gets a packet mark with the network ID of the
  * sender's Muster namespace. The tunnel carries that ID in the VXLAN group policy field. The destination node
  * can therefore decide alone, whichever address the client used, and needs to know only its own replicas. If
  * a deployment allows the sender explicitly, the sender's node also sets `allowedMark`. Traffic from
  * published ports and from hosts has no mark and is accepted.
  */
 import type { DeploymentName } from "../../../../model/ids.ts";
-import { namespaceNumberOf } from "../../../../wire/encoding/digest.ts";
 import { machineMark } from "../fabric-table.ts";
 import { replaceRulesScript } from "../nft-table.ts";
 import { interfacePrefix } from "../kernel-names.ts";
@@ -52,10 +51,6 @@ export const openSenders = "rule_open_senders";
 export const allRuleSets = [...Object.values(ruleSets).flat(), ...Object.values(portSets), openSenders];
 
 export const refusingChain = "rule_refuse";
-
-export function markOfNamespace(namespace: string): number {
-  return senderMark | namespaceNumberOf(namespace);
-}
 
 export function namespaceOf(deployment: DeploymentName): string {
   return deployment.slice(0, deployment.indexOf("/"));

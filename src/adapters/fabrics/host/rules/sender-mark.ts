@@ -1,6 +1,6 @@
 /**
  * Packet mark bit for the first packet of a connection between replicas. If the bit is set, the lower 16 bits
- * hold the numeric ID (`namespaceNumberOf`) of the sender's Muster namespace. Otherwise they are used by the
+ * hold the network ID of the sender's Muster namespace. Otherwise they are used by the
  * load balancer and for routing replies.
  */
 export const senderMark = 0x4000_0000;
