@@ -191,11 +191,13 @@ export class LocalCopies {
   }
 
   async unregister(metadata: CopyMetadata): Promise<void> {
-    const { dataPlaces, volumes, peers } = this.#ports;
+    const { dataPlaces, imageOwners, volumes, peers } = this.#ports;
     const { deployment, replica, writtenMs } = metadata;
     const plain = (await volumes.owners()).find(({ owner }) => owner.deployment === deployment);
-    if (plain?.volumes.some((volume) => metadata.volumes.includes(volume)) !== true)
-      await dataPlaces.unregister(deployment, { node: peers.self, replica, atMs: writtenMs });
+    if (plain?.volumes.some((volume) => metadata.volumes.includes(volume)) === true) return;
+    await dataPlaces.unregister(deployment, { node: peers.self, replica, atMs: writtenMs });
+    // A failure leaves an entry that `ImageOwners.of` finds to be obsolete.
+    imageOwners.unregisterIfGone(metadata).catch(() => {});
   }
 }
 

@@ -1,6 +1,6 @@
 /**
  * Finds the deployments whose replicated volumes include a volume of some name, so that no empty plain volume
- * takes its place. For each name, the directory lists the deployments that have ever replicated such a volume.
+ * takes its place. For each name, the directory lists the deployments that have replicated such a volume.
  * Their nodes are asked whether they still have it.
  */
 import { causeText, type Cause } from "../../../model/causes/cause.ts";
@@ -37,9 +37,26 @@ export class ImageOwners {
     this.#ports = ports;
   }
 
-  async register({ deployment, namespace, name, volumes }: CopyMetadata): Promise<void> {
-    const entry = { name, id: deployment, epoch: 0, version: 0, lineage: "", isPresent: true };
-    await Promise.all(volumes.map((volume) => this.#ports.directory.put(refOf(namespace, volume), entry)));
+  register(metadata: CopyMetadata): Promise<void> {
+    return this.#put(metadata, true);
+  }
+
+  /** Leaves tombstones if no node has the slot's data any more. `of` still checks them until they are evicted. */
+  async unregisterIfGone(metadata: CopyMetadata): Promise<void> {
+    const places = await this.#ports.dataPlaces.ofReplica(metadata.deployment, metadata.replica);
+    if (places.every(({ isGone }) => isGone)) await this.#put(metadata, false);
+  }
+
+  async #put({ deployment, namespace, name, volumes }: CopyMetadata, isPresent: boolean): Promise<void> {
+    const { directory } = this.#ports;
+    const entry = { name, id: deployment, epoch: 0, version: 0, lineage: "", isPresent };
+    const puts = volumes.map(async (volume) => {
+      const ref = refOf(namespace, volume);
+      const stored = (await directory.put(ref, entry)).find((one) => one.name === name);
+      if (stored?.isPresent === !isPresent)
+        await directory.put(ref, { ...entry, version: stored.version + 1 });
+    });
+    await Promise.all(puts);
   }
 
   /** Includes a deployment that has exported the volume without sharing it, and one whose node is silent. */
