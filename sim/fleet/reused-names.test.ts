@@ -1,11 +1,15 @@
 /** A deletion removes only the object that it named, and stays in effect, however long a machine was away. */
 import { afterEach, describe, expect, test } from "bun:test";
 import { directoryDefaults } from "../../src/core/directory/protocol.ts";
+import { recordSchema } from "../../src/core/directory/kinds/record-schema.ts";
+import { entriesIn } from "../../src/core/directory/record.ts";
+import { indexRefOf } from "../../src/node/fleet/directory/cohort-records.ts";
+import { decodeAs } from "../../src/wire/encoding/codec.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import type { Outcome } from "../../src/model/outcome.ts";
 import { storeIdOf } from "../../src/node/stores/store-route.ts";
-import { data, key, OneVolume, plainSpec } from "../storage/one-volume.ts";
+import { data, key, OneVolume, plainSpec, replicatedSpec } from "../storage/one-volume.ts";
 import { isolate } from "../workloads/exclusive.ts";
 import { templateOf } from "../workloads/profile.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
@@ -305,6 +309,41 @@ test("a deployment is listed again after an old index tombstone alone has hidden
   await fleet.apply(web(2));
   await comeBack(away);
   expect(await listed(away)).toEqual([key.name]);
+});
+
+test("a removed replicated volume leaves only tombstones, which its successor replaces", async () => {
+  const [first] = await boot();
+  const owners = () => {
+    const rows = defined(first.disk.records.get("directory"), "the directory");
+    const row = rows.get(`index:${indexRefOf("image:default/data").key}:${key.name}`);
+    return entriesIn("index", decodeAs(recordSchema, defined(row, "the entry"))).map(
+      ({ isPresent }) => isPresent,
+    );
+  };
+  await fleet.apply(replicatedSpec());
+  await fleet.hasCurrent(2);
+  const nodes = [fleet.primary, fleet.secondary];
+  await fleet.delete();
+  for (const [at, node] of nodes.entries()) {
+    await world.settle(agentOf(node).volumes.remove(key, data.volume), 5_000);
+    await world.run(1_000);
+    expect(owners()).toEqual([at === 0]);
+  }
+  await fleet.apply(replicatedSpec());
+  expect(owners()).toEqual([true]);
+});
+
+test("a restored store issues higher versions than those of the epochs since its backup", async () => {
+  const [node] = await boot(1);
+  await put(node, "saved");
+  const { store } = await must(agentOf(node).stores.saved(key, {}));
+  await deleteStore(node);
+  await put(node, "a");
+  const { version } = await put(node, "b");
+  await deleteStore(node);
+  await expireAsOldRelease();
+  await must(agentOf(node).stores.restore(store));
+  expect((await put(node, "c")).version).toBeGreaterThan(version);
 });
 
 describe("the clock of a volume's machine is an hour ahead for a while", () => {

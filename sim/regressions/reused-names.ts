@@ -172,4 +172,28 @@ export const reusedNames: readonly Regression[] = [
     testFile: scenarios,
     testName: "and then removed for good",
   },
+  {
+    bug: "each removed replicated volume leaves an entry for good",
+    patches: [
+      {
+        file: "node/fleet/directory/image-owners.ts",
+        original: "await this.#put(metadata, false)",
+        replacement: "return",
+      },
+    ],
+    testFile: scenarios,
+    testName: "leaves only tombstones",
+  },
+  {
+    bug: "a restored store repeats the versions of later epochs",
+    patches: [
+      {
+        file: "node/stores/store-route.ts",
+        original: "epochsSinceBackupMax = 1_000",
+        replacement: "epochsSinceBackupMax = 1",
+      },
+    ],
+    testFile: scenarios,
+    testName: "the epochs since its backup",
+  },
 ];

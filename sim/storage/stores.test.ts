@@ -252,7 +252,7 @@ test("fencing tokens and versions of a restored store are greater than the old o
   if (saved.ok) await settled(stores.restore(saved.value.store));
   expect(await settled(fence())).toBeGreaterThan(before);
   expect(await put(world.node(1), "k", "two", { ifVersion: 1 })).toMatchObject({
-    value: { version: 1_000_000_001 },
+    value: { version: 1_000_000_000_001 },
   });
 });
 

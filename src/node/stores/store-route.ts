@@ -68,6 +68,9 @@ const staleMs = 500;
  */
 const followersMax = 4;
 
+/** A restore skips this many epochs, because the store may have issued fences and versions in them since its backup. */
+const epochsSinceBackupMax = 1_000;
+
 export class StoreRoute {
   /** Serializes the creation of each store. Two concurrent requests would otherwise create two cohorts. */
   readonly creations = new KeyedMutex();
@@ -217,7 +220,7 @@ export class StoreRoute {
         deadline,
         ...(saved === undefined
           ? successionOf(this.#ports, deployment, lookedUp)
-          : { epoch: saved.epoch + 1, store: saved.state }),
+          : { epoch: saved.epoch + epochsSinceBackupMax, store: saved.state }),
       });
       return created.ok ? ok(true) : created;
     });

@@ -173,7 +173,7 @@ export class Stores implements StoresApi {
   };
 
   /**
-   * Recreates a store from a backup in the epoch after its saved one, with its values in the first snapshot.
+   * Recreates a store from a backup in a later epoch than its saved one, with its values in the first snapshot.
    */
   restore({ epoch, version, values: saved, ...store }: SavedStore) {
     const values = saved

@@ -105,7 +105,7 @@ test("stores can be restored from the backup, and secret values are encrypted in
       expect(await node.agent.stores.restore(one)).toEqual({ ok: true, value: isNew });
   expect((await node.muster("store get shop/web pass")).out).toBe("hunter2");
   expect((await node.muster("store set shop/web colour red --if-version 1")).out).toContain(
-    "version 1000000001",
+    "version 1000000000001",
   );
 });
 
