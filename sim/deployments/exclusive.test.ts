@@ -290,14 +290,15 @@ describe("machines that join during a partition do not create an exclusive deplo
     });
   });
 
-  test("the protection ends after an hour without an older member", async () => {
+  test("if they have reached no older member for an hour", async () => {
     await withReplica(right, async (world) => {
       const older = world.live;
       const joined = await joinWithout(world, older);
       await joinWithout(world, older);
       for (const node of older) world.powerOff(node);
-      await world.run(3_700_000);
-      expect(await create(world, joined, "shop")).toBe("created");
+      world.skip(3_700_000);
+      await world.run(15_000);
+      expect(await create(world, joined, "shop")).toBe("unreachable");
     });
   });
 });

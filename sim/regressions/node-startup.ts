@@ -8,7 +8,7 @@ export const nodeStartup: readonly Regression[] = [
       {
         file: "node/fleet/membership/newcomer.ts",
         original: "healthy.length > olderMembers.length / 2",
-        replacement: "(healthy.length > 0 && healthy.length === olderMembers.length)",
+        replacement: "(healthy.length > 0 && healthy.length === met.filter(isOlder).length)",
       },
     ],
     testFile: "./sim/fleet/new-members.test.ts",
@@ -18,9 +18,9 @@ export const nodeStartup: readonly Regression[] = [
     bug: "a new node waits for a lost node that was new itself",
     patches: [
       {
-        file: "node/fleet/membership/newcomer.ts",
-        original: 'status !== "left" && meta.isNew !== true',
-        replacement: 'status !== "left"',
+        file: "core/membership/witness-quorum.ts",
+        original: 'state !== "new"',
+        replacement: "true",
       },
     ],
     testFile: "./sim/fleet/new-members.test.ts",

@@ -15,6 +15,7 @@ import { reusedNames } from "./reused-names.ts";
 import { staleState } from "./stale-state.ts";
 import { trust } from "./trust.ts";
 import { voters } from "./voters.ts";
+import { witnesses } from "./witnesses.ts";
 import { wrongDates } from "./wrong-dates.ts";
 
 export const regressions: readonly Regression[] = [
@@ -33,5 +34,6 @@ export const regressions: readonly Regression[] = [
   ...staleState,
   ...trust,
   ...voters,
+  ...witnesses,
   ...wrongDates,
 ];

@@ -98,6 +98,8 @@ export interface StatusView {
     readonly alive: number;
     readonly suspect: number;
     readonly dead: number;
+    /** Machines that have been dead for over an hour, and still count for a quorum. Omitted if there are none. */
+    readonly lost?: number;
   };
   /** Present with a partial view, where `members` comes from the last census. */
   readonly view?: {

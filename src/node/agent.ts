@@ -122,6 +122,7 @@ export class Agent implements NodeApi {
     await modules.promiseTable.outages.start();
     modules.runtimes.refresh();
     await modules.resourceMonitor.start();
+    await modules.ports.witnessList.load();
     const handlers: TransportHandlers = {
       datagram: (from, payload) => this.#receiveDatagram(from, payload),
       post: (from, channel, payload) => this.#receivePost(from, channel, payload),
@@ -134,6 +135,7 @@ export class Agent implements NodeApi {
     const cached = await readableRecords(this.#ports, "members", memberRecordSchema);
     await modules.reachability.start([...cached.values()]);
     await modules.membership.resume([...cached.values()], this.#options.seeds, this.#options.joinAt);
+    modules.ports.witnessList.start();
     if (modules.routing !== undefined) await modules.routing.start();
     modules.network?.open();
     this.#fleetChanged();
@@ -186,6 +188,7 @@ export class Agent implements NodeApi {
     modules.replication?.close();
     modules.reachability.close();
     modules.routing?.close();
+    modules.ports.witnessList.close();
     modules.membership.close();
     await modules.turn.close();
     await modules.transport.close();
@@ -227,6 +230,10 @@ export class Agent implements NodeApi {
 
   get writes(): Modules["writes"] {
     return this.#modules.writes;
+  }
+
+  get witnessList(): Modules["ports"]["witnessList"] {
+    return this.#modules.ports.witnessList;
   }
 
   get discovery(): Discovery {
@@ -296,6 +303,7 @@ export class Agent implements NodeApi {
     await pause(this.#ports.clock, responseFlushMs);
     this.#modules.reachability.close();
     this.#modules.routing?.close();
+    this.#modules.ports.witnessList.close();
     membership.close();
     cohortMembers.close();
     await transport.close();

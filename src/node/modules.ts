@@ -66,6 +66,7 @@ import { Documents } from "./documents/documents.ts";
 import { LoadedImages } from "./images/loaded/loaded-images.ts";
 import { PendingWrites } from "./cohorts/routing/write-deadline.ts";
 import { DeploymentReads } from "./requests/deployments/deployment-reads.ts";
+import { refuseMinority } from "./requests/deployments/complete-list.ts";
 import { listDeployments } from "./requests/deployments/list-records.ts";
 import { Snapshots } from "./snapshots/snapshots.ts";
 import { RestoreRecovery } from "./snapshots/restore/recovery.ts";
@@ -74,6 +75,7 @@ import { warningMetric } from "./metrics/usage-metrics.ts";
 import type { MetricFamily } from "../model/usage/metric.ts";
 import { imagesOfPrunedDeployments } from "./documents/release-images.ts";
 import { reserveForLeader } from "./cohorts/reserve-stop.ts";
+import type { WitnessList } from "./fleet/witnesses/witness-list.ts";
 import { SecretKeys } from "./fleet/trust/secret-keys.ts";
 
 /** Callbacks from the modules to the agent. */
@@ -88,7 +90,7 @@ export interface ModuleEvents {
 
 export class Modules {
   /** The ports, wrapped for metrics, and the way to find members, which most modules need. */
-  readonly ports: AgentPorts & { readonly discovery: Discovery };
+  readonly ports: AgentPorts & { readonly discovery: Discovery; readonly witnessList: WitnessList };
   readonly condition: OwnCondition;
   readonly runtimes: OwnRuntimes;
   readonly turn: Turn;
@@ -145,13 +147,13 @@ export class Modules {
     this.turn = new Turn({ ...metered, storeChanged: (isFailing) => this.condition.storeChanged(isFailing) });
     const seed = (): number => new DataView(metered.entropy.bytes(4).slice().buffer).getUint32(0);
     const opened = openFleet(metered, options, seed);
-    const { peers, discovery, transport, membership } = opened;
+    const { peers, discovery, transport, membership, witnessList } = opened;
     this.transport = opened.relayTransport;
     this.membership = membership;
     this.peers = peers;
     this.routing = opened.routing;
     this.reachability = opened.reachability;
-    const ports = (this.ports = { ...metered, discovery, transport });
+    const ports = (this.ports = { ...metered, discovery, transport, witnessList });
     const view = this.#createView();
     const policy = createSpreadPolicy(createRng(seed()));
     const fleet = (): Members => this.fleetSnapshot();
@@ -320,8 +322,10 @@ export class Modules {
       {
         ...ports,
         fleet: () => this.fleetSnapshot(),
-        deployments: () =>
-          listDeployments(ports, undefined, (record) => reads.read(record), { complete: true }),
+        deployments: async () => {
+          refuseMinority(ports.witnessList);
+          return listDeployments(ports, undefined, (record) => reads.read(record), { complete: true });
+        },
         releaseImages: (namespace) => imagesOfPrunedDeployments(this.documents, namespace),
         cohortStates: () =>
           cohortMembers.all().flatMap(({ state }) => (state?.status === "active" ? [state] : [])),

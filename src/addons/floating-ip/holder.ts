@@ -30,9 +30,10 @@ export interface HolderState {
 }
 
 /** Returns the percentage of the fleet that the replica's node reaches. Every majority counts as 100. */
-export function priorityOf({ members: { alive, suspect, dead }, sinceAgentMs }: HolderState): number {
+export function priorityOf({ members, sinceAgentMs }: HolderState): number {
+  const { alive, suspect, dead, lost = 0 } = members;
   if (sinceAgentMs >= agentGoneMs) return 1;
-  const share = Math.ceil((100 * alive) / (alive + suspect + dead));
+  const share = Math.ceil((100 * alive) / (alive + suspect + dead + lost));
   // Without its agent, a holder loses to the other machine of a fleet of two, but not to a minority.
   if (sinceAgentMs >= agentFreshMs) return Math.min(share, halfPriority - 1);
   return share > halfPriority ? majorityPriority : share;

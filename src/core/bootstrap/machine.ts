@@ -21,7 +21,7 @@ import {
   type BootstrapOptions,
   type BootstrapFailure,
 } from "./protocol.ts";
-import { hasEarlierRival, knownCohorts, missingWitnesses, type WitnessResponse } from "./witnesses.ts";
+import { hasEarlierRival, knownCohorts, missingWitnesses, type WitnessResult } from "./witnesses.ts";
 
 type InputOf<Kind extends BootstrapInput["kind"]> = Extract<BootstrapInput, { readonly kind: Kind }>;
 
@@ -123,8 +123,8 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
         // work, or if this node stalled.
         return input.nodes.length === 0 && !stage.isAgain ? this.#requestOffers(true) : this.#choose(input);
       case "witnessed":
-        if (stage.kind === "witnessing") this.#onWitnesses(stage, input.responses);
-        else if (stage.kind === "hearing") this.#onWitnessesAsLeader(stage.record, input.responses, now);
+        if (stage.kind === "witnessing") this.#onWitnesses(stage, input);
+        else if (stage.kind === "hearing") this.#onWitnessesAsLeader(stage.record, input, now);
         return;
       case "admitted":
         if (stage.kind === "admitting") this.#establish(stage, now);
@@ -204,9 +204,9 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
    * Refuses an exclusive deployment if a node knows a cohort for it, or if no majority of the witnesses
    * responded (rule F10).
    */
-  #onWitnesses(draft: Draft, responses: readonly WitnessResponse[]): void {
-    if (knownCohorts(responses).length > 0) return this.#refuse({ kind: "exists" });
-    const silent = missingWitnesses(responses, this.#options.witnesses);
+  #onWitnesses(draft: Draft, result: WitnessResult): void {
+    if (knownCohorts(result.responses).length > 0) return this.#refuse({ kind: "exists" });
+    const silent = missingWitnesses(result, this.#options.witnesses);
     if (silent.length > 0) this.#refuse({ kind: "unwitnessed", silent });
     else this.#admit(draft);
   }
@@ -225,9 +225,10 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
    * Runs the witness check (rule F10) on an elected leader. The leader needs the same majority of witnesses
    * as the bootstrap node did, because the cohort has not started any replica yet.
    */
-  #onWitnessesAsLeader(record: CohortRecord, responses: readonly WitnessResponse[], now: Instant): void {
-    if (hasEarlierRival(record, knownCohorts(responses))) return this.#rollBack(record, { kind: "rival" });
-    if (record.ancestry === undefined && missingWitnesses(responses, this.#options.witnesses).length > 0)
+  #onWitnessesAsLeader(record: CohortRecord, result: WitnessResult, now: Instant): void {
+    if (hasEarlierRival(record, knownCohorts(result.responses)))
+      return this.#rollBack(record, { kind: "rival" });
+    if (record.ancestry === undefined && missingWitnesses(result, this.#options.witnesses).length > 0)
       this.#stage = { kind: "hearing", record, againAt: now + this.#options.retryDelayMs };
     else this.#search(undefined);
   }

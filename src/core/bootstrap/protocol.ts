@@ -5,7 +5,7 @@
 import type { Ancestry, CohortRecord, RecordDeclaration } from "../../model/cohort/cohort-record.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { Succession } from "./succession.ts";
-import type { WitnessResponse } from "./witnesses.ts";
+import type { WitnessResult } from "./witnesses.ts";
 
 /** A request to create a deployment that has no cohort yet. */
 export interface Declared {
@@ -52,8 +52,8 @@ export type BootstrapInput =
       /** True if a replica can be scheduled, or if none is needed yet. */
       readonly isPlaceable: boolean;
     }
-  /** The response to `ask-witnesses`, nearest node first. */
-  | { readonly kind: "witnessed"; readonly responses: readonly WitnessResponse[] }
+  /** The response to `ask-witnesses`. */
+  | ({ readonly kind: "witnessed" } & WitnessResult)
   /** The response to `admit`. */
   | { readonly kind: "admitted" }
   /** The driver has found a reason to refuse the deployment. */

@@ -4,7 +4,8 @@
  * cohort with the same name, and both would run the deployment.
  *
  * The witnesses are the nodes that would store the cohort record if every node were up. A majority of them
- * must respond. Only one side can have that majority, and a witness knows of any existing cohort.
+ * must respond, because a witness knows of any existing cohort. The witness lists must also give this side a
+ * quorum, which only one side can have (docs/internals/protocols/witnesses.md).
  */
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { epochOf, type GroupId, type NodeId } from "../../model/ids.ts";
@@ -18,15 +19,20 @@ export type WitnessResponse =
   /** The node knows this active cohort. */
   | { readonly node: NodeId; readonly kind: "cohort"; readonly group: GroupId };
 
+export interface WitnessResult {
+  /** Sorted nearest node first. */
+  readonly responses: readonly WitnessResponse[];
+  /** The silent machines of the witness lists, if those lists give this side no quorum. */
+  readonly missing?: readonly NodeId[] | undefined;
+}
+
 export function knownCohorts(responses: readonly WitnessResponse[]): readonly GroupId[] {
   return responses.flatMap((response) => (response.kind === "cohort" ? [response.group] : []));
 }
 
-/**
- * Returns the unresponsive witnesses, or none if a majority has responded. `testimonies` is sorted nearest
- * node first.
- */
-export function missingWitnesses(responses: readonly WitnessResponse[], count: number): readonly NodeId[] {
+/** Returns the unresponsive witnesses, or none if a majority has responded. */
+export function missingWitnesses({ responses, missing }: WitnessResult, count: number): readonly NodeId[] {
+  if (missing !== undefined) return missing;
   const witnesses = responses.filter(({ kind }) => kind !== "new").slice(0, count);
   const silent = witnesses.filter(({ kind }) => kind === "silent").map(({ node }) => node);
   return 2 * silent.length < witnesses.length ? [] : silent;

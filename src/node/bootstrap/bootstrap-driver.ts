@@ -16,7 +16,7 @@ import { type Clock, pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
-import { queryWitnesses, type WitnessPorts } from "./witnesses.ts";
+import { queryWitnesses, type NamedWitnessResult, type WitnessPorts } from "./witnesses.ts";
 
 export interface BootstrapDriverPorts extends WitnessPorts {
   readonly directory: Directory;
@@ -50,6 +50,8 @@ const searchPauseMs = 20;
 const abandonTimeoutMs = 1_500;
 
 export class BootstrapDriver {
+  /** The machines of the last witness query, for their names. */
+  witnesses: NamedWitnessResult["named"] = [];
   readonly #ports: BootstrapDriverPorts;
   readonly #options: BootstrapDriverOptions;
   readonly #machine: BootstrapMachine;
@@ -117,11 +119,11 @@ export class BootstrapDriver {
     switch (effect.kind) {
       case "search":
         return this.#search();
-      case "ask-witnesses":
-        return this.#advance({
-          kind: "witnessed",
-          responses: await queryWitnesses(this.#ports, effect.deployment),
-        });
+      case "ask-witnesses": {
+        const { named, ...result } = await queryWitnesses(this.#ports, effect.deployment);
+        this.witnesses = named;
+        return this.#advance({ kind: "witnessed", ...result });
+      }
       case "claim":
         return this.#claim(effect.record);
       case "publish":

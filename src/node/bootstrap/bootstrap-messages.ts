@@ -8,7 +8,7 @@ import { advise, brieflyForEach } from "../../model/problems/advice-text.ts";
 import { unreachable } from "../../model/assert.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
-import type { DeploymentId, NodeId } from "../../model/ids.ts";
+import { shortId, type DeploymentId, type NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/fleet/member.ts";
 import { placementRequestFor, type OfferResults } from "./request-offers.ts";
 import { formatCohortName, isStore } from "../../model/storage/store.ts";
@@ -63,9 +63,14 @@ export function noResponseProblem(spec: DeploymentSpec, failure: string | undefi
 export function unwitnessedProblem(
   spec: DeploymentSpec,
   silent: readonly NodeId[],
-  members: readonly MemberRecord[],
+  members: readonly Pick<MemberRecord, "id" | "name">[],
 ): Problem {
-  const names = silent.map((id) => members.find((one) => one.id === id)?.name ?? id).toSorted();
+  const nameOf = (id: NodeId): string => {
+    const name = members.find((one) => one.id === id)?.name;
+    // A replacement may have the name of a machine that the member list has dropped.
+    return members.some((one) => one.name === name && one.id !== id) ? shortId(id) : (name ?? id);
+  };
+  const names = silent.map(nameOf).toSorted();
   return {
     code: "no-quorum",
     message: `${formatCohortName(spec)} was not created: it ${isStore(spec) ? "may already exist" : "is exclusive, and may already be running"} on ${names.join(", ")}, which ${names.length === 1 ? "does" : "do"} not respond`,

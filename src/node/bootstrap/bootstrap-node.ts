@@ -48,7 +48,7 @@ import {
 } from "./bootstrap-messages.ts";
 import { mayWaitForMachine } from "./fleet-growth.ts";
 import type { CohortMembers } from "../cohorts/cohort-members.ts";
-import { queriedMax, type WitnessPorts } from "./witnesses.ts";
+import type { WitnessPorts } from "./witnesses.ts";
 import { requestOffers, type OfferResults, type OfferRequestPorts } from "./request-offers.ts";
 import { documentNameField } from "../../model/storage/document-cohort.ts";
 import { documentTransferMs } from "../../model/deployment/template-document.ts";
@@ -326,24 +326,20 @@ class BootstrapNode {
     return { deployment, templateHash, desired: spec.replicas, changed: true, epoch, index: 1, notes };
   }
 
-  async #refuse(obstacle: BootstrapFailure): Promise<void> {
+  #refuse(obstacle: BootstrapFailure): void {
     this.#driver.close();
     const { directoryError } = this.#driver;
     if (obstacle.kind === "unanswered" && directoryError !== undefined)
       return this.#result.reject(directoryError);
-    this.#result.resolve(refused(await this.#problemOf(obstacle)));
+    this.#result.resolve(refused(this.#problemOf(obstacle)));
   }
 
-  async #problemOf(obstacle: BootstrapFailure): Promise<Problem> {
+  #problemOf(obstacle: BootstrapFailure): Problem {
     if (obstacle.kind === "objection") return defined(this.#objection, "an objection");
     if (obstacle.kind === "unwitnessed") {
       const { spec, deployment } = this.#request;
       if (obstacle.silent.includes(deployment)) return unreachableDirectory;
-      return unwitnessedProblem(
-        spec,
-        obstacle.silent,
-        (await this.#ports.discovery.nearest(deployment, queriedMax)) ?? [],
-      );
+      return unwitnessedProblem(spec, obstacle.silent, this.#driver.witnesses);
     }
     if (obstacle.kind === "nobody") return noResponseProblem(this.#request.spec, this.#offerResults?.failure);
     if (obstacle.kind !== "unplaceable") return bootstrapProblem(this.#request.spec, obstacle);

@@ -3,10 +3,12 @@
  * deployment. The queries keep an exclusive deployment from being created twice. core/bootstrap/witnesses.ts
  * evaluates the responses.
  */
-import type { WitnessResponse } from "../../core/bootstrap/witnesses.ts";
+import type { WitnessResponse, WitnessResult } from "../../core/bootstrap/witnesses.ts";
+import { nearestIds } from "../../core/directory/nearest-nodes.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import type { Discovery } from "../fleet/discovery/discovery.ts";
+import { checkQuorum, type WitnessQueryPorts } from "../fleet/witnesses/queries.ts";
+import { responseTimeoutMs } from "../fleet/witnesses/survey.ts";
 import { isUp, type MemberRecord } from "../../model/fleet/member.ts";
 import { nearestOnRing } from "../../model/fleet/ring.ts";
 import { forwarded } from "../fleet/directory/forwarder.ts";
@@ -14,53 +16,62 @@ import type { Membership } from "../fleet/membership/membership.ts";
 import type { Peers } from "../peers/peers.ts";
 import { bootstrapDefaults } from "../../core/bootstrap/protocol.ts";
 
-export interface WitnessPorts {
+export interface WitnessPorts extends WitnessQueryPorts {
   readonly peers: Peers;
-  readonly discovery: Discovery;
   readonly membership: Pick<Membership, "newcomer">;
 }
 
-const responseTimeoutMs = 400;
 /**
  * Maximum number of nodes to query. A newly joined machine cannot rule out that a deployment exists, so the
  * number is large enough to include older machines even after many were added.
  */
-export const queriedMax = 256;
+const queriedMax = 256;
 
-/**
- * Returns one result per queried node, sorted by the distance of the node's ID from the deployment's ID. If
- * the witnesses cannot be determined, the deployment's ID stands for them as a silent node.
- */
+export interface NamedWitnessResult extends WitnessResult {
+  /** The machines that the responses may name, including those that the member list has dropped. */
+  readonly named: readonly { readonly id: NodeId; readonly name: string }[];
+}
+
+/** If the witnesses cannot be determined, the deployment's ID stands for them as a silent node. */
 export async function queryWitnesses(
-  { peers, discovery, membership }: WitnessPorts,
+  ports: WitnessPorts,
   deployment: DeploymentId,
-): Promise<readonly WitnessResponse[]> {
+): Promise<NamedWitnessResult> {
+  const { peers, discovery, membership } = ports;
   const nearest = await discovery.nearest(deployment, queriedMax);
-  const undetermined = [{ node: deployment, kind: "silent" }] as const;
+  const undetermined = { responses: [], missing: [deployment], named: [] };
   if (nearest === undefined) return undetermined;
   const queried = discovery.isPartial
     ? await withRemembered(peers, deployment, nearest)
     : nearest.map(({ id }) => id);
-  const responses = queried.map(async (node): Promise<WitnessResponse> => {
-    try {
-      const { group, isNew } = await peers.call(node, methods.cohortOf, { deployment }, responseTimeoutMs);
-      if (group !== undefined) return { node, kind: "cohort", group };
-      return { node, kind: isNew === true ? "new" : "none" };
-    } catch {
-      return { node, kind: "silent" };
-    }
-  });
-  const near = await Promise.all(responses);
+  const check = await checkQuorum(ports, deployment, nearest, queried);
+  // A dead machine counts for as long as the witness lists have it, whatever the member list says.
+  const counted = [...check.listed, ...nearest.filter(isUp)].map(({ id }) => id);
+  const responded = [...check.responses].flatMap(([id, response]) => (response === undefined ? [] : id));
+  const ids = [...new Set([...counted, ...responded])].sort();
+  const near = (discovery.isPartial ? nearestOnRing : nearestIds)(deployment, ids, ids.length).map(
+    (node): WitnessResponse => {
+      const response = check.responses.get(node);
+      if (response === undefined) return { node, kind: "silent" };
+      if (response.group !== undefined) return { node, kind: "cohort", group: response.group };
+      return { node, kind: response.isNew === true ? "new" : "none" };
+    },
+  );
+  const missing = check.missing?.length === 0 ? undetermined.missing : check.missing;
+  const result = { responses: near, missing, named: [...nearest, ...check.listed] };
   const older = near.filter(({ kind }) => kind !== "new").length;
   // New machines that have reached only each other know nothing about the fleet that they joined.
   if (older === 0 && membership.newcomer.expectsOlderMembers) return undetermined;
-  if (!discovery.isPartial || older >= Math.min(near.length, bootstrapDefaults.witnesses)) return near;
+  const inRange = queried.filter((node) => check.responses.get(node)?.isNew !== true).length;
+  const isInRange = !discovery.isPartial || inRange >= Math.min(queried.length, bootstrapDefaults.witnesses);
+  if (isInRange || missing !== undefined) return result;
   // New machines have pushed the witnesses out of the lookup's range, so every node must respond.
   const all = await discovery.query(methods.cohortOf, { deployment }).catch(() => undefined);
   if (all === undefined || all.silent > 0 || all.coverage < 1) return undetermined;
-  return all.rows.flatMap(({ member, response: { group } }) =>
+  const responses = all.rows.flatMap(({ member, response: { group } }) =>
     group === undefined ? [] : { node: member.id, kind: "cohort" as const, group },
   );
+  return { responses, named: [] };
 }
 
 /** Adds the witnesses that the nearest nodes remember. A node that joined during a partition may not know them. */
@@ -84,7 +95,10 @@ async function withRemembered(
 }
 
 export function serveWitnesses({ peers, discovery }: WitnessPorts): void {
-  discovery.serve(methods.cohortOf, ({ group }) => group !== undefined);
+  discovery.serve(
+    methods.cohortOf,
+    ({ group, witnesses = [] }) => group !== undefined || witnesses.length > 0,
+  );
   peers.handle(forwarded.witnesses, (_from, key) => {
     const ids = discovery.sample().flatMap(({ id, status }) => (status === "left" ? [] : id));
     return nearestOnRing(key, ids.sort(), bootstrapDefaults.witnesses);

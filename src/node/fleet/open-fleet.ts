@@ -8,6 +8,7 @@ import { openDiscovery } from "./discovery/open-discovery.ts";
 import { gossipedMeta } from "./membership/fleet-state.ts";
 import { Membership } from "./membership/membership.ts";
 import { Reachability } from "./reachability/reachability.ts";
+import { WitnessList } from "./witnesses/witness-list.ts";
 
 export interface OpenedFleet extends ReturnType<typeof openDiscovery> {
   /** Reaches members behind NAT too. */
@@ -16,6 +17,7 @@ export interface OpenedFleet extends ReturnType<typeof openDiscovery> {
   readonly relayTransport: RelayTransport;
   readonly membership: Membership;
   readonly reachability: Reachability;
+  readonly witnessList: WitnessList;
 }
 
 export function openFleet(given: AgentPorts, options: AgentOptions, seed: () => number): OpenedFleet {
@@ -49,5 +51,6 @@ export function openFleet(given: AgentPorts, options: AgentOptions, seed: () => 
   );
   const opened = openDiscovery({ ...ports, transport: relayTransport, membership }, options, seed);
   const reachability = new Reachability({ ...ports, ...opened, membership }, options);
-  return { ...opened, transport, relayTransport, membership, reachability };
+  const witnessList = new WitnessList({ ...ports, ...opened, membership });
+  return { ...opened, transport, relayTransport, membership, reachability, witnessList };
 }

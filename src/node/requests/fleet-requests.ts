@@ -52,6 +52,7 @@ import { type NodeSelection } from "../../model/fleet/listing.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { withUniqueNames } from "../fleet/membership/unique-names.ts";
 import { baseSpecProtocol, protocolVersions } from "../../model/fleet/protocol.ts";
+import type { WitnessList } from "../fleet/witnesses/witness-list.ts";
 import { censusOf } from "../../model/fleet/census.ts";
 import { targetLister } from "../metrics/target-requests.ts";
 
@@ -70,6 +71,7 @@ export interface FleetRequestsPorts extends UsagePorts {
     | "deaths"
   >;
   readonly reachability: Pick<Reachability, "lacksRelay">;
+  readonly witnessList: WitnessList;
   readonly discovery: Discovery;
   readonly peers: Peers;
   readonly clock: Clock;
@@ -145,6 +147,7 @@ export class FleetRequests implements FleetApi {
     const { refusal } = membership;
     const { discovery } = this.#ports;
     const { counts: counted, coverage } = discovery.isPartial ? discovery.census() : censusOf(this.#listed());
+    const lost = this.#ports.witnessList.dropped().length;
     const size = this.#options.viewSize;
     const protocol =
       protocolVersions.findLast((one) => discovery.behind(one).length === 0) ?? baseSpecProtocol;
@@ -157,7 +160,12 @@ export class FleetRequests implements FleetApi {
       pid,
       uptimeMs: Math.round(clock.now() - this.#startedAt),
       fleet: fleetPrefix,
-      members: { alive: counted.alive, suspect: counted.suspect, dead: counted.dead },
+      members: {
+        alive: counted.alive,
+        suspect: counted.suspect,
+        dead: counted.dead,
+        ...(lost > 0 && { lost }),
+      },
       ...(size && { view: { size, members: discovery.sample().length, censusCoverage: coverage, protocol } }),
       ...omitUndefined({ refusal, admittedBy, relays: this.#relayNames(membership.record(id)) }),
       promises: promiseTable.held().length,

@@ -2,6 +2,7 @@
 import { durationChangeSchema, loggedDurationSchema } from "../schemas/leases.ts";
 import { lockMethods } from "../stores/locks.ts";
 import * as v from "valibot";
+import { witnessListSchema } from "../membership/witnesses.ts";
 import { relayMethods } from "./relay.ts";
 import {
   availabilitySchema,
@@ -174,13 +175,18 @@ const leaseResponseSchema = v.variant("kind", [
 ]);
 
 /** Asks a directory node for the Raft group ID of a deployment's live cohort. */
-const cohortOfRequestSchema = v.object({ deployment: idSchema });
+const cohortOfRequestSchema = v.object({
+  deployment: idSchema,
+  /** Also asks for the node's witness list, or for the dead machines in that list. */
+  witnesses: v.exactOptional(v.picklist(["all", "absent"])),
+});
 /**
  * `isNew` means that the directory node has just joined the fleet and may not have the cohort record yet.
  */
 const cohortOfResponseSchema = v.object({
   group: v.exactOptional(groupIdSchema),
   isNew: v.exactOptional(v.literal(true)),
+  witnesses: v.exactOptional(witnessListSchema),
 });
 
 /**

@@ -30,18 +30,17 @@ import type { Peers } from "../../peers/peers.ts";
 import type { Directory } from "./directory.ts";
 import type { ImageOwners } from "./image-owners.ts";
 import { isUp } from "../../../model/fleet/member.ts";
-import type { Discovery } from "../discovery/discovery.ts";
+import { hasQuorum, type WitnessQueryPorts } from "../witnesses/queries.ts";
 import { unreachableDirectory } from "./forwarder.ts";
 import { directoryDefaults } from "../../../core/directory/protocol.ts";
 
-export interface VolumeLocationsPorts {
+export interface VolumeLocationsPorts extends WitnessQueryPorts {
   readonly directory: Pick<Directory, "get" | "put" | "claimEntry">;
   readonly imageOwners: Pick<ImageOwners, "of">;
   readonly peers: Peers;
   readonly clock: Clock;
   readonly keyring: Pick<Keyring, "isForgotten">;
   readonly membership: { readonly isSettled: boolean };
-  readonly discovery: Discovery;
 }
 
 const requestTimeoutMs = 300;
@@ -255,7 +254,9 @@ export class VolumeLocations {
     const { discovery } = this.#ports;
     const count = discovery.isPartial ? directoryDefaults.directoryNodes : Infinity;
     const fleet = (await discovery.nearest(refOf(volume).key, count)) ?? [];
-    return fleet.filter(({ status }) => status === "alive").length * 2 > fleet.length;
+    const isMajority = fleet.filter(({ status }) => status === "alive").length * 2 > fleet.length;
+    // The member list drops the other side of a long partition, and the witness lists do not.
+    return isMajority && hasQuorum(this.#ports, refOf(volume).key);
   }
 
   async #nameOf(node: NodeId): Promise<string> {

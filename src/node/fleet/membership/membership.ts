@@ -149,7 +149,6 @@ export class Membership {
       ...ports,
       remembered: this.#remembered,
       viewSize,
-      forgetAfterMs: options.membership.forgetAfterMs,
       others: () => this.allKnownMembers().filter(({ id }) => id !== options.id),
       // With a partial view, directory records come only from the leaf set.
       neighbours: () =>

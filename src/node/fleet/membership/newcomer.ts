@@ -1,8 +1,8 @@
 /**
  * Tracking of whether this machine is new to the fleet. A new machine may not have received all directory
  * records yet, so its response that a deployment does not exist proves nothing. A machine stops being new
- * once a majority of the older fleet members has been healthy for `catchUpMs`, or all older members have
- * left. Invited machines that have reached only each other stay new, until the older members would be forgotten.
+ * once it has reached a quorum of its witnesses and healthy older members for `catchUpMs`, or all older members
+ * have left. Invited machines that have reached only each other stay new.
  */
 import * as v from "valibot";
 import type { Instant } from "../../../core/machine.ts";
@@ -17,13 +17,14 @@ export interface NewcomerPorts extends PersistedRecordPorts {
   readonly others: () => readonly MemberRecord[];
   /** The members that count although gossip has not mentioned them. */
   readonly remembered: Map<NodeId, MemberRecord>;
-  readonly forgetAfterMs: number;
   readonly viewSize: number | undefined;
 }
 
 const pollIntervalMs = 1_000;
 /** Time allowed for the directory records to arrive. Their senders retry every second. */
 const catchUpMs = 10_000;
+/** The pause after a check that found no quorum doubles up to this time. */
+const refusedPauseMsMax = 8_000;
 
 export class Newcomer {
   readonly #ports: NewcomerPorts;
@@ -33,7 +34,9 @@ export class Newcomer {
   readonly #invited: PersistedRecord<1>;
   /** The entries of `remembered` that came from peers. */
   readonly #cachedByPeers: NodeId[] = [];
-  #startedAt: Instant = 0;
+  #hasQuorum = async (): Promise<boolean> => true;
+  #refusedPauseMs = pollIntervalMs;
+  #isClosed = false;
   #isNew = false;
   #expectsOlderMembers = false;
   /** An older member from the previous poll. */
@@ -67,13 +70,12 @@ export class Newcomer {
 
   /** `isFirst` is true on the machine's first start in the fleet, and `isInvited` if a member has just admitted it. */
   async start(isFirst: boolean, isInvited: boolean): Promise<void> {
-    this.#startedAt = this.#ports.clock.now();
     const isNoted = (await this.#record.read()) !== undefined;
     this.#isNew = isFirst || isNoted;
     if (isFirst) this.#record.saveInBackground(() => 1);
     if (isFirst && isInvited) this.#expectOlderMembers(true);
     else if (isNoted) this.#expectsOlderMembers = (await this.#invited.read()) !== undefined;
-    if (this.#isNew) this.#watch();
+    if (this.#isNew) void this.#watch();
   }
 
   /**
@@ -90,7 +92,13 @@ export class Newcomer {
     }
   }
 
+  /** Registers the check for a quorum, which runs at the start and at the end of `catchUpMs`. */
+  admitOnlyIf(hasQuorum: () => Promise<boolean>): void {
+    this.#hasQuorum = hasQuorum;
+  }
+
   close(): void {
+    this.#isClosed = true;
     this.#cancel();
     this.#record.close();
     this.#invited.close();
@@ -109,29 +117,33 @@ export class Newcomer {
     // A member's first gossip lacks `isNew`, so a member that turns out to be new does not count as gone.
     const isForgotten = this.#older !== undefined && !others.some(({ id }) => id === this.#older);
     this.#older = others.find(isOlder)?.id;
-    const hasExpired = this.#ports.clock.now() - this.#startedAt > this.#ports.forgetAfterMs;
     // When many machines join at once, they push the older members out of a partial view.
     const isViewFull = others.length >= (this.#ports.viewSize ?? Infinity);
-    if (this.#older === undefined && (hasLeft || isForgotten || hasExpired || isViewFull))
-      this.#expectOlderMembers(false);
+    if (this.#older === undefined && (hasLeft || isForgotten || isViewFull)) this.#expectOlderMembers(false);
   }
 
-  #watch(): void {
+  async #watch(): Promise<void> {
     const { clock, neighbours } = this.#ports;
     const now = clock.now();
     this.#trackOlderMembers();
     const isCutOff = this.#expectsOlderMembers && this.#older === undefined;
     const met = neighbours();
-    const olderMembers = met.filter(isOlder);
+    // The check for a quorum covers the dead, because only the witness lists show which of them still count.
+    const olderMembers = met.filter((member) => isOlder(member) && member.status !== "dead");
     const healthy = olderMembers.filter(
       ({ status, meta: { condition } }) =>
         status === "alive" && condition !== "stalled" && condition !== "lost",
     );
     const hasHealthyMajority =
-      healthy.length > olderMembers.length / 2 || (olderMembers.length === 0 && met.length > 0 && !isCutOff);
-    this.#since = hasHealthyMajority ? (this.#since ?? now) : undefined;
+      healthy.length > olderMembers.length / 2 || (!met.some(isOlder) && met.length > 0 && !isCutOff);
+    const isCheckDue = hasHealthyMajority && (this.#since === undefined || now - this.#since >= catchUpMs);
+    const isRefused = isCheckDue && !(await this.#hasQuorum());
+    if (this.#isClosed) return;
+    const pauseMs = isRefused ? this.#refusedPauseMs : pollIntervalMs;
+    this.#refusedPauseMs = isRefused ? Math.min(2 * pauseMs, refusedPauseMsMax) : pollIntervalMs;
+    this.#since = hasHealthyMajority && !isRefused ? (this.#since ?? now) : undefined;
     this.#isNew = this.#since === undefined || now - this.#since < catchUpMs;
-    if (this.#isNew) this.#cancel = clock.at(now + pollIntervalMs, () => this.#watch());
+    if (this.#isNew) this.#cancel = clock.at(now + pauseMs, () => void this.#watch());
     else {
       this.#record.saveInBackground(() => undefined);
       this.#expectOlderMembers(false);

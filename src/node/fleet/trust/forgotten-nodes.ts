@@ -26,11 +26,13 @@ import { pause } from "../../../ports/clock.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import { keyChainIdOf, rotationCountOf } from "../../../wire/membership/key-chain.ts";
 import { findMember } from "../node-settings/run-on-node.ts";
+import type { Witness } from "../../../model/fleet/witness.ts";
+import { absentWitnesses, type WitnessQueryPorts } from "../witnesses/queries.ts";
 import { nodeToForget } from "./node-to-forget.ts";
 import { partialAgreementTtlMs, PartialRotation, type PartialRotationPorts } from "./partial-rotation.ts";
 import type { SecretKeys } from "./secret-keys.ts";
 
-export interface ForgottenNodesPorts extends PartialRotationPorts {
+export interface ForgottenNodesPorts extends PartialRotationPorts, Pick<WitnessQueryPorts, "witnessList"> {
   readonly secretKeys: Pick<SecretKeys, "refresh">;
   /**
    * Abandons the node's volume data, so that no deployment waits for that data. Resolves with the names of
@@ -103,19 +105,31 @@ export class ForgottenNodes {
   async forget(wanted: string, options: ForgetOptions): Promise<Outcome<ForgottenView, Problem>> {
     const { membership, keyring, peers, clock, giveUp, secretKeys } = this.#ports;
     const known = { members: membership.allKnownMembers(), acquaintances: membership.knownNodes() };
+    const absent = await absentWitnesses(this.#ports);
     let target = wanted;
     if (this.#partial !== undefined) {
       const member = await findMember(this.#ports.discovery, wanted, ["alive", "suspect", "dead", "left"]);
-      const isForgotten = keyring.forgotten.some(({ id, name }) => name === wanted || id.startsWith(wanted));
+      const isKnown = [...keyring.forgotten, ...absent].some(
+        ({ id, name }) => name === wanted || id.startsWith(wanted),
+      );
       if (member.ok) target = member.value.id;
-      else if (member.error.code !== "not-found" || !(isForgotten || idPattern.test(wanted))) return member;
+      else if (member.error.code !== "not-found" || !(isKnown || idPattern.test(wanted))) return member;
       known.acquaintances = known.members = member.ok ? [member.value] : [];
     }
-    const found = nodeToForget(target, { ...known, forgotten: keyring.forgotten, self: peers.self });
+    const met = new Set(known.acquaintances.map(({ id }) => id));
+    const acquaintances = [...known.acquaintances, ...absent.filter(({ id }) => !met.has(id))];
+    const found = nodeToForget(target, {
+      ...known,
+      acquaintances,
+      forgotten: keyring.forgotten,
+      self: peers.self,
+    });
     if (!found.ok) return found;
     const { id, name } = found.value;
     const forgotten = { id, name, atMs: clock.wallMs() };
-    const changed = keyring.isForgotten(id) ? ok([]) : await this.#rotateKeys(forgotten, options.force);
+    const changed = keyring.isForgotten(id)
+      ? ok([])
+      : await this.#rotateKeys(forgotten, absent, options.force);
     if (!changed.ok) return changed;
     // The keys have changed, so a refused listing of all deployments must not look like a refused command.
     const data = await giveUp(id, options).catch((error: unknown) => {
@@ -134,7 +148,11 @@ export class ForgottenNodes {
   }
 
   /** Rotates the keys. Resolves with the names of the members that have not received the new keys yet. */
-  async #rotateKeys(forgotten: ForgottenNode, force: boolean): Promise<Outcome<readonly string[], Problem>> {
+  async #rotateKeys(
+    forgotten: ForgottenNode,
+    absent: readonly Witness[],
+    force: boolean,
+  ): Promise<Outcome<readonly string[], Problem>> {
     const { membership, keyring, peers } = this.#ports;
     if (isFull(keyring.chain)) return refused(fullChainProblem(keyring.chain));
     const staying = membership
@@ -143,7 +161,13 @@ export class ForgottenNodes {
     const alive = staying.filter(({ status }) => status === "alive");
     const away = staying.filter(({ status }) => status !== "alive").map(({ name }) => name);
     const partial = this.#partial;
-    const count = partial ? await partial.count() : { up: alive.length, staying: staying.length, away };
+    const listed = partial ? await partial.count() : { up: alive.length, staying: staying.length, away };
+    // The member list and the census drop the other side of a long partition, and the witness lists do not.
+    const lost = absent.filter(({ id }) => id !== forgotten.id && !alive.some((one) => one.id === id));
+    const isLonger = listed.up + lost.length > listed.staying;
+    const count = isLonger
+      ? { up: listed.up, staying: listed.up + lost.length, away: lost.map(({ name }) => name).toSorted() }
+      : listed;
     if (!force && count.up * 2 <= count.staying) return refused(minorityProblem(count));
     const wanted = Math.floor((force ? count.up : count.staying) / 2) + 1;
     const queried = alive.map(({ id }) => id);

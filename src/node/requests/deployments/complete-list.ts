@@ -4,6 +4,7 @@ import type { DeploymentId } from "../../../model/ids.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { lookUp, missingDirectoryNodes, witnessesOf, type LookUpPorts } from "./look-up.ts";
 import { advise, brieflyForEach } from "../../../model/problems/advice-text.ts";
+import type { WitnessList } from "../../fleet/witnesses/witness-list.ts";
 import type { IndexCheck } from "../../fleet/directory/read-result.ts";
 
 /** Returns a check that throws unless a node that normally stores an index has responded. */
@@ -21,6 +22,12 @@ export async function listedRecord(ports: LookUpPorts, id: DeploymentId): Promis
   const silent = record === undefined ? missingDirectoryNodes(ports.discovery, id, read) : [];
   if (silent.length > 0) throw incompleteList(silent);
   return record;
+}
+
+/** Throws on the minority side of a long partition, whose member list has dropped the other side. */
+export function refuseMinority(witnessList: Pick<WitnessList, "dropped" | "stored">): void {
+  const dropped = witnessList.dropped().map(({ name }) => name);
+  if (2 * dropped.length > (witnessList.stored()?.length ?? 0)) throw incompleteList(dropped.toSorted());
 }
 
 function incompleteList(silent: readonly string[]): ProblemError {

@@ -26,6 +26,7 @@ import { LateHandover } from "../../promises/late-handover.ts";
 import { waitForSecondCopy } from "../../cohorts/raft/second-copy.ts";
 import { followHistory } from "../../cohorts/history/history-stream.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
+import type { WitnessList } from "../../fleet/witnesses/witness-list.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
 import type { CohortMember } from "../../cohorts/cohort-member.ts";
 import type { CohortMembers } from "../../cohorts/cohort-members.ts";
@@ -45,6 +46,7 @@ export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly promiseTable: PromiseTableDriver;
   readonly cohortMembers: CohortMembers;
   readonly directory: Pick<Directory, "held">;
+  readonly witnessList: Pick<WitnessList, "absent" | "stored">;
   readonly reporter: Reporter;
   readonly view: FleetView;
   readonly logger: Logger;
@@ -119,10 +121,12 @@ function installTableHandlers(ports: HandlerPorts): void {
 function installCohortHandlers(ports: HandlerPorts): void {
   const { peers, cohortMembers, turn, directory } = ports;
   peers.handle(methods.clock, () => ({ wallMs: Math.max(0, Math.round(ports.clock.wallMs())) }));
-  peers.handle(methods.cohortOf, (_from, { deployment }) => {
+  peers.handle(methods.cohortOf, (_from, { deployment, witnesses: wanted }) => {
     const record = directory.held(deployment);
     const isNew = ports.membership.newcomer.isNew ? ({ isNew: true } as const) : {};
-    return record === undefined || record.deleted ? isNew : { group: record.group };
+    const known = record === undefined || record.deleted ? {} : { group: record.group };
+    const witnesses = wanted && (wanted === "all" ? ports.witnessList.stored() : ports.witnessList.absent());
+    return { ...known, ...isNew, ...(witnesses && { witnesses: [...witnesses] }) };
   });
   peers.handle(methods.report, async (from, { group, reports }) => {
     const member = await cohortMembers.joined(group);
