@@ -377,10 +377,13 @@ test("a replaced copy expires only while two other copies are current", async ()
   };
   await fleet.request((agent) => agent.moves.begin({ ...key, to: third.name }, {}));
   await settlesOn(fleet, [third, primary]);
+  secondary.skewMs = 52 * oldCopyKeptMs;
   expect(await sweep()).toEqual(["expiring"]);
+  secondary.skewMs = 0;
   world.diskLinks.blocked.add(primary.host);
   await fleet.write("alone");
-  secondary.skewMs = oldCopyKeptMs;
+  world.skip(oldCopyKeptMs);
+  await world.run(15_000);
   expect(await sweep()).toEqual(["expiring"]);
   world.diskLinks.blocked.clear();
   await fleet.hasCurrent(2);

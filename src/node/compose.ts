@@ -51,6 +51,7 @@ import { shortId } from "../model/ids.ts";
 import { ProblemError } from "../model/problems/problem.ts";
 import type { Resources } from "../model/deployment/spec.ts";
 import { omitUndefined } from "../model/omit-undefined.ts";
+import { Ages } from "./turn/ages.ts";
 import { scheduleDiskReserve } from "./turn/store-reserve.ts";
 import { StoreError } from "../ports/store.ts";
 import type { Logger } from "../ports/logger.ts";
@@ -147,7 +148,7 @@ export async function startNode(options: NodeOptions, fleet?: PendingFleet): Pro
     if (own.identity.viewSize !== undefined) store.excludeEarlierReleases();
     const processMetrics = new ProcessMetrics();
     const groups = await openCgroups(logger, options, shortId(own.identity.id));
-    logArchive = openLogArchive({ clock, log: logger }, options, shortId(own.identity.id));
+    logArchive = openLogArchive({ clock, logger, store }, options, shortId(own.identity.id));
     const agent = compose(options, {
       logArchive,
       clock,
@@ -407,15 +408,21 @@ function compose(options: NodeOptions, parts: Parts): Agent {
 
 /** The archive is below `containers`, because earlier releases refuse a data directory with an unknown entry. */
 function openLogArchive(
-  ports: { readonly clock: SystemClock; readonly log: Logger },
+  ports: Pick<Parts, "clock" | "logger" | "store">,
   options: NodeOptions,
   node: string,
 ): FileLogArchive {
   const { imageDiskHighPercent: diskHighPercent, imageDiskLowPercent: diskLowPercent } = options;
   const root = join(options.dataDirectory, "containers");
   const disk = new DiskSpace(root, { diskHighPercent, diskLowPercent });
+  const ages = new Ages(ports, "old-logs");
   return new FileLogArchive(
-    { ...ports, wouldOverflow: (bytes) => disk.wouldOverflow(bytes) },
+    {
+      clock: ports.clock,
+      log: ports.logger,
+      wouldOverflow: (bytes) => disk.wouldOverflow(bytes),
+      agesOf: (keys) => ages.of(keys, (key) => ({ key })),
+    },
     { ...fileLogArchiveDefaults, root, node, ageMaxMs: options.oldLogsAgeMs, bytesMax: options.oldLogsBytes },
   );
 }

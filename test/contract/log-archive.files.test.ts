@@ -28,12 +28,15 @@ let archive: FileLogArchive;
 /** The space on the disk for the archive. */
 let diskBytes: number;
 let nextMs: number;
+/** By container ID. */
+let ages: Readonly<Record<string, number>>;
 
 function open(options: Partial<FileLogArchiveOptions> = {}): FileLogArchive {
   const wouldOverflow = async (bytes: number) =>
     [...new Bun.Glob("old-logs/*/*/log*").scanSync(root)].length * fileBytes + bytes > diskBytes;
+  const agesOf = async (keys: readonly string[]) => keys.map((key) => ages[key.split("/")[0] ?? ""] ?? 0);
   return new FileLogArchive(
-    { clock: new SystemClock(), log: silentLogger, wouldOverflow },
+    { clock: new SystemClock(), log: silentLogger, wouldOverflow, agesOf },
     { root, node: "n1", ageMaxMs: 24 * hourMs, bytesMax: 1e6, filesMax: 100, checkIntervalMs: 5, ...options },
   );
 }
@@ -47,6 +50,7 @@ async function reopen(options: Partial<FileLogArchiveOptions> = {}): Promise<voi
 beforeEach(() => {
   root = mkdtempSync(join(tmpdir(), "muster-old-logs-"));
   diskBytes = Infinity;
+  ages = {};
   nextMs = Date.now() - 10 * hourMs;
   archive = open();
 });
@@ -125,12 +129,23 @@ test.each([
 
 test("a restarted agent finds the logs, and drops those over its age limit", async () => {
   await add("old", "shop/web");
-  nextMs += 5 * hourMs;
+  ages = { old: 10 * hourMs, new: 5 * hourMs };
   await add("new", "shop/web");
   await reopen();
   expect(await kept()).toBe("old new");
   await reopen({ ageMaxMs: 7 * hourMs });
   expect(await kept()).toBe("new");
+});
+
+test("a log whose files are dated 1970 or a year ahead is dropped at its age limit, and no earlier", async () => {
+  nextMs = 0;
+  await add("past", "shop/web", ["1", "2"]);
+  nextMs = Date.now() + 365 * 24 * hourMs;
+  await add("future", "shop/web");
+  expect(await kept()).toBe("1 2 future");
+  ages = { past: 24 * hourMs, future: 24 * hourMs };
+  await archive.trim();
+  expect(await kept()).toBe("");
 });
 
 test("a size of 0 deletes the logs, and keeps no new ones", async () => {

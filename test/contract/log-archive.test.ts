@@ -37,7 +37,7 @@ if (canRun("log archive contract: files", containerPrograms))
   runLogArchiveSuite("files", () => {
     const rig = makeOciRig();
     const archive = new FileLogArchive(
-      { clock, log: silentLogger, wouldOverflow: async () => false },
+      { clock, log: silentLogger, wouldOverflow: async () => false, agesOf: async () => [] },
       {
         ...fileLogArchiveDefaults,
         root: join(rig.directory, "oci"),

@@ -9,6 +9,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { ReplicatedDisks, VolumeUsage } from "../../ports/replicated-disks.ts";
+import type { Store } from "../../ports/store.ts";
 import type { VolumeCopier } from "../../ports/volume-copier.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
@@ -46,6 +47,7 @@ export interface ReplicationPorts extends MounterHost {
   readonly discovery: Pick<Discovery, "subscribe" | "behind" | "known">;
   readonly peers: Peers;
   readonly clock: Clock;
+  readonly store: Pick<Store, "get" | "commit">;
   readonly entropy: Entropy;
   readonly logger: Logger;
   /** Returns undefined if no leader responds. Never rejects. */

@@ -18,6 +18,7 @@ import type { CopyId, StoredCopy, VolumeUsage } from "../../ports/replicated-dis
 import { usableState } from "../cohorts/copy-survey.ts";
 import { oldCopyKeptMs } from "../containers/volume-transfers.ts";
 import type { VolumeMounter } from "../promises/mounts/volume-mounter.ts";
+import { Ages } from "../turn/ages.ts";
 import { HungDiskError } from "./disk-checks.ts";
 import { Handovers } from "./handover.ts";
 import { checkBorrowed } from "./hidden-data.ts";
@@ -42,6 +43,7 @@ export class Replication implements VolumeMounter {
   readonly #copies: LocalCopies;
   readonly #secondary: Secondary;
   readonly #handovers: Handovers;
+  readonly #ages: Ages;
   /** The copies whose mount or unmount still waits for a hung disk. */
   readonly #hung = new Set<CopyId>();
   readonly #primaries = new Map<CopyId, Primary>();
@@ -57,6 +59,7 @@ export class Replication implements VolumeMounter {
     this.#copies = new LocalCopies(ports);
     this.#secondary = new Secondary(ports, this.#copies);
     this.#handovers = new Handovers(ports);
+    this.#ages = new Ages(ports, "old-copies");
   }
 
   /** Stops this agent's work. Mounts, links and servers stay. */
@@ -257,8 +260,17 @@ export class Replication implements VolumeMounter {
 
   /** Registers the copies in the directory, ends abandoned servers, and removes expired old copies. */
   async sweep(): Promise<void> {
-    const { disks, clock } = this.#ports;
-    for (const copy of await disks.list()) {
+    const { disks } = this.#ports;
+    const copies = await disks.list();
+    const old = copies.flatMap((copy) =>
+      copy.setAsideMs === undefined ? [] : { copy, atMs: copy.setAsideMs },
+    );
+    const expired = await this.#ages.olderThan(oldCopyKeptMs, old, ({ copy, atMs }) => ({
+      key: copy.id,
+      atMs,
+    }));
+    for (const copy of copies) {
+      const isExpired = expired.some((one) => one.copy === copy);
       const { id, metadata, setAsideMs } = copy;
       if (setAsideMs === undefined) {
         await this.#copies.register(metadata);
@@ -267,8 +279,8 @@ export class Replication implements VolumeMounter {
         });
       } else if (metadata.conversion === "exported") {
         await discardAfterExport(this.#ports, metadata);
-        if (clock.wallMs() >= setAsideMs + oldCopyKeptMs) await this.#copies.remove(copy);
-      } else if (copy.expires === true && clock.wallMs() >= setAsideMs + oldCopyKeptMs) {
+        if (isExpired) await this.#copies.remove(copy);
+      } else if (copy.expires === true && isExpired) {
         if (await this.#isDispensable(metadata)) await this.#copies.remove(copy);
       }
     }

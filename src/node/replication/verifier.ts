@@ -1,4 +1,5 @@
 /** Compares the two copies of a mounted volume, on request, at the interval of `verifyEvery`, and before a move. */
+import type { Instant } from "../../core/machine.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { withoutControlChars } from "../../model/sanitize.ts";
@@ -35,7 +36,9 @@ export class Verifier {
   readonly #copies: LocalCopies;
   readonly #terms: PromiseTerms;
   readonly #id: CopyId;
-  readonly #mountedMs: number;
+  readonly #mountedAt: Instant;
+  /** When the last comparison ended, if that was during this mount. */
+  #endedAt: Instant | undefined;
   #response: CopiesResponse | undefined;
   #link: Link | undefined;
   #isRunning = false;
@@ -47,7 +50,7 @@ export class Verifier {
     this.#ports = ports;
     this.#terms = terms;
     this.#id = copyIdOf(terms);
-    this.#mountedMs = ports.clock.wallMs();
+    this.#mountedAt = ports.clock.now();
   }
 
   /** Only the resync of a clean start precedes the first response, and that log has kept the copy current. */
@@ -58,6 +61,9 @@ export class Verifier {
   /** Takes the link while both copies are current, and the leader's response if there is a new one. */
   update(link: Link | undefined, response?: CopiesResponse): void {
     this.#link = link;
+    const [before, after] = [this.#response, response].map((one) => one?.copies?.verification?.endedMs);
+    if (this.#response !== undefined && after !== undefined && after !== before)
+      this.#endedAt = this.#ports.clock.now();
     this.#response = response ?? this.#response;
     if (link === undefined || response === undefined || this.#isRunning || !this.#isDue(response)) return;
     this.#isRunning = true;
@@ -97,9 +103,17 @@ export class Verifier {
     const { endedMs, error } = copies?.verification ?? {};
     const waitMs =
       endedMs === undefined || error !== undefined ? Math.min(verifyEveryMs, retryMs) : verifyEveryMs;
-    const isScheduled =
-      verifyEveryMs !== verifyOff && this.#ports.clock.wallMs() >= (endedMs ?? this.#mountedMs) + waitMs;
+    const isScheduled = verifyEveryMs !== verifyOff && this.#msSince(endedMs) >= waitMs;
     return isHolder && (this.#isAwaited || isScheduled) && !isFleetBehind(this.#ports);
+  }
+
+  /** Returns the time since the last comparison, or without one, since the mount. */
+  #msSince(endedMs: number | undefined): number {
+    const { clock } = this.#ports;
+    if (endedMs === undefined) return clock.now() - this.#mountedAt;
+    if (this.#endedAt !== undefined) return clock.now() - this.#endedAt;
+    // A leader's clock wrote the timestamp. One from the future says nothing, and must not postpone a comparison.
+    return Math.max(Math.abs(clock.wallMs() - endedMs), clock.now() - this.#mountedAt);
   }
 
   async #verify(link: Link, response: CopiesResponse): Promise<void> {

@@ -13,7 +13,7 @@ import { PersistedRecord, type PersistedRecordPorts } from "./persisted-record.t
 /** A key and a timestamp together identify a thing, so a thing with a new timestamp starts at age 0. */
 export interface Dated {
   readonly key: string;
-  /** The wall-clock time of the thing's creation, by any machine's clock. Without it, a new thing has age 0. */
+  /** The wall-clock time of the thing's creation, by any machine's clock. Without it, the first listing counts. */
   readonly atMs?: number;
 }
 
@@ -40,28 +40,27 @@ export class Ages {
     this.#listedAt = this.#savedAt = ports.clock.now();
   }
 
-  /**
-   * Returns the things that are at least `ageMs` old. Call it periodically with all things of the subject,
-   * because it forgets the age of any other. Never rejects.
-   */
+  /** Returns the things that are at least `ageMs` old. See `of`. */
   async olderThan<T>(ageMs: number, all: readonly T[], dated: (one: T) => Dated): Promise<readonly T[]> {
     const ages = await this.of(all, dated);
     return all.filter((_, at) => (ages[at] ?? 0) >= ageMs);
   }
 
-  /** Like `olderThan`, but returns the age of each thing. */
+  /**
+   * Returns the age of each thing. Call it periodically with all things of the subject, because it forgets
+   * the age of any other. Never rejects.
+   */
   async of<T>(all: readonly T[], dated: (one: T) => Dated): Promise<readonly number[]> {
     await (this.#loaded ??= this.#load());
     const { clock } = this.#ports;
     const [now, wallMs] = [clock.now(), clock.wallMs()];
     const origins = new Map<string, Instant>();
-    const ages = all.map((one) => {
-      const { key, atMs = Infinity } = dated(one);
-      const id = `${key}@${atMs}`;
+    const ages = all.map(dated).map(({ key, atMs }) => {
+      const id = atMs === undefined ? key : `${key}@${atMs}`;
       // A new thing appeared after the last listing. Its timestamp is believed only if it says the same.
-      const claimed = now - (wallMs - atMs);
-      const origin =
-        this.#origins.get(id) ?? (this.#listedAt - 1 <= claimed && claimed <= now ? claimed : now);
+      const claimed = now - (wallMs - (atMs ?? wallMs));
+      const isPlausible = this.#listedAt - 1 <= claimed && claimed <= now;
+      const origin = this.#origins.get(id) ?? (isPlausible ? claimed : now);
       origins.set(id, origin);
       return now - origin;
     });

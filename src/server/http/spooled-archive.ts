@@ -24,6 +24,9 @@ const tarHeaderBytes = 512;
 const diskSpaceHint =
   "give the path of the archive on the agent's machine instead, or set TMPDIR to a directory with more free space";
 
+/** The directories of this process, which are not abandoned whatever the clock says. */
+const inUse = new Set<string>();
+
 /** A temporary file, which is deleted on disposal. */
 export interface Spooled extends AsyncDisposable {
   readonly path: string;
@@ -41,7 +44,9 @@ export async function spool(chunks: AsyncIterable<Uint8Array>, label: string): P
   };
   await removeAbandoned();
   const directory = await mkdtemp(join(tmpdir(), prefix)).catch(notWritten);
-  const remove = (): Promise<void> => rm(directory, { recursive: true, force: true });
+  inUse.add(directory);
+  const remove = (): Promise<void> =>
+    rm(directory, { recursive: true, force: true }).finally(() => inUse.delete(directory));
   const path = join(directory, fileName);
   try {
     const { bavail, bsize } = await statfs(directory);
@@ -61,7 +66,7 @@ async function removeAbandoned(): Promise<void> {
     names.map(async (name) => {
       const directory = join(tmpdir(), name);
       const [{ uid }, { mtimeMs }] = [await lstat(directory), await lstat(join(directory, fileName))];
-      if (uid === process.getuid?.() && Date.now() - mtimeMs > abandonedMs)
+      if (uid === process.getuid?.() && !inUse.has(directory) && Math.abs(Date.now() - mtimeMs) > abandonedMs)
         await rm(directory, { recursive: true });
     }),
   );

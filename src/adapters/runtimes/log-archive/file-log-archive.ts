@@ -4,7 +4,7 @@
  *     <root>/old-logs/<node>/<container>/   see archived-files.ts
  *     <root>/logs/                          see log-links.ts
  *
- * The files are the only state. The index is rebuilt from them in the background when the agent starts.
+ * The index is rebuilt from the files in the background when the agent starts.
  */
 import { existsSync, rmSync } from "node:fs";
 import { readdir, rm } from "node:fs/promises";
@@ -29,6 +29,8 @@ export interface FileLogArchivePorts {
   readonly log: Logger;
   /** Returns whether the disk would be too full after writing `bytes` more. */
   readonly wouldOverflow: (bytes: number) => Promise<boolean>;
+  /** Returns for how long each key has been in every call, also across restarts. */
+  readonly agesOf: (keys: readonly string[]) => Promise<readonly number[]>;
 }
 
 export interface FileLogArchiveOptions {
@@ -122,6 +124,7 @@ export class FileLogArchive implements LogArchive, LogArchiver {
   async trim(bytes = 0): Promise<boolean> {
     let hasDropped = false;
     await this.#enqueue(async () => {
+      hasDropped = await this.#dropExpired();
       while (!this.#isClosed && (await this.#dropOne(bytes))) hasDropped = true;
     });
     return hasDropped;
@@ -201,13 +204,21 @@ export class FileLogArchive implements LogArchive, LogArchiver {
     return this.#queue;
   }
 
+  /** The age counts from the container's removal, because a wrong clock may have written the files' times. */
+  async #dropExpired(): Promise<boolean> {
+    if (this.#isClosed) return false;
+    const logs = [...this.#logs.values()].map(({ log }) => log);
+    const ages = await this.#ports.agesOf(logs.map(({ id, lastMs }) => `${id}/${lastMs}`));
+    const expired = logs.filter((_, at) => (ages[at] ?? 0) >= this.#options.ageMaxMs);
+    for (const { id } of expired)
+      while (!this.#isClosed && this.#logs.has(id)) await this.#drop(this.#logs.get(id), "age");
+    return expired.length > 0;
+  }
+
   /** Drops one file if a limit requires that. Returns whether a file was dropped. */
   async #dropOne(neededBytes: number): Promise<boolean> {
-    const { ageMaxMs, bytesMax, filesMax } = this.#options;
+    const { bytesMax, filesMax } = this.#options;
     const logs = [...this.#logs.values()];
-    const oldestMs = this.#ports.clock.wallMs() - ageMaxMs;
-    const expired = logs.find(({ files }) => (files[0]?.modifiedMs ?? 0) < oldestMs);
-    if (expired !== undefined) return this.#drop(expired, "age");
     if (this.#total(bytesOf) > bytesMax) return this.#drop(nextToEvict(logs, bytesOf), "size");
     if (this.#total(countOf) > filesMax) return this.#drop(nextToEvict(logs, countOf), "files");
     if (logs.length === 0 || !(await this.#ports.wouldOverflow(neededBytes))) return false;

@@ -57,7 +57,7 @@ export class LogLinks {
       const path = join(this.#directory, entry.name);
       const directory = resolve(this.#directory, readlinkSync(path), "..");
       const isArchived = dirname(directory) === resolve(archive);
-      if (!existsSync(directory) || (isArchived && nowMs - lstatSync(path).mtimeMs > lingerMs))
+      if (!existsSync(directory) || (isArchived && Math.abs(nowMs - lstatSync(path).mtimeMs) > lingerMs))
         unlinkSync(path);
       else hasMore ||= isArchived;
     }

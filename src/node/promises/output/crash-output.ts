@@ -20,6 +20,7 @@ import {
 } from "../../../wire/rpc/crash-output.ts";
 import { logLinesSchema } from "../../../wire/rpc/streams.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
+import { Ages } from "../../turn/ages.ts";
 import { readableRecords } from "../../turn/stored-records.ts";
 
 export interface CrashOutputPorts {
@@ -57,11 +58,13 @@ export class CrashOutput {
   /** The saved output, oldest first. */
   readonly #kept = new Map<string, StoredCrashOutput>();
   readonly #readings = new Map<PromiseId, Promise<void>>();
+  readonly #ages: Ages;
   #cancelSweep: (() => void) | undefined;
   #isClosed = false;
 
   constructor(ports: CrashOutputPorts) {
     this.#ports = ports;
+    this.#ages = new Ages(ports, "crash-output");
   }
 
   async start(): Promise<void> {
@@ -120,12 +123,17 @@ export class CrashOutput {
    * Deletes expired output and the output of deleted deployments. `only` limits the sweep to one deployment.
    */
   async sweep(only?: DeploymentId): Promise<void> {
+    const expired = await this.#ages.olderThan(keptMs, [...this.#kept.values()], (one) => ({
+      key: keyOf(one),
+      atMs: one.atMs,
+    }));
     for (const deployment of new Set([...this.#kept.values()].map((one) => one.deployment))) {
       if (only !== undefined && deployment !== only) continue;
       const record = await this.#ports.cohortRecordOf(deployment).catch(() => undefined);
-      const isOver = ({ epoch, atMs }: StoredCrashOutput): boolean =>
-        this.#wallMs() - atMs > keptMs ||
-        (record !== undefined && (record.epoch > epoch || (record.epoch === epoch && record.deleted)));
+      const isOver = (one: StoredCrashOutput): boolean =>
+        expired.includes(one) ||
+        (record !== undefined &&
+          (record.epoch > one.epoch || (record.epoch === one.epoch && record.deleted)));
       const over = [...this.#kept.values()].filter((one) => one.deployment === deployment && isOver(one));
       this.#commit(this.#drop(over));
     }

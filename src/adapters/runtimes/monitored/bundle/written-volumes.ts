@@ -14,6 +14,8 @@ const configSchema = v.object({
 
 /** Limit on the scan. A volume with more entries is assumed to have been written to. */
 const entriesMax = 10_000;
+/** The image's files are at most this much older than the volume. An older file was written after the clock went back. */
+const populateMsMax = 600_000;
 
 /**
  * Returns the mount paths of the anonymous volumes that the container has written to. `config` is the path of
@@ -48,6 +50,7 @@ export async function writtenVolumes(config: string, volumesDirectory: string): 
  */
 async function hasFileSince(root: string, sinceMs: number, ignored: ReadonlySet<string>): Promise<boolean> {
   const pending = [root];
+  const isNew = (ctimeMs: number): boolean => ctimeMs > sinceMs || ctimeMs < sinceMs - populateMsMax;
   let entries = 0;
   try {
     for (const directory of pending)
@@ -57,7 +60,7 @@ async function hasFileSince(root: string, sinceMs: number, ignored: ReadonlySet<
         if (ignored.has(path)) continue;
         const status = await lstat(path);
         if (status.isDirectory()) pending.push(path);
-        else if ((status.isFile() || status.isSymbolicLink()) && status.ctimeMs > sinceMs) return true;
+        else if ((status.isFile() || status.isSymbolicLink()) && isNew(status.ctimeMs)) return true;
       }
     return false;
   } catch (error) {
