@@ -28,6 +28,7 @@ import { outageWarning } from "./versions/outage.ts";
 import type { CohortState, RequestOutcome } from "./state.ts";
 import { CohortLeader } from "./leader/cohort-leader.ts";
 import { earlier, type GroupConfig, type LeaderStep } from "./leader/leader-step.ts";
+import { RunTimers } from "./jobs/run-timers.ts";
 import { toleranceNotes } from "./voters.ts";
 import type { Sha256 } from "../../model/history/chain.ts";
 
@@ -57,6 +58,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   readonly #options: CohortOptions;
   readonly #hasSentFirstAwards: boolean;
   readonly #proposals = new Proposals();
+  readonly #runTimers = new RunTimers();
   readonly #waiting = new Set<string>();
   #state: CohortState | undefined;
   #wallOffsetMs: number;
@@ -129,6 +131,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   step(input: CohortInput, now: Instant): readonly CohortEffect[] {
     this.#effects = [];
     this.#take(input, now);
+    this.#runTimers.observe(this.#state?.job, now, this.#wallMs(now));
     if (this.#leader !== undefined && this.#fleet !== undefined) {
       const step = this.#stepOf(now, this.#leader);
       if (input.kind === "report" && input.inquiry === undefined) this.#leader.advanceReports(step);
@@ -177,6 +180,8 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         return this.isActiveLeader
           ? this.#leader?.handleLockRequest(this.#stepOf(now, this.#leader), input)
           : undefined;
+      case "run-ages":
+        return this.#runTimers.addAges(input.ages, now);
       case "wall-clock":
         this.#wallOffsetMs = input.offsetMs;
         return;
@@ -210,6 +215,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       {
         policy: this.#policy,
         calendar: this.#calendar,
+        runTimers: this.#runTimers,
         proposals: this.#proposals,
         canHash: this.#sha256 !== undefined,
         proposeChange: (change) => this.#proposeChange(change),

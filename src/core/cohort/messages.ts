@@ -242,6 +242,8 @@ export type CohortInput =
       readonly proposal: number;
       readonly reason: string;
     }
+  /** The argument of `RunTimers.addAges`. */
+  | { readonly kind: "run-ages"; readonly ages: ReadonlyMap<string, number> }
   /** Milliseconds to add to an Instant to get the wall clock. Sent when the offset changes significantly. */
   | { readonly kind: "wall-clock"; readonly offsetMs: number }
   | { readonly kind: "timeout" };

@@ -175,6 +175,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     switch (input.kind) {
       case "start":
         return this.#start(input, now);
+      case "wall-clock":
+        return this.#table.wallClockStepped(now + input.offsetMs, now);
       case "admit":
         this.#table.setWallClock(input.wallMs, now);
         this.#table.admit(input, effects, now);

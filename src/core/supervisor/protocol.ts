@@ -236,6 +236,8 @@ export type SupervisorInput =
       /** The time that is left of the previous agent's leases, where that is more than `leaseMs`. */
       readonly leasesLeftMs?: ReadonlyMap<PromiseId, number>;
     }
+  /** The wall clock was set. Adding the offset to an `Instant` gives its time. */
+  | { readonly kind: "wall-clock"; readonly offsetMs: number }
   /** New promises for which the placement core found capacity. The response is an `admission` effect. */
   | {
       readonly kind: "admit";

@@ -40,6 +40,9 @@ export const baseSpecProtocol = 4;
  */
 export const protocolVersions: readonly [min: number, max: number] = [oldestProtocol, 6];
 
+/** The protocol version that added `isExact` in a `job-timeout` entry. */
+export const exactTimeoutsSince = 6;
+
 /** The protocol version that added the verification of copies, their warnings, and `keepsCurrent` and `staysCurrent`. */
 export const copyChecksSince = 5;
 

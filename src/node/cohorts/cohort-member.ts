@@ -164,6 +164,7 @@ export class CohortMember {
     this.#cohortLane = new MachineLane<CohortInput, CohortEffect>(ports, {
       machine: this.#cohort,
       timeout: { kind: "timeout" },
+      wallClockSet: (offsetMs) => ({ kind: "wall-clock", offsetMs }),
       work: (effect) => this.#cohortWork(effect),
       stepped: () => {
         this.locks.stepped(this.state?.locks);
@@ -378,9 +379,7 @@ export class CohortMember {
   }
 
   fleetChanged(fleet: Members): void {
-    const { clock } = this.#ports;
     this.#deferredFleet = undefined;
-    this.#cohortLane.feed({ kind: "wall-clock", offsetMs: clock.wallMs() - clock.now() });
     this.#cohortLane.feed({ kind: "members", ...fleet });
     // Start an election immediately if the leader is dead or its disk is stalled. Neither is a mere
     // suspicion: a node is declared dead only after it had time to refute, and a stalled node reports the

@@ -21,6 +21,7 @@ import { FleetUpdates } from "./fleet-updates.ts";
 import { CohortMember, type CohortMemberPorts } from "./cohort-member.ts";
 import { Joining } from "./joining.ts";
 import type { LogOptions } from "../log-options.ts";
+import { RunAges } from "./run-ages.ts";
 
 export interface CohortMembersPorts extends Omit<
   CohortMemberPorts,
@@ -53,6 +54,7 @@ export class CohortMembers {
    */
   readonly #unreadable = new Set<GroupId>();
   readonly #stepListeners: ((member: CohortMember) => void)[] = [];
+  readonly #runAges: RunAges;
   #handlers: MemberHandlers | undefined;
   #createdCount = 0;
   #isClosed = false;
@@ -61,6 +63,7 @@ export class CohortMembers {
     this.#ports = ports;
     this.#options = options;
     this.news = new FleetUpdates({ clock: ports.clock, cohortMembers: () => this.#members.values() });
+    this.#runAges = new RunAges({ ...ports, members: () => this.all() });
   }
 
   /** Must be called before the first member is loaded or created. */
@@ -75,6 +78,7 @@ export class CohortMembers {
 
   /** Opens every member that is on disk. */
   async load(): Promise<void> {
+    this.#runAges.start();
     for (const { key, value } of await this.#ports.store.scan("snapshots")) {
       let record: CohortRecord | undefined;
       try {
@@ -236,6 +240,7 @@ export class CohortMembers {
 
   close(): void {
     this.#isClosed = true;
+    this.#runAges.close();
     this.news.close();
     for (const member of this.#members.values()) member.close();
   }

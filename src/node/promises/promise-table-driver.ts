@@ -148,6 +148,7 @@ export class PromiseTableDriver {
     this.#lane = new MachineLane(ports, {
       machine: this.#machine,
       timeout: { kind: "timeout" },
+      wallClockSet: (offsetMs) => ({ kind: "wall-clock", offsetMs }) as const,
       work: (effect) => this.#work(effect),
     });
     this.#reservations = new Reservations({

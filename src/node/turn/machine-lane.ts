@@ -15,6 +15,8 @@ export interface LaneOptions<Input, Effect> {
   readonly machine: Machine<Input, Effect>;
   /** The input to feed when the state machine's deadline is reached. */
   readonly timeout: Input;
+  /** Returns the input that precedes any other after the wall clock was set. The offset is to an `Instant`. */
+  readonly wallClockSet?: (offsetMs: number) => Input;
   /** Translates an effect into a durable write or an action. */
   readonly work: (effect: Effect) => Work;
   /** Called after each step, once its effects have been dispatched. */
@@ -26,21 +28,25 @@ export interface LaneOptions<Input, Effect> {
   readonly onFailure?: (error: unknown) => void;
 }
 
+/** A smaller change of the wall clock against the monotonic clock is ignored. */
+const wallStepMs = 100;
+
 export class MachineLane<Input, Effect> {
   readonly #ports: LanePorts;
   readonly #options: LaneOptions<Input, Effect>;
   #timerAt: Instant | undefined;
   #cancelTimer: (() => void) | undefined;
+  #wallOffsetMs: number;
   #isClosed = false;
 
   constructor(ports: LanePorts, options: LaneOptions<Input, Effect>) {
     this.#ports = ports;
     this.#options = options;
+    this.#wallOffsetMs = ports.clock.wallMs() - ports.clock.now();
   }
 
   feed(input: Input): void {
-    if (this.#isClosed) return;
-    this.#ports.turn.enqueue(() => this.#step(input));
+    this.feedWith(() => input);
   }
 
   /**
@@ -50,6 +56,7 @@ export class MachineLane<Input, Effect> {
   feedWith(make: () => Input | undefined): void {
     if (this.#isClosed) return;
     this.#ports.turn.enqueue(() => {
+      this.#followWallClock();
       const input = this.#isClosed ? undefined : make();
       if (input !== undefined) this.#step(input);
     });
@@ -81,6 +88,15 @@ export class MachineLane<Input, Effect> {
     this.#isClosed = true;
     this.#cancelTimer?.();
     this.#cancelTimer = undefined;
+  }
+
+  #followWallClock(): void {
+    const [{ clock }, { wallClockSet }] = [this.#ports, this.#options];
+    if (wallClockSet === undefined) return;
+    const offsetMs = clock.wallMs() - clock.now();
+    if (Math.abs(offsetMs - this.#wallOffsetMs) < wallStepMs) return;
+    this.#wallOffsetMs = offsetMs;
+    this.#step(wallClockSet(offsetMs));
   }
 
   #step(input: Input): void {

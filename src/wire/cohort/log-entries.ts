@@ -251,7 +251,12 @@ export const cohortCommandSchema = byKind([
   v.object({ ...storeChange, ...request }),
   v.object({ ...stamp, ...dueFields }),
   v.object({ ...stamp, kind: v.literal("too-late"), run: countSchema }),
-  v.object({ ...stamp, kind: v.literal("job-timeout"), nowMs: dueFields.nowMs }),
+  v.object({
+    ...stamp,
+    kind: v.literal("job-timeout"),
+    nowMs: dueFields.nowMs,
+    isExact: v.exactOptional(v.literal(true)),
+  }),
   v.object({ ...deleteChange, ...request }),
   v.object({
     ...stamp,

@@ -21,8 +21,10 @@ export type DueChange =
   /** `startWithin` has expired. Ignored if the run has started. */
   | { readonly kind: "too-late"; readonly run: number };
 
-/** Applies each `deadline` and `expireAfter` that has passed at `nowMs`, according to the voters' clocks. */
+/** Applies each `deadline` and `expireAfter` that has passed at `nowMs`, counted from the timestamps in the state. */
 export interface JobTimeout {
   readonly kind: "job-timeout";
   readonly nowMs: number;
+  /** Applies no earlier timeout. A wrong clock can make the order of the timestamps differ from the real one. */
+  readonly isExact?: true;
 }

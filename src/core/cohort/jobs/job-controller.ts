@@ -3,38 +3,42 @@
  * ("try") of the active run.
  */
 import { causeText } from "../../../model/causes/cause.ts";
+import { exactTimeoutsSince } from "../../../model/fleet/protocol.ts";
 import { pausesRun, type Calendar, type JobSpec } from "../../../model/jobs/job.ts";
 import { activeRuns, type JobState } from "../../../model/jobs/job-state.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { desiredReplicas } from "../../../model/deployment/replica-count.ts";
 import type { Instant } from "../../machine.ts";
-import { lossOf } from "../fleet.ts";
+import { lossOf, outdatedNodeNames } from "../fleet.ts";
 import type { Leases } from "../leader/leases.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
 import { isOccupying } from "../state.ts";
 import { earlier, type LeaderStep } from "../leader/leader-step.ts";
-import type { DueChange } from "./commands.ts";
-import { isOpen, isUnstarted, scheduleKey } from "./runs.ts";
+import type { DueChange, JobTimeout } from "./commands.ts";
+import type { RunTimers } from "./run-timers.ts";
+import { isOpen, isPlaceholder, isUnstarted, scheduleKey } from "./runs.ts";
 import { VotersClock } from "./voters-clock.ts";
-import { timeoutsOf } from "./timeouts.ts";
+import { timeOf, timeoutsOf, type Timeout } from "./timeouts.ts";
 
 /** Longest wait before the time is read again, because wall clocks can be adjusted. */
 const clockPollMs = 60_000;
 /**
  * If the clocks go back by more than this, the time before the jump is assumed to have been wrong, and the
  * schedule restarts from the new time. After a smaller step back, the job waits, so that no due time runs
- * twice.
+ * twice. Debian's cron has the same limit.
  */
-const correctionMs = 7 * 24 * 3_600_000;
+const correctionMs = 3 * 3_600_000;
 
 export class JobController {
   readonly clock = new VotersClock();
   readonly #calendar: Calendar;
+  readonly #timers: RunTimers;
   /** End of each try's backoff. A new leader restarts the backoff. */
   #pauses = new Map<string, Instant>();
   #deadline: Instant | undefined;
 
-  constructor(calendar: Calendar) {
+  constructor(calendar: Calendar, timers: RunTimers) {
+    this.#timers = timers;
     this.#calendar = calendar;
   }
 
@@ -84,13 +88,21 @@ export class JobController {
     const { schedule, paused } = state.spec.job ?? {};
     const settings =
       desiredReplicas(state) > 0 && schedule !== undefined && !paused ? state.spec.job : undefined;
-    const timeouts = timeoutsOf(state).map(({ atMs }) => atMs);
-    const isProposed = (["due", "too-late", "job-timeout"] as const).some(step.isInFlight);
-    if (isProposed || (settings === undefined && timeouts.length === 0)) return this.clock.cancel();
+    if ((["due", "too-late", "job-timeout"] as const).some(step.isInFlight)) return this.clock.cancel();
+    const all = timeoutsOf(state);
+    const isOver = (one: Timeout): boolean => this.#timers.dueAt(one) <= now;
+    const certain = timeoutEntry(step, all, isOver);
+    if (certain !== undefined) return step.propose(certain);
+    for (const one of all)
+      for (const at of [this.#timers.mayBeDueAt(one), this.#timers.dueAt(one)])
+        if (at > now && at < Infinity) this.#deadline = earlier(this.#deadline, at);
+    const doubtful = all.filter((one) => this.#timers.mayBeDueAt(one) <= now && !isOver(one));
+    if (settings === undefined && doubtful.length === 0) return this.clock.cancel();
     const nextCheckAt = (): Instant => {
       const { reading } = this.clock;
       if (reading === undefined || (settings && (job.plan === undefined || isInDoubt(job)))) return now;
-      const times = [...timeouts];
+      // A timeout that had passed at the last reading is waiting for an earlier one.
+      const times = doubtful.map(timeOf).filter((atMs) => atMs > reading.at + reading.offsetMs);
       if (settings)
         times.push(job.plan?.nextMs ?? Infinity, ...startDeadlines(job, settings).map(({ atMs }) => atMs));
       return Math.min(reading.at + clockPollMs, Math.min(...times) - reading.offsetMs);
@@ -98,8 +110,9 @@ export class JobController {
     if (now >= nextCheckAt() || this.clock.deadline() !== undefined) {
       const nowMs = this.clock.read(step);
       if (nowMs === undefined) return;
-      if (timeouts.some((atMs) => atMs <= nowMs)) return step.propose({ kind: "job-timeout", nowMs });
-      const change = settings && this.#due(job, settings, nowMs);
+      const change =
+        timeoutEntry(step, all, (one) => isOver(one) || (doubtful.includes(one) && timeOf(one) <= nowMs)) ??
+        (settings && this.#due(job, settings, nowMs));
       if (change !== undefined) return step.propose(change);
     }
     this.#deadline = earlier(this.#deadline, Math.max(nextCheckAt(), now + 1));
@@ -118,15 +131,30 @@ export class JobController {
       return undefined;
     const fromMs = isCorrected ? nowMs : Math.max(nowMs, lastDueMs);
     const { lastMs, nextMs } = this.#calendar({ schedule: times, timeZone }, fromMs);
+    const runMs = isDue ? Math.max(wasMs, lastMs ?? wasMs) : undefined;
+    // A clock that returns from 1970 finds all times missed, including the last one that did have a run.
+    const hasRun = runMs !== wasMs && job.runs.some((run) => run.dueMs === runMs && !isPlaceholder(run));
     return {
       kind: "due",
       schedule,
       nowMs: fromMs,
-      ...omitUndefined({ wasMs }),
-      ...(isDue ? { runMs: Math.max(wasMs, lastMs ?? wasMs) } : {}),
-      ...omitUndefined({ nextMs }),
+      ...omitUndefined({ wasMs, runMs: hasRun ? undefined : runMs, nextMs }),
     };
   }
+}
+
+/** Returns the entry for a timeout that has passed, if there is one. */
+function timeoutEntry(
+  { fleet }: LeaderStep,
+  timeouts: readonly Timeout[],
+  hasPassed: (one: Timeout) => boolean,
+): JobTimeout | undefined {
+  const nowMs = Math.min(...timeouts.filter(hasPassed).map(timeOf));
+  if (nowMs === Infinity) return undefined;
+  if (outdatedNodeNames(fleet, exactTimeoutsSince).length === 0)
+    return { kind: "job-timeout", nowMs, isExact: true };
+  // An earlier release also applies all timeouts with earlier timestamps, so they must have passed too.
+  return timeouts.some((one) => timeOf(one) < nowMs) ? undefined : { kind: "job-timeout", nowMs };
 }
 
 /**

@@ -19,6 +19,7 @@ import type { CohortCommand } from "../log/commands.ts";
 import { PendingCalls, nodesToReload } from "./pending-calls.ts";
 import { nodeName, type KnownFleet } from "../fleet.ts";
 import { JobController } from "../jobs/job-controller.ts";
+import type { RunTimers } from "../jobs/run-timers.ts";
 import { Leases } from "./leases.ts";
 import { ForgottenDataNodes } from "../scheduling/forgotten-data-nodes.ts";
 import { Reinstatement } from "../scheduling/reinstatement.ts";
@@ -87,6 +88,7 @@ export class CohortLeader {
     ports: {
       readonly policy: PlacementPolicy;
       readonly calendar: Calendar;
+      readonly runTimers: RunTimers;
       readonly proposals: Proposals;
       readonly canHash: boolean;
       readonly proposeChange: (change: VoterChange) => number;
@@ -103,7 +105,7 @@ export class CohortLeader {
     this.#scheduler = new Scheduler(ports.policy, options);
     const disruptions = new Disruptions();
     this.#copies = new CopiesController(ports.policy, this.#scheduler, disruptions);
-    this.jobs = new JobController(ports.calendar);
+    this.jobs = new JobController(ports.calendar, ports.runTimers);
     this.#controllers = [
       ...(ports.canHash ? [new ChainStarter(who.self)] : []),
       this.#unknown,

@@ -137,7 +137,7 @@ function applyLeader(draft: Draft, change: LeaderChange): void {
     case "placeable":
       return applyUnplaced(draft, { key: "", reasons: [] });
     case "job-timeout":
-      return applyTimeouts(draft, change.nowMs);
+      return applyTimeouts(draft, change);
     case "due":
     case "too-late":
       return applyDue(draft, change);

@@ -69,12 +69,24 @@ export class PromiseTable {
     this.#wallOffsetMs = wallMs - now;
   }
 
+  /** Moves the stored starts of time limits with the clock, so that the next agent finds the same time left. */
+  wallClockStepped(wallMs: number, now: Instant): void {
+    const stepMs = Math.round(wallMs - this.wallMs(now));
+    this.setWallClock(wallMs, now);
+    for (const instance of this.#instances.values()) {
+      const { startedMs } = instance.entry;
+      if (startedMs === undefined) continue;
+      updateEntry(instance, { startedMs: Math.max(0, startedMs + stepMs) });
+      instance.isDirty = true;
+    }
+  }
+
   wallMs(now: Instant): number {
     return Math.round(this.#wallOffsetMs + now);
   }
 
   load(instances: readonly Instance[], tombstones: readonly Tombstone[], now: Instant): void {
-    this.#tombstones.load(tombstones);
+    this.#tombstones.load(tombstones, now);
     for (const { promise } of tombstones) this.#released.add(promise);
     for (const instance of instances) {
       const { entry } = instance;
@@ -164,7 +176,8 @@ export class PromiseTable {
     const instance = this.#instances.get(promise);
     this.#released.add(promise);
     if (instance === undefined) {
-      if (!this.#tombstones.has(promise)) effects.record(this.#tombstones.add(promise, this.wallMs(now)));
+      if (!this.#tombstones.has(promise))
+        effects.record(this.#tombstones.add(promise, this.wallMs(now), now));
       if (cohort === undefined) return;
       const report = stoppedReport(promise, this.wallMs(now));
       effects.afterPersist({ kind: "report", report, cohort });
@@ -336,7 +349,7 @@ export class PromiseTable {
     this.#slots.get(instance.slot)?.delete(promise);
     if (this.#slots.get(instance.slot)?.size === 0) this.#slots.delete(instance.slot);
     instance.isDirty = false;
-    effects.record(this.#tombstones.add(promise, this.wallMs(now)));
+    effects.record(this.#tombstones.add(promise, this.wallMs(now), now));
     const { deployment } = instance.entry.terms;
     effects.event({ name: "forgotten", promise, deployment, endpointId: instance.endpointId, isAcked });
     return undefined;
@@ -349,7 +362,7 @@ export class PromiseTable {
       instance.isDirty = false;
       effects.record(instance.entry);
     }
-    const removed = this.#tombstones.prune(this.wallMs(now));
+    const removed = this.#tombstones.prune(now);
     for (const promise of removed) this.#released.delete(promise);
     effects.remove(removed);
   }

@@ -1,30 +1,31 @@
 import type { PromiseId } from "../../../model/ids.ts";
+import type { Instant } from "../../machine.ts";
 import type { Tombstone } from "../protocol.ts";
 import type { SupervisorOptions } from "../options.ts";
 
 /** IDs of released promises, oldest first. An award for any of these promises is a late duplicate. */
 export class Tombstones {
   readonly #options: SupervisorOptions;
-  readonly #atMs = new Map<PromiseId, number>();
+  readonly #since = new Map<PromiseId, Instant>();
 
   constructor(options: SupervisorOptions) {
     this.#options = options;
   }
 
   has(promise: PromiseId): boolean {
-    return this.#atMs.has(promise);
+    return this.#since.has(promise);
   }
 
-  /** Loads stored tombstones, which may be in any order. */
-  load(records: readonly Tombstone[]): void {
+  /** Loads stored tombstones, which may be in any order. Their age restarts, because the wall clock may be wrong. */
+  load(records: readonly Tombstone[], now: Instant): void {
     const oldestFirst = records.toSorted((a, b) => a.atMs - b.atMs || (a.promise < b.promise ? -1 : 1));
-    for (const { promise, atMs } of oldestFirst) this.#atMs.set(promise, atMs);
+    for (const { promise } of oldestFirst) this.#since.set(promise, now);
   }
 
   /** Adds a tombstone and returns the record to persist. */
-  add(promise: PromiseId, wallMs: number): Tombstone {
-    this.#atMs.delete(promise);
-    this.#atMs.set(promise, wallMs);
+  add(promise: PromiseId, wallMs: number, now: Instant): Tombstone {
+    this.#since.delete(promise);
+    this.#since.set(promise, now);
     return { kind: "tombstone", promise, atMs: wallMs };
   }
 
@@ -32,12 +33,12 @@ export class Tombstones {
    * Drops tombstones that exceed the age or count limit. Returns their ids, which the caller must delete from
    * disk.
    */
-  prune(wallMs: number): readonly PromiseId[] {
+  prune(now: Instant): readonly PromiseId[] {
     const removed: PromiseId[] = [];
-    for (const [promise, atMs] of this.#atMs) {
-      const isOld = atMs + this.#options.forgetAfterMs <= wallMs;
-      if (!isOld && this.#atMs.size <= this.#options.tombstonesMax) break;
-      this.#atMs.delete(promise);
+    for (const [promise, since] of this.#since) {
+      const isOld = since + this.#options.forgetAfterMs <= now;
+      if (!isOld && this.#since.size <= this.#options.tombstonesMax) break;
+      this.#since.delete(promise);
       removed.push(promise);
     }
     return removed;
