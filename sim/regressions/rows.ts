@@ -17,6 +17,7 @@ import { trust } from "./trust.ts";
 import { voters } from "./voters.ts";
 import { witnesses } from "./witnesses.ts";
 import { wrongDates } from "./wrong-dates.ts";
+import { wallClocks } from "./wall-clocks.ts";
 
 export const regressions: readonly Regression[] = [
   ...adoption,
@@ -36,4 +37,5 @@ export const regressions: readonly Regression[] = [
   ...voters,
   ...witnesses,
   ...wrongDates,
+  ...wallClocks,
 ];

@@ -16,6 +16,7 @@ export function formatNodeWarning(nodeName: string, { kind, subject }: ResourceW
   const free = hasImages
     ? `run muster image prune on ${nodeName}, delete other files there, or enlarge the disk`
     : formatFreeDisk(nodeName);
+  const clock = `the clock of ${nodeName} is ${subject?.replace(/ahead$/, "ahead of")}`;
   switch (kind) {
     case "space":
       return { brief: "disk nearly full", what: `${disk} is nearly full`, next: free };
@@ -27,6 +28,21 @@ export function formatNodeWarning(nodeName: string, { kind, subject }: ResourceW
       return { brief: "low memory", what: `${nodeName} is short of memory`, next };
     case "io":
       return { brief: "I/O saturated", what: `${nodeName} is saturated: processes wait for a disk`, next };
+    case "clock":
+      return {
+        brief: `clock ${subject ?? "not set"}`,
+        what:
+          subject === undefined
+            ? `the clock of ${nodeName} is not set: it shows a date before 2020`
+            : `${clock} the other machines`,
+        next: `check the date on ${nodeName}, and run a time daemon such as chrony there`,
+      };
+    case "clock-mismatch":
+      return {
+        brief: "clocks differ",
+        what: `${clock} another machine, and no majority shows which is right`,
+        next: "check the date on each machine, and run a time daemon such as chrony there",
+      };
     default:
       return { brief: kind, what: `${nodeName} has the warning "${kind}"`, next: "" };
   }

@@ -427,6 +427,7 @@ export class Modules {
       ...ports,
       promiseTable,
       metaGossip,
+      peers: this.peers,
       imageMountOf: (terms) => this.replication?.mountPath(terms),
     });
   }

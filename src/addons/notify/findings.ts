@@ -30,7 +30,7 @@ import {
   type RatedDeployment,
 } from "../../model/problems/health.ts";
 import { hasFailed } from "../../model/jobs/job-problems.ts";
-import { warningKey } from "../../model/usage/warnings.ts";
+import { isClockWarning, warningKey, type ResourceWarning } from "../../model/usage/warnings.ts";
 
 export interface Finding {
   readonly about: "machine" | "deployment" | "volume" | "store";
@@ -110,7 +110,7 @@ export function findingsOf(
       machine.id,
       nodeFinding(machine, [...new Set(newDeaths.map(({ deployment }) => deployment))], nowMs),
     );
-    for (const topic of ["disk", "load"] as const)
+    for (const topic of ["disk", "load", "clock"] as const)
       found.set(`${topic} ${machine.id}`, warningFinding(machine, topic));
   }
   for (const store of state.stores ?? [])
@@ -134,13 +134,23 @@ export function rateFleet(state: FleetState, nowMs: number): readonly RatedDeplo
   return [...rated.values()].filter(({ name }) => state.deployments.has(name) || state.unsure?.has(name));
 }
 
+type Topic = "disk" | "load" | "clock";
+
+function topicOf(warning: ResourceWarning): Topic {
+  if (isClockWarning(warning)) return "clock";
+  return ["space", "inodes"].includes(warning.kind) ? "disk" : "load";
+}
+
 /** The topics are separate findings, so that lasting saturation does not hide a disk that fills again. */
-function warningFinding({ name, status, warnings = [] }: NodeView, topic: "disk" | "load"): Finding {
-  const own = warnings.filter(({ kind }) => ["space", "inodes"].includes(kind) === (topic === "disk"));
+function warningFinding({ name, status, warnings = [] }: NodeView, topic: Topic): Finding {
+  const own = warnings.filter((one) => topicOf(one) === topic);
   const plain = { about: "machine", name, marks: [], isIncident: false, details: [] } as const;
   const [first, ...rest] = own.map((one) => formatNodeWarning(name, one));
-  const headline =
-    topic === "disk" ? `the disks of ${name} have room again` : `${name} is no longer saturated`;
+  const headline = {
+    disk: `the disks of ${name} have room again`,
+    load: `${name} is no longer saturated`,
+    clock: `the clock of ${name} no longer has a warning`,
+  }[topic];
   if (status !== "alive") return { ...plain, state: "unsettled", headline };
   if (first === undefined) return { ...plain, state: "well", headline };
   const lines = [...rest.map(({ what }) => what), `next: ${first.next}`];

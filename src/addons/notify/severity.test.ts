@@ -85,6 +85,15 @@ test("a machine's warning is reported once, and the machine's death does not res
   expect(titles({})).toEqual(["the disks of n1 have room again"]);
 });
 
+test("a wrong clock is reported apart from saturation, and so is its correction", () => {
+  const after = listen();
+  const titles = (change: Partial<NodeView>) => after(60, nodeView("n1", change)).map(({ title }) => title);
+  expect(titles({ warnings: [{ kind: "clock", subject: "5m ahead" }] })).toEqual([
+    "the clock of n1 is 5m ahead of the other machines",
+  ]);
+  expect(titles({})).toEqual(["the clock of n1 no longer has a warning"]);
+});
+
 test("the retry of a failed job is no recovery until it succeeds", () => {
   const after = listen();
   const job = (state: object) => watched("copy", [], { job: state as JobView });

@@ -1,5 +1,5 @@
 /** Decides when a resource warning begins and ends. docs/reference/warnings.md lists the thresholds. */
-import { warningKey, type ResourceWarning } from "./warnings.ts";
+import { isClockWarning, warningKey, type ResourceWarning } from "./warnings.ts";
 
 /** A measurement is below the threshold that ends a warning, above the one that begins it, or between them. */
 export const levels = { low: 0, between: 1, high: 2 } as const;
@@ -33,7 +33,9 @@ export function nextWarnings(before: WarningState, measurements: readonly Measur
   return { active, counts };
 }
 
-function samplesNeeded({ kind }: ResourceWarning, isActive: boolean): number {
+function samplesNeeded(warning: ResourceWarning, isActive: boolean): number {
+  const { kind } = warning;
+  if (isClockWarning(warning)) return 1;
   if (kind === "space" || kind === "inodes") return 6;
   return isActive ? 30 : 18;
 }

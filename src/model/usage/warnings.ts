@@ -1,16 +1,26 @@
-/** Warnings that a node or a replica is short of a resource. A warning has no amount, so it rarely changes. */
+/** Warnings that a node or a replica is short of a resource, or has a wrong clock. A warning rarely changes. */
 import type { OpenEnum } from "../open-enum.ts";
 
 /**
  * `space` and `inodes`: a filesystem is nearly full. `cpu`, `memory` and `io`: a machine is saturated.
- * `throttled`: a container waits because of its CPU limit.
+ * `throttled`: a container waits because of its CPU limit. `clock`: a machine's clock is wrong.
+ * `clock-mismatch`: either a machine's clock is wrong, or that of another.
  */
-export const warningKinds = ["space", "inodes", "cpu", "memory", "io", "throttled"] as const;
+export const warningKinds = [
+  "space",
+  "inodes",
+  "cpu",
+  "memory",
+  "io",
+  "throttled",
+  "clock",
+  "clock-mismatch",
+] as const;
 export type WarningKind = (typeof warningKinds)[number];
 
 export interface ResourceWarning {
   readonly kind: OpenEnum<WarningKind>;
-  /** The node's directory, or the replica's volume or container. Absent for a whole machine. */
+  /** The node's directory, the replica's volume or container, or a clock's error, such as `5m ahead`. */
   readonly subject?: string;
   /** The volume is a directory on the node's disk, so the node has a warning too. */
   readonly isNodeDisk?: true;
@@ -19,6 +29,10 @@ export interface ResourceWarning {
 /** Identifies a warning among those of one node or replica. */
 export function warningKey({ kind, subject }: ResourceWarning): string {
   return subject === undefined ? kind : `${kind} ${subject}`;
+}
+
+export function isClockWarning({ kind }: ResourceWarning): boolean {
+  return kind === "clock" || kind === "clock-mismatch";
 }
 
 export function areSameWarnings(

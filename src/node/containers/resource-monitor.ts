@@ -7,6 +7,7 @@ import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { allVolumeMountsOf, isLocalVolume, needsMounter } from "../../model/deployment/template.ts";
 import { resourceWarningsSince } from "../../model/fleet/protocol.ts";
 import {
+  levels,
   measureFilesystem,
   measureMachine,
   measureThrottling,
@@ -17,12 +18,18 @@ import {
   type WarningState,
 } from "../../model/usage/thresholds.ts";
 import { cpuDelaysBetween } from "../../model/usage/usage-rates.ts";
-import { areSameWarnings, warningKey, type ResourceWarning } from "../../model/usage/warnings.ts";
+import {
+  areSameWarnings,
+  isClockWarning,
+  warningKey,
+  type ResourceWarning,
+} from "../../model/usage/warnings.ts";
 import { warningsSchema } from "../../wire/schemas/warnings.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { MetaGossip } from "../fleet/membership/meta-gossip.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../turn/persisted-record.ts";
+import { ClockMonitor, type ClockMonitorPorts } from "./clock-monitor.ts";
 import type { Reading } from "./usage-rings.ts";
 
 export interface ResourceReaders {
@@ -32,8 +39,8 @@ export interface ResourceReaders {
   readonly filesystemUsage: (path: string) => Promise<FilesystemUsage | undefined>;
 }
 
-export interface ResourceMonitorPorts extends PersistedRecordPorts, ResourceReaders {
-  readonly discovery: Pick<Discovery, "behind">;
+export interface ResourceMonitorPorts extends PersistedRecordPorts, ResourceReaders, ClockMonitorPorts {
+  readonly discovery: Pick<Discovery, "behind" | "sample">;
   readonly promiseTable: Pick<PromiseTableDriver, "entries" | "mounts" | "setWarnings">;
   readonly metaGossip: Pick<MetaGossip, "setWarnings">;
   /** Returns where the replica's replicated volumes are mounted. */
@@ -54,6 +61,7 @@ interface Filesystem {
 export class ResourceMonitor {
   readonly #ports: ResourceMonitorPorts;
   readonly #record: PersistedRecord<readonly ResourceWarning[]>;
+  readonly #clockMonitor: ClockMonitor;
   readonly #filesystems = new Map<string, Filesystem>();
   #machine: WarningState = { active: [], counts: new Map() };
   #countsByPromise = new Map<string, WarningState["counts"]>();
@@ -61,6 +69,7 @@ export class ResourceMonitor {
 
   constructor(ports: ResourceMonitorPorts) {
     this.#ports = ports;
+    this.#clockMonitor = new ClockMonitor(ports);
     this.#record = new PersistedRecord(ports, {
       key: "warnings",
       schema: warningsSchema,
@@ -89,7 +98,13 @@ export class ResourceMonitor {
     const isBehind = discovery.behind(resourceWarningsSince).length > 0;
     const next = (state: WarningState, all: readonly Measurement[]): WarningState =>
       nextWarnings(state, isBehind ? [] : all);
-    this.#setMachine(next(this.#machine, [...this.#measureDisks(), ...measureMachine(machineLoad())]));
+    this.#setMachine(
+      next(this.#machine, [
+        ...this.#measureDisks(),
+        ...measureMachine(machineLoad()),
+        ...this.#measureClock(),
+      ]),
+    );
     const counts = this.#countsByPromise;
     this.#countsByPromise = new Map();
     for (const entry of promiseTable.entries()) {
@@ -119,6 +134,11 @@ export class ResourceMonitor {
     });
     metaGossip.setWarnings(this.warnings);
     this.#record.saveInBackground(() => (this.warnings.length === 0 ? undefined : this.warnings));
+  }
+
+  #measureClock(): readonly Measurement[] {
+    const warnings = this.#clockMonitor.warnings() ?? this.warnings.filter(isClockWarning);
+    return warnings.map((warning) => ({ warning, level: levels.high }));
   }
 
   /** Measures each filesystem once, under the name of its first directory. */

@@ -95,7 +95,10 @@ export function nodeViewOf(count: Checked<number>, resources: Checked<Resources>
       pipe(literal(true), description("A firewall on the machine drops forwarded replica traffic.")),
     ),
     warnings: exactOptional(
-      pipe(array(strictObject(warningFields)), description("Nearly full disks and saturated resources.")),
+      pipe(
+        array(strictObject(warningFields)),
+        description("Nearly full disks, saturated resources and a wrong clock."),
+      ),
     ),
     self: pipe(boolean(), description("True for the responding node.")),
   });
