@@ -185,7 +185,7 @@ export const wallClocks: readonly Regression[] = [
     testName: "takes no later run with it",
   },
   {
-    bug: "the expiry of a run dated a year ahead expires all later runs beside the last release",
+    bug: "beside the last release, a run dated a year ahead takes later runs with it",
     patches: [
       {
         file: "core/cohort/jobs/job-controller.ts",

@@ -63,7 +63,7 @@ export class CohortMembers {
     this.#ports = ports;
     this.#options = options;
     this.news = new FleetUpdates({ clock: ports.clock, cohortMembers: () => this.#members.values() });
-    this.#runAges = new RunAges({ ...ports, members: () => this.all() });
+    this.#runAges = new RunAges({ ...ports, cohorts: () => this.all() });
   }
 
   /** Must be called before the first member is loaded or created. */

@@ -6,7 +6,7 @@ import type { PersistedRecordPorts } from "../turn/persisted-record.ts";
 import type { CohortMember } from "./cohort-member.ts";
 
 export interface RunAgesPorts extends PersistedRecordPorts {
-  readonly members: () => readonly CohortMember[];
+  readonly cohorts: () => readonly CohortMember[];
 }
 
 /** Also the time that members have after a restart to apply their logs. */
@@ -35,7 +35,7 @@ export class RunAges {
   }
 
   async #measure(): Promise<void> {
-    const all = this.#ports.members().flatMap((member) =>
+    const all = this.#ports.cohorts().flatMap((member) =>
       (member.state?.job === undefined ? [] : timeoutsOf(member.state)).map(({ from }) => {
         const moment = keyOfMoment(from);
         return { member, moment, key: `${member.record.deployment}/${moment}` };
