@@ -41,7 +41,7 @@ export class RunAges {
         return { member, moment, key: `${member.record.deployment}/${moment}` };
       }),
     );
-    const ages = await this.#ages.of(all);
+    const ages = await this.#ages.of(all, ({ key }) => ({ key }));
     const aged = all.map((one, at) => ({ ...one, ageMs: ages[at] ?? 0 }));
     for (const [member, own] of Map.groupBy(aged, (one) => one.member))
       member.feed({ kind: "run-ages", ages: new Map(own.map(({ moment, ageMs }) => [moment, ageMs])) });
