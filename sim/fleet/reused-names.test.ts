@@ -8,7 +8,7 @@ import { decodeAs } from "../../src/wire/encoding/codec.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import type { Outcome } from "../../src/model/outcome.ts";
-import { storeIdOf } from "../../src/node/stores/store-route.ts";
+import { deploymentIdOf } from "../../src/wire/encoding/digest.ts";
 import { data, key, OneVolume, plainSpec, replicatedSpec } from "../storage/one-volume.ts";
 import { isolate } from "../workloads/exclusive.ts";
 import { templateOf } from "../workloads/profile.ts";
@@ -61,9 +61,9 @@ async function skip(ms: number): Promise<void> {
   await world.run(15_000);
 }
 
-/** Deletes enough other names to evict every tombstone from a table of 10. */
-async function evict(node: SimulatedNode): Promise<void> {
-  for (let at = 0; at < 12; at++) {
+/** Deletes other names, by default enough to evict every tombstone from a table of 10. */
+async function evict(node: SimulatedNode, count = 12): Promise<void> {
+  for (let at = 0; at < count; at++) {
     const store = { ...key, name: `other-${requests}` };
     await put(node, "x", store);
     await deleteStore(node, store);
@@ -251,30 +251,23 @@ describe("a partition heals", () => {
     expect((await world.settle(events, 5_000))?.map(({ kind }) => kind)).toContain("conflict");
   });
 
-  test.todo(
-    "after an eviction, the smaller side's new store does not replace one that it could not see",
-    async () => {
-      const [first] = await boot(7, 10);
-      await put(first, "real");
-      await evict(first);
-      const knows = ({ disk }: SimulatedNode): boolean =>
-        [...(disk.records.get("directory")?.keys() ?? []), ...disk.logs.keys()].some((row) =>
-          row.includes(storeIdOf(key)),
-        );
-      const alone = defined(
-        world.nodes.find((node) => !knows(node)),
-        "a node without the store",
-      );
-      isolate(world, alone);
-      await skip(2 * hour);
-      await skip(2 * hour);
-      const value = { key: "a", bytes: Buffer.from("other"), secret: false };
-      await world.settle(agentOf(alone).stores.put(key, value, {}, id()), 40_000);
-      await heal();
-      await heal();
-      expect(await get(alone)).toBe("real");
-    },
-  );
+  test("after an eviction, the smaller side does not replace a deployment that it could not see", async () => {
+    const [first] = await boot(6, 3);
+    await fleet.apply({ ...web(1), place: { on: [`node=${first.name}`] } });
+    await evict(first, 4);
+    const row = `charter:${deploymentIdOf(key.namespace, key.name)}`;
+    const alone = defined(
+      world.nodes.find(({ disk }) => disk.records.get("directory")?.has(row) !== true),
+      "a node without the record",
+    );
+    expect(agentOf(alone).cohorts()).toEqual([]);
+    isolate(world, alone);
+    await skip(2 * hour);
+    await must(agentOf(alone).deployments.declare(web(2), id()));
+    await heal();
+    expect((await fleet.view())?.spec.template).toEqual(web(1).template);
+    expect(world.running()).toHaveLength(1);
+  });
 });
 
 test("a cohort without a leader keeps its data when the tombstone of an earlier one arrives", async () => {

@@ -196,4 +196,16 @@ export const reusedNames: readonly Regression[] = [
     testFile: scenarios,
     testName: "the epochs since its backup",
   },
+  {
+    bug: "after an eviction, a creation on the smaller side replaces a deployment",
+    patches: [
+      {
+        file: "node/bootstrap/succession.ts",
+        original: "isUnused ? evictedEpoch : 0",
+        replacement: "evictedEpoch",
+      },
+    ],
+    testFile: scenarios,
+    testName: "that it could not see",
+  },
 ];

@@ -33,7 +33,8 @@ import { documentTransferMs } from "../../model/deployment/template-document.ts"
 import { mayRespond } from "../cohorts/views/deployment-views.ts";
 import type { Succession } from "../../core/bootstrap/succession.ts";
 import type { LookedUp } from "../fleet/directory/directory.ts";
-import { lookUp, successionOf } from "../requests/deployments/look-up.ts";
+import { lookUp } from "../requests/deployments/look-up.ts";
+import { successionOf } from "../bootstrap/succession.ts";
 import { locatedView } from "../cohorts/views/located-view.ts";
 import type { WithDeadline, WriteDeadline } from "../cohorts/routing/write-deadline.ts";
 import {
@@ -73,7 +74,7 @@ export class DocumentWrites {
       ifAbsent: async (lookedUp) => {
         if (ifMatch !== undefined) return refused(documentChanged(stored));
         if (await this.#isFull(stored.namespace)) return refused(tooManyDocuments(stored));
-        return this.#create(stored, spec, successionOf(this.#ports, documentIdOf(stored), lookedUp), timed);
+        return this.#create(stored, spec, await successionOf(this.#ports, spec, lookedUp), timed);
       },
     }));
     if (!written.ok) return written;

@@ -31,7 +31,8 @@ import { callLeader, callLeaderForUser, type LeaderResponse } from "../cohorts/r
 import { mayRespond, nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 import type { LookedUp } from "../fleet/directory/directory.ts";
 import { bootstrapCohort, type BootstrapPorts } from "../bootstrap/bootstrap-node.ts";
-import { missingDirectoryNodes, lookUp, successionOf } from "../requests/deployments/look-up.ts";
+import { missingDirectoryNodes, lookUp } from "../requests/deployments/look-up.ts";
+import { successionOf } from "../bootstrap/succession.ts";
 import { KeyedMutex } from "../../model/keyed-mutex.ts";
 import type { Read } from "./store-members.ts";
 import {
@@ -219,7 +220,7 @@ export class StoreRoute {
         offerResults: undefined,
         deadline,
         ...(saved === undefined
-          ? successionOf(this.#ports, deployment, lookedUp)
+          ? await successionOf(this.#ports, spec, lookedUp)
           : { epoch: saved.epoch + epochsSinceBackupMax, store: saved.state }),
       });
       return created.ok ? ok(true) : created;

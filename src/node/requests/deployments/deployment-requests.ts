@@ -50,8 +50,8 @@ import { DeploymentReads } from "./deployment-reads.ts";
 import { restoreRequestOf, registerSavedData } from "./restore-request.ts";
 import { runsOf } from "./job-runs.ts";
 import { DataAbandonment } from "../volumes/abandon-data.ts";
-import { successionAfter } from "../../../core/bootstrap/succession.ts";
-import { absenceProblem, liveRecord, lookUp, notFound, successionOf } from "./look-up.ts";
+import { absenceProblem, liveRecord, lookUp, notFound } from "./look-up.ts";
+import { successionOf } from "../../bootstrap/succession.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import type { SavedDeployment } from "../../identity/pending-restore.ts";
 import type { Recovery } from "../../bootstrap/recovery.ts";
@@ -200,11 +200,7 @@ export class DeploymentRequests implements DeploymentsApi {
         const prepared = await prepareSpec(this.#ports, spec, "absent", options);
         if (!prepared.ok) return prepared;
         const creation = { deployment, ...prepared.value, requestId, offerResults, deadline };
-        // The witnesses refuse an exclusive deployment on the smaller side, and its fencing tokens must grow.
-        const succession =
-          spec.guarantee === "exclusive"
-            ? successionAfter(lookedUp.record, lookedUp.evictedEpoch ?? 0)
-            : successionOf(this.#ports, deployment, lookedUp);
+        const succession = await successionOf(this.#ports, spec, lookedUp);
         return bootstrapCohort(this.#ports, { ...creation, ...succession, ...byField(by) });
       },
       ifPresent: (record) => this.#declareExisting(record, spec, options),

@@ -4,7 +4,6 @@
  * when it is certain.
  */
 import type { DeploymentKey } from "../../../api/deployments.ts";
-import { successionAfter, type Succession } from "../../../core/bootstrap/succession.ts";
 import { nearestIds } from "../../../core/directory/nearest-nodes.ts";
 import { directoryDefaults } from "../../../core/directory/protocol.ts";
 import { advise, brieflyForEach } from "../../../model/problems/advice-text.ts";
@@ -87,26 +86,6 @@ export function missingDirectoryNodes(
   const witnesses = witnessesOf(discovery, recordKey, read);
   const silent = witnesses.filter(({ id }) => !read.respondents.includes(id));
   return 2 * silent.length <= witnesses.length ? [] : silent.map(({ name }) => name).toSorted();
-}
-
-/**
- * Returns the epoch above which a name without a record is created. That is 0 on the smaller side of a partition,
- * whose creation must not outrank an object that exists on the other side.
- */
-export function epochFloor(discovery: LookUpPorts["discovery"], recordKey: string, read: Witnessed): number {
-  const { evictedEpoch = 0 } = read;
-  return evictedEpoch > 0 && missingDirectoryNodes(discovery, recordKey, read).length === 0
-    ? evictedEpoch
-    : 0;
-}
-
-/** Returns the epoch and series for a cohort that is created after this lookup has found no live record. */
-export function successionOf(
-  { discovery }: Pick<LookUpPorts, "discovery">,
-  deployment: DeploymentId,
-  lookedUp: LookedUp,
-): Succession {
-  return successionAfter(lookedUp.record, epochFloor(discovery, deployment, lookedUp));
 }
 
 /**
