@@ -18,7 +18,27 @@ function without(table: string, file: string, original: string, test: Test): Reg
   return { bug: `no bound on ${table}`, patches, ...test };
 }
 
+const volumesTest = "./src/adapters/volumes/local-volumes.test.ts";
+
 export const growth: readonly Regression[] = [
+  without(
+    "the directories of removed volumes",
+    "adapters/volumes/local-copier.ts",
+    "await this.#volumes.removeIfEmpty(",
+    { testFile: volumesTest, testName: "is removed after its last volume" },
+  ),
+  {
+    bug: "a deployment's directory is removed while a volume is being added",
+    patches: [
+      {
+        file: "adapters/volumes/local-volumes.ts",
+        original: "this.#parentLock.run(deployment, work)",
+        replacement: "work()",
+      },
+    ],
+    testFile: volumesTest,
+    testName: "an empty directory stays",
+  },
   without("the cached DNS names", "node/network/network.ts", "this.names.sweep()", names),
   without("a secondary's call times", "node/replication/secondary.ts", "this.#calledAt.delete(", names),
   {

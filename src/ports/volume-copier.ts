@@ -111,6 +111,6 @@ export interface VolumeCopier {
   sizeOfOld(old: MovingVolume): Promise<number | undefined>;
   /** Removes all old copies of a volume, or only the one from `move`. Returns false if there is none. */
   removeOld(deployment: DeploymentId, volume: string, move?: string): Promise<boolean>;
-  /** Completes removals that a power loss interrupted. */
+  /** Completes removals that a power loss interrupted, and forgets the owners that have no data left. */
   removeLeftovers(): Promise<void>;
 }

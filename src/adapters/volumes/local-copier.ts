@@ -23,7 +23,7 @@ import type {
   VolumeCopier,
   VolumeSender,
 } from "../../ports/volume-copier.ts";
-import type { VolumeUser } from "../../ports/volume-store.ts";
+import type { VolumeOwner, VolumeUser } from "../../ports/volume-store.ts";
 import {
   isAbandonedOwnerFile,
   ifExists,
@@ -115,10 +115,9 @@ class LocalCopier implements VolumeCopier {
 
   async #receive(copy: MovingVolume, stream: Duplex): Promise<void> {
     const [path, completedCopy] = [this.#pathOf("incoming", copy), this.#pathOf("whole", copy)];
-    await this.#volumes.expect(copy.owner, []);
     if ((await ifExists(lstat(path))) !== undefined || (await ifExists(lstat(completedCopy))) !== undefined)
       throw new Error(`this node already has a copy of volume ${copy.volume} from the same move`);
-    await mkdir(path, { mode: 0o700 });
+    await this.#createIncoming(copy.owner, path);
     try {
       await receivePasses([...this.#options.command, "receive", path], stream);
       await renameDurably(path, completedCopy);
@@ -128,13 +127,19 @@ class LocalCopier implements VolumeCopier {
     }
   }
 
+  #createIncoming(owner: VolumeOwner, path: string): Promise<void> {
+    return this.#volumes.adding(owner.deployment, async () => {
+      await this.#volumes.expect(owner, []);
+      await mkdir(path, { mode: 0o700 });
+    });
+  }
+
   receiveDraft(move: string, draft: string, volumes: ReadonlyMap<string, OwnedVolume>): Promise<void> {
     const { root } = this.#options;
     return wrapErrors("the restored volumes cannot be stored", "", async () => {
       for (const [name, volume] of volumes) {
         const path = this.#pathOf("incoming", { ...volume, move });
-        await this.#volumes.expect(volume.owner, []);
-        await mkdir(path, { mode: 0o700 });
+        await this.#createIncoming(volume.owner, path);
         await rename(await volumeDirectory(root, draft, name), join(path, treeName));
       }
       await programOutput(["sync", "-f", root]);
@@ -226,10 +231,12 @@ class LocalCopier implements VolumeCopier {
   removeLeftovers(): Promise<void> {
     return this.#removals.run("", () =>
       wrapErrors("leftover volume files cannot be removed", "", async () => {
-        for (const parent of await this.#parents())
+        for (const parent of await this.#parents()) {
           for (const name of await namesIn(parent.path))
             if (name.startsWith(trashPrefix) || (await isAbandonedOwnerFile(parent.path, name)))
               await rm(join(parent.path, name), { recursive: true, force: true });
+          await this.#volumes.removeIfEmpty(parent.deployment);
+        }
       }),
     );
   }

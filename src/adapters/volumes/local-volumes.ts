@@ -8,6 +8,7 @@ import {
   realpath,
   rename,
   rm,
+  rmdir,
   stat,
   symlink,
   writeFile,
@@ -56,13 +57,34 @@ const statTimeoutMs = 200;
 export class LocalVolumes implements VolumeStore {
   readonly #root: string;
   readonly #ownerFileLock = new KeyedMutex();
+  readonly #parentLock = new KeyedMutex();
   readonly #pendingStats = new Map<string, Promise<unknown>>();
 
   constructor(options: { readonly root: string }) {
     this.#root = options.root;
   }
 
-  async directory(
+  /** Runs `work`, which adds to a deployment's directory, while `removeIfEmpty` cannot remove the directory. */
+  adding<Result>(deployment: DeploymentId, work: () => Promise<Result>): Promise<Result> {
+    return this.#parentLock.run(deployment, work);
+  }
+
+  /** Removes a deployment's directory if it has nothing but the metadata file. */
+  removeIfEmpty(deployment: DeploymentId): Promise<void> {
+    const parent = join(this.#root, deployment);
+    const remove = async (): Promise<void> => {
+      if ((await namesIn(parent)).some((name) => name !== ownerFile)) return;
+      await rm(join(parent, ownerFile), { force: true });
+      await ifExists(rmdir(parent));
+    };
+    return this.#parentLock.run(deployment, () => this.#ownerFileLock.run(parent, remove));
+  }
+
+  directory(owner: VolumeOwner, volume: string, user: VolumeUser): ReturnType<VolumeStore["directory"]> {
+    return this.adding(owner.deployment, () => this.#directory(owner, volume, user));
+  }
+
+  async #directory(
     owner: VolumeOwner,
     volume: string,
     user: VolumeUser,
@@ -192,7 +214,11 @@ export class LocalVolumes implements VolumeStore {
     return keys;
   }
 
-  async share(deployment: DeploymentId, volume: string, owner: VolumeOwner): Promise<boolean> {
+  share(deployment: DeploymentId, volume: string, owner: VolumeOwner): Promise<boolean> {
+    return this.adding(owner.deployment, () => this.#share(deployment, volume, owner));
+  }
+
+  async #share(deployment: DeploymentId, volume: string, owner: VolumeOwner): Promise<boolean> {
     checkVolumePath(deployment, volume);
     checkVolumePath(owner.deployment, volume);
     const from = join(this.#root, deployment);
