@@ -20,7 +20,30 @@ function without(table: string, file: string, original: string, test: Test): Reg
 
 const volumesTest = "./src/adapters/volumes/local-volumes.test.ts";
 
+const balancer = {
+  testFile: "./test/integration/balancer-connections.test.ts",
+  testName: "forgets old addresses",
+};
+const balancerFile = "adapters/fabrics/host/services/balancer.ts";
+
 export const growth: readonly Regression[] = [
+  without("the balancer's address file", balancerFile, "this.#addresses.compact(", balancer),
+  {
+    bug: "a restarted balancer forgets the addresses of services that are not set yet",
+    patches: [
+      {
+        file: balancerFile,
+        original: "if (this.#isSettled) this.#addresses.compact(",
+        replacement: "this.#addresses.compact(",
+      },
+    ],
+    ...balancer,
+  },
+  {
+    bug: "the address of a long-lived service is forgotten as soon as the service is removed",
+    patches: [{ file: balancerFile, original: "this.#addresses.release(deployment);", replacement: "" }],
+    ...balancer,
+  },
   without(
     "the directories of removed volumes",
     "adapters/volumes/local-copier.ts",

@@ -1,5 +1,7 @@
 /** Tests of connections through a service while replicas change, and after conntrack entries are deleted. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { statSync } from "node:fs";
+import { ServiceAddresses, unusedKept } from "../../src/adapters/fabrics/host/services/service-addresses.ts";
 import type { Balancer } from "../../src/adapters/fabrics/host/services/balancer.ts";
 import { VirtualClock } from "../../sim/world/virtual-clock.ts";
 import { isLong } from "../rounds.ts";
@@ -22,6 +24,21 @@ describe.if(canRun("connections through services", networkPrograms))("connection
   });
   afterEach(async () => {
     await rig.dispose();
+  });
+
+  test("a restarted balancer forgets old addresses only once it has all services, and keeps that of a service just removed", async () => {
+    const { ipv4 } = await balancer.setService(service);
+    const addresses = new ServiceAddresses(rig.addressFile, () => balancer.range);
+    for (let at = 0; at < 2 * unusedKept; at++) addresses.of(String(at).padStart(32, "0"), () => true);
+    const { size } = statSync(rig.addressFile);
+    const restarted = await rig.open();
+    await restarted.reconcile();
+    expect(await restarted.setService(service)).toEqual({ ipv4 });
+    await restarted.removeService(service.deployment);
+    await restarted.settled();
+    await restarted.reconcile();
+    expect(statSync(rig.addressFile).size).toBeLessThan(0.6 * size);
+    expect(await restarted.setService(service)).toEqual({ ipv4 });
   });
 
   test("UDP traffic moves to another replica when its replica is removed, even from the same source port", async () => {

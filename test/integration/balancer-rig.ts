@@ -102,6 +102,11 @@ export class BalancerRig {
     return balancer;
   }
 
+  /** The file in which the balancer stores its service addresses. */
+  get addressFile(): string {
+    return join(this.#directory, "state/addresses");
+  }
+
   /** Adds a replica that serves on port 80. */
   async addReplica(name: string, replica: number, node = ownNode): Promise<Replica> {
     const namespace = this.#path(name);
