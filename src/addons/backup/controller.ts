@@ -49,6 +49,8 @@ export class Controller {
     const requests = await ports.requests();
     const requestOf = (key: string) => requests.find((one) => one.key === key);
     const acceptanceOf = ({ of }: DataBackupStatus) => requestOf(acceptKey(of, ports.lineage));
+    for (const version of this.#triedAcceptances)
+      if (!requests.some((one) => one.version === version)) this.#triedAcceptances.delete(version);
     // A restart may bring corrected parameters.
     const isFirst = this.#saved === undefined;
     const starting = await this.#refresh();
