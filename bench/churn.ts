@@ -1,6 +1,7 @@
 /**
- * Checks that the agents' memory and disk usage level off. Run as root: `bun bench/churn.ts [--count 2000]
- * [--binary dist/muster]`.
+ * Checks that the agents' memory and disk usage level off. Run as root: `bun bench/churn.ts [--count 1000]
+ * [--binary FILE] [--real-bounds]`. By default, the agents run a build with the low bounds of
+ * churn/low-bounds.ts. With `--real-bounds` they run the normal build, and start with full tables.
  *
  * A round creates and deletes one service, runs one job and opens one exec session. The rounds go through the
  * API of all three machines of a lab.
@@ -10,13 +11,18 @@ import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { defined } from "../src/model/assert.ts";
 import { createAndDelete, declare, execCat, keyOf, runJob, untilReady } from "./churn/operations.ts";
-import { binaryPath } from "../test/e2e/binary.ts";
+import { fillToBounds } from "./churn/fill.ts";
+import { binaryPath, mustRun } from "../test/e2e/binary.ts";
 import { labOfThree, unlessInterrupted } from "./node/lab.ts";
 import { cpuMsOf, median, memoryUsageOf, type MemoryUsage } from "./node/measure.ts";
 import { printRatio } from "./node/report.ts";
 
 const { values } = parseArgs({
-  options: { binary: { type: "string", default: binaryPath }, count: { type: "string", default: "2000" } },
+  options: {
+    binary: { type: "string" },
+    count: { type: "string", default: "1000" },
+    "real-bounds": { type: "boolean", default: false },
+  },
 });
 const steps = 10;
 const roundsPerStep = Number(values.count) / steps;
@@ -26,14 +32,16 @@ const concurrency = 6;
 const machines = ["n1", "n2", "n3"];
 const server = "trap 'exit 0' TERM; echo serving | tee /tmp/index.html; httpd -f -h /tmp & wait";
 
-const fleet = await labOfThree("churn", resolve(values.binary));
+const binary = values.binary ?? (values["real-bounds"] ? binaryPath : await buildWithLowBounds());
+const fleet = await labOfThree("churn", resolve(binary));
 try {
-  const agents = machines.map(agentOf);
   const first = fleet.client("n1");
   await declare(first, keyOf("shell"), { image: fleet.image, replicas: machines.length });
   await untilReady(first, keyOf("shell"));
   for (let worker = 0; worker < concurrency; worker++)
     await declare(first, keyOf(`job-${worker}`), { image: fleet.image, command: ["echo", "done"], job: {} });
+  if (values["real-bounds"]) await unlessInterrupted(restartWithFullTables());
+  const agents = machines.map(agentOf);
 
   printRow([
     "rounds",
@@ -51,6 +59,8 @@ try {
   for (let step = 0; step < steps; step++)
     rows.push(await unlessInterrupted(measureStep(agents, step * roundsPerStep)));
   const [half, end] = [defined(rows[steps / 2 - 1], "the middle row"), defined(rows.at(-1), "the last row")];
+  const growth = end.rss.map((rss, at) => `${(100 * (rss / (half.rss[at] ?? NaN) - 1)).toFixed(1)}%`);
+  console.log(`Growth of each agent's RSS in the second half: ${growth.join(", ")}`);
   console.log("At the end, compared with half of the rounds, for the agent with the highest ratio:");
   const ratio = (of: keyof typeof end): number =>
     Math.max(...end[of].map((one, at) => one / (half[of][at] ?? NaN)));
@@ -62,6 +72,25 @@ try {
   console.log(`  disk: ${ratio("disk").toFixed(3)}, and ${ratio("withoutLogs").toFixed(3)} without old logs`);
 } finally {
   await fleet.down();
+}
+
+async function buildWithLowBounds(): Promise<string> {
+  const [script, variant] = ["../scripts/build.ts", "./churn/low-bounds.ts"].map((path) =>
+    Bun.fileURLToPath(new URL(path, import.meta.url)),
+  );
+  await mustRun([process.execPath, `${script}`, `--variant=${variant}`]);
+  return `${binaryPath}-low-bounds`;
+}
+
+async function restartWithFullTables(): Promise<void> {
+  const nodes = (await fleet.nodes("n1")).map(({ id }) => id);
+  // Gives each machine an old log.
+  const service = { image: fleet.image, command: ["sh", "-c", server], replicas: machines.length };
+  await createAndDelete(fleet.client("n1"), keyOf("first"), 9_999, service);
+  for (const machine of machines) await fleet.lab("kill-agent", machine);
+  for (const machine of machines) await fillToBounds(fleet.dataDirectory(machine), nodes);
+  for (const machine of machines) await fleet.lab("start-agent", machine);
+  await fleet.untilAllAlive();
 }
 
 function agentOf(machine: string): number {

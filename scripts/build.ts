@@ -1,13 +1,14 @@
 /**
  * Builds the self-contained binary: `bun run scripts/build.ts [--target x64|arm64]`. The last step checks
- * that it runs without node_modules.
+ * that it runs without node_modules. For a benchmark, `--variant FILE` applies the bundler plugin that FILE
+ * exports as `plugin`, and adds the plugin's name to the name of the binary.
  *
  * Bun compiles ahead of time to machine code only for the host's architecture. A cross-built binary contains
  * bytecode that is compiled at run time, so a command needs twice the CPU time to start. Without the bytecode
  * it would need five times as much.
  */
 import { mkdir, rename, rm } from "node:fs/promises";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import manifest from "../package.json" with { type: "json" };
 import { pageFiles } from "../src/addons/ui/server/page-files.ts";
@@ -33,6 +34,7 @@ const { values } = parseArgs({
   options: {
     target: { type: "string", default: process.arch },
     "record-order": { type: "boolean", default: false },
+    variant: { type: "string" },
   },
 });
 
@@ -63,7 +65,11 @@ const locales = ["en-GB", "en-US"];
 const { target } = values;
 if (target !== "x64" && target !== "arm64") throw new Error(`--target is x64 or arm64, not ${target}`);
 const isNative = target === process.arch;
-const outfile = join(root, "dist", target === "x64" ? "muster" : "muster-arm64");
+const variant: { readonly plugin: Bun.BunPlugin } | undefined =
+  values.variant === undefined ? undefined : await import(resolve(values.variant));
+const plugins = variant === undefined ? [] : [variant.plugin];
+const nameParts = [target === "x64" ? "muster" : "muster-arm64", ...plugins.map(({ name }) => name)];
+const outfile = join(root, "dist", nameParts.join("-"));
 // The binary is built in a temporary directory and then renamed, so running processes keep the old file and
 // new ones never see a partial file.
 const tempDirectory = join(root, "dist", `.build-${process.pid}`);
@@ -77,7 +83,7 @@ try {
     ...(isNative ? {} : { bytecode: true, format: "esm" }),
     entrypoints: [join(root, "src", "main.ts")],
     root,
-    plugins: [await buildWasmRunner(tempDirectory, target, unused)],
+    plugins: [await buildWasmRunner(tempDirectory, target, unused), ...plugins],
     define: {
       "process.env.NODE_ENV": '"production"',
       MUSTER_COMMIT: JSON.stringify(commit),

@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
+import { lowBounds } from "../../bench/churn/low-bounds.ts";
 import { errorMessage } from "../../src/model/error-message.ts";
 import { isLong } from "../../test/rounds.ts";
 import { mutants } from "../replication/mutants.ts";
@@ -18,10 +19,13 @@ const accidentalErrors = new Set(["ReferenceError", "SyntaxError", "TypeError", 
 test("each patch matches the source exactly once", async () => {
   const ofStorms = Object.values(mutants).map((mutant) => [mutant]);
   const stale: string[] = [];
-  for (const patches of [...regressions.map((row) => row.patches), ...ofStorms])
+  for (const patches of [...regressions.map((row) => row.patches), ...ofStorms, lowBounds])
     for (const { file } of patches)
       await patchedSource(file, patches).catch((error: unknown) => stale.push(errorMessage(error)));
-  expect(stale, "Update these patches in sim/regressions/ or sim/replication/mutants.ts.").toEqual([]);
+  expect(
+    stale,
+    "Update these patches in sim/regressions/, sim/replication/mutants.ts or bench/churn/.",
+  ).toEqual([]);
 });
 
 test("each regression names a test that exists", async () => {
