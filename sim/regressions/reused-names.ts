@@ -208,4 +208,16 @@ export const reusedNames: readonly Regression[] = [
     testFile: scenarios,
     testName: "that it could not see",
   },
+  {
+    bug: "a node without a member obeys the tombstone of another deployment",
+    patches: [
+      {
+        file: "core/bootstrap/recovery/leftover-scanner.ts",
+        original: "isTombstoneOf(living, group)",
+        replacement: "true",
+      },
+    ],
+    testFile: "./src/core/bootstrap/recovery/machine.test.ts",
+    testName: "beside another's tombstone",
+  },
 ];

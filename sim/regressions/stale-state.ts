@@ -19,8 +19,8 @@ export const staleState: readonly Regression[] = [
     patches: [
       {
         file: "core/bootstrap/recovery/leftover-scanner.ts",
-        original: 'if (living.deleted) this.#context.emit({ kind: "release"',
-        replacement: 'if (living.deleted) void ({ kind: "release"',
+        original: 'this.#context.emit({ kind: "release", group, reason: causeText("deleted")',
+        replacement: 'void ({ kind: "release", group, reason: causeText("deleted")',
       },
     ],
     testFile: "./src/core/bootstrap/recovery/machine.test.ts",
@@ -43,8 +43,8 @@ export const staleState: readonly Regression[] = [
     patches: [
       {
         file: "core/bootstrap/recovery/lineage-merge.ts",
-        original: 'this.#context.emit({ kind: "release"',
-        replacement: 'void ({ kind: "release"',
+        original: "R5).\n    this.#context.emit(",
+        replacement: "R5).\n    void (",
       },
     ],
     testFile: "./src/core/bootstrap/recovery/machine.test.ts",

@@ -269,7 +269,7 @@ function isActiveInOtherSeries(member: Member | undefined, holding: CohortRecord
 /** Returns true if the local cohort's epoch has risen in the meantime, so that it outranks `holding`. */
 function hasWon({ member, cohortRefs }: LocalCohortState, holding: CohortRecord): boolean {
   if (member?.applied !== undefined) return outranks(member.applied, holding);
-  return !holding.deleted && cohortRefs.some((cohortRef) => !isDeposedBy(holding, cohortRef));
+  return cohortRefs.some((cohortRef) => !isDeposedBy(holding, cohortRef));
 }
 
 function isRelatedHere(

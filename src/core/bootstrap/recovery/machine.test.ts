@@ -58,6 +58,7 @@ class Harness {
   readonly #tickets = new Map<string, number>();
   now = 0;
   member: Member | undefined;
+  cohortRefs: LocalCohortState["cohortRefs"] = [];
   lastRequest: RecoveryRequest | undefined;
 
   constructor(member?: Member) {
@@ -70,7 +71,7 @@ class Harness {
 
   /** Responds to the latest request of the same kind. */
   respond(response: RecoveryResponse): readonly string[] {
-    const here: LocalCohortState = { member: this.member, cohortRefs: [], isRunning: false };
+    const here: LocalCohortState = { member: this.member, cohortRefs: this.cohortRefs, isRunning: false };
     return this.feed({
       kind: "answer",
       ticket: defined(this.#tickets.get(response.kind), response.kind),
@@ -242,6 +243,19 @@ test("L2: a node without a member releases the promises of a deleted cohort in i
 
 test("L2: a node without a member starts the merge of a deposed cohort in its second scan", () => {
   expect(scanPromiseTwice(rival)).toEqual([[], ["look"]]);
+});
+
+test("R5: a node without a member keeps its promises while their cohort leads beside another's tombstone", () => {
+  const tombstone = changed(rival, { kind: "delete" });
+  expect(scanPromiseTwice(tombstone)).toEqual([[], ["look"]]);
+  const node = new Harness();
+  const cohortRef = { ...cohortRecordOf(own), term: 1 };
+  node.cohortRefs = [cohortRef];
+  node.feed({ kind: "deposed", group, holding: cohortRecordOf(tombstone) });
+  expect([node.respond({ kind: "look" }), node.polled("leads")]).toEqual([["poll"], []]);
+  node.cohortRefs = [{ ...cohortRef, epoch: 3 }];
+  node.wait();
+  expect(node.respond({ kind: "look" })).toEqual(["holds"]);
 });
 
 test("R2: a member that yields to a deleted cohort releases its promises", () => {
