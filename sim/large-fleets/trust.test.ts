@@ -1,5 +1,5 @@
 /** Invites, key rotation and relays between nodes that do not know each other. */
-import { afterEach, expect, test } from "bun:test";
+import { afterEach, expect, spyOn, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { keyChainIdOf } from "../../src/wire/membership/key-chain.ts";
 import { methods } from "../../src/wire/rpc/methods.ts";
@@ -184,3 +184,21 @@ test.if(isLong)(
     expect(await forget(world.node(1), "n4")).toMatchObject({ value: { untold: ["n3"] } });
   },
 );
+
+test("a clock that is ahead does not shrink the fleet whose majority a key change needs", async () => {
+  await bootFleet({ nodes: 1 });
+  const asked = world.node(1);
+  const { discovery } = agentOf(asked);
+  const census = discovery.census();
+  const larger = spyOn(discovery, "census").mockReturnValue({
+    ...census,
+    counts: { ...census.counts, alive: 9 },
+  });
+  await world.run(35_000);
+  larger.mockRestore();
+  asked.skewMs = 365 * 86_400_000;
+  await world.run(35_000);
+  expect(await forget(asked, "1".repeat(32))).toMatchObject({
+    error: { code: "no-quorum", message: expect.stringContaining("only 1 of the 8") },
+  });
+});

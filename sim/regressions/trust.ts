@@ -75,6 +75,18 @@ export const trust: readonly Regression[] = [
     testName: "refuses a further change",
   },
   {
+    bug: "a clock that is ahead lets a minority with partial views change the keys",
+    patches: [
+      {
+        file: "node/fleet/trust/partial-rotation.ts",
+        original: "above.length === expired.length",
+        replacement: "above.length === 0 || hour > this.#peak.hour + 24",
+      },
+    ],
+    testFile: "./sim/large-fleets/trust.test.ts",
+    testName: "does not shrink the fleet",
+  },
+  {
     bug: "a resumed snapshot repeats the nonces of datagrams",
     patches: [
       {
