@@ -4,6 +4,7 @@ import { priorityOf, majorityPriority } from "../../src/addons/floating-ip/holde
 import { defined } from "../../src/model/assert.ts";
 import type { Problem } from "../../src/model/problems/problem.ts";
 import { VolumeLocations } from "../../src/node/fleet/directory/volume-locations.ts";
+import { methods } from "../../src/wire/rpc/methods.ts";
 import { isLong, rounds, seeds } from "../../test/rounds.ts";
 import { agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
 import { templateOf } from "../workloads/profile.ts";
@@ -221,6 +222,18 @@ test("a minority does not take its deployments for all that need loaded images",
     world.settle(agentOf(node).images.prune({ all: false, loaded: true }).catch(String), 5_000);
   expect(await pruneOn(world.node(1))).toContain("n2, n3 cannot be reached");
   expect(await pruneOn(world.node(2))).toMatchObject({ images: [] });
+});
+
+test("with partial views, only the majority lowers the fleet size that a key change refers to", async () => {
+  await boot(5, 10);
+  await world.run(20_000);
+  cutOff(nodesAt(1));
+  await world.run(50_000);
+  await passYear();
+  await world.run(30_000);
+  const sizeOn = async (node: SimulatedNode) =>
+    (await world.settle(agentOf(node).peers.call(node.id, methods.keysState, {}, 1_000), 1_000))?.size;
+  expect([await sizeOn(world.node(1)), await sizeOn(world.node(2))]).toEqual([5, 4]);
 });
 
 test("after an upgrade, the long-dead machines of the member cache count for only an hour", async () => {

@@ -159,6 +159,18 @@ export const witnesses: readonly Regression[] = [
     testName: "needs --force to forget",
   },
   {
+    bug: "with partial views, a minority takes itself for the whole fleet after a day",
+    patches: [
+      {
+        file: "node/fleet/trust/partial-rotation.ts",
+        original: " && this.#ports.witnessList.absent().length === 0",
+        replacement: "",
+      },
+    ],
+    testFile: "./sim/fleet/witnesses.test.ts",
+    testName: "only the majority lowers the fleet size",
+  },
+  {
     bug: "node forget does not find a witness that only other nodes know",
     patches: [
       {

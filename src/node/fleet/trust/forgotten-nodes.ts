@@ -32,7 +32,8 @@ import { nodeToForget } from "./node-to-forget.ts";
 import { partialAgreementTtlMs, PartialRotation, type PartialRotationPorts } from "./partial-rotation.ts";
 import type { SecretKeys } from "./secret-keys.ts";
 
-export interface ForgottenNodesPorts extends PartialRotationPorts, Pick<WitnessQueryPorts, "witnessList"> {
+export interface ForgottenNodesPorts extends PartialRotationPorts {
+  readonly witnessList: WitnessQueryPorts["witnessList"];
   readonly secretKeys: Pick<SecretKeys, "refresh">;
   /**
    * Abandons the node's volume data, so that no deployment waits for that data. Resolves with the names of

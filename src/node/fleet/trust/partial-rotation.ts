@@ -17,10 +17,12 @@ import { Ages } from "../../turn/ages.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
 import type { Discovery } from "../discovery/discovery.ts";
 import type { Membership } from "../membership/membership.ts";
+import type { WitnessList } from "../witnesses/witness-list.ts";
 
 export interface PartialRotationPorts extends PersistedRecordPorts {
   readonly membership: Pick<Membership, "allKnownMembers" | "knownNodes" | "listen">;
   readonly discovery: Discovery;
+  readonly witnessList: Pick<WitnessList, "absent">;
   readonly peers: Peers;
   readonly keyring: Keyring;
 }
@@ -189,7 +191,9 @@ export class PartialRotation {
       const expired = await ages.olderThan(peakKeptMs, above, (peak) => ({
         key: `${peak.size} ${peak.hour}`,
       }));
-      if (above.length === expired.length) this.#peak = { size, hour };
+      // A witness that no quorum has retired may be on the other side of a partition.
+      const mayShrink = expired.length > 0 && this.#ports.witnessList.absent().length === 0;
+      if (above.length === 0 || mayShrink) this.#peak = { size, hour };
       this.#record.saveInBackground(() => this.#peak);
     }
   }
