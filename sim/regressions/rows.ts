@@ -1,5 +1,6 @@
 /** The regressions of all subjects. */
 import { adoption } from "./adoption.ts";
+import { copyClocks } from "./copy-clocks.ts";
 import { copySync } from "./copy-sync.ts";
 import { creation } from "./creation.ts";
 import { fleetState } from "./fleet-state.ts";
@@ -21,6 +22,7 @@ import { wallClocks } from "./wall-clocks.ts";
 
 export const regressions: readonly Regression[] = [
   ...adoption,
+  ...copyClocks,
   ...copySync,
   ...creation,
   ...fleetState,

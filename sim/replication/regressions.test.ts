@@ -1,6 +1,7 @@
 /** Sequences that once lost data or stopped a replica for good, and that are too rare for a few storms. */
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
+import { dateByLastWrite } from "../storage/copy-commands.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import { converge } from "./convergence.ts";
 import { powerOff } from "./faults.ts";
@@ -62,6 +63,7 @@ test("an outdated copy with a later timestamp does not replace volumes that were
   await using fleet = new Fleet({ seed: 1, nodes: 3 });
   const { user, secondary, third } = await start(fleet);
   powerOff(fleet, secondary, Infinity);
+  dateByLastWrite(secondary);
   await fleet.run(5_000);
   await user.actions["add or remove copies"]();
   await expectConverged(fleet);

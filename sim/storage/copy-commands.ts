@@ -66,6 +66,11 @@ export function copyOn({ disks }: SimulatedNode): MemoryCopy {
   );
 }
 
+/** Gives the node's copy the metadata of 0.4.0, which registers the time of its last write, however fast its clock. */
+export function dateByLastWrite(node: SimulatedNode): void {
+  Reflect.deleteProperty(copyOn(node).metadata, "generationMs");
+}
+
 /** Stops the replica cleanly, calls `act`, and lets the replica start again. */
 export async function whileStopped(fleet: OneVolume, act: () => unknown): Promise<void> {
   const { disks } = fleet.primary;

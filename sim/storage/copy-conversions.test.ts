@@ -3,7 +3,7 @@ import { defined } from "../../src/model/assert.ts";
 import type { ReplicatedDisks } from "../../src/ports/replicated-disks.ts";
 import { isLong } from "../../test/rounds.ts";
 import type { SimulatedNode } from "../world/world.ts";
-import { copyKindsOn } from "./copy-commands.ts";
+import { copyKindsOn, dateByLastWrite } from "./copy-commands.ts";
 import { data, key, OneVolume, plainSpec, replicatedSpec } from "./one-volume.ts";
 
 const sharedSpec = plainSpec([{ ...data, shared: true }]);
@@ -68,6 +68,7 @@ async function deletedWithOutdatedCopy() {
   await fleet.write("first");
   await world.run(12_000);
   world.powerOff(secondary);
+  dateByLastWrite(secondary);
   await fleet.write("second");
   await fleet.delete();
   secondary.skewMs = 0;
@@ -106,6 +107,7 @@ test("a copy that missed the removal of copies is never adopted", async () => {
   secondary.skewMs = 3_600_000;
   await world.run(12_000);
   world.powerOff(secondary);
+  dateByLastWrite(secondary);
   await fleet.apply(plainSpec());
   await fleet.write("second");
   await fleet.delete();

@@ -59,6 +59,16 @@ test("a start without a record waits for a silent node to which the second copy 
   expect(adoptionOf(copy(3), witnesses)).toMatchObject({ kind: "wait", node: "third" });
 });
 
+test("the directory's order decides whether a third node's data is later, whatever the clocks were", () => {
+  for (const third of [silent("third"), has("third", { plainSinceMs: 50 })]) {
+    const kindOf = (ownAtMs: number, peerAtMs: number, writtenMs: number): string => {
+      const peer = { ...has("peer", { copy: copy(3) }), atMs: peerAtMs };
+      return adoptionOf(copy(3, { writtenMs }), [peer, third], ownAtMs).kind;
+    };
+    expect([kindOf(4, 4, 100), kindOf(6, 4, 1), kindOf(4, 6, 1)]).toEqual(["wait", "adopt", "adopt"]);
+  }
+});
+
 test("an empty volume is created only if no other node may have data", () => {
   const cases = [silent("peer", true), silent("peer"), has("peer", { copy: copy(1) })];
   expect(cases.map((one) => adoptionOf(undefined, [one]).kind)).toEqual(["create", "wait", "redirect"]);

@@ -51,14 +51,14 @@ export function provesRestore(other: ReportedCopy | undefined, own: CopyVersion 
 /** Another node that may have data of a slot. */
 export interface Witness {
   readonly node: NodeId;
-  /** When the directory last saw data there. */
+  /** The time of the node's directory entry, which exceeds those of the slot's earlier data. */
   readonly atMs: number;
   /** The node's data was removed, or a user has abandoned it. */
   readonly isGone: boolean;
   /** Undefined if the node does not respond. */
   readonly report?: {
     readonly isPrimary: boolean;
-    /** When a replica began to use plain volumes there. */
+    /** Set if a replica has used plain volumes there. */
     readonly plainSinceMs?: number;
     readonly copy?: ReportedCopy;
   };
@@ -74,16 +74,25 @@ export type Adoption =
   | { readonly kind: "redirect"; readonly node: NodeId }
   | { readonly kind: "wait"; readonly node: NodeId; readonly reason: WaitReason };
 
-/** Decides how a slot without a record starts. `witnesses` must include the peer of `own`. */
-export function adoptionOf(own: CopyMetadata | undefined, witnesses: readonly Witness[]): Adoption {
+/**
+ * Decides how a slot without a record starts. `witnesses` must include the peer of `own`.
+ * `ownAtMs` is the time of this node's directory entry.
+ */
+export function adoptionOf(
+  own: CopyMetadata | undefined,
+  witnesses: readonly Witness[],
+  ownAtMs = 0,
+): Adoption {
   const usable = own?.state === "inconsistent" ? undefined : own;
   const [later] = witnesses
     .filter((witness) => hasLaterData(witness, own))
     .toSorted((a, b) => b.atMs - a.atMs);
   if (later !== undefined) return { kind: "redirect", node: later.node };
   // Only this node or its peer can have begun the next generation, and would have stored it before mounting.
-  const peerCopy = witnesses.find(({ node }) => node === own?.peer)?.report?.copy;
+  const peer = witnesses.find(({ node }) => node === own?.peer);
+  const peerCopy = peer?.report?.copy;
   const isConfirmed = usable !== undefined && (usable.peer === undefined || isCoveredBy(peerCopy, usable));
+  const pairAtMs = Math.max(ownAtMs, peer?.isGone === false ? peer.atMs : 0);
   // While the second copy moved, a third node may have become current.
   const thirds = [usable, peerCopy].flatMap((copy) =>
     copy?.nextPeer === undefined ? [] : [copy.peer, copy.nextPeer],
@@ -92,15 +101,15 @@ export function adoptionOf(own: CopyMetadata | undefined, witnesses: readonly Wi
   for (const { node, atMs, isGone, report } of witnesses) {
     if (isGone) continue;
     const wait = (reason: WaitReason): Adoption => ({ kind: "wait", node, reason });
+    const isEarlier = isConfirmed && atMs <= pairAtMs;
     if (report === undefined) {
-      if (isConfirmed && atMs <= usable.writtenMs && !thirds.includes(node)) continue;
+      if (isEarlier && !thirds.includes(node)) continue;
       return wait("unreachable");
     }
     const { copy, isPrimary, plainSinceMs } = report;
     if (isPrimary) return wait("mounted");
     // The peer may have exported its copy and moved the volumes there. Clocks cannot rule that out.
-    if (plainSinceMs !== undefined && (!isConfirmed || plainSinceMs > usable.writtenMs))
-      return wait("diverged");
+    if (plainSinceMs !== undefined && !isEarlier) return wait("diverged");
     if (copy === undefined) {
       if (node === own?.peer) return wait("lost");
     } else if (copy.state !== "inconsistent") {

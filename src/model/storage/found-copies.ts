@@ -9,14 +9,36 @@ export interface FoundCopy extends Pick<
   readonly node: NodeId;
 }
 
-/**
- * Returns the replica's mountable copy with the latest writes. Generations order the copies of one lineage.
- * Among lineages, the one that was written last wins.
- */
-export function latestCopy(found: readonly FoundCopy[], replica: number): FoundCopy | undefined {
+/** An entry of the directory's data locations. Its time exceeds those of the slot's earlier data. */
+export interface RegisteredPlace {
+  readonly node: NodeId;
+  readonly replica?: number;
+  readonly atMs: number;
+  readonly isGone?: boolean;
+}
+
+/** Returns the time of a node's entry among those of one slot, or 0 if its data is unlisted or abandoned. */
+export function registeredMs(places: readonly RegisteredPlace[], node: NodeId): number {
+  return places.find((place) => place.node === node && place.isGone !== true)?.atMs ?? 0;
+}
+
+type Written = Pick<FoundCopy, "node" | "writtenMs">;
+
+/** Sorts one slot's copies of different lineages, latest first. Clocks decide only if the directory cannot. */
+export function compareLineages(places: readonly RegisteredPlace[], a: Written, b: Written): number {
+  return registeredMs(places, b.node) - registeredMs(places, a.node) || b.writtenMs - a.writtenMs;
+}
+
+/** Returns the replica's mountable copy with the latest writes. Generations order the copies of one lineage. */
+export function latestCopy(
+  found: readonly FoundCopy[],
+  places: readonly RegisteredPlace[],
+  replica: number,
+): FoundCopy | undefined {
+  const own = places.filter((place) => place.replica === replica);
   const usable = found
     .filter((copy) => copy.replica === replica && copy.state !== "inconsistent")
-    .toSorted((a, b) => b.writtenMs - a.writtenMs);
+    .toSorted((a, b) => compareLineages(own, a, b));
   return usable
     .filter(({ generation }) => generation.lineage === usable[0]?.generation.lineage)
     .toSorted((a, b) => b.generation.number - a.generation.number)[0];

@@ -207,6 +207,8 @@ export interface CopyMetadata {
   readonly conversion?: "importing" | "exporting" | "exported";
   /** While `importing`: the volumes that came from the namespace's shared volumes. */
   readonly sharedSources?: readonly string[];
+  /** Wall clock when the copy entered its generation. The lower bound for the time of its directory entry. */
+  readonly generationMs?: number;
   /** Wall clock when this record was written. */
   readonly writtenMs: number;
 }

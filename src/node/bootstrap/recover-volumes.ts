@@ -12,11 +12,17 @@ import { surveyCopies } from "../cohorts/copy-survey.ts";
 import { nodeNameOf } from "../cohorts/views/deployment-views.ts";
 import type { Peers } from "../peers/peers.ts";
 import { formatLastContact, type NamingPorts } from "./recovery-messages.ts";
+import type { DataLocations } from "../fleet/directory/data-locations.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 import { formatCopyTime } from "../../format/copies-status.ts";
 
 export async function recoverVolumes(
-  ports: NamingPorts & { readonly peers: Peers; readonly clock: Clock; readonly discovery: Discovery },
+  ports: NamingPorts & {
+    readonly peers: Peers;
+    readonly clock: Clock;
+    readonly discovery: Discovery;
+    readonly dataPlaces: Pick<DataLocations, "of">;
+  },
   known: CohortState,
   { remains, newest }: SurvivingState,
 ): Promise<Outcome<{ readonly state: CohortState; readonly notes: readonly string[] }, Problem>> {
@@ -34,9 +40,11 @@ export async function recoverVolumes(
         .filter((id) => listed.has(id));
   const found = await surveyCopies(ports, known.deployment, survivors);
   if (!found.ok) return found;
+  // A recovery must work without most of the directory.
+  const places = await ports.dataPlaces.of(known.deployment).catch(() => []);
   const { state, slots } = recoverCopies(
     known,
-    { found: found.value, survivors, hasLog: newest !== undefined },
+    { found: found.value, places, survivors, hasLog: newest !== undefined },
     { atMs: Math.round(ports.clock.wallMs()), actor: ports.peers.self },
   );
   return ok({ state, notes: slots.map((slot) => formatSlot(ports, known, slot)) });

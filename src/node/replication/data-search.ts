@@ -4,6 +4,7 @@ import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { commandOf, removeVolumeCommand } from "../../model/problems/advice-text.ts";
+import { registeredMs } from "../../model/storage/found-copies.ts";
 import type { CopyMetadata } from "../../model/storage/replication.ts";
 import type { CopyId } from "../../ports/replicated-disks.ts";
 import { methods } from "../../wire/rpc/methods.ts";
@@ -81,13 +82,14 @@ export class DataSearch {
   }
 
   async #adoptionOf(own: CopyMetadata | undefined): Promise<Adoption> {
-    const { disks, peers } = this.#ports;
-    const witnesses = await this.#witnesses(own);
+    const { dataPlaces, disks, peers } = this.#ports;
+    const places = await dataPlaces.ofReplica(this.#terms.deployment, this.#terms.replica);
+    const witnesses = await this.#witnesses(own, places);
     const isAbandoned = witnesses.some(({ node, isGone }) => node === peers.self && isGone);
     // A user who has abandoned a damaged copy wants to start without it.
     if (own !== undefined && isAbandoned && (own.damage ?? (await disks.check(this.#id))) !== undefined)
       return adoptionOf({ ...own, state: "inconsistent" }, witnesses);
-    return adoptionOf(own, witnesses);
+    return adoptionOf(own, witnesses, registeredMs(places, peers.self));
   }
 
   async retire(metadata: CopyMetadata): Promise<undefined> {
@@ -96,10 +98,10 @@ export class DataSearch {
     return undefined;
   }
 
-  async #witnesses(own: CopyMetadata | undefined): Promise<readonly Witness[]> {
-    const { dataPlaces, peers, keyring } = this.#ports;
+  async #witnesses(own: CopyMetadata | undefined, places: readonly Witness[]): Promise<readonly Witness[]> {
+    const { peers, keyring } = this.#ports;
     const { deployment, namespace, replica } = this.#terms;
-    const known: Witness[] = [...(await dataPlaces.ofReplica(deployment, replica))];
+    const known = [...places];
     if (own?.peer !== undefined && !known.some(({ node }) => node === own.peer))
       known.push({ node: own.peer, atMs: 0, isGone: keyring.isForgotten(own.peer) });
     const call = { deployment, namespace, replica, volumes: volumeNamesOf(this.#terms) };

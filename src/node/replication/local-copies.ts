@@ -96,7 +96,8 @@ export class LocalCopies {
     content?: VolumeDirectories,
     stopWriters?: () => Promise<void>,
   ): Promise<CopyMetadata> {
-    const metadata = { ...fields, writtenMs: Math.round(this.#ports.clock.wallMs()) };
+    const writtenMs = Math.round(this.#ports.clock.wallMs());
+    const metadata = { ...fields, generationMs: writtenMs, writtenMs };
     this.pending.add(metadata);
     try {
       if (stopWriters !== undefined) await stopWriters();
@@ -113,6 +114,7 @@ export class LocalCopies {
     const { disks, clock } = this.#ports;
     const before = (await this.get(id)).metadata;
     const merged = { ...before, writtenMs: Math.round(clock.wallMs()), ...change };
+    if (change.generation !== undefined) merged.generationMs = merged.writtenMs;
     if (merged.generation.lineage !== before.generation.lineage)
       merged.difference = merged.unconfirmedStarts = undefined;
     const isSameLink = merged.peer === before.peer && isSameGeneration(merged.generation, before.generation);
@@ -131,27 +133,29 @@ export class LocalCopies {
     return omitUndefined({ revision: (await this.get(id)).revision });
   }
 
-  /** Never rejects. */
+  /** Registers the same time throughout a generation, so that a later clock step changes no order. Never rejects. */
   async register(metadata: CopyMetadata): Promise<void> {
     const { dataPlaces, imageOwners, peers } = this.#ports;
-    const { deployment, replica, writtenMs } = metadata;
+    const { deployment, replica, writtenMs, generationMs: atMs = writtenMs } = metadata;
     await Promise.allSettled([
-      dataPlaces.register(deployment, { node: peers.self, replica, atMs: writtenMs, isCopy: true }),
+      dataPlaces.register(deployment, { node: peers.self, replica, atMs, isCopy: true }),
       imageOwners.register(metadata),
     ]);
   }
 
-  /** Also overrides the tombstone of an earlier copy, which a faster clock may have dated. Never rejects. */
+  /** Also outranks the slot's other entries and tombstones, which a faster clock may have dated. Never rejects. */
   async #registerAsNew(metadata: CopyMetadata): Promise<void> {
     const { dataPlaces, peers } = this.#ports;
-    const { deployment, replica, generation } = metadata;
+    const { deployment, replica, generation, writtenMs } = metadata;
     await this.register(metadata);
-    const entries = await dataPlaces.ofReplica(deployment, replica).catch(() => []);
-    const tombstone = entries.find(({ node, isGone }) => isGone && node === peers.self);
-    if (tombstone === undefined) return;
+    const rivals = (await dataPlaces.ofReplica(deployment, replica).catch(() => [])).filter(
+      ({ node, isGone, isCopy }) => node !== peers.self || isGone || isCopy !== true,
+    );
+    const generationMs = Math.max(0, ...rivals.map(({ atMs }) => atMs + 1));
+    if (generationMs <= writtenMs) return;
     const copy = await this.find(copyIdOf(metadata)).catch(() => undefined);
     if (isSameGeneration(copy?.metadata.generation, generation))
-      await this.register({ ...metadata, writtenMs: tombstone.atMs + 1 });
+      await this.register({ ...metadata, generationMs });
   }
 
   /**
@@ -169,7 +173,8 @@ export class LocalCopies {
     if ((await disks.check(id)) === undefined) await disks.undoResync(id);
     // Repeated faults must not fill the disk. The oldest copy is the most likely to predate a damage.
     if (expires) for (const old of (await this.expiring(slot)).slice(1)) await this.remove(old);
-    await disks.setAside(id, Math.round(clock.wallMs()), { expires });
+    const earlier = (await disks.list(`${id}.`)).map(({ setAsideMs = 0 }) => setAsideMs + 1);
+    await disks.setAside(id, Math.max(Math.round(clock.wallMs()), ...earlier), { expires });
     logger.info("kept a copy of a replicated volume as an old copy", { namespace, name, replica });
   }
 

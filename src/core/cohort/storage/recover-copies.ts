@@ -5,7 +5,7 @@
  */
 import { causeText } from "../../../model/causes/cause.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { latestCopy, type FoundCopy } from "../../../model/storage/found-copies.ts";
+import { latestCopy, type FoundCopy, type RegisteredPlace } from "../../../model/storage/found-copies.ts";
 import type { SlotCopies } from "../../../model/storage/replication.ts";
 import { closeDraft, note, openDraft } from "../log/draft.ts";
 import { applyRelease } from "../log/release.ts";
@@ -14,6 +14,7 @@ import { deleteCopies, forcedOn, holderOfSlot, setCopies } from "./records.ts";
 
 export interface Survey {
   readonly found: readonly FoundCopy[];
+  readonly places: readonly RegisteredPlace[];
   readonly survivors: readonly NodeId[];
   /** False if the state was rebuilt from the cohort record. */
   readonly hasLog: boolean;
@@ -57,9 +58,9 @@ export function recoverCopies(
 function decide(
   replica: number,
   record: SlotCopies | undefined,
-  { found, survivors }: Survey,
+  { found, places, survivors }: Survey,
 ): SlotRecovery | undefined {
-  const copy = latestCopy(found, replica);
+  const copy = latestCopy(found, places, replica);
   if (record !== undefined && (copy === undefined || isOutdated(copy, record)))
     return { replica, kind: "waits", copy, lost: record.current[0] ?? record.primary };
   if (copy === undefined) return undefined;

@@ -46,7 +46,9 @@ function copiesView(state: CohortState, replica: number, record: SlotCopies, nod
   // Former secondaries matter only while the second copy is missing.
   const former = current.length > 1 ? [] : outdated.map(({ node }) => node);
   const differing: readonly NodeId[] = difference?.nodes ?? [];
-  const shown = new Set([primary, ...current, secondary ?? primary, ...former, ...differing]);
+  // `volume forget` relies on the order of the outdated copies.
+  const fresh = secondary === undefined || former.includes(secondary) ? [] : [secondary];
+  const shown = new Set([primary, ...current, ...fresh, ...former, ...differing]);
   // A copy with differing blocks still receives the writes that it has missed.
   const mayCatchUp = difference?.kind === "blocks" && record.problem === undefined;
   const isSyncing = (node: NodeId): boolean =>

@@ -6,7 +6,7 @@ import { isSameName } from "../../../model/fleet/member.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
-import { latestCopy, type FoundCopy } from "../../../model/storage/found-copies.ts";
+import { latestCopy, registeredMs, type FoundCopy } from "../../../model/storage/found-copies.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import { surveyCopies } from "../../cohorts/copy-survey.ts";
 import { mayRespond, nodeNameOf, type FleetView } from "../../cohorts/views/deployment-views.ts";
@@ -129,6 +129,7 @@ function lossOf(
   const isOnlyOlder = findCause(problem, "copy-older", "copy-restored") !== undefined;
   const latest = latestCopy(
     found.filter(({ node }) => node !== lost || isOnlyOlder),
+    places,
     replica,
   );
   const dataNode = deployment.homes?.find((one) => one.replica === replica)?.node;
@@ -139,16 +140,18 @@ function lossOf(
       : { obsolete, note: `replica ${replica} no longer waits for ${nameOf(lost)}` };
   const sinceOf = (node: NodeId | undefined): number | undefined =>
     copies.find((copy) => copy.node === node)?.outdatedSinceMs;
-  const [away] = [...copies, ...places]
-    .map(({ node }) => node)
+  // The log lists outdated copies newest first. Their times come from the clocks of different leaders.
+  const outdated = copies.map(({ node }) => node).filter((node) => sinceOf(node) !== undefined);
+  const isLater = (node: NodeId, than: FoundCopy): boolean => {
+    if (!outdated.includes(node)) return false;
+    if (outdated.includes(than.node)) return outdated.indexOf(node) < outdated.indexOf(than.node);
+    // Nothing else records the age of an image that was restored from a backup.
+    if (than.node === lost) return (sinceOf(node) ?? 0) > than.writtenMs;
+    return registeredMs(places, node) > registeredMs(places, than.node);
+  };
+  const away = [...outdated, ...[...copies, ...places].map(({ node }) => node)]
     .filter((node) => node !== lost && !mayRespond(ports.view, node) && !ports.keyring.isForgotten(node))
-    .filter(
-      (node) =>
-        latest === undefined ||
-        node === latest.peer ||
-        (sinceOf(node) ?? 0) > (sinceOf(latest.node) ?? latest.writtenMs),
-    )
-    .toSorted((a, b) => (sinceOf(b) ?? 0) - (sinceOf(a) ?? 0));
+    .find((node) => latest === undefined || node === latest.peer || isLater(node, latest));
   if (away !== undefined) {
     const note = `replica ${replica} waits for ${nameOf(away)}, which is down, and will continue from its copy; that copy may lack writes`;
     return { fallback: { replica, node: away }, obsolete, note };

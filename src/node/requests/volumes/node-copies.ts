@@ -8,6 +8,7 @@ import type { Outcome } from "../../../model/outcome.ts";
 import { advise, removeVolumeCommand } from "../../../model/problems/advice-text.ts";
 import { isActiveSlot } from "../../../model/problems/copies-diagnosis.ts";
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
+import { compareLineages, type RegisteredPlace } from "../../../model/storage/found-copies.ts";
 import type { CopyMetadata } from "../../../model/storage/replication.ts";
 import { hasWritesOf, type VolumeCopyView } from "../../../model/storage/volume-copy.ts";
 import type { OldCopyView } from "../../../model/storage/volume-move.ts";
@@ -110,16 +111,18 @@ export class NodeCopies {
     copy: ListedCopy,
     { mayChooseLineage }: { readonly mayChooseLineage: boolean },
   ): Promise<Problem | undefined> {
+    const { dataPlaces, peers } = this.#ports;
     const { metadata } = copy;
     const own = viewOf(copy);
     if (!own.isConsistent) return undefined;
     const deployment = deploymentName(metadata);
     let problem: Problem | undefined;
-    for (const node of await this.#otherNodes(metadata)) {
+    const places = await dataPlaces.ofReplica(metadata.deployment, metadata.replica);
+    for (const node of await this.#otherNodes(metadata, places)) {
       const view = await confirmedView(this.#ports, [node]);
       const nodeName = nodeNameOf(view, node);
       const volumes = mayRespond(view, node)
-        ? await volumesOn(this.#ports.peers, node).catch(() => undefined)
+        ? await volumesOn(peers, node).catch(() => undefined)
         : undefined;
       if (volumes === undefined)
         problem ??= {
@@ -135,7 +138,12 @@ export class NodeCopies {
       );
       if (other?.copy?.isConsistent !== true) continue;
       if (hasWritesOf(other.copy, own)) return undefined;
-      if (hasWritesOf(own, other.copy) || (!mayChooseLineage && other.usedAtMs < metadata.writtenMs))
+      const order = compareLineages(
+        places,
+        { ...metadata, node: peers.self },
+        { node, writtenMs: other.usedAtMs },
+      );
+      if (hasWritesOf(own, other.copy) || (!mayChooseLineage && order < 0))
         problem = {
           code: "conflict",
           message: `${formatCopy(metadata)} was kept: ${nodeName} has an older copy, on which a later replica would start`,
@@ -147,11 +155,10 @@ export class NodeCopies {
   }
 
   /** Returns the other nodes that may have a copy, without those whose data a user has removed or abandoned. */
-  async #otherNodes({ deployment, replica, peer }: CopyMetadata): Promise<readonly NodeId[]> {
-    const { dataPlaces, keyring, peers } = this.#ports;
-    const places = await dataPlaces.ofReplica(deployment, replica);
+  async #otherNodes({ peer }: CopyMetadata, places: readonly RegisteredPlace[]): Promise<readonly NodeId[]> {
+    const { keyring, peers } = this.#ports;
     const isGone = (node: NodeId): boolean =>
-      keyring.isForgotten(node) || places.some((place) => place.node === node && place.isGone);
+      keyring.isForgotten(node) || places.some((place) => place.node === node && place.isGone === true);
     const nodes = new Set([peer ?? peers.self, ...places.map(({ node }) => node)]);
     const view = await confirmedView(this.#ports, nodes);
     return [...nodes].filter((node) => node !== peers.self && (mayRespond(view, node) || !isGone(node)));

@@ -48,6 +48,7 @@ const metadataSchema = v.looseObject({
   damage: v.exactOptional(textSchema),
   conversion: v.exactOptional(v.picklist(["importing", "exporting", "exported"])),
   sharedSources: v.exactOptional(v.array(textSchema)),
+  generationMs: v.exactOptional(millisSchema),
   writtenMs: millisSchema,
 });
 
