@@ -365,6 +365,20 @@ describe("the clock of a volume's machine is an hour ahead for a while", () => {
     expect([fleet.primary.name, fleet.files()]).toEqual([home.name, ["first"]]);
   });
 
+  test("the directory lists a volume as plain once it is no longer replicated", async () => {
+    const [first] = await boot();
+    for (const node of world.nodes) node.skewMs = hour;
+    await fleet.apply(replicatedSpec());
+    await fleet.hasCurrent(2);
+    for (const node of world.nodes) node.skewMs = 0;
+    await fleet.apply(plainSpec());
+    await world.run(10_000);
+    const places = [...defined(first.disk.records.get("directory"), "the directory").values()]
+      .flatMap((row) => entriesIn("data-places", decodeAs(recordSchema, row)))
+      .filter(({ isGone }) => !isGone);
+    expect(places.map(({ node, isCopy }) => [node, isCopy])).toEqual([[fleet.primary.id, undefined]]);
+  });
+
   test("a volume that is removed and created again on that machine is found, and then removed for good", async () => {
     const [, home] = await boot();
     const pinned: DeploymentSpec = { ...plainSpec(), place: { on: [`node=${home.name}`] } };

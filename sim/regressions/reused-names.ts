@@ -220,4 +220,16 @@ export const reusedNames: readonly Regression[] = [
     testFile: "./src/core/bootstrap/recovery/machine.test.ts",
     testName: "beside another's tombstone",
   },
+  {
+    bug: "an exported volume stays listed as a copy after a clock was ahead",
+    patches: [
+      {
+        file: "node/fleet/directory/data-locations.ts",
+        original: "isGone || isCopy === true ||",
+        replacement: "isGone ||",
+      },
+    ],
+    testFile: scenarios,
+    testName: "once it is no longer replicated",
+  },
 ];

@@ -66,8 +66,8 @@ export class DataLocations {
    */
   async registerNewest(deployment: DeploymentId, place: DataLocation): Promise<void> {
     const rivals = (await this.#known(deployment)).filter(
-      ({ node, replica, isGone }) =>
-        (replica ?? place.replica) === place.replica && (isGone || node !== place.node),
+      ({ node, replica, isGone, isCopy }) =>
+        (replica ?? place.replica) === place.replica && (isGone || isCopy === true || node !== place.node),
     );
     await this.register(deployment, {
       ...place,
