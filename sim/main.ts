@@ -11,12 +11,14 @@
  *   bun sim/main.ts --replication --seeds 2000      storms on replicated volumes; also with --seed
  *   bun sim/main.ts --view-size 10 [--nodes 40]     fleets with partial views; also with --seed or --replication
  *   bun sim/main.ts --years 30 --seeds 5            fleets that live for years, with skipped time; also with --seed
+ *   bun sim/main.ts --days 8 --seeds 1              a fleet that lives for days, without a skip
  */
 import { appendFileSync } from "node:fs";
 import { parseArgs } from "node:util";
 import { profileWith, replicationStorm } from "./replication/storm.ts";
 import { seedsWith } from "./workloads/features.ts";
 import { storm as generalStorm, type StormOptions, type StormSummary } from "./workloads/storm.ts";
+import { liveForDays } from "./years/days.ts";
 import { liveForYears } from "./years/run.ts";
 
 const { values } = parseArgs({
@@ -31,6 +33,7 @@ const { values } = parseArgs({
     replication: { type: "boolean", default: false },
     "view-size": { type: "string" },
     nodes: { type: "string", default: "40" },
+    days: { type: "string" },
     years: { type: "string" },
     trace: { type: "boolean", default: false },
   },
@@ -46,10 +49,12 @@ const replayFlags = [
   ...(profile === undefined ? [] : [`--with "${values.with}"`]),
   ...(large === undefined ? [] : [`--view-size ${large.viewSize} --nodes ${large.nodes}`]),
   ...(values.years === undefined ? [] : [`--years ${values.years}`]),
+  ...(values.days === undefined ? [] : [`--days ${values.days}`]),
 ];
 
 async function storm(options: Pick<StormOptions, "seed" | "trace">): Promise<StormSummary> {
-  if (values.years !== undefined) return liveForYears({ ...options, years: Number(values.years) });
+  if (values.years !== undefined) return liveForYears(Number(values.years), options);
+  if (values.days !== undefined) return liveForDays(Number(values.days), options);
   if (values.replication) return replicationStorm({ ...options, ...large, ...(profile && { profile }) });
   return generalStorm({ ...options, large });
 }

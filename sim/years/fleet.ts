@@ -1,4 +1,5 @@
 /** A simulated fleet that lives for years, and the problems that its checkers have found. */
+import { directoryDefaults } from "../../src/core/directory/protocol.ts";
 import type { Rng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
 import { refused, type Outcome } from "../../src/model/outcome.ts";
@@ -7,6 +8,7 @@ import type { Agent } from "../../src/node/agent.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
 import { ExclusiveChecker } from "../checkers/exclusive.ts";
+import type { StormSummary } from "../workloads/storm.ts";
 import { pick, randomStream } from "../world/random-stream.ts";
 import { lanLink, World, type SimulatedNode, type WorldOptions } from "../world/world.ts";
 import { day, minute } from "./time.ts";
@@ -17,6 +19,15 @@ export type Request<T = unknown> = (
   options: { readonly requestId: string },
 ) => Promise<Response<T>>;
 
+export type RunOptions = Pick<WorldOptions, "seed" | "trace" | "doubles">;
+
+interface FleetOptions extends RunOptions {
+  readonly nodes: number;
+  /** Lowers the limit on tombstones so far that a machine which is away misses evictions. */
+  readonly evictsTombstones: boolean;
+}
+
+const fewTombstones = 3;
 /** Longer than the five minutes for which a node that has just started postpones a recovery. */
 const patienceMs = 7 * minute;
 const responseMs = 2 * minute;
@@ -25,14 +36,18 @@ export class Fleet implements AsyncDisposable {
   readonly world: World;
   readonly rng: Rng;
   readonly exclusive: ExclusiveChecker;
+  readonly evictsTombstones: boolean;
   readonly problems: string[] = [];
   /** The machines on the smaller side of a partition. */
   cutOff: readonly SimulatedNode[] = [];
   acknowledged = 0;
+  readonly #directoryDefaults = { ...directoryDefaults };
   #requests = 0;
   #hasStartedContainer = false;
 
-  constructor(options: Pick<WorldOptions, "seed" | "nodes" | "trace" | "doubles">) {
+  constructor({ evictsTombstones, ...options }: FleetOptions) {
+    this.evictsTombstones = evictsTombstones;
+    if (evictsTombstones) Object.assign(directoryDefaults, { tombstonesMax: fewTombstones });
     this.rng = randomStream(options.seed, "years");
     this.world = new World({
       link: lanLink,
@@ -52,6 +67,20 @@ export class Fleet implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.world.close();
+    Object.assign(directoryDefaults, this.#directoryDefaults);
+  }
+
+  summary(counts: Pick<StormSummary, "faults" | "convergedMs">): StormSummary {
+    const { options, failures, occurred, traceHash } = this.world;
+    return {
+      ...counts,
+      seed: options.seed,
+      nodes: options.nodes,
+      problems: [...this.problems, ...this.exclusive.violations, ...failures],
+      occurred: [...occurred, ...(this.evictsTombstones ? ["evictions"] : [])].toSorted(),
+      acknowledged: this.acknowledged,
+      traceHash,
+    };
   }
 
   get now(): number {

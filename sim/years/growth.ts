@@ -1,4 +1,4 @@
-/** Checks that the nodes' tables, collections and heap level off. */
+/** Checks that the nodes' tables level off. */
 import type { Fleet } from "./fleet.ts";
 
 /** The rows that a table may have beyond the most that it had in the first half of a run. */
@@ -34,8 +34,10 @@ export class TableGrowth {
       this.#firstHalf.set(table, Math.max(rows, this.#firstHalf.get(table) ?? 0));
   }
 
-  /** Checks the tables at the end of a run, except those whose limit the run has not reached. */
-  check(unreached: readonly string[]): void {
+  /** Checks the tables at the end of a run. */
+  check(): void {
+    // No run reaches the production limit on tombstones.
+    const unreached = this.#fleet.evictsTombstones ? [] : ["directory"];
     for (const [table, rows] of rowsOf(this.#fleet)) {
       const before = this.#firstHalf.get(table) ?? 0;
       this.#fleet.world.trace(`table ${table}: ${before} rows, then ${rows}`);

@@ -2,20 +2,15 @@
 import { shuffled } from "../../src/core/rng.ts";
 import { pick, randomStream } from "../world/random-stream.ts";
 import type { StormSummary } from "../workloads/storm.ts";
-import type { WorldOptions } from "../world/world.ts";
 import { Audit } from "./audit.ts";
 import { faultNames, Faults } from "./faults.ts";
-import { Fleet } from "./fleet.ts";
+import { Fleet, type RunOptions } from "./fleet.ts";
 import { TableGrowth } from "./growth.ts";
 import * as kinds from "./kinds.ts";
 import { day, hour, year } from "./time.ts";
 import { Tokens } from "./tokens.ts";
 import { Subject, Users } from "./users.ts";
 import { Volumes } from "./volumes.ts";
-
-export interface YearsOptions extends Pick<WorldOptions, "seed" | "trace" | "doubles"> {
-  readonly years: number;
-}
 
 /** Later problems are mostly consequences of the first ones. */
 const problemsMax = 8;
@@ -55,12 +50,12 @@ function skipsOf(seed: number, years: number, nodes: number): readonly number[] 
   return short.map((ms, step) => Math.ceil(ms + (restMs * (shares[step] ?? 0)) / sum(shares)));
 }
 
-export async function liveForYears({ years, ...options }: YearsOptions): Promise<StormSummary> {
+export async function liveForYears(years: number, options: RunOptions): Promise<StormSummary> {
   const { seed } = options;
   const nodes = pick(randomStream(seed, "nodes"), [1, 2, 3, 3, 3, 4, 5, 5, 6, 7]) ?? 3;
-  await using fleet = new Fleet({ ...options, nodes });
+  await using fleet = new Fleet({ ...options, nodes, evictsTombstones: seed % 3 === 0 });
   const { world } = fleet;
-  const users = new Users(fleet, { pool: poolOf(nodes), freshMax: 2, evictsTombstones: false });
+  const users = new Users(fleet, { pool: poolOf(nodes), freshMax: 2 });
   const volumes = new Volumes(fleet, users);
   const tokens = new Tokens(fleet);
   const audit = new Audit(fleet, users);
@@ -111,15 +106,6 @@ export async function liveForYears({ years, ...options }: YearsOptions): Promise
   await auditAll();
   await check();
   volumes.checkExpired();
-  growth.check(["directory", "promises"]);
-  return {
-    seed,
-    nodes,
-    problems: [...fleet.problems, ...fleet.exclusive.violations, ...world.failures],
-    occurred: [...world.occurred].toSorted(),
-    acknowledged: fleet.acknowledged,
-    faults: faults.count,
-    convergedMs: fleet.now - healedAt,
-    traceHash: world.traceHash,
-  };
+  growth.check();
+  return fleet.summary({ faults: faults.count, convergedMs: fleet.now - healedAt });
 }

@@ -37,8 +37,6 @@ export interface UsersOptions {
   readonly pool: readonly Subject[];
   /** The most objects with fresh names that exist at once. */
   readonly freshMax: number;
-  /** Whether nodes may evict a tombstone before a machine that has missed the deletion returns. */
-  readonly evictsTombstones: boolean;
 }
 
 export class Users {
@@ -132,8 +130,8 @@ export class Users {
     fleet.world.trace(`user on ${node.name}: make ${subject.label} ${value}`);
     const response = await fleet.ask(node, value === absent ? kind.remove(key) : kind.write(key, value));
     fleet.world.trace(`user on ${node.name}: ${response.ok ? "done" : response.error.message}`);
-    if (value === absent && this.#options.evictsTombstones && !fleet.isWhole)
-      expected.allow(expected.acknowledged);
+    // A machine that misses a deletion and the eviction of its tombstone may bring the object back.
+    if (value === absent && fleet.evictsTombstones && !fleet.isWhole) expected.allow(expected.acknowledged);
     if (fleet.cutOff.includes(node)) expected.allowFromOtherSide(value);
     else if (response.ok) expected.acknowledge(value);
     else expected.allow(value);
