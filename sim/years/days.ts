@@ -19,13 +19,14 @@ const heapSlackBytes = 4 * 2 ** 20;
 
 function heapBytes(): number {
   Bun.gc(true);
+  if (process.env.HS) console.log(JSON.stringify(Object.entries(heapStats().objectTypeCounts).slice(0, 16)));
   return heapStats().heapSize;
 }
 
 export async function liveForDays(days: number, options: RunOptions): Promise<StormSummary> {
   await using fleet = new Fleet({ ...options, nodes: 3, evictsTombstones: false });
   const { world } = fleet;
-  const job = new Subject(kinds.scheduledJob("*/10 * * * *"), "report");
+  const job = new Subject(kinds.scheduledJob("*/10 * * * *"), "report", "permanent");
   const users = new Users(fleet, { pool: [new Subject(kinds.ordinary, "web"), job], freshMax: 1 });
   const audit = new Audit(fleet, users);
   const growth = new TableGrowth(fleet);
@@ -37,7 +38,6 @@ export async function liveForDays(days: number, options: RunOptions): Promise<St
       await world.run((days * day) / (2 * stepsPerHalf));
       if (fleet.isWhole) await audit.run();
       await users.work();
-      if (!job.exists) await users.change(job, users.nextValue());
     }
     await audit.run();
     await audit.awaitRuns();
@@ -46,6 +46,7 @@ export async function liveForDays(days: number, options: RunOptions): Promise<St
 
   await world.boot();
   await world.run(12_000);
+  await users.change(job, users.nextValue());
   const before = await runHalf();
   growth.sample();
   const after = await runHalf();

@@ -18,10 +18,11 @@ const problemsMax = 8;
 function poolOf(nodes: number): readonly Subject[] {
   return [
     new Subject(kinds.ordinary, "web"),
-    new Subject(kinds.ordinary, "web", "team"),
+    new Subject(kinds.ordinary, "web", "reused", "team"),
     new Subject(kinds.exclusive, "single"),
     new Subject(kinds.scheduledJob("* * * * *"), "report"),
     new Subject(kinds.store, "notes"),
+    new Subject(kinds.store, "ledger", "permanent"),
     new Subject(kinds.document, "page"),
     new Subject(kinds.secret, "password"),
     new Subject(kinds.withPlainVolume, "files"),

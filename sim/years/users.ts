@@ -5,17 +5,20 @@ import { absent, Expected } from "./expected.ts";
 import type { Fleet, Response } from "./fleet.ts";
 import { document, exclusive, ordinary, store, type Kind } from "./kinds.ts";
 
-/** One name, which users may delete and use again. */
+/** A `reused` name is deleted and created again, a `fresh` one is used once, and a `permanent` one is never deleted. */
+type Use = "reused" | "fresh" | "permanent";
+
+/** One name, with the model of its object. */
 export class Subject {
   readonly kind: Kind;
   readonly key: DeploymentKey;
   readonly expected = new Expected();
-  /** Set for a name that is not used again after its deletion. */
-  isFresh = false;
+  readonly use: Use;
   /** Set after a violation, which would otherwise be reported at every later check. */
   isBroken = false;
 
-  constructor(kind: Kind, name: string, namespace = "default") {
+  constructor(kind: Kind, name: string, use: Use = "reused", namespace = "default") {
+    this.use = use;
     this.kind = kind;
     this.key = { namespace, name };
   }
@@ -62,11 +65,11 @@ export class Users {
   /** Changes or deletes one object on the main side. */
   async work(): Promise<void> {
     const fleet = this.#fleet;
-    const pool = this.intact.filter(({ isFresh }) => !isFresh);
-    const fresh = this.intact.filter(({ isFresh, exists }) => isFresh && exists);
+    const pool = this.intact.filter(({ use }) => use !== "fresh");
+    const fresh = this.intact.filter(({ use, exists }) => use === "fresh" && exists);
     if (pool.length > 0 && !fleet.oneIn(4)) {
       const subject = fleet.pick(pool);
-      if (subject.exists && !fleet.oneIn(3)) await this.change(subject, absent);
+      if (subject.use === "reused" && subject.exists && !fleet.oneIn(3)) await this.change(subject, absent);
       else await this.change(subject, this.nextValue());
     } else if (fresh.length >= this.#options.freshMax) await this.change(fleet.pick(fresh), absent);
     else await this.change(this.#fresh(fleet.pick([ordinary, exclusive, store, document])), this.nextValue());
@@ -77,11 +80,13 @@ export class Users {
     const fleet = this.#fleet;
     const cutOff = fleet.cutOff.filter(({ agent }) => agent !== undefined);
     if (cutOff.length === 0) return;
-    const unused = this.intact.find(({ kind, exists, isFresh }) => kind === exclusive && !exists && !isFresh);
+    const unused = this.intact.find(
+      ({ kind, exists, use }) => kind === exclusive && !exists && use === "reused",
+    );
     const subject = unused ?? this.#fresh(exclusive);
     for (const side of fleet.oneIn(2) ? [cutOff, fleet.mainSide] : [fleet.mainSide, cutOff])
       await this.#send(subject, this.nextValue(), fleet.pick(side));
-    const others = this.intact.filter(({ kind }) => kind.volume === undefined);
+    const others = this.intact.filter(({ kind, use }) => kind.volume === undefined && use !== "permanent");
     await this.#send(fleet.pick(others), fleet.oneIn(2) ? absent : this.nextValue(), fleet.pick(cutOff));
   }
 
@@ -121,7 +126,9 @@ export class Users {
 
   /** Drops the deleted objects with fresh names. If one of them returns, the listings show it. */
   dropDeleted(): void {
-    this.subjects = this.subjects.filter(({ isFresh, exists, isBroken }) => !isFresh || exists || isBroken);
+    this.subjects = this.subjects.filter(
+      ({ use, exists, isBroken }) => use !== "fresh" || exists || isBroken,
+    );
   }
 
   async #send(subject: Subject, value: string, node: SimulatedNode): Promise<Response> {
@@ -141,8 +148,7 @@ export class Users {
 
   #fresh(kind: Kind): Subject {
     const name = `fresh-${this.nextValue()}`;
-    const subject = new Subject(kind, name, kind === ordinary ? name : "default");
-    subject.isFresh = true;
+    const subject = new Subject(kind, name, "fresh", kind === ordinary ? name : "default");
     this.subjects = [...this.subjects, subject];
     return subject;
   }
