@@ -18,7 +18,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/scripts/setup.sh"
 
 quick_checks=(types format lint sample house unit)
 default_checks=(types format lint sample smoke build house unit)
-all_checks=(types format lint simulation fleets build cross house unit contract integration e2e)
+all_checks=(types format lint simulation fleets years build cross house unit contract integration e2e)
 # The simulation tests in the `sample` check.
 sample_files=(./sim/{cohorts/voters,deployments/rollout,fleet/join,network/dns,scheduling/draining}.test.ts)
 # Parts group the contract, integration and e2e files by subject. A file belongs to the first part that matches its path.
@@ -69,7 +69,7 @@ for name in "$@"; do
     quick | sample | types | format | lint | house | simulation) ;;
     # A few of these tests are skipped without a system program.
     unit) if is_root && is_strict; then tool_sets+=(agents unit); fi ;;
-    fleets) require_writable dist ;;
+    fleets | years) require_writable dist ;;
     site) require_writable dist && tool_sets+=(site) ;;
     build)
       require_writable dist
@@ -274,6 +274,7 @@ run() {
     sample)
       in_background suite scenarios "${bun_test[@]}" $reporter "${sample_files[@]}"
       in_background step storms bun sim/main.ts --seeds 3
+      in_background step year bun sim/main.ts --years 1 --seeds 1
       ;;
     types) step types bun run --silent typecheck ;;
     format) step format bun fmt --no-script --check ;;
@@ -290,6 +291,7 @@ run() {
     house) suite house "${bun_test[@]}" $reporter ./test/*.test.ts ./test/releases ;;
     simulation) in_background suite simulation "${bun_test[@]}" --aot ./sim ;;
     fleets) in_background step fleets bun --no-orphans scripts/fleets.ts ;;
+    years) in_background step years bun --no-orphans scripts/years.ts ;;
     # Each file boots several systems, so the files run one at a time.
     servers) suite servers "${bun_test[@]}" ./test/servers/*.test.ts ;;
     contract | integration | e2e) real+=("test/$1"/*.test.ts) ;;
