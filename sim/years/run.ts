@@ -7,7 +7,7 @@ import { faultNames, Faults } from "./faults.ts";
 import { Fleet, type RunOptions } from "./fleet.ts";
 import { TableGrowth } from "./growth.ts";
 import * as kinds from "./kinds.ts";
-import { day, hour, year } from "./time.ts";
+import { day, hour, minute, year } from "./time.ts";
 import { Tokens } from "./tokens.ts";
 import { Subject, Users } from "./users.ts";
 import { Volumes } from "./volumes.ts";
@@ -15,12 +15,12 @@ import { Volumes } from "./volumes.ts";
 /** Later problems are mostly consequences of the first ones. */
 const problemsMax = 8;
 
-function poolOf(nodes: number): readonly Subject[] {
+function poolOf(seed: number, nodes: number): readonly Subject[] {
   return [
     new Subject(kinds.ordinary, "web"),
     new Subject(kinds.ordinary, "web", "reused", "team"),
     new Subject(kinds.exclusive, "single"),
-    new Subject(kinds.scheduledJob("* * * * *"), "report"),
+    new Subject(kinds.scheduledJob("* * * * *"), "report", seed % 2 === 0 ? "reused" : "permanent"),
     new Subject(kinds.store, "notes"),
     new Subject(kinds.store, "ledger", "permanent"),
     new Subject(kinds.document, "page"),
@@ -56,7 +56,7 @@ export async function liveForYears(years: number, options: RunOptions): Promise<
   const nodes = pick(randomStream(seed, "nodes"), [1, 2, 3, 3, 3, 4, 5, 5, 6, 7]) ?? 3;
   await using fleet = new Fleet({ ...options, nodes, evictsTombstones: seed % 3 === 0 });
   const { world } = fleet;
-  const users = new Users(fleet, { pool: poolOf(nodes), freshMax: 2 });
+  const users = new Users(fleet, { pool: poolOf(seed, nodes), freshMax: 2 });
   const volumes = new Volumes(fleet, users);
   const tokens = new Tokens(fleet);
   const audit = new Audit(fleet, users);
@@ -92,6 +92,11 @@ export async function liveForYears(years: number, options: RunOptions): Promise<
       await volumes.work();
       await tokens.work();
       await work();
+    }
+    if (fleet.evictsTombstones) {
+      // The members of deleted cohorts must be gone before a machine misses the eviction of their tombstones.
+      world.skip(2 * minute);
+      await world.run(12_000);
     }
     if (fleet.isWhole || fleet.oneIn(2)) await faults.begin(fleet.pick(faultNames));
     await work();

@@ -69,9 +69,9 @@ export class Users {
     const fresh = this.intact.filter(({ use, exists }) => use === "fresh" && exists);
     if (pool.length > 0 && !fleet.oneIn(4)) {
       const subject = fleet.pick(pool);
-      if (subject.use === "reused" && subject.exists && !fleet.oneIn(3)) await this.change(subject, absent);
+      if (subject.use === "reused" && subject.exists && !fleet.oneIn(3)) await this.#delete(subject);
       else await this.change(subject, this.nextValue());
-    } else if (fresh.length >= this.#options.freshMax) await this.change(fleet.pick(fresh), absent);
+    } else if (fresh.length >= this.#options.freshMax) await this.#delete(fleet.pick(fresh));
     else await this.change(this.#fresh(fleet.pick([ordinary, exclusive, store, document])), this.nextValue());
   }
 
@@ -87,7 +87,8 @@ export class Users {
     for (const side of fleet.oneIn(2) ? [cutOff, fleet.mainSide] : [fleet.mainSide, cutOff])
       await this.#send(subject, this.nextValue(), fleet.pick(side));
     const others = this.intact.filter(({ kind, use }) => kind.volume === undefined && use !== "permanent");
-    await this.#send(fleet.pick(others), fleet.oneIn(2) ? absent : this.nextValue(), fleet.pick(cutOff));
+    const deletes = !fleet.evictsTombstones && fleet.oneIn(2);
+    await this.#send(fleet.pick(others), deletes ? absent : this.nextValue(), fleet.pick(cutOff));
   }
 
   /** Writes a value, or deletes the object. A whole fleet must accept the request. */
@@ -131,14 +132,31 @@ export class Users {
     );
   }
 
+  /**
+   * A machine that misses a deletion and the eviction of its tombstone brings the object back, which is a documented
+   * limit. Users therefore create such an object again before the machine returns, and the new object must win.
+   */
+  async #delete(subject: Subject): Promise<void> {
+    const fleet = this.#fleet;
+    if (!fleet.evictsTombstones || fleet.isWhole) return this.change(subject, absent);
+    const { mainSide, members } = fleet;
+    const needsQuorum = subject.kind.isExclusive === true || subject.kind.noun === "store";
+    if (needsQuorum && mainSide.length < Math.max(2, members.length - 1)) return;
+    await this.change(subject, absent);
+    const others = this.intact.filter(
+      ({ kind, exists }) => exists && (kind === ordinary || kind === document),
+    );
+    for (const other of others) await this.change(other, absent);
+    await fleet.world.run(2_000);
+    for (const one of [...others, subject]) await this.change(one, this.nextValue());
+  }
+
   async #send(subject: Subject, value: string, node: SimulatedNode): Promise<Response> {
     const fleet = this.#fleet;
     const { kind, key, expected } = subject;
     fleet.world.trace(`user on ${node.name}: make ${subject.label} ${value}`);
     const response = await fleet.ask(node, value === absent ? kind.remove(key) : kind.write(key, value));
     fleet.world.trace(`user on ${node.name}: ${response.ok ? "done" : response.error.message}`);
-    // A machine that misses a deletion and the eviction of its tombstone may bring the object back.
-    if (value === absent && fleet.evictsTombstones && !fleet.isWhole) expected.allow(expected.acknowledged);
     if (fleet.cutOff.includes(node)) expected.allowFromOtherSide(value);
     else if (response.ok) expected.acknowledge(value);
     else expected.allow(value);
