@@ -19,7 +19,6 @@ const heapSlackBytes = 4 * 2 ** 20;
 
 function heapBytes(): number {
   Bun.gc(true);
-  if (process.env.HS) console.log(JSON.stringify(Object.entries(heapStats().objectTypeCounts).slice(0, 16)));
   return heapStats().heapSize;
 }
 
@@ -51,7 +50,7 @@ export async function liveForDays(days: number, options: RunOptions): Promise<St
   growth.sample();
   const after = await runHalf();
   growth.check();
-  console.error(`the heap has ${before} bytes after the first half, and ${after} after the second`);
+  console.log(`the heap has ${before} bytes after the first half, and ${after} after the second`);
   if (after > before + heapSlackBytes) fleet.fail(`Y8: the heap has grown from ${before} to ${after} bytes`);
   return fleet.summary({ faults: 2, convergedMs: 0 });
 }

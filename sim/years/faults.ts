@@ -186,6 +186,8 @@ export class Faults {
         );
         return done.ok ? undefined : `Y4: ${old.name} cannot be forgotten: ${done.error.message}`;
       });
+    // A lost copy is replaced after five minutes.
+    world.skip(hour);
     await this.#volumes.awaitRedundancy();
     return true;
   }
