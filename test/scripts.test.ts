@@ -80,7 +80,7 @@ test("without root, check.sh runs the quick checks and names the others before i
   const { code, out, calls } = run("check.sh", user);
   expect(code).toBe(0);
   expect(new Set(calls.split("\n"))).toEqual(new Set(run("check.sh quick", user).calls.split("\n")));
-  expect(out).toMatch(/need root.*\n +left out: .*smoke tests.* all\n\n10 passed, 0 failed\n$/);
+  expect(out).toMatch(/need root.*\n +left out: .*smoke tests.* all\n\n11 passed, 0 failed\n$/);
 });
 
 test.each([
@@ -107,7 +107,7 @@ test("the default run builds only the native binary, counts its files, and says 
   expect(calls).toContain("bun run --silent build");
   expect(calls).not.toMatch(/package|e2e-programs|vm-guest|--target|--aot/);
   expect(out.match(/file \d+(?= of \d+: test)/g)).toEqual(["file 1", "file 2"]);
-  expect(out).toMatch(/left to \.\/check\.sh all:\n( {4}.*\n)+\n15 passed, 0 failed\n$/);
+  expect(out).toMatch(/left to \.\/check\.sh all:\n( {4}.*\n)+\n16 passed, 0 failed\n$/);
 });
 
 test.each(["--files-from", "check-features"])("a failure of %s fails .ci/run", (words) => {
@@ -145,7 +145,7 @@ test("a failed quick check is repeated at the end, and fails the run", () => {
     bun: `[ "$3" != lint ] || { echo a.ts:1; exit 1; }\n${fakeBun}`,
   });
   expect(code).toBe(1);
-  expect(out).toMatch(/what failed, and why\n.*lint.*\na\.ts:1\n[^]*\n9 passed, 1 failed\n$/);
+  expect(out).toMatch(/what failed, and why\n.*lint.*\na\.ts:1\n[^]*\n10 passed, 1 failed\n$/);
 });
 
 test("no further check starts after Ctrl-C", () => {
