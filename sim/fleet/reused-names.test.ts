@@ -270,6 +270,32 @@ describe("a partition heals", () => {
   });
 });
 
+test("a follower that has only its own deleted member creates the name above that cohort's last epoch", async () => {
+  await boot(3, 2);
+  await fleet.apply(web(1));
+  await world.run(2_000);
+  const leads = (node: SimulatedNode) => agentOf(node).cohorts()[0]?.isLeader === true;
+  const leader = defined(world.nodes.find(leads), "the leader");
+  const [follower = leader, away = leader] = world.nodes.filter((node) => node !== leader);
+  // The leader raises its epoch above that of the cohort which the isolated machine recovers.
+  isolate(world, away);
+  await world.run(20_000);
+  world.net.healAll();
+  await world.run(20_000);
+  world.powerOff(away);
+  await world.run(5_000);
+  await fleet.delete();
+  for (const name of ["a", "b", "c"]) {
+    await put(leader, "x", { ...key, name });
+    await deleteStore(leader, { ...key, name });
+  }
+  await must(agentOf(follower).deployments.declare(web(2), id()));
+  await world.run(5_000);
+  const before = fleet.replica;
+  await comeBack(away);
+  expect(world.running()).toEqual([defined(before, "the replica")]);
+});
+
 test("a cohort without a leader keeps its data when the tombstone of an earlier one arrives", async () => {
   const [first, away] = await boot(5);
   await put(first, "old");

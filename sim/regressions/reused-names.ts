@@ -8,6 +8,14 @@ const repair = "node/bootstrap/foreign-tombstones.ts";
 
 export const reusedNames: readonly Regression[] = [
   {
+    bug: "a follower creates a name again below the last epoch of its deleted cohort",
+    patches: [
+      { file: "node/requests/deployments/look-up.ts", original: "epoch: own.state.epoch, ", replacement: "" },
+    ],
+    testFile: scenarios,
+    testName: "a follower that has only its own deleted member",
+  },
+  {
     bug: "a restart loses the order of the tombstones",
     patches: [
       {

@@ -44,7 +44,9 @@ export async function lookUp(ports: LookUpPorts, deployment: DeploymentId): Prom
   const own = await ports.cohortMembers.createdOf(deployment);
   if (own?.state === undefined) return published;
   if (record !== undefined && compareCohortRecords(own.record, record) <= 0) return published;
-  return { ...published, record: isLiving(own) ? own.record : { ...own.record, deleted: true } };
+  if (isLiving(own)) return { ...published, record: own.record };
+  // A follower's record lacks an epoch that the leader has raised since, and the next cohort must exceed it.
+  return { ...published, record: { ...own.record, epoch: own.state.epoch, deleted: true } };
 }
 
 function isLiving({ record, state }: CohortMember): boolean {
