@@ -79,7 +79,7 @@ export const trust: readonly Regression[] = [
     patches: [
       {
         file: "node/fleet/trust/partial-rotation.ts",
-        original: "above.length === expired.length",
+        original: "above.length === 0 || mayShrink",
         replacement: "above.length === 0 || hour > this.#peak.hour + 24",
       },
     ],
