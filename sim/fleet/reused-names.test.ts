@@ -200,19 +200,31 @@ describe("a partition heals", () => {
     await world.run(70_000);
   }
 
-  test("a deletion on the larger side spares the deployment that the smaller side has created", async () => {
-    const [first, alone] = await boot();
-    isolate(world, alone);
-    await world.run(10_000);
-    await fleet.apply(web(1));
-    await fleet.delete();
-    await must(agentOf(alone).deployments.declare(web(2), id()));
-    await world.run(5_000);
-    const before = world.running();
-    await heal();
-    expect([before.length, world.running()]).toEqual([1, before]);
-    expect(await listed(first)).toEqual([key.name]);
-  });
+  test.each([
+    ["a new name", 0, 1],
+    ["a used name", 1, 2],
+  ])(
+    "a deletion on the larger side spares the deployment that the smaller side has created, under %s",
+    async (_, usesBefore, usesDuring) => {
+      const [first, alone] = await boot();
+      const use = async (count: number): Promise<void> => {
+        for (let at = 0; at < count; at++) {
+          await fleet.apply(web(1));
+          await fleet.delete();
+        }
+      };
+      await use(usesBefore);
+      isolate(world, alone);
+      await world.run(10_000);
+      await use(usesDuring);
+      await must(agentOf(alone).deployments.declare(web(2), id()));
+      await world.run(5_000);
+      const before = world.running();
+      await heal();
+      expect([before.length, world.running()]).toEqual([1, before]);
+      expect(await listed(first)).toEqual([key.name]);
+    },
+  );
 
   test("a recovered deployment ends if the other side has deleted it and its successor", async () => {
     const [first, alone] = await boot();
@@ -251,7 +263,8 @@ describe("a partition heals", () => {
     expect((await world.settle(events, 5_000))?.map(({ kind }) => kind)).toContain("conflict");
   });
 
-  test("after an eviction, the smaller side does not replace a deployment that it could not see", async () => {
+  /** Creates a deployment, evicts tombstones, and returns a node that has neither its record nor its log. */
+  async function stranger(): Promise<SimulatedNode> {
     const [first] = await boot(6, 3);
     await fleet.apply({ ...web(1), place: { on: [`node=${first.name}`] } });
     await evict(first, 4);
@@ -261,6 +274,20 @@ describe("a partition heals", () => {
       "a node without the record",
     );
     expect(agentOf(alone).cohorts()).toEqual([]);
+    return alone;
+  }
+
+  test("after an eviction, a creation whose lookup was lost finds that the deployment exists", async () => {
+    const alone = await stranger();
+    isolate(world, alone);
+    const created = agentOf(alone).deployments.declare(web(2), { ...id(), createOnly: true });
+    await world.run(directoryDefaults.getTimeoutMs - 10);
+    world.net.healAll();
+    expect(await world.settle(created, 20_000)).toMatchObject({ error: { code: "already-exists" } });
+  });
+
+  test("after an eviction, the smaller side does not replace a deployment that it could not see", async () => {
+    const alone = await stranger();
     isolate(world, alone);
     await skip(2 * hour);
     await must(agentOf(alone).deployments.declare(web(2), id()));

@@ -81,9 +81,7 @@ export const reusedNames: readonly Regression[] = [
   },
   {
     bug: "after an eviction, each new exclusive deployment waits for a lease",
-    patches: [
-      { file: "model/cohort/ancestry.ts", original: "? epochOf(series) : 1", replacement: "? 1 : 1" },
-    ],
+    patches: [{ file: "model/cohort/ancestry.ts", original: "? epochOf(group) : 1", replacement: "? 1 : 1" }],
     testFile: scenarios,
     testName: "waits for no lease",
   },
@@ -92,13 +90,25 @@ export const reusedNames: readonly Regression[] = [
     patches: [
       {
         file: merge,
-        original: "return !isSameSeries(member.applied.record, holding);",
+        original: "return !isSameOrSuccessor(holding, member.applied.record);",
         replacement: "return false;",
       },
       { file: repair, original: "tombstone?.deleted === true &&", replacement: "false &&" },
     ],
     testFile: scenarios,
     testName: "spares the deployment that the smaller side has created",
+  },
+  {
+    bug: "a tombstone deletes the deployment with which the other side of a partition has continued its series",
+    patches: [
+      {
+        file: "model/cohort/ancestry.ts",
+        original: "const [first, oldest] = series;",
+        replacement: "const [first, oldest] = series; if (one.series?.[0] === first) return true;",
+      },
+    ],
+    testFile: scenarios,
+    testName: "has created, under a used name",
   },
   {
     bug: "a tombstone deletes the members of another series while they have no leader",
@@ -125,7 +135,7 @@ export const reusedNames: readonly Regression[] = [
     patches: [
       {
         file: "core/bootstrap/succession.ts",
-        original: "series: seriesOf(tombstone)",
+        original: "series: seriesAfter(tombstone)",
         replacement: "series: undefined",
       },
     ],
@@ -215,6 +225,18 @@ export const reusedNames: readonly Regression[] = [
     ],
     testFile: scenarios,
     testName: "that it could not see",
+  },
+  {
+    bug: "after an eviction, a creation whose lookup was lost replaces a deployment",
+    patches: [
+      {
+        file: "node/bootstrap/succession.ts",
+        original: "response?.group === undefined",
+        replacement: "true",
+      },
+    ],
+    testFile: scenarios,
+    testName: "whose lookup was lost",
   },
   {
     bug: "a node without a member obeys the tombstone of another deployment",

@@ -244,7 +244,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
       (participantsMax - Math.min(participants, participantsMax)).toString(16) + random.slice(1);
     const group = groupIdOf(deployment, epoch, lineage);
     const founder = this.#self;
-    const series = declared.series === "new" ? group : declared.series;
+    const series = declared.series === "new" ? [group] : declared.series;
     return {
       deployment,
       namespace,

@@ -1,12 +1,12 @@
 /** How a new deployment, store or document follows the deleted ones of its name (rule F11). */
-import { seriesOf } from "../../model/cohort/ancestry.ts";
+import { seriesAfter } from "../../model/cohort/ancestry.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { GroupId } from "../../model/ids.ts";
 
 export interface Succession {
   readonly epoch: number;
-  /** The series of the deleted predecessor, or "new" to begin a series after epoch 1. */
-  readonly series?: GroupId | "new" | undefined;
+  /** As in `CohortRecord`, or "new" to begin a series after epoch 1. */
+  readonly series?: readonly GroupId[] | "new" | undefined;
   /** The `longestLeaseMs` of the predecessor's tombstone. */
   readonly priorLeaseMs?: number | undefined;
 }
@@ -16,7 +16,7 @@ export function successionAfter(tombstone: CohortRecord | undefined, evictedEpoc
   if (tombstone !== undefined)
     return {
       epoch: tombstone.epoch + 1,
-      series: seriesOf(tombstone),
+      series: seriesAfter(tombstone),
       priorLeaseMs: tombstone.longestLeaseMs,
     };
   return evictedEpoch === 0 ? { epoch: 1 } : { epoch: evictedEpoch + 1, series: "new" };

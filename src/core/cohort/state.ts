@@ -163,7 +163,7 @@ export interface CohortState {
   /** The `longestLeaseMs` of a deleted deployment of this name, until this cohort has waited for that lease. */
   readonly priorLeaseMs?: number;
   /** As in `CohortRecord`. */
-  readonly series?: GroupId;
+  readonly series?: readonly GroupId[];
   /** With `ordinals: ordered`: the slots that have had their turn to start. See `ordered-slots.ts`. */
   readonly startedSlots?: readonly number[];
   /** With `update.partition`: the version of the slots below the partition. `templates` has its template. */

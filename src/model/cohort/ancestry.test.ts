@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
-import { isRelated } from "./ancestry.ts";
+import { isRelated, isSameOrSuccessor, seriesAfter } from "./ancestry.ts";
+import { seriesMax, type CohortRecord } from "./cohort-record.ts";
 
 const lineage = (epoch: number) => ({ group: `d.${epoch}.a`, epoch, founder: "n" });
 const line = (...epochs: readonly number[]) => epochs.map((epoch) => ({ ...lineage(epoch), specVersion: 1 }));
@@ -23,4 +24,17 @@ test("a deployment that is recreated after a deletion is unrelated to the earlie
 
 test("two lineages that users created in the same epoch are related", () => {
   expect(isRelated({ group: "d.1.b" }, [], { group: "d.1.a" })).toBe(true);
+});
+
+test("a series is bounded, and covers its old predecessors but no recent rival", () => {
+  const all: Pick<CohortRecord, "group" | "series">[] = [{ group: "d.1.a" }];
+  let last = { group: "d.1.a", series: seriesAfter({ group: "d.1.a" }) };
+  for (let epoch = 2; epoch <= 20; epoch++) {
+    last = { group: `d.${epoch}.a`, series: seriesAfter(last) };
+    all.push(last);
+  }
+  expect(last.series).toHaveLength(seriesMax);
+  expect(all.filter((one) => !isSameOrSuccessor(last, one))).toEqual([]);
+  expect(isSameOrSuccessor(last, { group: "d.15.b", series: ["d.1.a", "d.14.a"] })).toBe(false);
+  expect(isSameOrSuccessor(last, { group: "d.2.b", series: ["d.1.b"] })).toBe(false);
 });

@@ -3,7 +3,13 @@
  * not reset by a recovery. Comparing two lineages with their last common spec version therefore shows which
  * of them changed the spec.
  */
-import { creationEpochOf, type Ancestor, type Ancestry, type CohortRecord } from "./cohort-record.ts";
+import {
+  creationEpochOf,
+  seriesMax,
+  type Ancestor,
+  type Ancestry,
+  type CohortRecord,
+} from "./cohort-record.ts";
 import { epochOf, type GroupId } from "../ids.ts";
 import type { InstanceReport } from "./promise.ts";
 import { omitUndefined } from "../omit-undefined.ts";
@@ -103,21 +109,29 @@ type Descent = Pick<CohortRecord, "group" | "ancestry" | "series">;
  * Returns whether the lineage `one` merges into the winning lineage `holding`. Returns
  * false if the deployment was deleted and created again in between, which makes the replicas of `one`
  * obsolete. `before` lists the Raft groups whose promises `one` inherited. Creation epochs are compared
- * instead of current epochs, because a cohort also raises its epoch when it outranks another lineage. The epochs of
- * two different series say nothing about their order.
+ * instead of current epochs, because a cohort also raises its epoch when it outranks another lineage. A higher
+ * epoch alone does not make a deployment the successor of another.
  */
 export function isRelated(one: Descent, before: readonly GroupId[], holding: Descent): boolean {
   if (hasCommonGroup([...groupsOf(one), ...before], holding)) return true;
   const areSeriesKnown = [one, holding].every((it) => it.series !== undefined || creationEpochOf(it) === 1);
-  return creationEpochOf(one) >= creationEpochOf(holding) || (areSeriesKnown && !isSameSeries(one, holding));
+  return (
+    creationEpochOf(one) >= creationEpochOf(holding) || (areSeriesKnown && !isSameOrSuccessor(holding, one))
+  );
 }
 
 /**
- * Returns whether two lineages belong to one deployment, or one deployment was created after the other's deletion.
- * Only then does the tombstone of the higher-ranked lineage delete the other (rule R5).
+ * Returns whether `later` is the same deployment as `one`, or was created after the deletion of `one`. Only then does
+ * the tombstone of `later` delete `one` (rule R5). Both sides of a partition can continue one series, so its first
+ * group decides only for a deployment that is older than the remembered predecessors.
  */
-export function isSameSeries(a: Descent, b: Descent): boolean {
-  return seriesOf(a) === seriesOf(b) || hasCommonGroup(groupsOf(a), b);
+export function isSameOrSuccessor(later: Descent, one: Descent): boolean {
+  const { series = [] } = later;
+  const groups = groupsOf(one);
+  if (hasCommonGroup(groups, later) || series.some((group) => groups.includes(group))) return true;
+  const [first, oldest] = series;
+  if (series.length < seriesMax || oldest === undefined) return false;
+  return one.series?.[0] === first && epochOf(firstGroupOf(one)) < epochOf(oldest);
 }
 
 /** Returns whether the record is the tombstone of this Raft group, or of a cohort that was recovered from it. */
@@ -125,16 +139,21 @@ export function isTombstoneOf(record: CohortRecord, group: GroupId): boolean {
   return record.deleted && groupsOf(record).includes(group);
 }
 
-/** Returns the series of a deployment, which its successor inherits. */
-export function seriesOf({ series, group, ancestry }: Descent): GroupId {
-  return series ?? ancestry?.line[0]?.group ?? group;
+/** Returns the series of the deployment that is created on this tombstone. */
+export function seriesAfter(tombstone: Descent): readonly GroupId[] {
+  const series = [...new Set([...(tombstone.series ?? []), firstGroupOf(tombstone)])];
+  return series.length > seriesMax ? series.toSpliced(1, 1) : series;
+}
+
+function firstGroupOf({ group, ancestry }: Descent): GroupId {
+  return ancestry?.line[0]?.group ?? group;
 }
 
 export type Origin = Pick<CohortRecord, "epoch" | "series"> & { readonly group?: GroupId };
 
 /** Returns whether an earlier cohort of this name may still have leases. The first cohort of a series follows none. */
 export function hasPredecessor({ epoch, group, series }: Origin): boolean {
-  return epoch > (series !== undefined && series === group ? epochOf(series) : 1);
+  return epoch > (group !== undefined && series?.[0] === group ? epochOf(group) : 1);
 }
 
 function hasCommonGroup(groups: readonly GroupId[], other: Descent): boolean {

@@ -9,6 +9,9 @@ import type { DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
 
 const lineageLength = 8;
 
+/** Maximum number of groups in `CohortRecord.series`. */
+export const seriesMax = 9;
+
 export interface CohortRecord {
   readonly deployment: DeploymentId;
   readonly namespace: string;
@@ -30,10 +33,11 @@ export interface CohortRecord {
   /** In a tombstone: the longest lease under which a replica may still run, if that is longer than `leaseMs`. */
   readonly longestLeaseMs?: number;
   /**
-   * Identifies a series of deployments of this name, each created on the tombstone of the one before, by the group of
-   * its first cohort. Absent in epoch 1, after a restore, and in the records of 0.4.0.
+   * The deployments of this name that were each created on the tombstone of the one before, by their first groups:
+   * the one that began the series, and then this deployment's latest predecessors. Absent in epoch 1, after a restore,
+   * and in the records of 0.4.0.
    */
-  readonly series?: GroupId;
+  readonly series?: readonly GroupId[];
   /** Set if the cohort was recovered from the surviving members of an earlier cohort. */
   readonly ancestry?: Ancestry;
   /**

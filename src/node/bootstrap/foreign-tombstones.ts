@@ -6,7 +6,7 @@
 import type { IndexEntry } from "../../core/directory/kinds/deployment-index.ts";
 import { entriesIn, type DirectoryRecord } from "../../core/directory/record.ts";
 import { epochAbove } from "../../core/bootstrap/recovery/lineage-merge.ts";
-import { isSameSeries } from "../../model/cohort/ancestry.ts";
+import { isSameOrSuccessor } from "../../model/cohort/ancestry.ts";
 import { firstOf, lineageOf, type CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -29,7 +29,7 @@ export async function repairHidden(ports: ForeignTombstonePorts, hidden: Directo
   try {
     for (const record of entriesIn("charter", hidden)) {
       const tombstone = ports.directory.held(record.deployment);
-      if (tombstone?.deleted === true && !isSameSeries(tombstone, record))
+      if (tombstone?.deleted === true && !isSameOrSuccessor(tombstone, record))
         raiseEpoch(ports, record, tombstone);
     }
     for (const location of entriesIn("volume-home", hidden))

@@ -1,9 +1,11 @@
 /** Chooses the epoch and series of a new cohort (rule F11 in docs/internals/protocols/bootstrap.md). */
 import { successionAfter, type Succession } from "../../core/bootstrap/succession.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { witnessCount } from "../../model/fleet/witness.ts";
+import type { DeploymentId } from "../../model/ids.ts";
 import { deploymentIdOf } from "../../wire/encoding/digest.ts";
 import type { LookedUp } from "../fleet/directory/directory.ts";
-import { hasQuorum, type WitnessQueryPorts } from "../fleet/witnesses/queries.ts";
+import { checkQuorum, type WitnessQueryPorts } from "../fleet/witnesses/queries.ts";
 
 /** `lookedUp` has a tombstone or no record. */
 export async function successionOf(
@@ -12,7 +14,15 @@ export async function successionOf(
   { record, evictedEpoch = 0 }: LookedUp,
 ): Promise<Succession> {
   if (record !== undefined || evictedEpoch === 0) return successionAfter(record, 0);
-  // Without a quorum, the name may be in use on the other side of a partition. F10 refuses an exclusive one then.
-  const isUnused = guarantee === "exclusive" || (await hasQuorum(ports, deploymentIdOf(namespace, name)));
+  // The lookup may have missed a live record, which a higher epoch would replace. F10 refuses an exclusive one then.
+  const isUnused =
+    guarantee === "exclusive" || (await isUnknownToQuorum(ports, deploymentIdOf(namespace, name)));
   return successionAfter(undefined, isUnused ? evictedEpoch : 0);
+}
+
+async function isUnknownToQuorum(ports: WitnessQueryPorts, deployment: DeploymentId): Promise<boolean> {
+  const nearest = await ports.discovery.nearest(deployment, 2 * witnessCount);
+  if (nearest === undefined) return false;
+  const { missing, responses } = await checkQuorum(ports, deployment, nearest);
+  return missing === undefined && responses.values().every((response) => response?.group === undefined);
 }

@@ -6,6 +6,7 @@ import { leaseMsSchema } from "./leases.ts";
 import { programNamesSchema, programsSchema } from "./programs.ts";
 import * as v from "valibot";
 import { addressFamilies } from "../../model/network/endpoints.ts";
+import { seriesMax } from "../../model/cohort/cohort-record.ts";
 import { pinOrigins } from "../../model/images/pin.ts";
 import { refusalReasons } from "../../model/scheduling/offers.ts";
 import { problemCodes } from "../../model/problems/problem.ts";
@@ -303,6 +304,8 @@ const ancestorSchema = v.object({ group: groupIdSchema, specVersion: countSchema
 /** A list of lineages, such as a cohort's ancestors, each with its latest known `specVersion`. */
 export const lineSchema = v.pipe(v.array(ancestorSchema), v.maxLength(64));
 
+export const seriesSchema = v.pipe(v.array(groupIdSchema), v.maxLength(seriesMax));
+
 export const cohortRecordSchema = v.object({
   deployment: idSchema,
   namespace: nameSchema,
@@ -316,7 +319,7 @@ export const cohortRecordSchema = v.object({
   founder: idSchema,
   voters: v.pipe(v.array(idSchema), v.maxLength(64)),
   deleted: v.boolean(),
-  series: v.exactOptional(groupIdSchema),
+  series: v.exactOptional(seriesSchema),
   ancestry: v.exactOptional(
     v.object({
       first: v.exactOptional(lineageSchema),

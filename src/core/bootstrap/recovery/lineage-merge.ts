@@ -8,7 +8,7 @@
  * - R2: A replica keeps running until that leader decides whether to adopt the replica.
  * - R4: A leader that has led without interruption does not yield to a cohort that recovery created from the
  *   leader's own cohort, unless the deployment has replicated volumes.
- * - R5: A tombstone ends only the cohorts of its own series.
+ * - R5: A tombstone ends only its own deployment and the predecessors of that deployment.
  * - R7: A cohort does not yield to a rival cohort if most of the rival's voters have lost their state.
  */
 import { causeText } from "../../../model/causes/cause.ts";
@@ -17,7 +17,7 @@ import {
   commonVersion,
   groupsBefore,
   isRelated,
-  isSameSeries,
+  isSameOrSuccessor,
 } from "../../../model/cohort/ancestry.ts";
 import {
   compareCohortRecords,
@@ -126,7 +126,7 @@ export class LineageMerger {
       this.#context.emit({ kind: "stand", group, news: "yields" });
       this.#pollOwnVoters(round, now);
     };
-    if (!isActiveInOtherSeries(member, holding)) return stepDown(here);
+    if (!isActiveAndUnrelated(member, holding)) return stepDown(here);
     if (holding.deleted) return this.#hold(round, member);
     // The winner may be the stale record of a deployment whose tombstone is gone (rule R7).
     send({ kind: "poll", cohort: holding }, (now, { responses }) => {
@@ -145,7 +145,7 @@ export class LineageMerger {
       // Only the other voters can confirm that this cohort was deleted too. Otherwise the member keeps its data
       // for a later leader (rule R5).
       const mayLeadAgain = countUnknownGroup(responses) < voters.length / 2;
-      if (!holding.deleted || !mayLeadAgain || !isActiveInOtherSeries(now.member, holding))
+      if (!holding.deleted || !mayLeadAgain || !isActiveAndUnrelated(now.member, holding))
         return this.#yieldToWinner(round, now);
       if (now.isRunning && !hasWon(now, holding))
         this.#context.emit({ kind: "release", group, reason: causeText("lineage-deleted") });
@@ -261,9 +261,9 @@ export function epochAbove(tombstone: { readonly epoch: number }): number {
   return tombstone.epoch + 1;
 }
 
-function isActiveInOtherSeries(member: Member | undefined, holding: CohortRecord): boolean {
+function isActiveAndUnrelated(member: Member | undefined, holding: CohortRecord): boolean {
   if (member?.applied?.status !== "active" || member.isUntouched) return false;
-  return !isSameSeries(member.applied.record, holding);
+  return !isSameOrSuccessor(holding, member.applied.record);
 }
 
 /** Returns true if the local cohort's epoch has risen in the meantime, so that it outranks `holding`. */

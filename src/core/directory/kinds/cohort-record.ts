@@ -1,5 +1,5 @@
 /** The record kind for a deployment's cohort record, keyed by deployment ID. */
-import { isSameSeries } from "../../../model/cohort/ancestry.ts";
+import { isSameOrSuccessor } from "../../../model/cohort/ancestry.ts";
 import { isRunName } from "../../../model/deployment/run-name.ts";
 import { compareCohortRecords, type CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { cohortRecordSchema } from "../../../wire/schemas/domain.ts";
@@ -21,7 +21,7 @@ export const cohortRecord: Kind<CohortRecord> = {
     deployment === key ? undefined : "the cohort record belongs to another deployment",
   isTombstone: ({ deleted }) => deleted,
   isOneOff: ({ name }) => isRunName(name),
-  deletes: isSameSeries,
+  deletes: isSameOrSuccessor,
   creation: ({ epoch, group }) => ({ epoch, lineage: group }),
 };
 
