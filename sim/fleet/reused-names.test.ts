@@ -4,6 +4,10 @@ import { directoryDefaults } from "../../src/core/directory/protocol.ts";
 import { recordSchema } from "../../src/core/directory/kinds/record-schema.ts";
 import { entriesIn } from "../../src/core/directory/record.ts";
 import { indexRefOf } from "../../src/node/fleet/directory/cohort-records.ts";
+import {
+  VolumeLocations,
+  type VolumeLocationsPorts,
+} from "../../src/node/fleet/directory/volume-locations.ts";
 import { decodeAs } from "../../src/wire/encoding/codec.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
@@ -192,6 +196,25 @@ test("after an eviction, an exclusive deployment with a new name waits for no le
   await evict(node);
   await fleet.declare(exclusive);
   expect(await fleet.replaced(undefined)).toBeLessThan(2_000);
+});
+
+test("after an eviction, a shared volume is claimed in a higher epoch only if its lookup was complete", async () => {
+  const [node] = await boot(1);
+  const { peers, discovery, witnessList } = agentOf(node);
+  const claimed: unknown[] = [];
+  for (const isComplete of [true, false]) {
+    const directory: VolumeLocationsPorts["directory"] = {
+      get: async () => ({ entries: [], respondents: [], isComplete, evictedEpoch: 7 }),
+      put: async () => [],
+      claimEntry: async (_ref, entry) => void claimed.push(entry),
+    };
+    const ports = {
+      ...{ peers, discovery, witnessList, directory, clock: world.clock, membership: { isSettled: true } },
+      ...{ imageOwners: { of: async () => [] }, keyring: { isForgotten: () => false } },
+    };
+    await world.settle(new VolumeLocations(ports, peers.self).claim(["default/data"], node.id), 5_000);
+  }
+  expect(claimed).toMatchObject([{ epoch: 8 }, { epoch: 1 }]);
 });
 
 describe("a partition heals", () => {

@@ -239,6 +239,14 @@ export const reusedNames: readonly Regression[] = [
     testName: "whose lookup was lost",
   },
   {
+    bug: "after an eviction, a claim whose lookup was lost replaces a shared volume",
+    patches: [
+      { file: "node/fleet/directory/volume-locations.ts", original: "&& isComplete &&", replacement: "&&" },
+    ],
+    testFile: scenarios,
+    testName: "only if its lookup was complete",
+  },
+  {
     bug: "a node without a member obeys the tombstone of another deployment",
     patches: [
       {

@@ -188,14 +188,15 @@ export class VolumeLocations {
   async #claim(volume: SharedVolume): Promise<VolumeLocation> {
     const {
       entries: [known],
+      isComplete,
       evictedEpoch = 0,
     } = await this.#ports.directory.get(refOf(volume));
     if (known !== undefined && !(await this.#isVoid(known))) return this.#noted(known);
     // With partial views, both sides of a partition refill their views, so `reach` cannot pick the larger one.
     if (this.#ports.discovery.isPartial && !(await this.#seesMajority(volume)))
       throw new ProblemError(unreachableDirectory);
-    // A claim on the smaller side of a partition must not outrank a volume that exists on the other side.
-    const floor = evictedEpoch > 0 && (await this.#seesMajority(volume)) ? evictedEpoch : 0;
+    // A claim must not outrank a volume that the lookup has missed, for example behind a partition.
+    const floor = evictedEpoch > 0 && isComplete && (await this.#seesMajority(volume)) ? evictedEpoch : 0;
     const claim = await this.#ports.directory.claimEntry(
       refOf(volume),
       this.#here(volume, (known?.epoch ?? floor) + 1),
