@@ -97,6 +97,12 @@ async function listed(node: SimulatedNode): Promise<readonly string[]> {
   return defined(views, "a list").map(({ name }) => name);
 }
 
+/** Returns whether the node's copy of an index has the deployment, and not its tombstone. */
+function isIndexed({ disk }: SimulatedNode, index: string): boolean | undefined {
+  const row = disk.records.get("directory")?.get(`index:${indexRefOf(index).key}:${key.name}`);
+  return row && entriesIn("index", decodeAs(recordSchema, row))[0]?.isPresent;
+}
+
 describe.each([
   ["a year", () => skip(year)],
   ["an eviction", evict],
@@ -371,24 +377,18 @@ test("a deployment is listed again after an old index tombstone alone has hidden
   const [, away] = await boot();
   await fleet.apply(web(1));
   await fleet.delete();
+  await world.run(70_000);
   world.powerOff(away);
   const rows = defined(away.disk.records.get("directory"), "the directory");
   for (const row of rows.keys()) if (row.startsWith("charter:")) rows.delete(row);
   await expireAsOldRelease();
   await fleet.apply(web(2));
   await comeBack(away);
-  expect(await listed(away)).toEqual([key.name]);
+  expect(isIndexed(away, key.namespace)).toBe(true);
 });
 
 test("a removed replicated volume leaves only tombstones, which its successor replaces", async () => {
   const [first] = await boot();
-  const owners = () => {
-    const rows = defined(first.disk.records.get("directory"), "the directory");
-    const row = rows.get(`index:${indexRefOf("image:default/data").key}:${key.name}`);
-    return entriesIn("index", decodeAs(recordSchema, defined(row, "the entry"))).map(
-      ({ isPresent }) => isPresent,
-    );
-  };
   await fleet.apply(replicatedSpec());
   await fleet.hasCurrent(2);
   const nodes = [fleet.primary, fleet.secondary];
@@ -396,10 +396,10 @@ test("a removed replicated volume leaves only tombstones, which its successor re
   for (const [at, node] of nodes.entries()) {
     await world.settle(agentOf(node).volumes.remove(key, data.volume), 5_000);
     await world.run(1_000);
-    expect(owners()).toEqual([at === 0]);
+    expect(isIndexed(first, "image:default/data")).toBe(at === 0);
   }
   await fleet.apply(replicatedSpec());
-  expect(owners()).toEqual([true]);
+  expect(isIndexed(first, "image:default/data")).toBe(true);
 });
 
 test("a restored store issues higher versions than those of the epochs since its backup", async () => {

@@ -127,8 +127,8 @@ export const reusedNames: readonly Regression[] = [
         replacement: "",
       },
     ],
-    testFile: scenarios,
-    testName: "the new store keeps its values",
+    testFile: "./src/core/bootstrap/recovery/machine.test.ts",
+    testName: "a later epoch of another series",
   },
   {
     bug: "a recovered deployment outlives the deletion of its successor",

@@ -76,7 +76,9 @@ class World {
     node.machine = this.#machine(node.id);
     this.feed(node, {
       kind: "start",
-      copies: joinRows([...node.disk.values()]).map((record) => storedCopyOf(record, node.disk)),
+      copies: joinRows([...node.disk.values()].toSorted((a, b) => a.key.localeCompare(b.key))).map((record) =>
+        storedCopyOf(record, node.disk),
+      ),
       evictions: keepsDisk ? node.evictions : undefined,
     });
   }
@@ -523,10 +525,11 @@ describe("tombstones", () => {
     const before = keysOf(stays);
     for (const node of world.up()) world.stop(node);
     for (const node of world.nodes) world.restart(node, true);
-    world.announce(0);
-    world.run(60_000);
+    world.feed(away, { kind: "members-changed", live: world.nodes.map(({ id }) => id) });
     expect(world.get(away, { kind: "charter", key })).toEqual(cohortRecord(key, 1));
     expect(away.log.findLast(({ kind }) => kind === "reply")).toMatchObject({ evictedEpoch: 7 });
+    world.announce(0);
+    world.run(60_000);
     for (const node of world.nodes) expect(keysOf(node)).toEqual(keysOf(stays));
     expect(before).toContainValues(keysOf(stays));
   });

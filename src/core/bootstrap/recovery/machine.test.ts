@@ -208,6 +208,15 @@ test("R7: a leader wins over a cohort whose voters lost it, unless that cohort y
   expect(overtaken.lastRequest).toMatchObject({ kind: "hand-over", to: { group: third.group } });
 });
 
+test("R7: a leader wins over a later epoch of another series, if that cohort's voters have lost it", () => {
+  const stale = { ...rival, epoch: 3, group: rival.group.replace(".1.", ".3.") };
+  const node = new Harness(memberOf(own, "leader"));
+  node.feed({ kind: "deposed", group, holding: cohortRecordOf(stale) });
+  expect(node.respond({ kind: "look" })).toEqual(["poll"]);
+  expect(node.polled("unknown-group", "unknown-group", "not-steward")).toEqual(["look-up"]);
+  expect(node.lookedUp(stale)).toEqual(["holds", "event holds", "propose hold 4"]);
+});
+
 test("R8: a member with newer state requests a new epoch five times, and a node with only a promise requests it once", () => {
   const node = new Harness();
   expect(node.feed({ kind: "overruled", cohort: cohortRecordOf(own), epoch: 4 })).toEqual([
