@@ -45,6 +45,7 @@ export class Audit {
   /** Checks that each scheduled job has another successful run. All clocks must be right. */
   async awaitRuns(): Promise<void> {
     const fleet = this.#fleet;
+    if (fleet.now < fleet.schedulesWaitUntil) fleet.world.skip(fleet.schedulesWaitUntil - fleet.now);
     for (const subject of this.#users.intact) {
       const { kind, key, exists, label } = subject;
       if (kind.noun !== "deployment" || kind.replicas !== undefined || !exists) continue;

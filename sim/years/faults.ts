@@ -144,6 +144,8 @@ export class Faults {
   }
 
   #setClock(node: SimulatedNode, skewMs: number): void {
+    if (node.skewMs > 0 && node.skewMs <= 3 * hour)
+      this.#fleet.schedulesWaitUntil = this.#fleet.now + node.skewMs;
     node.skewMs = skewMs;
     this.#fleet.world.trace(`the clock of ${node.name} is off by ${skewMs}`);
   }

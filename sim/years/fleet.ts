@@ -40,6 +40,8 @@ export class Fleet implements AsyncDisposable {
   readonly problems: string[] = [];
   /** The machines on the smaller side of a partition. */
   cutOff: readonly SimulatedNode[] = [];
+  /** A schedule repeats no due time after a clock is set back by up to three hours, and so waits until this time. */
+  schedulesWaitUntil = 0;
   acknowledged = 0;
   readonly #directoryDefaults = { ...directoryDefaults };
   #requests = 0;
