@@ -108,7 +108,7 @@ export const reusedNames: readonly Regression[] = [
       },
     ],
     testFile: scenarios,
-    testName: "has created, under a used name",
+    testName: "a used name",
   },
   {
     bug: "a tombstone deletes the members of another series while they have no leader",
