@@ -226,4 +226,10 @@ export const trust: readonly Regression[] = [
     testFile: "./src/addons/ui/server/page-server.test.ts",
     testName: "the wall clock has gone back",
   },
+  {
+    bug: "the certificate of a failed handshake counts as a member",
+    patches: [{ file: "adapters/transports/tls/acceptor.ts", original: "if (isComplete) ", replacement: "" }],
+    testFile: "./test/contract/transport-keys.test.ts",
+    testName: "gets no session",
+  },
 ];

@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { MemoryDisk, MemoryStore } from "../../src/adapters/stores/memory-store.ts";
 import { requestJoin } from "../../src/adapters/transports/tls/tls-join.ts";
+import { FleetRoots } from "../../src/adapters/transports/tls/peer-check.ts";
 import { TlsTransport } from "../../src/adapters/transports/tls/tls-transport.ts";
 import { WebSocketStreams } from "../../src/adapters/transports/tls/websocket/websocket-streams.ts";
 import { defined } from "../../src/model/assert.ts";
@@ -467,8 +468,11 @@ test("a certificate from the fleet's root is refused unless it is for a node", a
 test("a client with a member's certificate and another key gets no session", async () => {
   const [n1, { identity }] = await fleet();
   const port = Number(n1.peer.addresses[0]?.split(":").at(-1));
+  using checks = spyOn(FleetRoots.prototype, "memberOf");
   expect(await handshakeAs(port, identity.certificatePem, identity.keyPem)).toBe("data");
   expect(await handshakeAs(port, identity.certificatePem, createKeyPem())).toBe("closed");
+  // The socket of the failed handshake has a certificate too, which must not count.
+  expect(checks).toHaveBeenCalledTimes(1);
   expect(await call(await start("n2", identity), n1)).toBe("hello");
 });
 

@@ -151,7 +151,10 @@ export class Acceptor {
           socket.setNoDelay(true);
           socket.data = this.#open(socket, socket.remoteAddress);
         },
-        handshake: (socket) => this.#handshake(socket.data),
+        handshake: (socket, isComplete) => {
+          // A failed handshake may leave a certificate whose key the client does not have.
+          if (isComplete) this.#handshake(socket.data);
+        },
         data: (socket, bytes) => this.#received(socket.data, bytes),
         drain: (socket) => socket.data.connection?.drained(),
         close: (socket) => this.#closed(socket.data),

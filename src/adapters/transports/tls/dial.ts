@@ -113,11 +113,10 @@ export function dial(options: DialOptions, events: DialEvents): () => void {
       else failLater("connected, but timed out waiting for the hello message");
     },
     events: {
-      handshake: (error) => {
+      handshake: () => {
         if (signal.aborted || socket === undefined) return;
         const certificate = socket.getPeerX509Certificate();
-        if (certificate === undefined)
-          return fail("refused", `TLS failed: ${error?.message ?? "no certificate"}`);
+        if (certificate === undefined) return fail("refused", "TLS failed: no certificate");
         const fault = options.fault(certificate);
         if (fault !== undefined) return fail("stranger", fault);
         connection = new Connection(socket, greeting, options.messageBytesMax);
@@ -159,7 +158,8 @@ function connectTcp(options: DialOptions, attempt: SocketAttempt, isSecond: bool
         if (!signal.aborted) attempt.accepted?.();
         attempt.opened(opened);
       },
-      handshake: (_, __, error) => events.handshake(error),
+      handshake: (_, isComplete, error) =>
+        isComplete ? events.handshake() : fail("refused", `TLS failed: ${error?.message ?? "no handshake"}`),
       data: (_, bytes) => events.data(bytes),
       drain: () => events.drain(),
       close: () => events.close(),

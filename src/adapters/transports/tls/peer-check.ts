@@ -1,6 +1,6 @@
 /**
- * Authentication of the peer of a TLS connection. The TLS library delivers no data until the peer has proved
- * that it has the key of its certificate. The certificate itself is verified here, and the library's own verdict
+ * Authentication of the peer of a TLS connection. A complete handshake proves that the peer has the key of
+ * its certificate. The certificate itself is verified here, and the library's own verdict
  * is ignored: that verdict depends on the date, and needs all roots of the fleet for each connection.
  */
 import { createPublicKey, X509Certificate, type KeyObject } from "node:crypto";

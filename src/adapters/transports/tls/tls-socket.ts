@@ -7,7 +7,8 @@ export interface TlsSocket extends ByteSocket {
 }
 
 export interface TlsSocketEvents {
-  handshake(error?: Error | null): void;
+  /** Called only after a complete handshake, in which the peer has proved that it has its certificate's key. */
+  handshake(): void;
   data(bytes: Uint8Array): void;
   drain(): void;
   close(): void;
