@@ -308,4 +308,12 @@ export const wrongDates: readonly Regression[] = [
     testFile: "./sim/storage/locks.test.ts",
     testName: "deleting the store shortens no lease",
   },
+  {
+    bug: "the NATS add-on skips the new events of a leader whose clock is behind",
+    patches: [
+      { file: "addons/nats/run.ts", original: "(unsure?.includes(line.event) ?? true)", replacement: "true" },
+    ],
+    testFile: "./src/addons/nats/nats.test.ts",
+    testName: "before the stream's oldest message",
+  },
 ];

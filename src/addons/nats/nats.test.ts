@@ -10,8 +10,9 @@ import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Values } from "../addon.ts";
-import { nodeMessage } from "./messages.ts";
+import { nodeMessage, StreamPosition, type Message } from "./messages.ts";
 import { nats } from "./nats.ts";
+import { publishDeploymentEvents } from "./run.ts";
 
 test("a name is escaped into a single subject token", () => {
   const event = { node: "a" as NodeId, nodeName: "n1.example *>", kind: "dead", atMs: 0, cause: "" } as const;
@@ -22,6 +23,32 @@ test("a server URL with credentials is rejected", () => {
   const fault = nats.parameters.find(({ name }) => name === "server")?.fault;
   expect(["a", "TLS://a:1, [::1]:2"].map((one) => fault?.(one))).toEqual([undefined, undefined]);
   for (const one of ["nats://ann:pw@a", "http://a", "a:99999", "a,"]) expect(fault?.(one)).toBeString();
+});
+
+test("a new event is published although its date is before the stream's oldest message", async () => {
+  const node = await createMemoryNode({ nodes: 1 });
+  const [client, over] = [new MusterClient(node.socketPath), new AbortController()];
+  const subjects: string[] = [];
+  const stream = {
+    position: new StreamPosition(),
+    keptSinceMs: Infinity,
+    publish: async ({ subject }: Message) => void subjects.push(subject),
+  };
+  await node.muster("run web --name old");
+  const publishing = publishDeploymentEvents({ client, values: {}, signal: over.signal }, stream);
+  try {
+    // The first deployments may still be part of the initial state.
+    let count = 0;
+    await waitFor("an event is published", async () => {
+      await node.muster(`run web --name new${count++}`);
+      return subjects.some((subject) => subject.includes(".new"));
+    });
+    expect(subjects.filter((subject) => subject.endsWith(".old.declared"))).toEqual([]);
+  } finally {
+    over.abort();
+    await publishing.catch(() => {});
+    await node.close();
+  }
 });
 
 describe.skipIf(!hasPrograms("the nats add-on", ["nats-server"]))("with a server", () => {

@@ -79,19 +79,23 @@ export async function publishEvents(running: RunContext): Promise<void> {
   }
 }
 
-async function publishDeploymentEvents(
-  { client, values, signal }: RunContext,
-  stream: Stream,
+export async function publishDeploymentEvents(
+  { client, values, signal }: Pick<RunContext, "client" | "values" | "signal">,
+  stream: Pick<Stream, "position" | "keptSinceMs" | "publish">,
 ): Promise<void> {
   const { bookmarks } = stream.position;
   const namespaces = namespacesIn(values);
   const request = { kinds: ["event"], have: { event: Object.fromEntries(bookmarks) } } as const;
+  // After the initial state, only these deployments can still send old events.
+  let unsure: readonly string[] | undefined;
   for await (const line of watchFleet(client, narrowedTo(namespaces, request), { signal })) {
+    if ("synced" in line) unsure ??= line.unsure;
     if (!("event" in line) || namespaces?.includes(line.event.split("/")[0] ?? "") === false) continue;
     const bookmark = bookmarks.get(line.event);
     // A deployment has no bookmark if the NATS stream's retention limits have dropped all of the deployment's
     // messages. Skip events older than the retained messages, because those events were already published.
-    if (bookmark === undefined && "is" in line && line.is.atMs < stream.keptSinceMs) continue;
+    const mayBePublished = bookmark === undefined && (unsure?.includes(line.event) ?? true);
+    if (mayBePublished && "is" in line && line.is.atMs < stream.keptSinceMs) continue;
     const message = deploymentMessage(values["prefix"] ?? "", line, bookmark);
     if (message === undefined) continue;
     await stream.publish(message);
