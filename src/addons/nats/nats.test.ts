@@ -27,26 +27,27 @@ test("a server URL with credentials is rejected", () => {
 
 test("a new event is published although its date is before the stream's oldest message", async () => {
   const node = await createMemoryNode({ nodes: 1 });
+  await node.muster("run web --name old");
   const [client, over] = [new MusterClient(node.socketPath), new AbortController()];
+  const watch = client.watch.bind(client);
+  client.watch = async function* (...request) {
+    for await (const line of watch(...request)) {
+      yield line;
+      if ("synced" in line) await node.muster("run web --name new");
+      if ("event" in line && line.event === "default/new") return over.abort();
+    }
+  };
   const subjects: string[] = [];
   const stream = {
     position: new StreamPosition(),
     keptSinceMs: Infinity,
     publish: async ({ subject }: Message) => void subjects.push(subject),
   };
-  await node.muster("run web --name old");
-  const publishing = publishDeploymentEvents({ client, values: {}, signal: over.signal }, stream);
   try {
-    // The first deployments may still be part of the initial state.
-    let count = 0;
-    await waitFor("an event is published", async () => {
-      await node.muster(`run web --name new${count++}`);
-      return subjects.some((subject) => subject.includes(".new"));
-    });
-    expect(subjects.filter((subject) => subject.endsWith(".old.declared"))).toEqual([]);
+    await publishDeploymentEvents({ client, values: { prefix: "muster" }, signal: over.signal }, stream);
+    expect(subjects).toContain("muster.deployment.default.new.declared");
+    expect(subjects).not.toContain("muster.deployment.default.old.declared");
   } finally {
-    over.abort();
-    await publishing.catch(() => {});
     await node.close();
   }
 });
