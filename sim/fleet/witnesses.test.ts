@@ -168,6 +168,21 @@ describe.each([
   });
 });
 
+test.each(["while the agent runs", "before a restart"])(
+  "machines that died long ago, %s, are not listed again after a later restart",
+  async (when) => {
+    await boot(5);
+    for (const node of nodesAt(4, 5)) world.destroy(node);
+    await world.run(5_000);
+    if (when === "before a restart") await reboot(world.live);
+    await passYear();
+    await reboot(world.live);
+    await world.run(11_000);
+    const listed = agentOf(world.node(1)).discovery.sample();
+    expect(listed.map(({ name }) => name).toSorted()).toEqual(["n1", "n2", "n3"]);
+  },
+);
+
 test("the last machine of two refuses, and creates ordinary deployments", async () => {
   await boot(2);
   world.destroy(world.node(2));

@@ -218,4 +218,28 @@ export const witnesses: readonly Regression[] = [
     testFile: "./sim/fleet/witnesses.test.ts",
     testName: "after an upgrade",
   },
+  {
+    bug: "each restart lists the machines that died long ago",
+    patches: [
+      {
+        file: "node/fleet/membership/membership.ts",
+        original: "this.#cache.markDropped(event.member);",
+        replacement: ";",
+      },
+    ],
+    testFile: "./sim/fleet/witnesses.test.ts",
+    testName: "are not listed again after a later restart",
+  },
+  {
+    bug: "a machine that died before a restart is listed after every later one",
+    patches: [
+      {
+        file: "node/fleet/membership/member-cache.ts",
+        original: "unseen().forEach(",
+        replacement: "unseen().slice(0, 0).forEach(",
+      },
+    ],
+    testFile: "./sim/fleet/witnesses.test.ts",
+    testName: "are not listed again after a later restart",
+  },
 ];

@@ -2,6 +2,7 @@
  * The on-disk cache of fleet members. A restarted node uses the cache to find its fleet again and to tell
  * which members are missing.
  */
+import type { Instant } from "../../../core/machine.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { isRestarting, type MemberRecord } from "../../../model/fleet/member.ts";
 import type { Clock } from "../../../ports/clock.ts";
@@ -17,6 +18,11 @@ export interface MemberCachePorts {
 
 const retryMs = 1_000;
 
+/** Returns whether an earlier agent run had dropped the cached member from its member list. */
+export function isDropped({ status, meta }: MemberRecord): boolean {
+  return status === "dead" && meta.isRestarting === undefined;
+}
+
 export class MemberCache {
   readonly #ports: MemberCachePorts;
   /**
@@ -30,6 +36,7 @@ export class MemberCache {
    */
   readonly #unwritten = new Map<NodeId, MemberRecord | undefined>();
   #cancel = (): void => {};
+  #cancelDrop = (): void => {};
 
   constructor(ports: MemberCachePorts) {
     this.#ports = ports;
@@ -37,6 +44,17 @@ export class MemberCache {
 
   close(): void {
     this.#cancel();
+    this.#cancelDrop();
+  }
+
+  /** Keeps the member only as an address to try. Otherwise each restart would list all lost machines again. */
+  markDropped({ meta: { isRestarting: _isRestarting, ...meta }, ...member }: MemberRecord): void {
+    this.write({ ...member, meta, status: "dead" });
+  }
+
+  /** Marks the members that `unseen` returns at the time `at`. */
+  markDroppedAt(at: Instant, unseen: () => readonly MemberRecord[]): void {
+    this.#cancelDrop = this.#ports.clock.at(at, () => unseen().forEach((member) => this.markDropped(member)));
   }
 
   write(member: MemberRecord): void {
@@ -58,6 +76,7 @@ export class MemberCache {
       meta.runtimeBits,
       // If all agents stop together, only the cache has their announcements.
       isRestarting(member),
+      isDropped(member),
       meta.shutdown,
       // With a partial view, a restarted agent keeps its tunnels open with the cached records.
       meta.farBlock && [meta.farBlock, meta.wireguard],

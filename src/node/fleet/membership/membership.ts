@@ -38,7 +38,7 @@ import { Deaths } from "./deaths.ts";
 import { FormerAddresses } from "./former-addresses.ts";
 import { memberLists, type MemberLists } from "./member-lists.ts";
 import { SubscribedIds } from "./subscribed-ids.ts";
-import { MemberCache } from "./member-cache.ts";
+import { isDropped, MemberCache } from "./member-cache.ts";
 import { logMembership } from "./membership-log.ts";
 import { Newcomer } from "./newcomer.ts";
 import { Outdated } from "./outdated.ts";
@@ -209,9 +209,12 @@ export class Membership {
     await this.newcomer.start(written.length === 0 && seeds.length + places.length > 0, seeds.length > 0);
     const members = written.filter(({ id }) => !this.#banned.has(id));
     for (const member of members) {
-      this.#remembered.set(member.id, member);
+      if (!isDropped(member)) this.#remembered.set(member.id, member);
       this.#met.set(member.id, member);
     }
+    this.#cache.markDroppedAt(this.#startedAt + this.#options.membership.forgetAfterMs, () =>
+      [...this.#remembered.values()].filter(({ id }) => this.#met.has(id)),
+    );
     const distanceTo = ({ id }: MemberRecord): bigint => ringDistance(id, this.#options.id);
     if (this.#isPartial) members.sort((a, b) => Number(distanceTo(a) - distanceTo(b)));
     this.join([...seeds, ...members], places);
@@ -542,6 +545,8 @@ export class Membership {
       this.#met.delete(id);
       this.#forget(id);
     }
+    if (event.kind === "member-forgotten" && event.member.status === "dead" && this.#met.has(event.member.id))
+      this.#cache.markDropped(event.member);
     // A member that leaves keeps sending datagrams for a moment.
     if (event.kind === "member-forgotten") this.#lastDatagramAt.delete(event.member.id);
     if (event.kind === "self-left") for (const resolve of this.#leftWaiters.splice(0)) resolve();
