@@ -8,6 +8,8 @@ import {
   creationOf,
   mergeRecords,
   overlap,
+  tombstonesOf,
+  withoutTombstones,
   type DirectoryRecord,
   type RecordRef,
 } from "../../../core/directory/record.ts";
@@ -114,6 +116,15 @@ interface LocalRequests {
   unclaim(record: DirectoryRecord): void;
 }
 
+/** Readers poll some indexes, and thousands of tombstones would make each poll slow. */
+const sentTombstonesMax = 100;
+
+export function withFewTombstones(reply: Reply): Reply {
+  if (reply.record?.kind !== "index") return reply;
+  const omitted = tombstonesOf(reply.record).slice(sentTombstonesMax);
+  return { ...reply, record: withoutTombstones(reply.record, new Set(omitted.map(({ name }) => name))) };
+}
+
 export function serveForwarded(
   peers: Peers,
   directory: { directoryNodesOf(key: string): readonly NodeId[]; isFull(namespace: string): boolean },
@@ -123,7 +134,7 @@ export function serveForwarded(
     if (directory.directoryNodesOf(ref.key).length > 0) return ref;
     throw new Error(`this node is not a directory node of the key ${ref.key}`);
   };
-  peers.handle(forwarded.get, (_from, ref) => local.get(checked(ref)));
+  peers.handle(forwarded.get, async (_from, ref) => withFewTombstones(await local.get(checked(ref))));
   peers.handle(forwarded.isFull, (_from, namespace) => directory.isFull(namespace));
   peers.handle(forwarded.put, async (_from, { record, gone }) => {
     const done = await local.put({ record: checked(record), gone });
