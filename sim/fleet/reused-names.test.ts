@@ -352,6 +352,25 @@ test("a follower that has only its own deleted member creates the name above tha
   expect(world.running()).toEqual([defined(before, "the replica")]);
 });
 
+test("the deletion of a restored deployment also ends the old cohort that returns later", async () => {
+  await boot(1);
+  await fleet.apply(web(1));
+  const old = world.node(1);
+  world.powerOff(old);
+  const restoring = world.addNode();
+  await comeBack(restoring);
+  await must(
+    agentOf(restoring)
+      .deployments.restore({ epoch: 1, spec: web(1) })
+      .then((one) => defined(one, "a restore")),
+  );
+  await fleet.replaced(undefined);
+  await fleet.delete();
+  await comeBack(old);
+  await world.run(20_000);
+  expect([world.running(), await listed(old)]).toEqual([[], []]);
+});
+
 test("a cohort without a leader keeps its data when the tombstone of an earlier one arrives", async () => {
   const [first, away] = await boot(5);
   await put(first, "old");

@@ -270,4 +270,16 @@ export const reusedNames: readonly Regression[] = [
     testFile: scenarios,
     testName: "once it is no longer replicated",
   },
+  {
+    bug: "an old cohort outlives the deletion of its restored deployment",
+    patches: [
+      {
+        file: "model/cohort/ancestry.ts",
+        original: "first?.endsWith(anyLineage) === true",
+        replacement: "first === anyLineage",
+      },
+    ],
+    testFile: scenarios,
+    testName: "the deletion of a restored deployment",
+  },
 ];

@@ -1,7 +1,7 @@
 /** How a new deployment, store or document follows the deleted ones of its name (rule F11). */
-import { seriesAfter } from "../../model/cohort/ancestry.ts";
+import { restoredSeries, seriesAfter } from "../../model/cohort/ancestry.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
-import type { GroupId } from "../../model/ids.ts";
+import type { DeploymentId, GroupId } from "../../model/ids.ts";
 
 export interface Succession {
   readonly epoch: number;
@@ -20,4 +20,8 @@ export function successionAfter(tombstone: CohortRecord | undefined, evictedEpoc
       priorLeaseMs: tombstone.longestLeaseMs,
     };
   return evictedEpoch === 0 ? { epoch: 1 } : { epoch: evictedEpoch + 1, series: "new" };
+}
+
+export function successionOfRestore(deployment: DeploymentId, epoch: number): Succession {
+  return { epoch, series: restoredSeries(deployment, epoch) };
 }

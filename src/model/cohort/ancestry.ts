@@ -10,7 +10,7 @@ import {
   type Ancestry,
   type CohortRecord,
 } from "./cohort-record.ts";
-import { epochOf, type GroupId } from "../ids.ts";
+import { epochOf, groupIdOf, type DeploymentId, type GroupId } from "../ids.ts";
 import type { InstanceReport } from "./promise.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 
@@ -130,6 +130,7 @@ export function isSameOrSuccessor(later: Descent, one: Descent): boolean {
   const groups = groupsOf(one);
   if (hasCommonGroup(groups, later) || series.some((group) => groups.includes(group))) return true;
   const [first, oldest] = series;
+  if (first?.endsWith(anyLineage) === true && creationEpochOf(one) <= epochOf(first)) return true;
   if (series.length < seriesMax || oldest === undefined) return false;
   return one.series?.[0] === first && epochOf(firstGroupOf(one)) < epochOf(oldest);
 }
@@ -143,6 +144,14 @@ export function isTombstoneOf(record: CohortRecord, group: GroupId): boolean {
 export function seriesAfter(tombstone: Descent): readonly GroupId[] {
   const series = [...new Set([...(tombstone.series ?? []), firstGroupOf(tombstone)])];
   return series.length > seriesMax ? series.toSpliced(1, 1) : series;
+}
+
+/** In a series, stands for all cohorts up to its epoch. */
+const anyLineage = "00000000";
+
+/** Returns the series of a restored deployment, which replaces every earlier one. A backup names no Raft groups. */
+export function restoredSeries(deployment: DeploymentId, epoch: number): readonly GroupId[] {
+  return [groupIdOf(deployment, epoch - 1, anyLineage)];
 }
 
 function firstGroupOf({ group, ancestry }: Descent): GroupId {

@@ -34,8 +34,8 @@ export interface CohortRecord {
   readonly longestLeaseMs?: number;
   /**
    * The deployments of this name that were each created on the tombstone of the one before, by their first groups:
-   * the one that began the series, and then this deployment's latest predecessors. Absent in epoch 1, after a restore,
-   * and in the records of 0.4.0.
+   * the one that began the series, and then this deployment's latest predecessors. Absent in epoch 1, and in the
+   * records of 0.4.0.
    */
   readonly series?: readonly GroupId[];
   /** Set if the cohort was recovered from the surviving members of an earlier cohort. */

@@ -31,7 +31,7 @@ import { readFromCohort } from "./document-members.ts";
 import { documentChanged, documentExists, tooManyDocuments, unconfirmedWrite } from "./document-messages.ts";
 import { documentTransferMs } from "../../model/deployment/template-document.ts";
 import { mayRespond } from "../cohorts/views/deployment-views.ts";
-import type { Succession } from "../../core/bootstrap/succession.ts";
+import { successionOfRestore, type Succession } from "../../core/bootstrap/succession.ts";
 import type { LookedUp } from "../fleet/directory/directory.ts";
 import { lookUp } from "../requests/deployments/look-up.ts";
 import { successionOf } from "../bootstrap/succession.ts";
@@ -109,7 +109,7 @@ export class DocumentWrites {
       const { record } = await lookUp(this.#ports, id);
       if ((record?.epoch ?? 0) > saved.epoch) return ok({ changed: false });
       const spec = cohortSpecOf(saved, documentCohortName(saved.name));
-      return this.#create(saved, spec, { epoch: saved.epoch + 1 }, { requestId: "restore" });
+      return this.#create(saved, spec, successionOfRestore(id, saved.epoch + 1), { requestId: "restore" });
     });
   }
 

@@ -32,6 +32,7 @@ import { mayRespond, nodeNameOf, type FleetView } from "../cohorts/views/deploym
 import type { LookedUp } from "../fleet/directory/directory.ts";
 import { bootstrapCohort, type BootstrapPorts } from "../bootstrap/bootstrap-node.ts";
 import { missingDirectoryNodes, lookUp } from "../requests/deployments/look-up.ts";
+import { successionOfRestore } from "../../core/bootstrap/succession.ts";
 import { successionOf } from "../bootstrap/succession.ts";
 import { KeyedMutex } from "../../model/keyed-mutex.ts";
 import type { Read } from "./store-members.ts";
@@ -221,7 +222,7 @@ export class StoreRoute {
         deadline,
         ...(saved === undefined
           ? await successionOf(this.#ports, spec, lookedUp)
-          : { epoch: saved.epoch + epochsSinceBackupMax, store: saved.state }),
+          : { ...successionOfRestore(deployment, saved.epoch + epochsSinceBackupMax), store: saved.state }),
       });
       return created.ok ? ok(true) : created;
     });

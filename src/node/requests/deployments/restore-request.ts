@@ -1,5 +1,6 @@
 /** Builds the bootstrap request for a deployment from a backup. */
 import { deploymentIdOf, templateHashOf, volumeIdOf } from "../../../wire/encoding/digest.ts";
+import { successionOfRestore } from "../../../core/bootstrap/succession.ts";
 import type { bootstrapCohort } from "../../bootstrap/bootstrap-node.ts";
 import type { SavedDeployment } from "../../identity/pending-restore.ts";
 import { firstPins } from "./image-tags.ts";
@@ -21,7 +22,7 @@ export function restoreRequestOf(saved: SavedDeployment): Parameters<typeof boot
     ...firstPins(spec, saved),
     ...omitUndefined({ lastRun: saved.lastRun }),
     requestId: "restore",
-    epoch: epoch + 1,
+    ...successionOfRestore(deployment, epoch + 1),
     offerResults: undefined,
     mayWait: true,
     hasBegun: true,
