@@ -54,7 +54,10 @@ function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())
     },
     membership: { isSettled: true },
     discovery: { behind: () => ["old"] },
-    cohortMembers: { allCreated: async () => state.cohorts.map((record) => ({ record })) },
+    cohortMembers: {
+      all: () => state.cohorts.map((record) => ({ record })),
+      allCreated: async () => state.cohorts.map((record) => ({ record })),
+    },
     directory: {
       get: async (ref) => ({ entries: entries(ref), isComplete: state.index !== undefined, respondents: [] }),
       heldEntries: entries,

@@ -69,7 +69,10 @@ export interface NamespacesPorts extends StoredHorizonPorts {
     "get" | "put" | "putAll" | "heldEntries" | "listen" | "directoryNodesOf"
   >;
   /** The cohorts that this node is a member of. */
-  readonly cohortMembers: { allCreated(): Promise<readonly { readonly record: CohortRecord }[]> };
+  readonly cohortMembers: {
+    all(): readonly { readonly record: CohortRecord }[];
+    allCreated(): Promise<readonly { readonly record: CohortRecord }[]>;
+  };
   readonly membership: Pick<Membership, "isSettled">;
 }
 
@@ -349,7 +352,7 @@ export class Namespaces implements NamespacesApi {
    * other side of a partition may have freed a namespace, or its creator may have died before it sent the entry.
    */
   async #keepUsed(addsMissing: boolean): Promise<void> {
-    const records = (await this.#ports.cohortMembers.allCreated()).map(({ record }) => record);
+    const records = this.#ports.cohortMembers.all().map(({ record }) => record);
     const names = new Set(records.filter(({ deleted }) => !deleted).map(({ namespace }) => namespace));
     if (addsMissing && names.values().some((name) => this.#known.get(name) === undefined)) await this.#read();
     for (const name of names) {
