@@ -497,3 +497,45 @@ describe("the clock of a volume's machine is an hour ahead for a while", () => {
     await fleet.apply(plainSpec());
   });
 });
+
+test("a follower of an earlier deleted cohort creates the name above the evicted epochs", async () => {
+  const [first, last] = await boot(3, 2);
+  await fleet.apply(exclusive);
+  await fleet.request((agent, options) => agent.deployments.delete(key, options));
+  await world.run(2_000);
+  world.powerOff(last);
+  await world.run(5_000);
+  await fleet.apply(exclusive);
+  const before = defined(fleet.replica?.token, "a token");
+  await fleet.delete();
+  for (const name of ["a", "b", "c"]) {
+    await put(first, "x", { ...key, name });
+    await deleteStore(first, { ...key, name });
+  }
+  await skip(hour);
+  await world.startAgent(last);
+  await world.run(5_000);
+  await must(agentOf(last).deployments.declare(exclusive, id()));
+  await fleet.replaced(undefined);
+  expect(fleet.replica?.token).toBeGreaterThan(before);
+});
+
+test("a machine that is cut off from all directory nodes of a shared volume does not start it empty", async () => {
+  await boot(7);
+  const spec = plainSpec([{ ...data, shared: true }]);
+  await fleet.apply(spec);
+  await world.run(5_000);
+  const hasRecord = ({ disk }: SimulatedNode): boolean =>
+    [...(disk.records.get("directory")?.keys() ?? [])].some((row) => row.startsWith("volume-home:"));
+  const alone = defined(
+    world.nodes.find((node) => node !== fleet.primary && !hasRecord(node)),
+    "a node without the record",
+  );
+  isolate(world, alone);
+  for (const ms of [0, year]) {
+    await skip(ms);
+    await world.settle(agentOf(alone).deployments.declare({ ...spec, name: `other-${ms}` }, id()), 40_000);
+    await world.run(3_000);
+    expect(world.running().map(({ node }) => node.name)).not.toContain(alone.name);
+  }
+});

@@ -8,12 +8,24 @@ const repair = "node/bootstrap/foreign-tombstones.ts";
 
 export const reusedNames: readonly Regression[] = [
   {
-    bug: "a follower creates a name again below the last epoch of its deleted cohort",
+    bug: "a member of a deleted cohort repeats the fencing tokens of an evicted successor",
     patches: [
-      { file: "node/requests/deployments/look-up.ts", original: "epoch: own.state.epoch, ", replacement: "" },
+      { file: "node/bootstrap/succession.ts", original: " && isOwnTombstone !== true", replacement: "" },
     ],
     testFile: scenarios,
-    testName: "a follower that has only its own deleted member",
+    testName: "a follower of an earlier deleted cohort",
+  },
+  {
+    bug: "an isolated machine starts an existing shared volume empty",
+    patches: [
+      {
+        file: "node/fleet/directory/volume-locations.ts",
+        original: "(await this.#isCutOff(volume))",
+        replacement: "false",
+      },
+    ],
+    testFile: scenarios,
+    testName: "cut off from all directory nodes of a shared volume",
   },
   {
     bug: "a restart loses the order of the tombstones",
@@ -219,8 +231,8 @@ export const reusedNames: readonly Regression[] = [
     patches: [
       {
         file: "node/bootstrap/succession.ts",
-        original: "isUnused ? evictedEpoch : 0",
-        replacement: "evictedEpoch",
+        original: "if (!isUnused) return next;",
+        replacement: "",
       },
     ],
     testFile: scenarios,

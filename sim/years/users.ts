@@ -4,6 +4,7 @@ import type { SimulatedNode } from "../world/world.ts";
 import { absent, Expected } from "./expected.ts";
 import type { Fleet, Response } from "./fleet.ts";
 import { document, exclusive, ordinary, store, type Kind } from "./kinds.ts";
+import { minute } from "./time.ts";
 
 /** A `reused` name is deleted and created again, a `fresh` one is used once, and a `permanent` one is never deleted. */
 type Use = "reused" | "fresh" | "permanent";
@@ -148,6 +149,9 @@ export class Users {
     );
     for (const other of others) await this.change(other, absent);
     await fleet.world.run(2_000);
+    // Until the members of the deleted cohort are gone, their nodes may refuse the name.
+    fleet.world.skip(2 * minute);
+    await fleet.world.run(12_000);
     for (const one of [...others, subject]) await this.change(one, this.nextValue());
   }
 

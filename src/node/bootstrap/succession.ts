@@ -11,13 +11,18 @@ import { checkQuorum, type WitnessQueryPorts } from "../fleet/witnesses/queries.
 export async function successionOf(
   ports: WitnessQueryPorts,
   { namespace, name, guarantee }: DeploymentSpec,
-  { record, evictedEpoch = 0 }: LookedUp,
+  { record, isOwnTombstone, evictedEpoch = 0 }: LookedUp,
 ): Promise<Succession> {
-  if (record !== undefined || evictedEpoch === 0) return successionAfter(record, 0);
+  const next = successionAfter(record, 0);
+  // The name may have been used again since this node's own member was deleted.
+  if ((record !== undefined && isOwnTombstone !== true) || next.epoch > evictedEpoch) return next;
   // The lookup may have missed a live record, which a higher epoch would replace. F10 refuses an exclusive one then.
   const isUnused =
     guarantee === "exclusive" || (await isUnknownToQuorum(ports, deploymentIdOf(namespace, name)));
-  return successionAfter(undefined, isUnused ? evictedEpoch : 0);
+  if (!isUnused) return next;
+  return record === undefined
+    ? successionAfter(undefined, evictedEpoch)
+    : { ...next, epoch: evictedEpoch + 1 };
 }
 
 async function isUnknownToQuorum(ports: WitnessQueryPorts, deployment: DeploymentId): Promise<boolean> {

@@ -75,6 +75,8 @@ const subscribeDelayMs = 50;
 
 export interface LookedUp extends Witnessed {
   readonly record: CohortRecord | undefined;
+  /** Set if the directory has no record, and `record` stands for this node's member of a deleted cohort. */
+  readonly isOwnTombstone?: boolean;
 }
 
 /**

@@ -32,6 +32,7 @@ import type { ImageOwners } from "./image-owners.ts";
 import { isUp } from "../../../model/fleet/member.ts";
 import { hasQuorum, type WitnessQueryPorts } from "../witnesses/queries.ts";
 import { unreachableDirectory } from "./forwarder.ts";
+import { nearestIds } from "../../../core/directory/nearest-nodes.ts";
 import { directoryDefaults } from "../../../core/directory/protocol.ts";
 
 export interface VolumeLocationsPorts extends WitnessQueryPorts {
@@ -195,6 +196,7 @@ export class VolumeLocations {
     // With partial views, both sides of a partition refill their views, so `reach` cannot pick the larger one.
     if (this.#ports.discovery.isPartial && !(await this.#seesMajority(volume)))
       throw new ProblemError(unreachableDirectory);
+    if (known === undefined && (await this.#isCutOff(volume))) throw new ProblemError(unreachableDirectory);
     // A claim must not outrank a volume that the lookup has missed, for example behind a partition.
     const floor = evictedEpoch > 0 && isComplete && (await this.#seesMajority(volume)) ? evictedEpoch : 0;
     const claim = await this.#ports.directory.claimEntry(
@@ -248,6 +250,18 @@ export class VolumeLocations {
       isMade: false,
       isGivenUp: false,
     };
+  }
+
+  /** Returns whether all nodes that would have the record are down, so that its absence proves nothing. */
+  async #isCutOff(volume: SharedVolume): Promise<boolean> {
+    const { discovery, witnessList } = this.#ports;
+    const { key } = refOf(volume);
+    const members = discovery.sample().filter(({ status }) => status !== "left");
+    const ids = new Set([...members, ...witnessList.absent()].map(({ id }) => id));
+    const nearest = nearestIds(key, [...ids].toSorted(), directoryDefaults.directoryNodes);
+    return (
+      !members.some((one) => isUp(one) && nearest.includes(one.id)) && !(await hasQuorum(this.#ports, key))
+    );
   }
 
   /** With a partial view, the witnesses of the volume's record stand for the fleet. */

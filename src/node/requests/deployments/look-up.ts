@@ -45,8 +45,7 @@ export async function lookUp(ports: LookUpPorts, deployment: DeploymentId): Prom
   if (own?.state === undefined) return published;
   if (record !== undefined && compareCohortRecords(own.record, record) <= 0) return published;
   if (isLiving(own)) return { ...published, record: own.record };
-  // A follower's record lacks an epoch that the leader has raised since, and the next cohort must exceed it.
-  return { ...published, record: { ...own.record, epoch: own.state.epoch, deleted: true } };
+  return { ...published, record: { ...own.record, deleted: true }, isOwnTombstone: record === undefined };
 }
 
 function isLiving({ record, state }: CohortMember): boolean {
