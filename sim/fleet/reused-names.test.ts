@@ -271,6 +271,38 @@ describe("a partition heals", () => {
     expect([world.running(), await listed(alone)]).toEqual([[], []]);
   });
 
+  test("a deletion stays, although the record of an earlier recovery reaches the leader first", async () => {
+    await boot(4);
+    await fleet.apply(web(1));
+    await world.run(5_000);
+    const leader = defined(
+      world.nodes.find((node) => agentOf(node).cohorts()[0]?.isLeader),
+      "the leader",
+    );
+    const { voters } = defined(agentOf(leader).cohorts()[0], "the cohort").status();
+    const [partner, stale] = world.nodes.filter((node) => node !== leader && voters.includes(node.id));
+    const last = defined(
+      world.nodes.find(({ id }) => !voters.includes(id)),
+      "the fourth node",
+    );
+    const off = defined(stale, "the third voter");
+    for (const a of [leader, defined(partner, "a voter")])
+      for (const b of [off, last]) world.net.cut(a.id, b.id);
+    await world.run(25_000);
+    world.powerOff(off);
+    await world.run(20_000);
+    await must(agentOf(last).deployments.delete(key, id()));
+    await skip(hour);
+    expect(agentOf(last).cohorts()).toEqual([]);
+    world.powerOff(last);
+    world.net.healAll();
+    await world.startAgent(off);
+    await world.run(15_000);
+    expect((await fleet.view())?.epoch).toBeGreaterThan(2);
+    await comeBack(last);
+    expect([world.running(), await listed(leader)]).toEqual([[], []]);
+  });
+
   test("after an eviction, the larger side wins a name that both have created, and records the conflict", async () => {
     const [first, alone] = await boot(3, 10);
     await evict(first);

@@ -294,4 +294,16 @@ export const reusedNames: readonly Regression[] = [
     testFile: scenarios,
     testName: "the deletion of a restored deployment",
   },
+  {
+    bug: "a raised epoch undoes a deletion whose tombstone arrives later",
+    patches: [
+      {
+        file: "node/bootstrap/late-deletion.ts",
+        original: "attemptsMax = 5",
+        replacement: "attemptsMax = 0",
+      },
+    ],
+    testFile: scenarios,
+    testName: "reaches the leader first",
+  },
 ];

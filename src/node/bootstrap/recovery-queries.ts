@@ -148,7 +148,7 @@ async function handOver(ports: RecoveryQueryPorts, group: GroupId, to: CohortAdd
   return proposeTo(ports, to, { requestId, change: { ...met, from, declared, handover } });
 }
 
-async function proposeTo(
+export async function proposeTo(
   ports: RecoveryQueryPorts,
   cohort: CohortAddress,
   { requestId, change }: { readonly requestId: string; readonly change: UserChange },

@@ -26,6 +26,7 @@ import { serveWitnesses } from "./witnesses.ts";
 import { recoverCohort } from "./recover-cohort.ts";
 import { fleetInputOf, localStateOf, surveyOf, type HoldingsPorts } from "./recovery-inputs.ts";
 import { repairHidden, type ForeignTombstonePorts } from "./foreign-tombstones.ts";
+import { deliverLateDeletion } from "./late-deletion.ts";
 import { settleBootstrap, type LateBootstrapPorts } from "./late-bootstrap.ts";
 import { runRecoveryQuery, queryTimeoutMs, type RecoveryQueryPorts } from "./recovery-queries.ts";
 import { isolatedNote, logRecovery, refusalProblem } from "./recovery-messages.ts";
@@ -54,6 +55,7 @@ export class Recovery {
     this.#machine = new RecoveryMachine({ self: ports.peers.self, recoverAfterMs }, ports.clock.now());
     ports.discovery.serve(methods.remains, ({ newest, held }) => newest !== undefined || held.length > 0);
     serveWitnesses(ports);
+    ports.directory.onDeposed((loser, winner) => void deliverLateDeletion(ports, loser, winner));
     ports.directory.onHidden((entries) => void repairHidden({ ...ports, recovery: this }, entries));
   }
 

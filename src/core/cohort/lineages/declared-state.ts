@@ -69,3 +69,20 @@ export function restoreChangeOf(record: CohortRecord, node: NodeId): UserChange 
     held: [],
   };
 }
+
+/**
+ * Returns the log entry that merges the deletion of a recovered cohort into its live ancestor, unless the ancestor's
+ * spec has changed since the recovery. The leader checks that again when it applies the entry.
+ */
+export function lateDeletionOf(
+  { group, deleted, ancestry: { line } = { line: [] } }: CohortRecord,
+  ancestor: CohortRecord,
+  node: NodeId,
+): UserChange | undefined {
+  const { declaration } = ancestor;
+  const common = line.find((one) => one.group === ancestor.group)?.specVersion ?? 0;
+  if (!deleted || declaration === undefined || declaration.specVersion > common) return undefined;
+  const from = { group, specVersion: Math.max(...line.map(({ specVersion }) => specVersion)) + 1, line };
+  const { spec, templateHash } = declaration;
+  return { kind: "met", node, from, declared: { spec, templateHash, isDeleted: true }, held: [] };
+}
