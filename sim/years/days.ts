@@ -30,17 +30,20 @@ export async function liveForDays(days: number, options: RunOptions): Promise<St
   const audit = new Audit(fleet, users);
   const growth = new TableGrowth(fleet);
 
+  /** Returns the peak of the heap, which rises and falls with the compaction of the job's Raft log. */
   async function runHalf(): Promise<number> {
+    let peakBytes = 0;
     for (let step = 0; step < stepsPerHalf; step++) {
       if (step === absence.from) world.powerOff(world.node(3));
       if (step === absence.until) await world.startAgent(world.node(3));
       await world.run((days * day) / (2 * stepsPerHalf));
       if (fleet.isWhole) await audit.run();
       await users.work();
+      peakBytes = Math.max(peakBytes, heapBytes());
     }
     await audit.run();
     await audit.awaitRuns();
-    return heapBytes();
+    return peakBytes;
   }
 
   await world.boot();
@@ -50,7 +53,7 @@ export async function liveForDays(days: number, options: RunOptions): Promise<St
   growth.sample();
   const after = await runHalf();
   growth.check();
-  console.log(`the heap has ${before} bytes after the first half, and ${after} after the second`);
+  console.log(`the heap peaks at ${before} bytes in the first half, and at ${after} in the second`);
   if (after > before + heapSlackBytes) fleet.fail(`Y8: the heap has grown from ${before} to ${after} bytes`);
   return fleet.summary({ faults: 2, convergedMs: 0 });
 }
