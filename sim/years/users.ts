@@ -141,8 +141,8 @@ export class Users {
     const fleet = this.#fleet;
     if (!fleet.evictsTombstones || fleet.isWhole) return this.change(subject, absent);
     const { mainSide, members } = fleet;
-    const needsQuorum = subject.kind.isExclusive === true || subject.kind.noun === "store";
-    if (needsQuorum && mainSide.length < Math.max(2, members.length - 1)) return;
+    // Only a quorum of witnesses creates a name above the evicted epochs.
+    if (mainSide.length < Math.max(2, members.length - 1)) return;
     await this.change(subject, absent);
     const others = this.intact.filter(
       ({ kind, exists }) => exists && (kind === ordinary || kind === document),
