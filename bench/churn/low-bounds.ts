@@ -1,6 +1,6 @@
 /**
  * The bundler plugin for `dist/muster-low-bounds`. Lowers the bound of each table that a round of
- * `bench/churn.ts` adds to, so that all of them are full after 400 rounds. No timer changes.
+ * `bench/churn.ts` adds to, so that all of them are full after 400 rounds.
  */
 import { patchedSource, type Patch } from "../../sim/regressions/patch.ts";
 
@@ -13,6 +13,8 @@ const lower = (file: string, original: string, value: number): Patch => ({
 export const lowBounds: readonly Patch[] = [
   lower("core/directory/protocol.ts", "tombstonesMax: 10_000", 200),
   lower("core/supervisor/options.ts", "tombstonesMax: 4_096", 100),
+  // The number of deleted cohorts would otherwise follow the machine's speed.
+  lower("core/cohort/options.ts", "lingerMs: 60_000", 10_000),
   lower("core/cohort/state.ts", "historyMax = 1_000", 100),
   lower("core/cohort/state.ts", "requestsMax = 256", 32),
   lower("node/log-options.ts", "entriesPerSnapshot: 1_000", 100),
