@@ -306,4 +306,16 @@ export const reusedNames: readonly Regression[] = [
     testFile: scenarios,
     testName: "reaches the leader first",
   },
+  {
+    bug: "one index keeps all tombstones of its namespace",
+    patches: [
+      {
+        file: "core/directory/record-store.ts",
+        original: "recordTombstonesMax = 2_000",
+        replacement: "recordTombstonesMax = 20_000",
+      },
+    ],
+    testFile: directory,
+    testName: "its newest 2,000 tombstones",
+  },
 ];

@@ -54,6 +54,8 @@ export function hashOf(held: StoredRecord): string {
 /** A record with this many entries has its tombstones evicted, until `crowdedTarget` entries remain. */
 const crowdedSize = entriesMax * 0.9;
 const crowdedTarget = entriesMax * 0.7;
+/** Each change to a record costs time in proportion to its size, so one record keeps fewer tombstones than a table. */
+const recordTombstonesMax = 2_000;
 /** The number of changed entries after which a sweep is due. A crowded record has room for twice as many. */
 const sweepEveryMax = 500;
 
@@ -156,12 +158,17 @@ export class RecordStore {
       this.#evictOldest(tombstones, tombstones.length - Math.ceil(table === oneOffTable ? room / 10 : room));
     }
     for (const { held, tombstones } of records) {
-      if (sizeOf(held.record) < crowdedSize) continue;
+      const size = sizeOf(held.record);
+      const excess = Math.max(
+        tombstones.length - recordTombstonesMax,
+        size < crowdedSize ? 0 : size - crowdedTarget,
+      );
+      if (excess <= 0) continue;
       // The newest tombstones may not have reached the other directory nodes yet.
       const older = tombstones.filter(
         ({ entry }) => this.#serialOf(entry) < this.evictions.newest - this.#sweepEvery,
       );
-      this.#evictOldest(older, sizeOf(held.record) - crowdedTarget);
+      this.#evictOldest(older, excess);
     }
     const gone: StoredRecord[] = [];
     const changed: { held: StoredRecord; dropped: DirectoryRecord }[] = [];

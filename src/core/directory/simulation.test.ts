@@ -534,6 +534,18 @@ describe("tombstones", () => {
     expect(before).toContainValues(keysOf(stays));
   });
 
+  test("an index keeps its newest 2,000 tombstones and all live entries", () => {
+    const world = new World(16, 1);
+    const [node, key] = [world.anyUp(), world.hex()];
+    for (let first = 10_000; first < 13_000; first += 500) {
+      const parts = Array.from({ length: 500 }, (_, at) => index(key, `n${first + at}`, 1, at === 0));
+      world.put(node, defined(joinRows(parts)[0], "a record"));
+    }
+    const entries = entriesIn("index", node.machine.held({ kind: "index", key }));
+    const gone = entries.filter(({ isPresent }) => !isPresent);
+    expect([entries.length, gone.length, gone.at(-1)?.name]).toEqual([2_006, 2_000, "n12999"]);
+  });
+
   test("one-off runs evict only each other", () => {
     const world = new World(13, 1, { tombstonesMax: 100 });
     const kept = deleteMany(world, 50);
