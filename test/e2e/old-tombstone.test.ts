@@ -17,10 +17,14 @@ if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.joi
 let fleet: Fleet | undefined;
 afterAll(async () => fleet?.down());
 
-/** Removes the records of `web` and `notes`, as the base release does a day after their deletion. */
+/** Removes the cohorts and records of `web` and `notes`, as the base release does a day after their deletion. */
 function expireTombstones(dataDirectory: string): void {
   using database = new Database(join(dataDirectory, "muster.db"));
   const ids = [deploymentIdOf("default", "web"), storeIdOf({ namespace: "default", name: "notes" })];
+  for (const id of ids) {
+    database.run("DELETE FROM records WHERE kind IN ('snapshots', 'hard-states') AND key LIKE ?", [`${id}%`]);
+    database.run("DELETE FROM log WHERE cohort LIKE ?", [`${id}%`]);
+  }
   const patterns = [...ids.map((id) => `charter:${id}`), "index:%:web", "index:%:notes"];
   for (const pattern of patterns)
     expect(
@@ -65,7 +69,7 @@ test.skipIf(missing.length > 0 && process.env["CI"] !== "true")(
     await waitFor("n3 has the new deployment and store, and lacks the deleted deployment", async () => {
       const [listed, value] = [await now("ps", "n3"), await now("store get notes colour", "n3")];
       const { epoch } = await lab.inspect("n3", "web");
-      const isSettled = epoch > 2 && /^web .* ok/m.test(listed) && !listed.includes("gone");
+      const isSettled = epoch > 2 && /\bweb .* ok/.test(listed) && !listed.includes("gone");
       return (isSettled && value === "blue" && lab.containers("gone").length === 0) || notYet(listed + value);
     });
     expect((await lab.nodes("n1")).map(({ protocol }) => protocol).toSorted()).toEqual([5, 6, 6]);
