@@ -40,6 +40,7 @@ test("a cohort that has grown to three voters shrinks again when a follower leav
 test("a bootstrap node that has been elected leader keeps the cohort when its calls to the voters time out", async () => {
   const timeout = Promise.withResolvers<never>();
   let hasCampaigned = false;
+  const isLeader = (): boolean => agent().cohorts()[0]?.isLeader === true;
   const transport = (real: Transport, node: SimulatedNode): Transport => {
     const [call, post] = [real.call.bind(real), real.post.bind(real)];
     real.call = async (to, method, ...rest) => {
@@ -49,14 +50,14 @@ test("a bootstrap node that has been elected leader keeps the cohort when its ca
     // The other voters' Raft messages are lost at first, so that the bootstrap node wins the election.
     real.post = (to, channel, payload) => {
       hasCampaigned ||= channel === "consensus" && node.index === 1;
-      if (hasCampaigned || channel !== "consensus") post(to, channel, payload);
+      if (channel !== "consensus" || (node.index === 3 ? isLeader() : hasCampaigned))
+        post(to, channel, payload);
     };
     return real;
   };
   await bootWorld({ seed: 1, nodes: 3, doubles: { transport } });
   const spec = { ...key, replicas: 3, template: singleContainer({ image: "web" }) };
   void agent().deployments.declare(spec, { requestId: "create", createOnly: true });
-  const isLeader = (): boolean => agent().cohorts()[0]?.isLeader === true;
   expect(await world.until(isLeader, 5_000, 0.25)).toBe(true);
   timeout.reject(new Error("timed out"));
   expect(await world.until(() => !isLeader(), 2_000)).toBe(false);

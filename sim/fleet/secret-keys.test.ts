@@ -46,7 +46,8 @@ async function done<T>(request: Promise<Outcome<T, Problem>>): Promise<T> {
 async function boot(nodes: number, options: Partial<Parameters<typeof bootWorld>[0]> = {}): Promise<void> {
   await bootWorld({ seed: 1, nodes, ...options });
   world.powerOff(last());
-  await world.run(10_000);
+  // New machines count as witnesses only after ten seconds of contact with a quorum.
+  await world.run(15_000);
 }
 
 function isolate(...side: readonly number[]): void {

@@ -1,6 +1,7 @@
 /** Migration of the directory rows that 0.1.0 or 0.2.0 wrote to disk. */
 import { expect, test } from "bun:test";
 import { recordSchema } from "../../src/core/directory/kinds/record-schema.ts";
+import { entriesIn } from "../../src/core/directory/record.ts";
 import { joinRows } from "../../src/core/directory/rows.ts";
 import { defined } from "../../src/model/assert.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
@@ -52,10 +53,18 @@ test.each([
       if (old.kind === "charter" || isComplete) return [put(`${old.kind}:${old.key}`, old)];
       return old.entries.map((entry) => put(`index:${old.key}:${entry.name}`, { ...old, entries: [entry] }));
     });
+    const [{ reopenings } = { reopenings: 0 }] = current.flatMap(({ record }) =>
+      entriesIn("namespaces", record),
+    );
     const writes: readonly StoreWrite[] = [
       ...current.map(({ key }): StoreWrite => ({ kind: "delete", table: "directory", key })),
       ...legacy,
-      { kind: "put", table: "node", key: "known-namespaces", value: encode([["shop", 2]]) },
+      {
+        kind: "put",
+        table: "node",
+        key: "known-namespaces",
+        value: encode([["shop", 2 * (reopenings + 1)]]),
+      },
     ];
     await world.settle(store().commit(writes), 1_000);
     world.killAgent(node);

@@ -127,7 +127,7 @@ test("a far holder is dead in the watch as soon as its replica is reported lost"
   client.moveTo(node);
   await expectSoon(() => state.deployments.get("far/lost")?.steward === leader.id, 3_000);
   world.powerOff(holder);
-  const finding = () => findingsOf(state, 0, () => 0).get(holder.id);
+  const finding = () => findingsOf(state, world.clock.wallMs(), () => 0).get(holder.id);
   await expectSoon(() => finding()?.hit?.length === 1, 5_000);
   expect(knows(node, holder)).toBe(false);
   await expectSoon(() => finding()?.headline === `${holder.name} died`, 1_000);

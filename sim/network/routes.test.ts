@@ -285,7 +285,7 @@ test.each(Array.from({ length: rounds(3, 100) }, (_, at) => 10 + at))(
 
 test.each([
   [20, 7],
-  [22, 7],
+  [23, 7],
   [20, 1],
   [21, 1],
 ])(

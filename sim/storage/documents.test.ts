@@ -63,7 +63,7 @@ async function declare(node: SimulatedNode, path: string, document: string): Pro
   ).toMatchObject({ ok: true });
 }
 
-test.each(seeds)(
+test.each(isLong ? seeds : [1, 2, 6])(
   "seed %d: one of two concurrent writers wins, and every node sees its write",
   async (seed) => {
     await boot([3, 2, 7][seed % 3] ?? 3, seed);
