@@ -51,6 +51,19 @@ test("Y2 detects a deleted deployment that has returned", async () => {
   expect(failedChecks()).toEqual(["Y2"]);
 });
 
+test.each([
+  [1, ["Y1"]],
+  [2, []],
+])("Y1 accepts an outdated secret only without a quorum: %i of 3 machines are off", async (off, checks) => {
+  const { users, subject } = await boot(kinds.secret, 3);
+  await fleet.world.run(20_000);
+  for (const node of fleet.members.slice(-off)) fleet.world.powerOff(node);
+  await fleet.world.run(20_000);
+  subject.expected.acknowledge("v2");
+  await users.verify(subject, fleet.mainSide);
+  expect(failedChecks()).toEqual(checks);
+});
+
 test("Y3 detects a listed object that the model lacks", async () => {
   const { audit } = await boot(kinds.document);
   await behindTheModel(kinds.document.write({ ...key, name: "other" }, "v1"));

@@ -15,6 +15,8 @@ export interface Kind {
   write(key: DeploymentKey, value: string): Request;
   remove(key: DeploymentKey): Request;
   read(key: DeploymentKey): Request<string>;
+  /** Set if `read` returns outdated values without a quorum. This request then fails. */
+  readonly needsQuorum?: (key: DeploymentKey) => Request;
   /** The number of containers that always run. Undefined for a job. */
   readonly replicas?: number;
   readonly isExclusive?: true;
@@ -122,4 +124,5 @@ export const secret: Kind = {
       agent.configs.history({ ...key, kind: "secret" }),
       (versions) => versions.toSorted((a, b) => b.version - a.version)[0]?.by,
     ),
+  needsQuorum: (key) => (agent) => agent.stores.values({ ...key, name: configStoreName }, { stale: false }),
 };

@@ -118,7 +118,7 @@ export class Users {
             : undefined;
         const found = read.ok ? read.value : absent;
         const problem = subject.expected.problemWith(found, `${subject.label} on ${node.name}`);
-        if (problem !== undefined) return problem;
+        if (problem !== undefined) return (await this.#mayBeStale(subject, node)) ? undefined : problem;
         if (found !== (agreed ??= found)) return `Y3: ${subject.label} is both ${agreed} and ${found}`;
       }
       return undefined;
@@ -153,6 +153,13 @@ export class Users {
     fleet.world.skip(2 * minute);
     await fleet.world.run(12_000);
     for (const one of [...others, subject]) await this.change(one, this.nextValue());
+  }
+
+  /** Whether the node has responded to a read without a quorum, which a whole fleet must have. */
+  async #mayBeStale({ kind, key }: Subject, node: SimulatedNode): Promise<boolean> {
+    if (kind.needsQuorum === undefined || this.#fleet.isWhole) return false;
+    const response = await this.#fleet.ask(node, kind.needsQuorum(key));
+    return !response.ok && response.error.code === "no-quorum";
   }
 
   async #send(subject: Subject, value: string, node: SimulatedNode): Promise<Response> {
