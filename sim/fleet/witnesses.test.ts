@@ -183,6 +183,20 @@ test.each(["while the agent runs", "before a restart"])(
   },
 );
 
+test("a key change on a new machine admits an absent machine that it has never met", async () => {
+  await boot(5);
+  const away = world.node(4);
+  world.powerOff(away);
+  await passYear();
+  const newest = defined((await join(world.live)).at(-1), "the new machine");
+  await world.run(15_000);
+  world.destroy(world.node(5));
+  await world.run(5_000);
+  expect(await forget(newest, "n5", false)).toMatchObject({ ok: true });
+  const { members = [] } = newest.keys.changes.at(-1) ?? {};
+  expect([away, world.node(5)].map(({ id }) => members.includes(id))).toEqual([true, false]);
+});
+
 test("the last machine of two refuses, and creates ordinary deployments", async () => {
   await boot(2);
   world.destroy(world.node(2));

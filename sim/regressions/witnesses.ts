@@ -242,4 +242,12 @@ export const witnesses: readonly Regression[] = [
     testFile: "./sim/fleet/witnesses.test.ts",
     testName: "are not listed again after a later restart",
   },
+  {
+    bug: "a key change shuts out an absent machine that its coordinator has never met",
+    patches: [
+      { file: "node/fleet/trust/forgotten-nodes.ts", original: "...agreement.known", replacement: "" },
+    ],
+    testFile: "./sim/fleet/witnesses.test.ts",
+    testName: "that it has never met",
+  },
 ];

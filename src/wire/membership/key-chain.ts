@@ -12,6 +12,7 @@ import { isViewSize } from "../../model/fleet/view-size.ts";
 
 export const viewSizeSchema = v.pipe(v.number(), v.check(isViewSize, "expected a view size"));
 
+export const allowlistMax = 16_384;
 const pemSchema = v.pipe(v.string(), v.maxLength(65_536));
 const keySchema = v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/, "expected 64 hex digits"));
 
@@ -26,8 +27,8 @@ export const keyChainSchema = v.object({
         issuingKeyPem: pemSchema,
         datagramKey: keySchema,
         forgotten: v.object({ id: idSchema, name: v.pipe(v.string(), v.maxLength(253)), atMs: millisSchema }),
-        members: v.pipe(v.array(idSchema), v.maxLength(16_384)),
-        known: v.exactOptional(v.pipe(v.array(idSchema), v.maxLength(16_384))),
+        members: v.pipe(v.array(idSchema), v.maxLength(allowlistMax)),
+        known: v.exactOptional(v.pipe(v.array(idSchema), v.maxLength(allowlistMax))),
         rotatesSecretKey: v.exactOptional(v.literal(true)),
       }),
     ),

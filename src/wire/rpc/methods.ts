@@ -39,7 +39,7 @@ import { crashOutputResponseSchema, crashOutputRequestSchema } from "./crash-out
 import { heldTriesSchema, runKeySchema } from "./run-outputs.ts";
 import { hasLogsSchema, logSelectionSchema } from "./log-history.ts";
 import { jobStateSchema } from "../schemas/job.ts";
-import { keyChainSchema } from "../membership/key-chain.ts";
+import { allowlistMax, keyChainSchema } from "../membership/key-chain.ts";
 import { knownNamespacesSchema } from "../cohort/directory.ts";
 import { packetTraceRequestSchema, packetStepsSchema } from "../network/packet-trace.ts";
 import { copyLinkFields } from "../views/network.ts";
@@ -325,7 +325,11 @@ const agreeOnKeysRequestSchema = v.object({
   /** With `by`: the digest of the new keys. */
   proposal: v.exactOptional(v.pipe(v.string(), v.length(64))),
 });
-const agreeOnKeysResponseSchema = v.object({ isAgreed: v.boolean() });
+const agreeOnKeysResponseSchema = v.object({
+  isAgreed: v.boolean(),
+  /** With full views, the machines that may come back. A new coordinator has never met those that are away. */
+  known: v.exactOptional(v.pipe(v.array(idSchema), v.maxLength(allowlistMax))),
+});
 
 /** Optionally offers a key chain to adopt. The response is always the receiver's chain after the call. */
 /** With partial views, the time since the agreement on each key change. */

@@ -24,13 +24,19 @@ import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { pause } from "../../../ports/clock.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
-import { keyChainIdOf, rotationCountOf } from "../../../wire/membership/key-chain.ts";
+import { allowlistMax, keyChainIdOf, rotationCountOf } from "../../../wire/membership/key-chain.ts";
 import { findMember } from "../node-settings/run-on-node.ts";
 import type { Witness } from "../../../model/fleet/witness.ts";
 import { absentWitnesses, type WitnessQueryPorts } from "../witnesses/queries.ts";
 import { nodeToForget } from "./node-to-forget.ts";
 import { partialAgreementTtlMs, PartialRotation, type PartialRotationPorts } from "./partial-rotation.ts";
 import type { SecretKeys } from "./secret-keys.ts";
+
+/** How many members have agreed to a key change, and the machines that they know. */
+interface Agreement {
+  readonly count: number;
+  readonly known: readonly NodeId[];
+}
 
 export interface ForgottenNodesPorts extends PartialRotationPorts {
   readonly witnessList: WitnessQueryPorts["witnessList"];
@@ -75,7 +81,8 @@ export class ForgottenNodes {
     peers.handle(methods.agreeOnKeys, (from, { mark, isOver, by = from, proposal }) => {
       if (isOver === true) return { isAgreed: this.#release(by) };
       if (mark === keyring.mark && proposal !== undefined) this.#partial?.prepare(proposal);
-      return { isAgreed: this.#agree(by, mark) };
+      const known = this.#partial ? {} : { known: membership.knownNodes().map(({ id }) => id) };
+      return { isAgreed: this.#agree(by, mark), ...known };
     });
     peers.handle(methods.keys, async (from, { chain, changeAgesMs }) => {
       const held = keyring.chain;
@@ -173,15 +180,18 @@ export class ForgottenNodes {
     const wanted = Math.floor((force ? count.up : count.staying) / 2) + 1;
     const queried = alive.map(({ id }) => id);
     const keys = partial && (await keyring.createAuthority());
-    if (!(await this.#untilAgreed(queried, wanted, keys))) return refused(concurrentRotationProblem);
+    const agreement = await this.#untilAgreed(queried, wanted, keys);
+    if (agreement === undefined) return refused(concurrentRotationProblem);
     if (keyring.isForgotten(forgotten.id)) {
       // Another node has forgotten the machine in the meantime.
       await this.#requestAgreement(queried, true);
       return ok([]);
     }
-    const members = membership.knownNodes().filter(({ id }) => id !== forgotten.id);
-    const ids = new Set([peers.self, ...members.map(({ id }) => id)]);
-    const chain = sharedChain(await keyring.without(forgotten, partial ? [] : [...ids].toSorted(), keys));
+    const known = new Set([peers.self, ...membership.knownNodes().map(({ id }) => id), ...agreement.known]);
+    const ids = [...known]
+      .filter((id) => id !== forgotten.id && !keyring.isForgotten(id))
+      .slice(0, allowlistMax);
+    const chain = sharedChain(await keyring.without(forgotten, partial ? [] : ids.toSorted(), keys));
     const untold = await this.#distributeKeys(withSecretKeys(chain, { isRotated: true }), alive);
     if (untold === undefined) return refused(keysNotAcceptedProblem);
     return ok(partial ? await partial.unconfirmed(count.up) : [...untold, ...away].toSorted());
@@ -191,32 +201,41 @@ export class ForgottenNodes {
    * Retries until `wanted` fleet members agree that this node rotates the keys. The agreement serializes
    * concurrent rotations, because a fleet must have a single newest key.
    */
-  async #untilAgreed(queried: readonly NodeId[], wanted: number, keys?: Authority): Promise<boolean> {
+  async #untilAgreed(
+    queried: readonly NodeId[],
+    wanted: number,
+    keys?: Authority,
+  ): Promise<Agreement | undefined> {
     const { clock, peers } = this.#ports;
     const end = clock.now() + agreementTimeoutMs;
     // The pause depends on the node ID, so that two nodes do not collide repeatedly.
     const pauseMs = 100 + Number.parseInt(peers.self.slice(0, 2), 16) * 2;
     for (;;) {
-      if ((await this.#requestAgreement(queried, false, keys)) >= wanted) return true;
+      const agreement = await this.#requestAgreement(queried, false, keys);
+      if (agreement.count >= wanted) return agreement;
       await this.#requestAgreement(queried, true);
-      if (clock.now() >= end || this.#isClosed) return false;
+      if (clock.now() >= end || this.#isClosed) return undefined;
       await pause(clock, pauseMs);
     }
   }
 
   /**
-   * Returns how many members agree that this node rotates the keys. With `isOver`, releases their agreement
+   * Asks the members to agree that this node rotates the keys. With `isOver`, releases their agreement
    * instead.
    */
-  async #requestAgreement(queried: readonly NodeId[], isOver: boolean, keys?: Authority): Promise<number> {
-    if (this.#partial !== undefined) return this.#partial.requestAgreement(isOver, keys);
+  async #requestAgreement(queried: readonly NodeId[], isOver: boolean, keys?: Authority): Promise<Agreement> {
+    if (this.#partial !== undefined)
+      return { count: await this.#partial.requestAgreement(isOver, keys), known: [] };
     const { keyring, peers } = this.#ports;
     const { mark } = keyring;
     const request = { ...omitUndefined({ mark }), ...(isOver ? { isOver } : {}) };
     const responses = await Promise.allSettled(
       peers.callEach(queried, methods.agreeOnKeys, request, requestTimeoutMs),
     );
-    return responses.filter((response) => response.status === "fulfilled" && response.value.isAgreed).length;
+    const agreed = responses.flatMap((one) =>
+      one.status === "fulfilled" && one.value.isAgreed ? one.value : [],
+    );
+    return { count: agreed.length, known: agreed.flatMap(({ known = [] }) => known) };
   }
 
   /**
