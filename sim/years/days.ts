@@ -12,7 +12,7 @@ import { day } from "./time.ts";
 import { Subject, Users } from "./users.ts";
 
 const stepsPerHalf = 24;
-/** One machine is off during these steps of each half, which last 36 hours in a run of eight days. */
+/** The steps of each half during which one machine is off. They last 36 hours in a run of eight days. */
 const absence = { from: 6, until: 15 };
 /** The growth of the heap that the second half may have. Compiled code is part of the heap. */
 const heapSlackBytes = 4 * 2 ** 20;

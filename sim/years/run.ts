@@ -1,4 +1,4 @@
-/** One run of years. Each step has a fault, users' requests and a skip, and an audit if the fleet is whole. */
+/** A simulated run of years. Each step has a fault, users' requests and a skip, and an audit if the fleet is whole. */
 import { shuffled } from "../../src/core/rng.ts";
 import { pick, randomStream } from "../world/random-stream.ts";
 import type { StormSummary } from "../workloads/storm.ts";

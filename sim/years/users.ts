@@ -9,7 +9,7 @@ import { minute } from "./time.ts";
 /** A `reused` name is deleted and created again, a `fresh` one is used once, and a `permanent` one is never deleted. */
 type Use = "reused" | "fresh" | "permanent";
 
-/** One name, with the model of its object. */
+/** A name that users reuse, with the model of its object. */
 export class Subject {
   readonly kind: Kind;
   readonly key: DeploymentKey;
