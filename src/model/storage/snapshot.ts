@@ -2,6 +2,7 @@
 import type { NodeId } from "../ids.ts";
 import type { OpenEnum } from "../open-enum.ts";
 import type { Problem } from "../problems/problem.ts";
+import type { DataIdentities } from "./data-identity.ts";
 
 /** Names data: with `name`, all volumes of one replica, and with `volume`, one shared volume. */
 export interface DataRef {
@@ -28,6 +29,7 @@ export interface SnapshotRecord {
   readonly atMs: number;
   /** The names in the mounts, without a replica's suffix. Each is one directory of the snapshot. */
   readonly volumes: readonly string[];
+  readonly identities?: DataIdentities;
   /** The volumes that had `perReplica`. */
   readonly perReplica?: readonly string[];
   /** In a snapshot of a replica: the volumes that had `shared`. */
@@ -68,7 +70,10 @@ export interface SnapshotRequest {
 }
 
 /** Asks for an empty directory that a job fills, for example from a backup. */
-export interface ImportRequest extends Pick<SnapshotRecord, "of" | "name" | "atMs" | "volumes"> {
+export interface ImportRequest extends Pick<
+  SnapshotRecord,
+  "of" | "name" | "atMs" | "volumes" | "identities"
+> {
   /** The expected size. */
   readonly bytes: number;
 }

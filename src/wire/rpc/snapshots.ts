@@ -35,6 +35,7 @@ export function snapshotViewOf(is: ViewRules): Checked<SnapshotView> {
     name: text,
     atMs: v.number(),
     volumes: v.array(text),
+    identities: optional(v.record(text, text)),
     perReplica: optional(v.array(text)),
     shared: optional(v.array(text)),
     isOperatorOnly: optional(v.literal(true)),

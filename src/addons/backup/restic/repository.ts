@@ -6,6 +6,7 @@ import { basename } from "node:path";
 import * as v from "valibot";
 import { CommandFailure } from "../../../client/failures.ts";
 import { sleep } from "../../../client/sleep.ts";
+import type { DataIdentities } from "../../../model/storage/data-identity.ts";
 import { formatData, type DataRef } from "../../../model/storage/snapshot.ts";
 import { formatFailure, type Restic, type ResticResult } from "./process.ts";
 
@@ -20,6 +21,8 @@ export interface Backup {
   readonly abandonments: readonly number[] | undefined;
   readonly bytes: number;
   readonly volumes: readonly string[];
+  /** Absent or empty in a backup of 0.4.0. */
+  readonly identities?: DataIdentities;
   /** The subset of `volumes` that belongs to the namespace. */
   readonly sharedVolumes: readonly string[];
   /** The name and the lineage of the add-on, and the node that had the data. */
@@ -116,6 +119,9 @@ export class Repository {
       `order=${order}`,
       ...abandonments.map((ms) => `abandoned=${ms}`),
       ...sharedVolumes.map((volume) => `shared=${volume}`),
+      ...Object.entries(backup.identities ?? {}).map(
+        ([volume, identity]) => `identity=${volume}:${identity}`,
+      ),
     ];
     const time = new Date(atMs).toISOString().replace("T", " ").replace("Z", "");
     // Without --force, restic would compare with the previous backup, although every file is a new copy.
@@ -208,6 +214,7 @@ function backupOf({
     abandonments: order === undefined ? undefined : values("abandoned").map(Number),
     bytes: Number(values("bytes")[0]) || 0,
     volumes: paths.map((path) => basename(path)),
+    identities: Object.fromEntries(values("identity").map((pair) => pair.split(":"))),
     sharedVolumes: values("shared"),
     addOn,
     lineage: values("lineage")[0] ?? "",
