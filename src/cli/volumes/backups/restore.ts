@@ -1,7 +1,6 @@
 /** `muster volume restore --backup`: downloads a backup into a snapshot, and restores that snapshot. */
 import { readLineage } from "../../../addons/backup/lineage.ts";
 import { acceptData } from "../../../addons/backup/requests.ts";
-import { withRepository } from "../../../addons/backup/restic/container.ts";
 import { shortBackupId } from "../../../addons/backup/restic/repository.ts";
 import {
   allData,
@@ -15,8 +14,7 @@ import type { MusterClient } from "../../../client/muster-client.ts";
 import { readAll } from "../../../client/queries/known-views.ts";
 import { joined } from "../../../format/counting.ts";
 import { allKnown, isKnown } from "../../../model/deployment/listed-deployment.ts";
-import { errorMessage } from "../../../model/error-message.ts";
-import { ignoreRefusal, ProblemError } from "../../../model/problems/problem.ts";
+import { ignoreRefusal } from "../../../model/problems/problem.ts";
 import {
   formatData,
   type DataRef,
@@ -26,9 +24,9 @@ import {
 import type { DeploymentView } from "../../../model/views.ts";
 import { show } from "../../root.ts";
 import { SeveralFailures, usageFailure } from "../../terminal/failure.ts";
-import { Progress } from "../../terminal/progress-line.ts";
-import { printNotes, runOperation, type Invocation, formatCopied } from "../snapshots/progress.ts";
+import { printNotes, runOperation, type Invocation } from "../snapshots/progress.ts";
 import { awaitUsers, runRestore } from "../snapshots/run-restore.ts";
+import { withDownload } from "./download.ts";
 import { findAddOns, findBackups, formatTaken, type AddOn, type FoundBackup } from "./list.ts";
 import { dataVolumesOf } from "../../../model/deployment/template.ts";
 import { heldVolumesOf } from "../../../model/storage/guest.ts";
@@ -206,61 +204,4 @@ function noBackup(data: DataRef, id: string): CommandFailure {
 /** Lets the add-ons continue with the restored data. Without its store, an add-on reports what to do. */
 async function accept({ client }: Invocation, addOns: readonly AddOn[], data: DataRef): Promise<void> {
   for (const { self } of addOns) await acceptData(client.uninterrupted(), self, data).catch(() => undefined);
-}
-
-/** Downloads the backup into a snapshot, which exists only until `restore` has ended. */
-async function withDownload<T>(
-  invocation: Invocation,
-  backup: FoundBackup,
-  data: DataRef,
-  restore: (request: RestoreRequest) => Promise<T>,
-): Promise<T> {
-  const { client, context } = invocation;
-  const { snapshots } = client.uninterrupted();
-  const { atMs, bytes, volumes } = backup;
-  const of = data.name === undefined ? data : { replica: 0, ...data };
-  const name = `download-${crypto.randomUUID().slice(0, 8)}`;
-  const begun = await snapshots.beginImport({ of, name, atMs, bytes, volumes });
-  const progress = new Progress(invocation);
-  const step = `${formatData(of)} on ${begun.nodeName}: downloading the backup`;
-  // The node ends an import that fills its disk, but cannot stop restic.
-  const ended = new AbortController();
-  let latest = begun;
-  const problemOf = async () => (latest = await snapshots.operation(begun).catch(() => latest)).problem;
-  const timer = setInterval(() => {
-    void progress.show(step, formatCopied(latest));
-    void problemOf().then((problem) => problem && ended.abort());
-  }, 500);
-  try {
-    const options = {
-      signal: AbortSignal.any([context.console.interrupted, ended.signal]),
-      node: begun.node,
-      snapshot: { id: begun.id, readOnly: false },
-    };
-    try {
-      await withRepository(client, backup.access, options, (repository) => repository.restore(backup));
-    } catch (error) {
-      if (context.console.interrupted.aborted)
-        throw new CommandFailure({
-          code: "interrupted",
-          message: `cancelled; ${formatData(of)} is unchanged`,
-        });
-      const problem = await problemOf();
-      if (problem !== undefined) throw new ProblemError(problem);
-      throw new CommandFailure({
-        code: "failed",
-        message: `cannot download the backup of ${formatData(of)}: ${errorMessage(error)}`,
-        next: "its data is unchanged; run the command again",
-      });
-    } finally {
-      clearInterval(timer);
-      await progress.clear();
-    }
-    await runOperation(invocation, () => snapshots.finishImport(begun));
-    return await restore({ snapshot: begun, into: of, consume: true });
-  } catch (error) {
-    await snapshots.cancel(begun).catch(() => undefined);
-    await snapshots.remove(begun).catch(() => undefined);
-    throw error;
-  }
 }
