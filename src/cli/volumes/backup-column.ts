@@ -4,8 +4,8 @@ import { readBackups } from "../../client/queries/backup-status.ts";
 import { backupOfData, type DataVolume } from "../../client/queries/backup-summaries.ts";
 import type { BackupSummary } from "../../format/backup-summary.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
-import { localVolumeMountsOf, volumeName } from "../../model/deployment/template.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
+import { storedUseOf } from "../../model/storage/volumes.ts";
 import type { DeploymentView, VolumeView } from "../../model/views.ts";
 
 interface VolumeRow extends Pick<VolumeView, "namespace" | "name" | "volume"> {
@@ -39,17 +39,13 @@ function dataOf(row: VolumeRow, deployments: readonly DeploymentView[]): DataVol
   if (name === undefined) return { namespace, volume };
   const view = deployments.find((one) => one.namespace === namespace && one.name === name);
   if (view === undefined || "driver" in row) return undefined;
-  const {
-    spec: { template },
-    homes = [],
-    replicas,
-  } = view;
-  if ((copy === undefined) !== (template.copies === undefined)) return undefined;
-  const mounts = localVolumeMountsOf(template).filter(({ cache, shared }) => (cache ?? shared) === undefined);
+  const { spec, homes = [], replicas } = view;
   const users =
     copy === undefined ? [...homes, ...replicas].filter(({ nodeName }) => nodeName === node) : [copy];
-  for (const { replica } of users)
-    for (const mount of mounts)
-      if (volumeName(mount, replica) === volume) return { namespace, name, replica, volume: mount.volume };
+  for (const { replica } of users) {
+    const use = storedUseOf(spec, replica, row);
+    if (use?.storage !== (copy === undefined ? "plain" : "replicated")) continue;
+    return use.name === undefined ? { namespace, volume } : { namespace, name, replica, volume: use.volume };
+  }
   return undefined;
 }
