@@ -23,6 +23,11 @@ export interface Backup {
   readonly volumes: readonly string[];
   /** Absent or empty in a backup of 0.4.0. */
   readonly identities?: DataIdentities;
+  /**
+   * The name was known to mean this data: it had meant no other data, the user had accepted this data, or an earlier
+   * backup of the same name and identities was confirmed. `latest` needs this if the name has also meant other data.
+   */
+  readonly isConfirmed?: boolean;
   /** The subset of `volumes` that belongs to the namespace. */
   readonly sharedVolumes: readonly string[];
   /** The name and the lineage of the add-on, and the node that had the data. */
@@ -122,6 +127,7 @@ export class Repository {
       ...Object.entries(backup.identities ?? {}).map(
         ([volume, identity]) => `identity=${volume}:${identity}`,
       ),
+      ...(backup.isConfirmed === true ? ["confirmed"] : []),
     ];
     const time = new Date(atMs).toISOString().replace("T", " ").replace("Z", "");
     // Without --force, restic would compare with the previous backup, although every file is a new copy.
@@ -215,6 +221,7 @@ function backupOf({
     bytes: Number(values("bytes")[0]) || 0,
     volumes: paths.map((path) => basename(path)),
     identities: Object.fromEntries(values("identity").map((pair) => pair.split(":"))),
+    isConfirmed: tags.includes("confirmed"),
     sharedVolumes: values("shared"),
     addOn,
     lineage: values("lineage")[0] ?? "",
