@@ -19,9 +19,9 @@ import { conflictingPorts } from "./port-conflicts.ts";
 import { overQuotaError } from "./quota-check.ts";
 import { deletion, waitUntilStopped } from "./writes.ts";
 import type { DeploymentWrite } from "../changes.ts";
-import { sharedVolumeNamesOf, isSharedMount } from "../../model/storage/held-mounts.ts";
+import { isSharedMount } from "../../model/storage/held-mounts.ts";
 import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
-import { heldVolumesOf } from "../../model/storage/guest.ts";
+import { mountedSharedVolumesOf } from "../../model/storage/volumes.ts";
 
 type Declare = (spec: DeploymentSpec) => Promise<DeploymentWrite>;
 
@@ -88,8 +88,8 @@ export async function handoverOf(
 function blocksConversion(user: DeploymentSpec, specs: readonly DeploymentSpec[]): boolean {
   return specs.some((spec) => {
     const volume = spec.namespace === user.namespace ? heldVolumeOf(spec) : undefined;
-    if (volume === undefined || !sharedVolumeNamesOf(user).includes(volume)) return false;
-    return heldVolumesOf(user.template).includes(volume) === (spec.template.copies === undefined);
+    const former = spec.template.copies === undefined ? "replicated" : "plain";
+    return volume !== undefined && mountedSharedVolumesOf(user, former).includes(volume);
   });
 }
 

@@ -4,12 +4,11 @@
  */
 import type { MusterClient } from "../../client/muster-client.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
-import { localVolumeMountsOf } from "../../model/deployment/template.ts";
 import { removeVolumeCommand } from "../../model/problems/advice-text.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { ExistingSpecs } from "./existing-specs.ts";
-import { holderNameOf } from "../../model/storage/guest-volume.ts";
 import { sharedDataError } from "../volumes/refusals.ts";
+import { isSharedVolume, keptVolumesOf } from "../../model/storage/volumes.ts";
 
 /** Throws ProblemError if a replicated service gets a volume whose data is in another deployment's copies. */
 export async function refuseChangedOwners(
@@ -34,7 +33,7 @@ export async function refuseChangedOwners(
       one.namespace === namespace && one.volume === volume;
     const hasData = stored.some((one) => isNamed(one) && (one.name ?? name) === name);
     const owner = replicated.find(isNamed);
-    if (owner?.name === holderNameOf(volume) && !hasData)
+    if (owner !== undefined && isSharedVolume(owner) && !hasData)
       throw sharedDataError("x-muster-copies", { namespace, name }, volume);
     if (owner !== undefined && !hasData)
       throw new ProblemError({
@@ -45,13 +44,12 @@ export async function refuseChangedOwners(
   }
 }
 
-function replicatedVolumesOf({ namespace, name, template }: DeploymentSpec): readonly {
+function replicatedVolumesOf(spec: DeploymentSpec): readonly {
   readonly namespace: string;
   readonly name: string;
   readonly volume: string;
 }[] {
-  if (template.copies === undefined) return [];
-  return localVolumeMountsOf(template)
-    .filter(({ cache, perReplica }) => cache !== true && perReplica !== true)
-    .map(({ volume }) => ({ namespace, name, volume }));
+  return keptVolumesOf(spec)
+    .filter(({ storage, stores, perReplica }) => stores && storage === "replicated" && perReplica !== true)
+    .map(({ volume }) => ({ namespace: spec.namespace, name: spec.name, volume }));
 }

@@ -54,7 +54,11 @@ export async function findStored(
         volumeOf(key.name, bindingOf(document && objectInDocument(document)?.object)),
       );
       const holder = active.find((one) => isHolder(one) && one.name === holderNameOf(volume));
-      if (holder === undefined || usersOf(holder, active).some((user) => !deleted.has(deploymentName(user))))
+      // The agent refuses the deletion while a possible user does not respond.
+      if (
+        holder === undefined ||
+        usersOf(holder, active).users.some((user) => !deleted.has(deploymentName(user)))
+      )
         continue;
       deployments.push(holder);
       deleted.add(deploymentName(holder));

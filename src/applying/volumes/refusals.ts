@@ -1,13 +1,12 @@
 /** The changes of shared volumes that `apply` refuses, because a deployment would lose access to its data. */
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
-import { localVolumeMountsOf } from "../../model/deployment/template.ts";
 import { removeVolumeCommand } from "../../model/problems/advice-text.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { holderNameOf, volumeOfHolderName } from "../../model/storage/guest-volume.ts";
-import { guestConflict, heldVolumesOf } from "../../model/storage/guest.ts";
-import { sharedVolumeNamesOf } from "../../model/storage/held-mounts.ts";
+import { guestConflict } from "../../model/storage/guest.ts";
 import type { VolumeView } from "../../model/views.ts";
 import type { Key } from "../declared.ts";
+import { isSharedVolume, mountedSharedVolumesOf, ownVolumesOf } from "../../model/storage/volumes.ts";
 
 /** The state of a namespace in the files and in the fleet. */
 export interface NamespaceState {
@@ -27,15 +26,17 @@ export function conflict(message: string, next: string): ProblemError {
   return new ProblemError({ code: "conflict", message, next });
 }
 
-/** Returns the data volumes that belong to the deployment alone. */
-export function ownVolumesOf({ template }: DeploymentSpec): readonly string[] {
-  return localVolumeMountsOf(template).flatMap(({ volume, shared, cache }) =>
-    (shared ?? cache) ? [] : volume,
-  );
+export function ownNamesOf(spec: DeploymentSpec): readonly string[] {
+  return ownVolumesOf(spec).map(({ volume }) => volume);
 }
 
-export function usersOf(volume: string, specs: readonly DeploymentSpec[]): readonly DeploymentSpec[] {
-  return specs.filter((spec) => sharedVolumeNamesOf(spec).includes(volume));
+/** `specs` has one namespace. Callers refuse a conversion or a deletion while any spec of it is unknown. */
+export function usersOf(
+  volume: string,
+  specs: readonly DeploymentSpec[],
+  storage?: "plain" | "replicated",
+): readonly DeploymentSpec[] {
+  return specs.filter((spec) => mountedSharedVolumesOf(spec, storage).includes(volume));
 }
 
 /** Refuses a deployment and a volume that would overwrite each other. */
@@ -60,8 +61,7 @@ export function refuseUsersLeftBehind(
   volume: string,
   to: "plain" | "replicated",
 ): void {
-  const names = usersOf(volume, outside)
-    .filter(({ template }) => heldVolumesOf(template).includes(volume) === (to === "plain"))
+  const names = usersOf(volume, outside, to === "plain" ? "replicated" : "plain")
     .map(({ name }) => name)
     .join(", ");
   if (names !== "")
@@ -90,7 +90,7 @@ export function refuseMounts(state: NamespaceState, spec: DeploymentSpec): void 
   if (reason !== undefined) throw conflict(`${name} ${reason}`, "change the deployment, then apply again");
   const before = state.before.find((one) => one.name === spec.name);
   if (before === undefined) return;
-  const nowShared = heldVolumesOf(spec.template).find((one) => ownVolumesOf(before).includes(one));
+  const nowShared = ownNamesOf(before).find((one) => usersOf(one, [spec], "replicated").length > 0);
   if (nowShared !== undefined)
     throw conflict(
       `${name} has its own volume ${nowShared}, whose data would not be in the shared replicated volume ${nowShared}`,
@@ -98,7 +98,7 @@ export function refuseMounts(state: NamespaceState, spec: DeploymentSpec): void 
         ? `save the files with muster cp, delete ${name}, apply again, and copy the files back`
         : stepsToShare(state, spec.name),
     );
-  const nowOwn = ownVolumesOf(spec).find((one) => heldVolumesOf(before.template).includes(one));
+  const nowOwn = ownNamesOf(spec).find((one) => usersOf(one, [before], "replicated").length > 0);
   if (nowOwn !== undefined) throw sharedDataError(state.copiesKey, spec, nowOwn);
 }
 
@@ -107,9 +107,9 @@ export async function refuseEmptyStart(state: NamespaceState, volume: string): P
   const { namespace, declared, before, outside } = state;
   if (usersOf(volume, before).length > 0) return;
   const stored = await state.stored(volume);
-  if (stored.some(({ name }) => name === undefined || name === holderNameOf(volume))) return;
+  if (stored.some(isSharedVolume)) return;
   const ownersIn = (specs: readonly DeploymentSpec[]): readonly string[] =>
-    specs.filter((spec) => ownVolumesOf(spec).includes(volume)).map(({ name }) => name);
+    specs.filter((spec) => ownNamesOf(spec).includes(volume)).map(({ name }) => name);
   // A deployment of the same application that the files leave out may have been renamed.
   const { application } = declared.find(({ name }) => name === holderNameOf(volume)) ?? {};
   const unrelated = outside.filter((spec) => application === undefined || spec.application !== application);

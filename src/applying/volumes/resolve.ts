@@ -28,7 +28,6 @@ import {
   type NamespaceState,
 } from "./refusals.ts";
 import { ownVolumeMessages, stillMountedMessage } from "./messages.ts";
-import { heldVolumesOf } from "../../model/storage/guest.ts";
 
 interface State extends NamespaceState {
   /** The application's deployments and holders that the files no longer declare. */
@@ -222,7 +221,7 @@ async function wantedHolder(
 
 /** Returns whether the volume's data is in the copies of a deleted holder. */
 async function hasOnlyCopies({ before, stored }: State, volume: string): Promise<boolean> {
-  if (usersOf(volume, before).some(({ template }) => !heldVolumesOf(template).includes(volume))) return false;
+  if (usersOf(volume, before, "plain").length > 0) return false;
   const owners = (await stored(volume)).map(({ name }) => name);
   return owners.includes(holderNameOf(volume)) && !owners.includes(undefined);
 }

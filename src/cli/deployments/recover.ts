@@ -46,7 +46,7 @@ async function remainingRecoveries(client: MusterClient, key: DeploymentKey): Pr
   const view = await client.inspect(key).catch(ignoreRefusal);
   if (view === undefined || !(isHolder(view) || isGuest(view.spec.template))) return [];
   const all = (await client.deployments(key.namespace).catch(ignoreRefusal)) ?? [];
-  return [...all.filter((one) => usesHolder(view, one)), ...usersOf(view, all)]
+  return [...all.filter((one) => usesHolder(view, one)), ...usersOf(view, all).users]
     .filter(({ freshness }) => freshness.source !== "steward")
     .map(deploymentName)
     .map(

@@ -61,7 +61,7 @@ export async function copyRows(client: MusterClient, { nodes }: VolumesView): Pr
   return [...logged, ...unlogged].map((row) => ({
     ...row,
     ...(row.name === holderNameOf(row.volume) && {
-      users: usersOf({ ...row, name: row.name }, deployments).map(({ name }) => name),
+      users: usersOf({ ...row, name: row.name }, deployments).users.map(({ name }) => name),
     }),
     node: members.find(({ id }) => id === row.node)?.name ?? shortId(row.node),
   }));

@@ -97,7 +97,7 @@ async function findLoss(
   const isTarget = (one: Named): boolean => overlaps(one, { ...key, volume: names });
   const deployments = await client.deployments(key.namespace);
   if (everywhere !== undefined) {
-    if (usersOf(holderKey(key.namespace, volume), deployments).length > 0) return [];
+    if (usersOf(holderKey(key.namespace, volume), deployments).users.length > 0) return [];
     const where = everywhere.length === 0 ? "" : `, on ${joined(everywhere)}`;
     return [{ text: `deletes every copy of the replicated volume${where}`, needsConfirmation: true }];
   }

@@ -136,11 +136,7 @@ function heldCopy(
   if (slot.difference?.nodeNames.includes(own.nodeName) === true)
     return { stays: false, reason: `${role}; the copies differ, so choose one of them first` };
   // The users of a shared volume start only once the new primary has connected to this copy.
-  if (
-    view.spec.holder !== undefined &&
-    holder !== undefined &&
-    ["awarded", "admitted", "starting"].includes(holder.phase)
-  )
+  if (isHolder(view) && holder !== undefined && ["awarded", "admitted", "starting"].includes(holder.phase))
     return { stays: false, reason: `is being mounted on ${holder.nodeName}` };
   // The node's former copy is listed until its replacement is current, and the drain waits for that.
   if (

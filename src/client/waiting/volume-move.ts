@@ -11,6 +11,7 @@ import type { MusterClient } from "../muster-client.ts";
 import { poll } from "./wait.ts";
 import { isGuest } from "../../model/storage/guest.ts";
 import { volumeOf } from "../../model/storage/held-volumes.ts";
+import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
 
 export interface Moved extends MoveView {
   /**
@@ -156,7 +157,10 @@ async function movedDeployments(
  */
 async function readyReplicas(client: MusterClient, move: MoveView): Promise<readonly Replica[]> {
   return (await movedDeployments(client, move)).filter(isKnown).flatMap(({ name, replicas, spec }) => {
-    const moving = spec.holder ? [0] : (move.deployments.find((one) => one.name === name)?.replicas ?? []);
+    const moving =
+      heldVolumeOf(spec) !== undefined
+        ? [0]
+        : (move.deployments.find((one) => one.name === name)?.replicas ?? []);
     // A swap of roles may have stopped the replica already, so its readiness before the move is unknown.
     if (spec.template.copies !== undefined)
       return moving.filter((replica) => replica < spec.replicas).map((replica) => ({ name, replica }));

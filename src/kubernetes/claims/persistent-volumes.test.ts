@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, expect, test } from "bun:test";
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { userAt, type User } from "../../../test/callers.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
@@ -9,6 +9,8 @@ import { reconcile } from "../objects/reconcile.ts";
 import { claim, object, workload, type Parts } from "../translate/testing/objects.ts";
 import { matchingVolume } from "./persistent-volumes.ts";
 import { holderSpec } from "../../model/storage/volume-holder.ts";
+import { withoutPlaceholders } from "../../model/deployment/listed-deployment.ts";
+import { singleContainer } from "../../model/deployment/template.ts";
 
 let node: MemoryNode;
 let client: MusterClient;
@@ -185,6 +187,29 @@ test("an editor can neither overwrite, remove nor convert the volume of a stoppe
     editor.client,
     web({ container: "image: web, volumeMounts: [{name: data, mountPath: /data, readOnly: true}]" }),
   );
+});
+
+test("an editor cannot remove a shared volume or add a writer while a possible user does not respond", async () => {
+  const container =
+    "image: web, securityContext: {privileged: true}, volumeMounts: [{name: data, mountPath: /data}]";
+  await send(client, claim(), web({ name: "admin", container, spec: "replicas: 0" }));
+  const admin = await client.inspect({ namespace: "shop", name: "admin" });
+  const silent = withoutPlaceholders({ ...admin, freshness: { ...admin.freshness, source: "charter" } });
+  using _list = spyOn(node.agent.deployments, "list").mockResolvedValue([silent]);
+  const mounts = [
+    { kind: "volume", volume: "data", target: "/data", readOnly: false, shared: true },
+  ] as const;
+  const writer = {
+    namespace: "shop",
+    name: "web",
+    replicas: 1,
+    template: singleContainer({ image: "web", mounts }),
+  };
+  for (const request of [
+    () => editor.client.declare(writer, { createOnly: true }),
+    () => editor.client.removeVolume({ namespace: "shop" }, "data"),
+  ])
+    await expect(request()).rejects.toThrow("it is not known whether the volume data requires an operator");
 });
 
 test("an operator's workload may precede its local volume and its claim", async () => {

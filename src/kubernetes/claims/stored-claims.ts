@@ -2,7 +2,6 @@
 import * as v from "valibot";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
-import { allVolumeMountsOf } from "../../model/deployment/template.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { SavedDocument } from "../../model/storage/document.ts";
 import { holderNameOf } from "../../model/storage/guest-volume.ts";
@@ -11,6 +10,7 @@ import { keyOf, type KubernetesObject, type ObjectKey } from "../object.ts";
 import { documentKeyOf, formatRecord, objectInDocument } from "../objects/records.ts";
 import type { NamespaceSnapshot } from "../objects/snapshot.ts";
 import { bindingOf, claimKind, heldNameOf, volumeOf, withoutDeletion } from "./binding.ts";
+import { mountedSharedVolumesOf, ownVolumesOf } from "../../model/storage/volumes.ts";
 
 export function objectsOf({ objects }: NamespaceSnapshot, kind = claimKind): readonly KubernetesObject[] {
   return objects.map(({ object }) => object).filter((object) => object.kind === kind);
@@ -43,7 +43,8 @@ export function withoutSavedDeletion(document: SavedDocument): SavedDocument {
 }
 
 /** Returns whether a spec has a mount with the data of a claim that comes from no template. */
-export function mountsClaim({ template, holder }: DeploymentSpec, claim: KubernetesObject): boolean {
+export function mountsClaim(spec: DeploymentSpec, claim: KubernetesObject): boolean {
+  const { template } = spec;
   const binding = bindingOf(claim);
   const [volume, host] = [volumeOf(claim.metadata.name, binding), binding.hostVolumes?.[0]];
   if (host !== undefined)
@@ -51,14 +52,11 @@ export function mountsClaim({ template, holder }: DeploymentSpec, claim: Kuberne
       mounts.some((mount) => mount.kind === "bind" && mount.source === host.path),
     );
   return (
-    holder === undefined &&
-    allVolumeMountsOf(template).some((mount) =>
-      mount.from === undefined
-        ? mount.volume === volume &&
-          mount.perReplica !== true &&
-          (mount.shared ?? template.document) !== undefined
-        : mount.from === holderNameOf(heldNameOf(volume)),
-    )
+    mountedSharedVolumesOf(spec, "plain").includes(volume) ||
+    mountedSharedVolumesOf(spec, "replicated").includes(heldNameOf(volume)) ||
+    // A workload can also have the claim's data as its own volume.
+    (template.document !== undefined &&
+      ownVolumesOf(spec).some((use) => use.volume === volume && !use.perReplica))
   );
 }
 

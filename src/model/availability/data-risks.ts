@@ -1,22 +1,16 @@
 /** The risks that come from a deployment's volumes and from its voters. */
 import { isStopped } from "../deployment/replica-count.ts";
-import {
-  allVolumeMountsOf,
-  dataVolumesOf,
-  keepsData,
-  requestOf,
-  sharedVolumesOf,
-} from "../deployment/template.ts";
+import { dataVolumesOf, keepsData, requestOf } from "../deployment/template.ts";
 import { isUp } from "../fleet/member.ts";
 import { activeCopies, availableCopies, isActiveSlot } from "../problems/copies-diagnosis.ts";
 import { isEverywhere } from "../scheduling/constraints.ts";
 import { shortageOf } from "../scheduling/resources.ts";
 import { csiVolumesOf } from "../storage/csi.ts";
-import { guestVolumesOf } from "../storage/guest-volume.ts";
 import { storageBytesDefault, type CopiesView } from "../storage/replication.ts";
 import { copiesEdits } from "./edits.ts";
 import { candidatesOf, distinct, machinesForQuorum, runningOn, suits } from "./machines.ts";
 import type { FleetFacts, Risk, Subject } from "./risk.ts";
+import { deploymentsOf, keptVolumesOf, storedSharedVolumesOf } from "../storage/volumes.ts";
 
 export function dataRisks(subject: Subject, fleet: FleetFacts): readonly Risk[] {
   const owners = ownersOf(subject, fleet);
@@ -33,17 +27,16 @@ export function dataRisks(subject: Subject, fleet: FleetFacts): readonly Risk[] 
 
 /** Returns the deployments whose replicated volumes the subject mounts. */
 export function ownersOf({ spec }: Subject, { subjects }: FleetFacts): readonly Subject[] {
-  const names = distinct(
-    guestVolumesOf(spec.namespace, allVolumeMountsOf(spec.template)).map(({ name }) => name),
+  const borrowed = keptVolumesOf(spec).filter(({ stores }) => !stores);
+  const owners = borrowed.flatMap((use) =>
+    deploymentsOf({ ...use, namespace: spec.namespace }, subjects, { role: "stores", storage: "replicated" }),
   );
-  return names.flatMap((name) =>
-    subjects.filter((one) => one.spec.name === name && one.spec.namespace === spec.namespace),
-  );
+  return [...new Set(owners)];
 }
 
 function plainVolumeRisks(subject: Subject, fleet: FleetFacts): readonly Risk[] {
   const { spec } = subject;
-  const isShared = sharedVolumesOf(spec).length > 0;
+  const isShared = storedSharedVolumesOf(spec).length > 0;
   if (spec.template.copies !== undefined || !keepsData(spec.template)) return [];
   if (isEverywhere(spec.place) && !isShared) return [];
   const users = linkedBySharedVolumes(subject, fleet);
@@ -66,14 +59,13 @@ function dataNodesOf({ view }: Subject): readonly string[] {
 
 function linkedBySharedVolumes(first: Subject, { subjects }: FleetFacts): readonly Subject[] {
   const linked = new Set([first]);
-  const volumes = new Set(sharedVolumesOf(first.spec));
+  const volumes = new Set(storedSharedVolumesOf(first.spec));
+  const { namespace } = first.spec;
   // Iterating over a Set also visits the entries added during the loop.
   for (const volume of volumes)
-    for (const other of subjects.filter(({ spec }) => spec.namespace === first.spec.namespace)) {
-      const mounted = sharedVolumesOf(other.spec);
-      if (!mounted.includes(volume)) continue;
+    for (const other of deploymentsOf({ namespace, volume }, subjects, { storage: "plain" })) {
       linked.add(other);
-      for (const one of mounted) volumes.add(one);
+      for (const one of storedSharedVolumesOf(other.spec)) volumes.add(one);
     }
   return [...linked].filter(({ spec }) => spec.holder === undefined && spec.template.oneOff === undefined);
 }

@@ -6,9 +6,9 @@ import { advise } from "../problems/advice-text.ts";
 import { deploymentName } from "../deployment/spec.ts";
 import { formatVolumeUsers } from "./volume-users.ts";
 import { heldVolumeOf } from "./volume-holder.ts";
-import { heldVolumesOf } from "./guest.ts";
-import { holderNameOf, volumeOfHolderName } from "./guest-volume.ts";
+import { volumeOfHolderName } from "./guest-volume.ts";
 import { isStopped } from "../deployment/replica-count.ts";
+import { findUsers, mountedSharedVolumesOf, type Users } from "./volumes.ts";
 
 /** Returns the volume of a holder. Without a response from the cohort, only the name can show that. */
 export function volumeOf(listed: ListedDeployment): string | undefined {
@@ -21,16 +21,17 @@ export function isHolder(listed: ListedDeployment): boolean {
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
 
-export function usesHolder(user: DeploymentView, { namespace, name }: Key): boolean {
-  return user.namespace === namespace && heldVolumesOf(user.spec.template).map(holderNameOf).includes(name);
+export function usesHolder(user: DeploymentView, holder: Key): boolean {
+  const volume = user.namespace === holder.namespace ? volumeOfHolderName(holder.name) : undefined;
+  return volume !== undefined && mountedSharedVolumesOf(user.spec, "replicated").includes(volume);
 }
 
 /** Returns the deployments that mount the holder's volume, including stopped ones, sorted by name. */
-export function usersOf(holder: Key, all: readonly ListedDeployment[]): readonly DeploymentView[] {
-  return all
-    .filter(isKnown)
-    .filter((view) => view.status === "active" && usesHolder(view, holder))
-    .toSorted((a, b) => (a.name < b.name ? -1 : 1));
+export function usersOf({ namespace, name }: Key, all: readonly ListedDeployment[]): Users {
+  const volume = volumeOfHolderName(name);
+  if (volume === undefined) return { users: [], unknown: [] };
+  const { users, unknown } = findUsers({ namespace, volume }, all, { role: "mounts", storage: "replicated" });
+  return { users: users.toSorted((a, b) => (a.name < b.name ? -1 : 1)), unknown };
 }
 
 export type HolderChange = "removed" | "stopped" | "rolled back";
@@ -42,12 +43,13 @@ export function usedVolumeProblem(
   change: HolderChange,
 ): Problem | undefined {
   const refusal = `volume ${holder.namespace}/${volumeOfHolderName(holder.name)} was not ${change}`;
-  const users = usersOf(holder, all).filter(({ spec }) => change === "removed" || !isStopped(spec));
+  const {
+    users: declaring,
+    unknown: [unknown],
+  } = usersOf(holder, all);
+  const users = declaring.filter(({ spec }) => change === "removed" || !isStopped(spec));
   const [first] = users;
-  if (first === undefined) {
-    const unknown = all.find((one) => !isKnown(one) && !isHolder(one) && one.status === "active");
-    return unknown && unknownProblem(unknown, `it may use the volume, and ${refusal}`);
-  }
+  if (first === undefined) return unknown && unknownProblem(unknown, `it may use the volume, and ${refusal}`);
   const deployment = deploymentName(first);
   return {
     code: "conflict",

@@ -2,12 +2,13 @@
 import { isKnown, type ListedDeployment } from "../deployment/listed-deployment.ts";
 import { isStopped } from "../deployment/replica-count.ts";
 import { deploymentName } from "../deployment/spec.ts";
-import { allVolumeMountsOf, isLocalVolume, volumeName } from "../deployment/template.ts";
+import { volumeName } from "../deployment/template.ts";
 import { workloadOf } from "../deployment/workload.ts";
 import type { NodeId } from "../ids.ts";
 import { advise } from "../problems/advice-text.ts";
 import type { Problem } from "../problems/problem.ts";
 import type { DeploymentView, VolumeView } from "../views.ts";
+import { storedUseOf, volumesOf, type Users } from "./volumes.ts";
 
 export interface LocatedVolume extends Pick<VolumeView, "namespace" | "name" | "volume"> {
   /** Undefined for a CSI volume. */
@@ -15,17 +16,19 @@ export interface LocatedVolume extends Pick<VolumeView, "namespace" | "name" | "
 }
 
 /** Returns the deployments whose next replica or run would mount the volume's data. Caches do not count. */
-function volumeUsers(
-  volume: LocatedVolume,
-  deployments: readonly ListedDeployment[],
-): readonly DeploymentView[] {
-  return deployments.filter(isKnown).filter((view) => declares(view, volume));
+function volumeUsers(volume: LocatedVolume, deployments: readonly ListedDeployment[]): Users {
+  const candidates = deployments.filter(
+    ({ namespace, name }) => namespace === volume.namespace && name === (volume.name ?? name),
+  );
+  return {
+    users: candidates.filter(isKnown).filter((view) => declares(view, volume)),
+    unknown: candidates.filter((one) => !isKnown(one)),
+  };
 }
 
-function declares(view: DeploymentView, { namespace, name, volume, node }: LocatedVolume): boolean {
-  const { template } = view.spec;
-  if (view.status !== "active" || template.oneOff !== undefined) return false;
-  if (view.namespace !== namespace || view.name !== (name ?? view.name)) return false;
+function declares(view: DeploymentView, located: LocatedVolume): boolean {
+  const { volume, node } = located;
+  if (view.status !== "active" || view.spec.template.oneOff !== undefined) return false;
   const replica = replicaOf(volume);
   const dataNodes = (view.homes ?? []).filter(
     (dataNode) => dataNode.replica === (replica ?? dataNode.replica),
@@ -33,11 +36,9 @@ function declares(view: DeploymentView, { namespace, name, volume, node }: Locat
   // A deployment whose data is on other nodes does not use a volume of the same name on this one.
   if (node !== undefined && dataNodes.length > 0 && dataNodes.every((dataNode) => dataNode.node !== node))
     return false;
-  return allVolumeMountsOf(template).some(
-    (mount) =>
-      (node === undefined ? mount.csi !== undefined : isLocalVolume(mount) && mount.cache !== true) &&
-      (mount.shared === true) === (name === undefined) &&
-      volumeName(mount, replica ?? 0) === volume,
+  if (node !== undefined) return storedUseOf(view.spec, replica ?? 0, located) !== undefined;
+  return volumesOf(view.spec).some(
+    (use) => use.storage === "csi" && use.name === located.name && volumeName(use, replica ?? 0) === volume,
   );
 }
 
@@ -62,20 +63,23 @@ export function formatDeclaration(
   volume: LocatedVolume,
   deployments: readonly ListedDeployment[],
 ): string | undefined {
-  const users = volumeUsers(volume, deployments);
+  const {
+    users,
+    unknown: [unknown],
+  } = volumeUsers(volume, deployments);
   if (users.length > 0) return `declared by ${formatVolumeUsers(users)}`;
-  const unknown = deployments.find(
-    (one) => !isKnown(one) && one.namespace === volume.namespace && one.name === (volume.name ?? one.name),
-  );
   return unknown && `possibly declared by ${unknown.name}, whose voters do not respond`;
 }
 
-/** Refuses the removal of a volume that a deployment may mount again without any action by a user. */
+/**
+ * Refuses the removal of a volume that a deployment may mount again without any action by a user. A deployment that
+ * does not respond is no obstacle, because its cohort may be lost for good. The CLI warns about it instead.
+ */
 export function declaredVolumeProblem(
   volume: LocatedVolume,
   deployments: readonly ListedDeployment[],
 ): Problem | undefined {
-  const users = volumeUsers(volume, deployments).filter((view) => mayMount(view, volume));
+  const users = volumeUsers(volume, deployments).users.filter((view) => mayMount(view, volume));
   const [first] = users;
   if (first === undefined) return undefined;
   return {

@@ -47,7 +47,7 @@ export async function planHeldMove(
     holder,
     ...all.filter((one) => isKnown(one) && one.spec.holder?.beside === volumeOf(holder)),
   ];
-  const users = [...new Set(group.flatMap((one) => usersOf(one, all)))];
+  const users = [...new Set(group.flatMap((one) => usersOf(one, all).users))];
   for (const user of users) assertMovable(user, request);
   if (request.discardUnnamed !== true)
     await refuseUnnamedData(

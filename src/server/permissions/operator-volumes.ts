@@ -1,28 +1,40 @@
 /** Protects the shared volumes of operator-only deployments that were generated from documents. */
 import type { DeploymentKey, DeploymentsApi } from "../../api/deployments.ts";
-import { isKnown } from "../../model/deployment/listed-deployment.ts";
+import { unknownProblem } from "../../model/deployment/listed-deployment.ts";
 import { otherFieldChanges } from "../../model/deployment/spec-changes.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { allVolumeMountsOf } from "../../model/deployment/template.ts";
 import { viewProblem } from "../../model/permissions/confinement.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { volumeOfHolderName } from "../../model/storage/guest-volume.ts";
-import { isSharedMount, sharedVolumeNamesOf } from "../../model/storage/held-mounts.ts";
+import { isSharedMount } from "../../model/storage/held-mounts.ts";
+import { findUsers } from "../../model/storage/volumes.ts";
 
+/** Also refuses while a deployment does not respond, because that deployment may be such a user. */
 export async function refuseOperatorVolumes(
   deployments: DeploymentsApi,
   namespace: string,
   volumes: readonly string[],
 ): Promise<void> {
-  for (const user of volumes.length === 0 ? [] : (await deployments.list(namespace)).filter(isKnown)) {
-    if (user.status !== "active" || user.spec.template.document === undefined) continue;
-    const volume = sharedVolumeNamesOf(user.spec).find((one) => volumes.includes(one));
-    if (volume !== undefined && viewProblem(user) !== undefined)
+  const listed = volumes.length === 0 ? [] : await deployments.list(namespace);
+  for (const volume of volumes) {
+    const {
+      users,
+      unknown: [unknown],
+    } = findUsers({ namespace, volume }, listed, { role: "mounts" });
+    const user = users.find(
+      (one) => one.spec.template.document !== undefined && viewProblem(one) !== undefined,
+    );
+    if (user !== undefined)
       throw new ProblemError({
         code: "forbidden",
         message: `${deploymentName(user)} has host access and uses the volume ${volume}, so only an operator can change that volume or add a writer`,
         next: "mount the volume read-only, or ask an operator",
       });
+    if (unknown !== undefined)
+      throw new ProblemError(
+        unknownProblem(unknown, `it is not known whether the volume ${volume} requires an operator`),
+      );
   }
 }
 

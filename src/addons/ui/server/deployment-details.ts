@@ -6,7 +6,7 @@ import type { MusterClient } from "../../../client/muster-client.ts";
 import { managerOf, revertNote } from "../../../client/queries/gitops.ts";
 import { findTemplate, readCommits } from "../../../client/queries/version-commits.ts";
 import type { HistoryEvent } from "../../../model/cohort/event.ts";
-import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { type ReplicaTemplate, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { allVolumeMountsOf, versionContents, type VolumeMount } from "../../../model/deployment/template.ts";
 import { ignoreNotFound, ProblemError } from "../../../model/problems/problem.ts";
 import { embeddedConfigOf } from "../../../model/storage/config.ts";
@@ -15,7 +15,7 @@ import type { DeploymentDetails, Named } from "../page-messages.ts";
 import { applicationOf } from "./application-poller.ts";
 import type { UnnamedDataReport } from "../../../model/storage/unnamed-data.ts";
 import { findUnnamedData } from "../../../client/queries/unnamed-data.ts";
-import { holderNameOf } from "../../../model/storage/guest-volume.ts";
+import { useOf } from "../../../model/storage/volumes.ts";
 
 export async function readDetails(
   client: MusterClient,
@@ -35,7 +35,7 @@ export async function readDetails(
       ([name, mounts]) => ({
         name,
         targets: [...new Set(mounts.map(({ target }) => target))],
-        kind: [...new Set(mounts.map((mount) => volumeKind(mount, spec.template)))].join(", "),
+        kind: [...new Set(mounts.map((mount) => volumeKind(spec, mount)))].join(", "),
       }),
     ),
     secrets: secretsOf(spec.template),
@@ -97,18 +97,15 @@ function authorOf(events: readonly HistoryEvent[], declaredMs: number): string |
   return request.by?.replace(/\/\d+$/, "") ?? "root";
 }
 
-function volumeKind(
-  { volume, remote, csi, from, snapshot, cache, shared, perReplica }: VolumeMount,
-  { copies }: ReplicaTemplate,
-): string {
-  if (snapshot !== undefined) return "snapshot";
+function volumeKind(spec: DeploymentSpec, mount: VolumeMount): string {
+  const { remote, csi, from } = mount;
+  const { name, storage, stores, perReplica } = useOf(spec, mount);
   if (remote !== undefined) return `on a file server (${remote.type})`;
   if (csi !== undefined) return `CSI driver ${csi.driver}`;
-  if (from === holderNameOf(volume)) return "replicated, shared in the namespace";
-  if (from !== undefined) return `belongs to ${from}`;
-  if (cache === true) return "cache";
-  if (copies !== undefined) return "replicated";
-  if (shared === true) return "shared in the namespace";
+  if (storage === "replicated" && !stores)
+    return name === undefined ? "replicated, shared in the namespace" : `belongs to ${from}`;
+  if (storage !== "plain") return storage;
+  if (name === undefined) return "shared in the namespace";
   return perReplica === true ? "local, one per replica" : "local";
 }
 

@@ -42,7 +42,6 @@ import { formatSyncEvery, syncEveryMsDefault } from "../../../model/storage/sync
 import { formatReach } from "../../../model/network/reach.ts";
 import { formatVerifyEvery, verifyEveryMsDefault } from "../../../model/storage/verification.ts";
 import { type SharedVolumeView, sharedVolumeView, withVolumes } from "./shared-volumes.ts";
-import { heldVolumesOf } from "../../../model/storage/guest.ts";
 import { isHolder } from "../../../model/storage/held-volumes.ts";
 import { onDeploymentOrVolume } from "../../volumes/volume-target.ts";
 import { wordedFor } from "../../../format/volume-names.ts";
@@ -56,6 +55,7 @@ import { causeKey, type Health, type RatedDeployment } from "../../../model/prob
 import { ignoreRefusal } from "../../../model/problems/problem.ts";
 import { allPortsOf } from "../../../model/network/published-aliases.ts";
 import { formatBudget } from "../../../model/deployment/disruption.ts";
+import { mountedSharedVolumesOf } from "../../../model/storage/volumes.ts";
 
 const withheldNote = `viewers see ${withheld} instead of commands, variables and file contents`;
 
@@ -83,7 +83,7 @@ export function registerInspect(program: Program, context: CliContext): void {
         mayBeTask ||
         isHolder(view) ||
         view.spec.after !== undefined ||
-        heldVolumesOf(view.spec.template).length > 0;
+        mountedSharedVolumesOf(view.spec, "replicated").length > 0;
       const all = needsList ? ((await client.deployments(key.namespace).catch(ignoreRefusal)) ?? []) : [];
       if (isHolder(view)) {
         const holder = diagnosed(view);

@@ -9,6 +9,7 @@ import { formatTable } from "../../terminal/table.ts";
 import { stopsWithout } from "../../../model/problems/critical-nodes.ts";
 import { copyBytesOf } from "../../../model/storage/replication.ts";
 import { usersOf, usesHolder, volumeOf } from "../../../model/storage/held-volumes.ts";
+import { heldVolumeOf } from "../../../model/storage/volume-holder.ts";
 
 export interface SharedVolumeView extends Pick<DiagnosedDeployment, "namespace" | "troubles"> {
   readonly volume: string;
@@ -28,8 +29,8 @@ export function sharedVolumeView(
   return {
     namespace,
     volume: volumeOf(holder) ?? name,
-    users: usersOf(holder, all).map((user) => user.name),
-    ...(spec.holder && { storageBytes: copyBytesOf(spec, copies) }),
+    users: usersOf(holder, all).users.map((user) => user.name),
+    ...(heldVolumeOf(spec) !== undefined && { storageBytes: copyBytesOf(spec, copies) }),
     copies: copies.flatMap(displayedCopies),
     stopsWithout: stopsWithout(holder),
     status: desired === 0 && troubles.length === 0 ? "stopped" : formatStatus(holder, troubles),

@@ -35,6 +35,7 @@ import { savedDocuments } from "../../../backup/saved-documents.ts";
 import { dataNodesField } from "../../../backup/saved-data.ts";
 import { offSiteCovered } from "../../../client/queries/backup-coverage.ts";
 import { checkSecretKeys } from "../../../backup/saved-secrets.ts";
+import { heldVolumeOf } from "../../../model/storage/volume-holder.ts";
 
 /**
  * How long to wait for a deployment's leader. An election takes a second or two, so a longer delay needs an
@@ -114,7 +115,7 @@ export function registerBackup(program: Program, context: CliContext): void {
       const result: BackupResult = {
         path: isStream ? file : resolve(file),
         bytes: bytes.byteLength,
-        deployments: content.deployments.filter(({ spec }) => spec.holder === undefined).length,
+        deployments: content.deployments.filter(({ spec }) => heldVolumeOf(spec) === undefined).length,
         ...(content.stores && { stores: content.stores.length }),
         ...(content.documents && { documents: content.documents.length }),
         ...(users && { people: users.access.length }),

@@ -11,6 +11,7 @@ import { copiesProblems } from "../../../../model/problems/copies-diagnosis.ts";
 import { deploymentName } from "../../../../model/deployment/spec.ts";
 import { formatSymptom } from "../../../../format/deployment-status.ts";
 import { wordedFor } from "../../../../format/volume-names.ts";
+import { isHolder } from "../../../../model/storage/held-volumes.ts";
 
 /** The reasons that Kubernetes has for the same occurrences. */
 const reasons = new Map([
@@ -45,13 +46,7 @@ export const eventsOf = memoized((state: DeploymentState): readonly KubernetesOb
   const { object, view, blocked, current } = workload;
   const byPromise = new Map(pods.map((pod) => [pod.instance?.promise, pod.object]));
   const subjectOf = ({ promise, replica }: HistoryEvent): object => {
-    if (
-      promise === undefined ||
-      replica === undefined ||
-      object.kind === "Pod" ||
-      view.job ||
-      view.spec.holder
-    )
+    if (promise === undefined || replica === undefined || object.kind === "Pod" || view.job || isHolder(view))
       return referenceTo(object);
     const pod = byPromise.get(promise);
     return pod
@@ -99,7 +94,7 @@ export const eventsOf = memoized((state: DeploymentState): readonly KubernetesOb
     );
   // A claim has no Pod whose status could show the volume's problems.
   const atMs = state.history?.at(-1)?.atMs ?? current.declaredMs;
-  for (const problem of view.spec.holder ? copiesProblems(deploymentName(view), view, atMs) : []) {
+  for (const problem of isHolder(view) ? copiesProblems(deploymentName(view), view, atMs) : []) {
     const cause = { reason: "VolumeConditionAbnormal", message: formatSymptom(problem) };
     events.push(eventOf(cause, atMs, referenceTo(object), true, cause));
   }

@@ -169,7 +169,7 @@ function Overview({ live: { state, viewModel }, row }: Omit<Props, "route">) {
           <Replicas replicas={row.replicas} column="Node" />
         )}
         <Addresses row={row} details={details} />
-        <Volumes row={row} details={details} nowMs={nowMs} />
+        <Volumes row={row} details={details} nowMs={nowMs} rows={viewModel.rows} />
         <Secrets secrets={details?.secrets ?? []} />
       </div>
       <ReadFailure problem={problem} />

@@ -16,7 +16,6 @@ import { HostLink } from "../fleet/hosts.tsx";
 import { sentence } from "../sentences.ts";
 import { Table } from "../table.tsx";
 import { Name, NodeLink } from "../widgets.tsx";
-import { holderNameOf } from "../../../../model/storage/guest-volume.ts";
 import { hrefOf } from "../route.ts";
 import { wordedFor } from "../../../../format/volume-names.ts";
 import { formatBackup, isBackupFailing } from "../../../../format/backup-summary.ts";
@@ -79,7 +78,12 @@ export function Volumes({
   row: { is, dataText, backup },
   details,
   nowMs,
-}: Props & { readonly nowMs: number }) {
+  rows,
+}: Props & { readonly nowMs: number; readonly rows: readonly DeploymentRow[] }) {
+  const pageOf = (name: string): string | undefined =>
+    is?.outline.heldVolumes?.includes(name) === true
+      ? rows.find(({ key, volume }) => key.namespace === is.namespace && volume?.name === name)?.name
+      : undefined;
   const volumes =
     details?.volumes ?? is?.outline.dataVolumes.map((name) => ({ name, targets: [], kind: "" })) ?? [];
   if (volumes.length === 0) return null;
@@ -87,20 +91,22 @@ export function Volumes({
     <section>
       <h2>Volumes</h2>
       <ul class="facts">
-        {volumes.map(({ name, targets, kind }) => (
-          <li key={name}>
-            {is?.outline.heldVolumes?.includes(name) === true ? (
-              <a href={hrefOf(`${is.namespace}/${holderNameOf(name)}`)}>
+        {volumes
+          .map((volume) => ({ ...volume, page: pageOf(volume.name) }))
+          .map(({ name, targets, kind, page }) => (
+            <li key={name}>
+              {page !== undefined ? (
+                <a href={hrefOf(page)}>
+                  <Name text={name} />
+                </a>
+              ) : (
                 <Name text={name} />
-              </a>
-            ) : (
-              <Name text={name} />
-            )}{" "}
-            <small>
-              <Name text={[...targets, kind].join(", ")} />
-            </small>
-          </li>
-        ))}
+              )}{" "}
+              <small>
+                <Name text={[...targets, kind].join(", ")} />
+              </small>
+            </li>
+          ))}
       </ul>
       {is?.copies === undefined ? (
         dataText !== undefined && <p class="remark">{sentence(dataText)}</p>

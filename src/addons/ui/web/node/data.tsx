@@ -9,7 +9,7 @@ import { sentence } from "../sentences.ts";
 import { Table } from "../table.tsx";
 import { useAnswer } from "../use-answer.ts";
 import { Name, ReadFailure } from "../widgets.tsx";
-import { holderNameOf } from "../../../../model/storage/guest-volume.ts";
+import { isSharedVolume } from "../../../../model/storage/volumes.ts";
 
 interface VolumeRow {
   readonly namespace: string;
@@ -48,8 +48,7 @@ export function Data({
       <Table heads={["Volume", "Deployment", "State", "Size"]} items={volumes}>
         {({ namespace, name, volume, state, bytes }, at) => {
           const owner = viewModel.rows.find((row) => row.name === `${namespace}/${name}`);
-          const shared =
-            name === undefined || name === holderNameOf(volume) ? `shared in ${namespace}` : undefined;
+          const shared = isSharedVolume({ name, volume }) ? `shared in ${namespace}` : undefined;
           return (
             <tr key={at}>
               <th scope="row">
