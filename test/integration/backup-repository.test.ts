@@ -75,7 +75,7 @@ function setUp() {
       keep,
     );
     await destination.open({ mayCreate: true });
-    const saved = await destination.save(data, isAccepted);
+    const saved = await destination.save(data, await destination.take(data, { isAlone: true }), isAccepted);
     await destination.expire([{ ...saved, ...data }]);
     return saved.id;
   };

@@ -12,7 +12,7 @@ import { formatData } from "../../model/storage/snapshot.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { abandonmentsOf, discontinuityOf } from "./continuity.ts";
 import { Controller } from "./controller.ts";
-import { localDestination, ownSnapshots } from "./destinations.ts";
+import { localDestination, ownSnapshots, type Destination } from "./destinations.ts";
 import { reportOf } from "./report.ts";
 import { acceptKey, runKey } from "./requests.ts";
 import { withRepository } from "./restic/container.ts";
@@ -82,11 +82,12 @@ test.each([
   expect(errors).not.toContain("sesame");
 });
 
-/** A controller for daily backups of `db`, with a destination that records its calls. */
-function controlled() {
+/** A controller for daily backups of `selection`, with a destination that records its calls. */
+function controlled(selection = "db") {
   const state = {
     nowMs: 12 * hourMs,
     error: "",
+    tooLarge: "",
     keys: [] as string[],
     listed: views as readonly ListedDeployment[],
     stored: { hasRepository: true, data: [] } as BackupStatus,
@@ -106,7 +107,13 @@ function controlled() {
       removeLeftovers: async () => {},
       destination: {
         open: async ({ mayCreate }) => void calls.push(mayCreate ? "create" : "open"),
-        async save(_data, isAccepted) {
+        async take({ of }, { isAlone }) {
+          const name = of.name ?? of.volume;
+          if (selection !== "db") calls.push(`take:${name}`);
+          if (!isAlone && name === state.tooLarge) throw new Error("no room");
+          return { id: "", of, name: "", atMs: 0, volumes: [], bytes: 1, node: "n1", nodeName: "n1" };
+        },
+        async save(_data, _snapshot, isAccepted) {
           calls.push(isAccepted ? "force" : "save");
           if (state.error !== "") throw new Error(state.error);
           // The node with the data has a clock that is behind.
@@ -115,7 +122,7 @@ function controlled() {
         expire: async () => void calls.push("expire"),
       },
     },
-    { of: "db", schedule: "0 0 * * *" },
+    { of: selection, schedule: "0 0 * * *" },
     state.stored,
   );
   const roundAt = async (hours: number): Promise<string> => {
@@ -138,6 +145,14 @@ test("a backup runs at the installation, on schedule, once after downtime, and o
   state.keys = [runKey(db)];
   expect(await roundAt(201)).toBe("open save expire");
   expect(state.keys).toEqual([]);
+});
+
+test("a round takes all snapshots before it saves one, and takes a snapshot without room afterwards", async () => {
+  const { state, roundAt, problemsAt } = controlled("db,split,web");
+  expect(await roundAt(12)).toBe("create take:db take:split take:uploads save save save expire");
+  state.tooLarge = "db";
+  expect(await roundAt(24)).toBe("open take:db take:split take:uploads save save take:db save expire");
+  expect(problemsAt(24)).toEqual([]);
 });
 
 test("a failure is stored, removes no backup, and is retried with a backoff", async () => {
@@ -206,12 +221,17 @@ test("retention keeps the new backup even if its order is the lowest", () => {
   expect(expired(backups, "1", 2)).toEqual([{ id: "2", order: 2 }]);
 });
 
+async function saveDb(destination: Destination) {
+  const data = { of: db, sharedVolumes: [] };
+  return destination.save(data, await destination.take(data, { isAlone: true }), false);
+}
+
 test("local retention spares a user's snapshot with a name like the add-on's", async () => {
   const program = userAt(node, programCaller({ deployment: "default/backup", replica: 0, api: "fleet" }));
   const local = localDestination(ownSnapshots(program.client, self, 5_000, new AbortController().signal), 1);
   await node.muster("volume snapshot db --name backup-1");
-  await local.save({ of: db, sharedVolumes: [] }, false);
-  const saved = await local.save({ of: db, sharedVolumes: [] }, false);
+  await saveDb(local);
+  const saved = await saveDb(local);
   await local.expire([{ ...saved, of: db }]);
   expect((await program.client.snapshots.list({})).snapshots.map(({ name }) => name)).toEqual([
     "backup-1",
@@ -233,7 +253,7 @@ test("local retention keeps the last snapshots, whatever their dates", async () 
   try {
     for (const day of ["2031-01-01", "2030-01-02", "1970-01-01", "2030-01-04"]) {
       setSystemTime(new Date(day));
-      const saved = await local.save({ of: db, sharedVolumes: [] }, false);
+      const saved = await saveDb(local);
       await local.expire([{ ...saved, of: db }]);
       names.push(saved.id);
       const kept = (await snapshots.list("backup")).map(({ name }) => name);

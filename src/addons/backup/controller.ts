@@ -4,13 +4,17 @@ import type { BackupStatus, DataBackupStatus } from "../../client/queries/backup
 import { formatBytes } from "../../format/bytes.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import type { Timetable } from "../../model/jobs/calendar.ts";
-import { formatData } from "../../model/storage/snapshot.ts";
+import { formatData, type SnapshotView } from "../../model/storage/snapshot.ts";
 import type { ValueView } from "../../model/storage/store.ts";
-import type { Destination } from "./destinations.ts";
+import type { Destination, Saved, SavedData } from "./destinations.ts";
 import { acceptKey, runKey, runPrefix } from "./requests.ts";
 import { deadlineOf, isDue, overdueAtMs } from "./schedule.ts";
 
 type Request = Pick<ValueView, "key" | "version">;
+type AcceptanceOf = (entry: DataBackupStatus) => Request | undefined;
+
+/** Half of the operations that a node runs for one namespace, so that a user's snapshot or restore can start too. */
+const snapshotsAtOnce = 4;
 
 export interface ControllerPorts {
   readonly signal: AbortSignal;
@@ -67,7 +71,8 @@ export class Controller {
       );
     });
     if (isFirst || due.length > 0) await ports.removeLeftovers();
-    if (due.length > 0) await this.#backUp(due, acceptanceOf);
+    const saved = due.length > 0 ? await this.#backUp(due, acceptanceOf) : [];
+    if (saved.length > 0) await this.#expire(saved);
     for (const request of requests) if (request.key.startsWith(runPrefix)) await ports.removeRequest(request);
   }
 
@@ -92,33 +97,63 @@ export class Controller {
     return { ...entry, overdueAtMs: deadlineOf(this.#settings, entry, this.#ports.now()) };
   }
 
-  async #backUp(
-    due: readonly DataBackupStatus[],
-    acceptanceOf: (entry: DataBackupStatus) => Request | undefined,
-  ): Promise<void> {
-    const { destination, log, now, removeRequest } = this.#ports;
+  /** Takes all snapshots before the first upload, so that the data of an application is from nearly one moment. */
+  async #backUp(due: readonly DataBackupStatus[], acceptanceOf: AcceptanceOf): Promise<readonly SavedData[]> {
+    const { destination, now } = this.#ports;
     // A repository that has vanished is an error.
     const mayCreate = this.status.data.every(({ last }) => last === undefined);
     const refusal = await this.#attempt(destination.open({ mayCreate }));
-    const saved = [];
-    for (const entry of due) {
-      const { of, failure } = entry;
+    const beganMs = now();
+    const together = refusal === undefined && due.length > 1 ? await this.#takeTogether(due) : undefined;
+    // The other data may have lacked room, which the finished uploads have freed.
+    const others = due.filter((entry) => together?.has(entry) !== true);
+    const saved: SavedData[] = [];
+    for (const entry of [...(together?.keys() ?? []), ...others]) {
       const acceptance = acceptanceOf(entry);
-      const beganMs = now();
-      const result = refusal ?? (await this.#attempt(destination.save(entry, acceptance !== undefined)));
-      if (typeof result === "string") {
-        log(`the backup of ${formatData(of)} failed: ${result}`);
-        await this.#replace(entry, {
-          failure: { atMs: now(), message: result, count: (failure?.count ?? 0) + 1 },
-        });
-        continue;
-      }
-      log(`backed up ${formatData(of)} as ${result.id} (${formatBytes(result.bytes)})`);
-      await this.#replace(entry, { last: { ...result, beganMs }, failure: undefined });
-      saved.push({ ...result, of });
-      if (acceptance !== undefined) await removeRequest(acceptance);
+      const save = async () =>
+        destination.save(
+          entry,
+          together?.get(entry) ?? (await destination.take(entry, { isAlone: true })),
+          acceptance !== undefined,
+        );
+      const result = refusal ?? (await this.#attempt(save()));
+      await this.#record(entry, result, beganMs);
+      if (typeof result === "string") continue;
+      saved.push({ ...result, of: entry.of });
+      if (acceptance !== undefined) await this.#ports.removeRequest(acceptance);
     }
-    if (saved.length === 0) return;
+    return saved;
+  }
+
+  /** Returns the snapshots that have succeeded. The largest data starts first, because its pause comes last. */
+  async #takeTogether(due: readonly DataBackupStatus[]): Promise<Map<DataBackupStatus, SnapshotView>> {
+    const waiting = due.toSorted((a, b) => (b.last?.bytes ?? 0) - (a.last?.bytes ?? 0)).values();
+    const taken = new Map<DataBackupStatus, SnapshotView>();
+    const takeWaiting = async (): Promise<void> => {
+      for (const entry of waiting) {
+        const result = await this.#attempt(this.#ports.destination.take(entry, { isAlone: false }));
+        if (typeof result !== "string") taken.set(entry, result);
+      }
+    };
+    await Promise.all(Array.from({ length: snapshotsAtOnce }, takeWaiting));
+    return taken;
+  }
+
+  /** Logs and saves the result of a backup. A string is the reason of a failure. */
+  async #record(entry: DataBackupStatus, result: Saved | string, beganMs: number): Promise<void> {
+    const { log, now } = this.#ports;
+    const name = formatData(entry.of);
+    if (typeof result === "string") {
+      log(`the backup of ${name} failed: ${result}`);
+      const count = (entry.failure?.count ?? 0) + 1;
+      return this.#replace(entry, { failure: { atMs: now(), message: result, count } });
+    }
+    log(`backed up ${name} as ${result.id} (${formatBytes(result.bytes)})`);
+    return this.#replace(entry, { last: { ...result, beganMs }, failure: undefined });
+  }
+
+  async #expire(saved: readonly SavedData[]): Promise<void> {
+    const { destination, log } = this.#ports;
     const retentionFailure = (await this.#attempt(destination.expire(saved))) ?? undefined;
     if (retentionFailure !== undefined) log(`old backups were not removed: ${retentionFailure}`);
     await this.#save({ retentionFailure });

@@ -50,7 +50,8 @@ function setUp(keep = 3) {
       keep,
     );
     await destination.open({ mayCreate: false });
-    await destination.expire([{ ...(await destination.save(db, isAccepted)), ...db }]);
+    const taken = await destination.take(db, { isAlone: true });
+    await destination.expire([{ ...(await destination.save(db, taken, isAccepted)), ...db }]);
   }
   const removeOrderTags = (): void => {
     for (const one of state.stored) one.tags = one.tags.filter((tag) => !tag.startsWith("order="));

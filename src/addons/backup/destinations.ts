@@ -18,13 +18,18 @@ import type { ContainerOptions } from "./restic/container.ts";
 import { shortBackupId, type Backup, type Repository } from "./restic/repository.ts";
 import { expired, nextOrder } from "./schedule.ts";
 
-type Saved = NonNullable<DataBackupStatus["last"]>;
+export type Saved = NonNullable<DataBackupStatus["last"]>;
+export type SavedData = Saved & { readonly of: DataRef };
+type Data = Pick<DataBackupStatus, "of" | "sharedVolumes">;
 
-/** A round calls `open`, then `save` for each data, and `expire` if a backup has succeeded. */
+/** A round calls `open`, then `take` and `save` for each data, and `expire` if a backup has succeeded. */
 export interface Destination {
   open(options: { readonly mayCreate: boolean }): Promise<void>;
-  save(data: Pick<DataBackupStatus, "of" | "sharedVolumes">, isAccepted: boolean): Promise<Saved>;
-  expire(saved: readonly (Saved & { readonly of: DataRef })[]): Promise<void>;
+  /** With `isAlone`, the round holds no other temporary snapshot, and a failure is final. */
+  take(data: Data, options: { readonly isAlone: boolean }): Promise<SnapshotView>;
+  /** Makes a backup of the snapshot. Removes a temporary snapshot, even after a failure. */
+  save(data: Data, snapshot: SnapshotView, isAccepted: boolean): Promise<Saved>;
+  expire(saved: readonly SavedData[]): Promise<void>;
 }
 
 const busyMaxMs = 30 * 60_000;
@@ -98,11 +103,11 @@ export type OwnSnapshots = ReturnType<typeof ownSnapshots>;
 export function localDestination(snapshots: OwnSnapshots, keep: number): Destination {
   return {
     open: async () => {},
-    async save({ of }) {
+    async take({ of }) {
       const earlier = (await snapshots.list("backup")).filter((one) => isSame(one.of, of));
-      const { name, atMs, bytes, volumes } = await snapshots.take(of, "backup", earlier);
-      return { id: name, atMs, bytes, volumes: [...volumes] };
+      return snapshots.take(of, "backup", earlier);
     },
+    save: async (_data, { name, atMs, bytes, volumes }) => ({ id: name, atMs, bytes, volumes: [...volumes] }),
     async expire(saved) {
       const all = await snapshots.list("backup");
       for (const { of, id: name } of saved) {
@@ -137,8 +142,8 @@ export function repositoryDestination(
         await repository.unlock();
         earlier = (await repository.list(self.namespace)).filter(({ isComplete }) => isComplete);
       }),
-    async save({ of, sharedVolumes }, isAccepted) {
-      const snapshot = await snapshots.take(of, "upload");
+    take: ({ of }) => snapshots.take(of, "upload"),
+    async save({ of, sharedVolumes }, snapshot, isAccepted) {
       const { id, node, atMs, bytes, volumes } = snapshot;
       try {
         const reason = isAccepted
