@@ -10,6 +10,9 @@ import { activeView } from "./progress.ts";
 import { combined, defaultTarget, readHistory, type History } from "./stored.ts";
 import { blocked, decideDeployment, decideObject, restoredSpec, type Decision } from "./undo-steps.ts";
 import { releaseCommand } from "../../format/releases.ts";
+import { recreatedSpec, withPresentVolumes, type Decided } from "./undo-volumes.ts";
+import { isStopped } from "../../model/deployment/replica-count.ts";
+import { writeSameVolume } from "../deployments/handover.ts";
 
 export interface UndoOptions {
   /** The release to return to. 0 stops a first installation. */
@@ -56,12 +59,7 @@ export async function prepareUndo(
       return { ...change, view, decision: loss === undefined ? decision : refusal };
     }),
   );
-  const stuck = decided.find(({ before, decision }) => before !== undefined && decision.isBlocked === true);
-  const deployments = decided.map((one) =>
-    stuck !== undefined && one.before === undefined && one.decision.text !== undefined
-      ? { ...one, decision: blocked(`is new but keeps running, because ${stuck.name} cannot return`) }
-      : one,
-  );
+  const deployments = withoutOverlaps(namespace, await withPresentVolumes(client, namespace, decided));
   const objects = await Promise.all(
     changes.objects.map(async (change) => {
       const current = await client.documents.get({ namespace, name: change.name });
@@ -83,6 +81,32 @@ export async function prepareUndo(
     ),
   };
   return { plan, undone, deployments, objects };
+}
+
+/** While an earlier deployment cannot return, the new ones keep running, and no predecessor starts on their volumes. */
+function withoutOverlaps(namespace: string, all: readonly Decided[]): readonly Decided[] {
+  const stuck = all.find(({ before, decision }) => before !== undefined && decision.isBlocked === true);
+  const decided = all.map((one) =>
+    stuck !== undefined && one.before === undefined && one.decision.text !== undefined
+      ? { ...one, decision: blocked(`is new but keeps running, because ${stuck.name} cannot return`) }
+      : one,
+  );
+  const staying = decided.flatMap(({ before, view, decision }) => {
+    const isDueToStop = before === undefined || before.settings["replicas"] === 0;
+    return isDueToStop && decision.isBlocked === true && view !== undefined && !isStopped(view.spec)
+      ? view
+      : [];
+  });
+  return decided.map((one) => {
+    const { view, decision } = one;
+    const spec =
+      view && isStopped(view.spec) ? restoredSpec(view.spec, decision) : recreatedSpec(namespace, one);
+    const writer =
+      spec && !isStopped(spec) ? staying.find((other) => writeSameVolume(spec, other.spec)) : undefined;
+    return writer === undefined
+      ? one
+      : { ...one, decision: blocked(`is not started, because ${writer.name} still writes to its volume`) };
+  });
 }
 
 /** Returns the newest release and the target. Throws if the undo is not possible. */

@@ -1,5 +1,5 @@
 /** Decides how each part of an application returns to an earlier state, or why it cannot. Makes no requests. */
-import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { deploymentName, type DeploymentSpec, type ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { baseHash } from "../../model/deployment/spec-version.ts";
 import { portsOf } from "../../model/deployment/template.ts";
 import { haveSameDigests, type Pin } from "../../model/images/pin.ts";
@@ -22,6 +22,8 @@ export interface Decision {
   readonly isStop?: true;
   /** The version to roll back to. */
   readonly version?: number | undefined;
+  /** Replaces the template of a pruned deployment. */
+  readonly template?: ReplicaTemplate;
   /** The values to declare after that rollback. */
   readonly restored?: Pick<Before, "settings" | "unhashed">;
 }

@@ -191,7 +191,8 @@ function stepsOf({ deployments, objects }: Prepared, moves: readonly HostMove[])
     if (version !== undefined && endsStopped({ before })) add(name, (client, key) => client.scale(key, 0));
     if (version !== undefined) add(name, (client, key) => client.steer(key, { kind: "undo", to: version }));
     if (view === undefined && before?.pruned !== undefined) {
-      const { pruned: template, settings, pins } = before;
+      const { pruned, settings, pins } = before;
+      const { template = pruned } = decision;
       // `after` may name the migration that has failed. The next step restores that field.
       add(name, async (client, key) => {
         // A renamed database must not write to its volume beside its successor.

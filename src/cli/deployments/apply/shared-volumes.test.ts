@@ -4,6 +4,8 @@ import { userAt, type User } from "../../../../test/callers.ts";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
 import { mountedAt } from "../../../../test/mounted-files.ts";
 import { exitCodes } from "../../terminal/failure.ts";
+import { isKnown } from "../../../model/deployment/listed-deployment.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 
 let node: MemoryNode;
 let editor: User;
@@ -44,6 +46,14 @@ const holder = async (name: string) =>
   (await editor.client.inspect({ namespace: "shop", name: `volume--${name}` })).spec;
 const write = () => mountedAt(node, "/data")[0]?.write("photo", "cat");
 
+const undo = "rollout undo --application shop --to 1 --wait --timeout 20s";
+
+/** Returns the number of running replicas, or undefined for a deployment that does not exist. */
+async function replicasOf(...names: readonly string[]): Promise<readonly (number | undefined)[]> {
+  const views = (await editor.client.deployments("shop")).filter(isKnown);
+  return names.map((name) => views.find((view) => view.name === name && view.status === "active")?.running);
+}
+
 function expectData(kind: "plain" | "replicated", containers: number): void {
   const seen = mountedAt(node, "/data").map((one) => [one.isReplicated, one.read("photo")]);
   expect(seen).toEqual(Array.from({ length: containers }, () => [kind === "replicated", "cat"]));
@@ -63,6 +73,83 @@ test("one apply converts a volume to a replicated one, and one converts it back"
     expectData(keys === copies ? "replicated" : "plain", 3);
     await run("runs begin backup --wait", undefined);
   }
+});
+
+test.each([
+  ["plain", "replicated", "", copies],
+  ["replicated", "plain", copies, ""],
+] as const)(
+  "an undo recreates the pruned user of a %s volume that is now %s",
+  async (_was, now, before, after) => {
+    await apply(project(before, service("a")));
+    await write();
+    for (const keys of [before, after]) await apply(project(keys, service("b")), "--prune");
+    expect(await run(undo, undefined)).toContain("shop/a is created again, and mounts its shared volumes as");
+    expect(await replicasOf("a", "b")).toEqual([1, 0]);
+    expectData(now, 1);
+  },
+);
+
+test("an undo recreates a pruned volume with its user, unless the volume has become plain", async () => {
+  await apply(project(copies, service("a")));
+  await write();
+  await apply("name: shop\nservices: {other: {image: web}}\n", "--prune");
+  await run(undo, undefined);
+  expectData("replicated", 1);
+  await apply("name: shop\nservices: {other: {image: web}}\n", "--prune");
+  await apply(project("x-muster-copies: 1", service("b")), "--prune");
+  expect(await run(undo.replace("--to 1", "--to 3"), undefined)).toContain("uploads stays a plain volume");
+  expectData("plain", 1);
+});
+
+test("--atomic returns from a failed release that renames a service and replicates its volume", async () => {
+  await apply(project("", service("a")));
+  await write();
+  const broken = project(copies, service("b"), `c: {image: web, restart: always, entrypoint: [exit, "1"]}`);
+  expect(await run("apply -f - --atomic --prune", broken, 1)).toContain("shop/a is created again");
+  await waitFor("a runs", async () => (await replicasOf("a", "b")).join() === "1,0");
+  expect(mountedAt(node, "/data").map((one) => one.read("photo"))).toEqual(["cat"]);
+});
+
+test.each([
+  ["the storage of its volume uploads has changed", service("a"), project("", service("b", copies))],
+  [
+    "would stay behind",
+    service("a").replace('"uploads:/data"', '"uploads:/data", /own'),
+    project(copies, service("b")),
+  ],
+  [
+    "may be on machines where it cannot run",
+    service("a", "deploy: {placement: {constraints: [node.hostname!=n3]}}"),
+    project(copies, service("b")),
+  ],
+])("an undo stops nothing if the pruned service cannot reach the data: %s", async (reason, first, last) => {
+  await apply(project("", first));
+  await write();
+  for (const file of [project("", service("b")), last]) await apply(file, "--prune");
+  expect(await run(undo, undefined, 1)).toContain(reason);
+  expect(await replicasOf("a", "b")).toEqual([undefined, 1]);
+  expectData("replicated", 1);
+});
+
+test("an undo does not roll back to a mount of a volume that was replicated since", async () => {
+  const bare = "a: {image: web, restart: always, deploy: {update_config: {order: stop-first}}}";
+  await apply(project("", service("a")));
+  await write();
+  for (const keys of ["", copies]) await apply(project(keys, bare, service("b")));
+  expect(await run(undo, undefined, 1)).toContain("shop/a keeps its new version, because the storage");
+  expectData("replicated", 1);
+  // The rollback of one deployment is accepted, and waits without stopping the replica.
+  await run("rollout undo a --wait --timeout 1s", undefined, 4);
+  expect(await replicasOf("a", "b")).toEqual([1, 1]);
+});
+
+test("an undo starts no pruned service beside a successor that keeps running", async () => {
+  const once = (version: number) => `c: {image: web, restart: "no", environment: [V=${version}]}`;
+  await apply(project("", service("a"), once(1)));
+  await apply(project("", service("b"), once(2)), "--prune");
+  expect(await run(undo, undefined, 1)).toContain("shop/a is not started, because b still writes");
+  expect(await replicasOf("a", "b")).toEqual([undefined, 1]);
 });
 
 test("a service that is renamed, also during a conversion, keeps the data", async () => {
