@@ -69,6 +69,7 @@ test("only the parser of causes matches the text of Muster's messages", () => {
     "adapters/runtimes/vm/host/qemu-launcher.ts",
     "adapters/runtimes/wasm/runner/failure.ts",
     "adapters/transports/tls/websocket/connect-error.ts",
+    "addons/backup/restic/damage.ts",
     "addons/backup/restic/repository.ts",
     "addons/gitops/checkout.ts",
     "addons/ingress/haproxy/master.ts",

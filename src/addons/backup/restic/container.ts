@@ -16,7 +16,7 @@ import { singleContainer } from "../../../model/deployment/template.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { snapshotMount } from "../../../model/storage/snapshot-mount.ts";
 import type { Instance, Values } from "../../addon.ts";
-import { readResult } from "./process.ts";
+import { readResult, type Restic } from "./process.ts";
 import { Repository, type RepositoryOptions } from "./repository.ts";
 
 export interface RepositoryAccess {
@@ -69,14 +69,15 @@ export async function withRepository<T>(
       if (replica?.phase === "starting") main ??= await attach(client, spec);
       return { done: replica?.phase === "running" || undefined, state };
     });
-    const restic = async (command: readonly string[], idleMs: number, retriesMax?: number) => {
+    const exec = async (args: readonly string[], idleMs: number, retriesMax?: number) => {
       signal.throwIfAborted();
-      const args = ["sh", "-c", launchScript, "/run/secrets/keys", ...command, ...flags];
       const result = await readResult(await client.exec(spec, {}, { args, env: [] }), idleMs, retriesMax);
       signal.throwIfAborted();
       return result;
     };
-    return await work(new Repository(restic, dataDirectory, options));
+    const restic: Restic = (command, ...limits) =>
+      exec(["sh", "-c", launchScript, "/run/secrets/keys", ...command, ...flags], ...limits);
+    return await work(new Repository(restic, dataDirectory, options, (args) => exec(args, startMs)));
   } finally {
     signal.removeEventListener("abort", kill);
     kill();

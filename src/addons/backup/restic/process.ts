@@ -16,8 +16,14 @@ export interface ResticResult {
 /** Runs restic with these arguments, and kills it after `idleMs` without progress or after `retriesMax` failed requests. */
 export type Restic = (args: readonly string[], idleMs: number, retriesMax?: number) => Promise<ResticResult>;
 
+/** Runs another program in restic's container. */
+export type Program = (args: readonly string[]) => Promise<ResticResult>;
+
 const stdoutLengthMax = 32 * 1024 * 1024;
-const stderrLengthMax = 8 * 1024;
+/** Enough for the names of some thousand damaged files. */
+const stderrLengthMax = 1024 * 1024;
+/** Only the last errors explain a failure. */
+const causeLengthMax = 8 * 1024;
 const progressLine = /^(\[[\d:]+\]|\{"message_type":"status")/;
 /** The parts of a progress line that also change while restic hangs. */
 const clockFields = /^\[[\d:]+\]|"seconds_\w+":\d+,|"current_files":.*/g;
@@ -30,7 +36,7 @@ export async function readResult(
 ): Promise<ResticResult> {
   const idle = Promise.withResolvers<undefined>();
   const timer = setTimeout(idle.resolve, idleMs);
-  const decoder = new TextDecoder();
+  const [decoder, errorDecoder] = [new TextDecoder(), new TextDecoder()];
   let [stdout, stderr, partialLine, progress] = ["", "", "", ""];
   const readLine = (line: string): void => {
     if (!progressLine.test(line)) stdout += `${line}\n`;
@@ -41,13 +47,15 @@ export async function readResult(
   const read = async (): Promise<number> => {
     for await (const { stream, data } of session.output) {
       // Errors are not progress, because restic prints one for each retry.
-      if (stream === "stderr") stderr = (stderr + Buffer.from(data).toString()).slice(-stderrLengthMax);
+      if (stream === "stderr")
+        stderr = (stderr + errorDecoder.decode(data, { stream: true })).slice(-stderrLengthMax);
       else {
         const lines = (partialLine + decoder.decode(data, { stream: true })).split("\n");
         partialLine = lines.pop() ?? "";
         lines.filter(Boolean).forEach(readLine);
       }
-      if (stderr.split("retrying after").length > retriesMax) idle.resolve(undefined);
+      if (retriesMax < Infinity && stderr.split("retrying after").length > retriesMax)
+        idle.resolve(undefined);
       if (stdout.length + partialLine.length > stdoutLengthMax)
         throw new Error("restic printed more than 32 MiB");
     }
@@ -77,7 +85,8 @@ const causes: readonly (readonly [RegExp, string])[] = [
 ];
 
 /** Returns the cause of a failure as one line, followed by restic's own words. */
-export function formatFailure({ exitCode, stderr, idleMs }: ResticResult): string {
+export function formatFailure({ exitCode, idleMs, ...result }: ResticResult, command?: string): string {
+  const stderr = result.stderr.slice(-causeLengthMax);
   const lines = stderr.split("\n").filter((line) => line.trim() !== "");
   const [pattern, cause] = causes.find(([one]) => one.test(stderr)) ?? [/Fatal|error/];
   const line = lines.find((one) => pattern.test(one)) ?? lines.at(-1) ?? "";
@@ -86,7 +95,8 @@ export function formatFailure({ exitCode, stderr, idleMs }: ResticResult): strin
     "",
   );
   const exits: Readonly<Record<number, string>> = {
-    3: "restic could not read every file",
+    ...(command === "backup" && { 3: "restic could not read every file" }),
+    ...(command === "forget" && { 3: "the repository refuses to delete backups" }),
     137: "restic was killed, possibly for lack of memory",
   };
   const summary =

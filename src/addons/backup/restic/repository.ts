@@ -2,13 +2,15 @@
  * The restic commands for backups, which work from restic 0.14 on. docs/reference/volume-backups.md describes the
  * hosts, paths and tags. They are stored data, so they must keep their meaning.
  */
-import { basename } from "node:path";
+import { basename, join, normalize, relative } from "node:path";
 import * as v from "valibot";
 import { CommandFailure } from "../../../client/failures.ts";
 import { sleep } from "../../../client/sleep.ts";
+import { sanitize } from "../../../model/sanitize.ts";
 import type { DataIdentities } from "../../../model/storage/data-identity.ts";
 import { formatData, type DataRef } from "../../../model/storage/snapshot.ts";
-import { formatFailure, type Restic, type ResticResult } from "./process.ts";
+import { damagedPathsOf, lacksBlob, matchesOf, missingBlobsOf, type Match } from "./damage.ts";
+import { formatFailure, type Program, type Restic, type ResticResult } from "./process.ts";
 
 export interface Backup {
   /** The ID of the restic snapshot. */
@@ -54,6 +56,10 @@ const restoreMs = 7 * 24 * 60 * minuteMs;
 const missingPattern =
   /config.*(specified (key|bucket|blob) does not exist|> does not exist|no such file or directory|Object Not Found|: 404)/;
 
+/** The agent accepts a command line of 64 KiB. */
+const argumentBytesMax = 60_000;
+const idsMax = 800;
+
 const snapshotSchema = v.object({
   id: v.string(),
   time: v.string(),
@@ -68,14 +74,43 @@ export interface RepositoryOptions {
   readonly log?: (line: string) => void;
 }
 
+export interface RestoreOptions {
+  readonly skipDamaged?: boolean;
+  /** Restores only this file or directory, given as `VOLUME/PATH`. */
+  readonly path?: string;
+}
+
+/** The repository responds, but lacks the content of these files. Another attempt would fail too. */
+export class DamagedBackup extends CommandFailure {
+  /** Files and directories as `VOLUME/PATH`, at most some thousand. The names are not sanitized. */
+  readonly files: readonly string[];
+  /** False if a whole volume is unreadable, or if the files are too many for `skipDamaged`. */
+  readonly canSkip: boolean;
+
+  constructor(files: readonly string[], canSkip: boolean) {
+    const names = files.slice(0, 3).map((file) => sanitize(file).replace(/^(\.\.)?$/, "all volumes"));
+    const rest = files.length > 3 ? ` and ${files.length - 3} more` : "";
+    super({ code: "failed", message: `the backup is damaged: ${names.join(", ")}${rest} cannot be read` });
+    this.files = files;
+    this.canSkip = canSkip;
+  }
+}
+
 /** All methods reject with CommandFailure. Reads take no lock, so they work on a full or read-only repository. */
 export class Repository {
   readonly #restic: Restic;
   readonly #options: RepositoryOptions;
   readonly #directory: string;
+  readonly #program: Program;
 
   /** `directory` has one subdirectory for each volume. */
-  constructor(restic: Restic, directory: string, options: RepositoryOptions) {
+  constructor(
+    restic: Restic,
+    directory: string,
+    options: RepositoryOptions,
+    program: Program = () => fail("restic has no container"),
+  ) {
+    this.#program = program;
     this.#directory = directory;
     this.#restic = restic;
     this.#options = options;
@@ -161,12 +196,77 @@ export class Repository {
     await this.#write(["prune"]);
   }
 
-  /** Writes each of the backup's `volumes` to the path that it was saved from. */
-  async restore({ id, volumes }: Pick<Backup, "id" | "volumes">): Promise<void> {
-    const isOld = /^restic 0\.1[45]\./.test(outputOf(await this.#restic(["version"], openMs)));
-    const flags = ["--no-lock", "--target=/", ...(isOld ? [] : ["--sparse"])];
-    const includes = volumes.map((volume) => `--include=${this.#directory}/${volume}`);
-    outputOf(await this.#restic(["restore", id, ...flags, ...includes], isOld ? restoreMs : idleMs));
+  /**
+   * Writes each of the backup's `volumes` to the path that it was saved from. Rejects with DamagedBackup if files are
+   * damaged, unless `skipDamaged` is set: then it returns their names, and none of them exists in the target.
+   */
+  async restore(
+    { id, volumes }: Pick<Backup, "id" | "volumes">,
+    { skipDamaged = false, path }: RestoreOptions = {},
+  ): Promise<readonly string[]> {
+    const minor = await this.#minorVersion();
+    const flags = [
+      "--no-lock",
+      "--target=/",
+      ...(minor >= 16 ? ["--sparse"] : []),
+      // SELinux gives each new file a label, and refuses to remove it.
+      ...(minor >= 18 ? ["--exclude-xattr=security.selinux"] : []),
+    ];
+    const roots = (path === undefined ? volumes : [path]).map((one) => join(this.#directory, one));
+    const names = (paths: readonly string[]) => paths.map((one) => relative(this.#directory, one));
+    let skipped: readonly string[] = [];
+    // Only an exit code of 0 proves that the other files are whole. For example, a hard link shares the damage.
+    for (;;) {
+      const patterns = [...roots.map(literal), ...skipped.map((one) => `!${literal(one)}`)];
+      const includes = patterns.map((pattern) => `--include=${pattern}`);
+      const result = await this.#restic(
+        ["restore", id, ...flags, ...includes],
+        minor >= 16 ? idleMs : restoreMs,
+      );
+      if (result.exitCode === 0) break;
+      const damaged = lacksBlob(result.stderr)
+        ? await this.#incompletePaths(id)
+        : damagedPathsOf(result.stderr);
+      const found = damaged.filter(
+        (one) => one === normalize(one) && roots.some((root) => isWithin(one, root) || isWithin(root, one)),
+      );
+      if (found.length === 0) fail(formatFailure(result));
+      const canSkip =
+        found.every((one) => !skipped.includes(one) && !roots.some((root) => isWithin(root, one))) &&
+        Buffer.byteLength(
+          JSON.stringify([...includes, ...found.map((one) => `--include=!${literal(one)}`)]),
+        ) <= argumentBytesMax;
+      skipped = [...new Set([...skipped, ...found])].toSorted();
+      if (!canSkip || !skipDamaged) throw new DamagedBackup(names(skipped), canSkip);
+      const removal = await this.#program(["rm", "-rf", "--", ...found]);
+      if (removal.exitCode !== 0) fail(`cannot remove the damaged files: ${sanitize(removal.stderr)}`);
+    }
+    if (path !== undefined && (await this.#program(["ls", "-d", "--", ...roots])).exitCode !== 0)
+      throw new CommandFailure({ code: "not-found", message: `the backup has no ${sanitize(path)}` });
+    return names(skipped);
+  }
+
+  /** Returns the files of a snapshot whose content the index lacks, as it does after a repair. */
+  async #incompletePaths(id: string): Promise<readonly string[]> {
+    const blobs = missingBlobsOf((await this.#restic(["check", "--no-lock"], idleMs)).stderr);
+    const matches = await this.#find(["--blob", `--snapshot=${id}`], blobs);
+    return [...new Set(matches.flatMap(({ path }) => path ?? []))];
+  }
+
+  /** Returns the files that use these blobs or packs. */
+  async #find(flags: readonly string[], ids: readonly string[]): Promise<readonly Match[]> {
+    let matches: readonly Match[] = [];
+    for (let at = 0; at < ids.length; at += idsMax) {
+      const args = ["find", "--json", "--no-lock", ...flags, ...ids.slice(at, at + idsMax)];
+      matches = matches.concat(matchesOf(outputOf(await this.#restic(args, idleMs))));
+    }
+    return matches;
+  }
+
+  /** Returns 18 for restic 0.18.1, and infinity from 1.0 on. */
+  async #minorVersion(): Promise<number> {
+    const version = outputOf(await this.#restic(["version"], openMs));
+    return Number(/^restic 0\.(\d+)/.exec(version)?.[1] ?? Infinity);
   }
 
   /** Runs a command that takes a lock. Removes stale locks, and waits for the others. */
@@ -176,7 +276,7 @@ export class Repository {
     for (let tries = 0; ; tries++) {
       const result = await this.#restic(args, idleMs);
       const isLocked = result.exitCode !== 0 && result.stderr.includes("already locked");
-      if (!isLocked || performance.now() > untilMs) return outputOf(result);
+      if (!isLocked || performance.now() > untilMs) return outputOf(result, args[0]);
       if (tries === 1) log?.(`waiting: ${formatFailure(result)}`);
       await sleep(Math.random() * Math.min(tries * 2_000, minuteMs), signal);
       signal.throwIfAborted();
@@ -194,9 +294,14 @@ function fail(message: string): never {
   throw new CommandFailure({ code: "failed", message });
 }
 
-function outputOf(result: ResticResult): string {
-  return result.exitCode === 0 ? result.stdout : fail(formatFailure(result));
+function outputOf(result: ResticResult, command?: string): string {
+  return result.exitCode === 0 ? result.stdout : fail(formatFailure(result, command));
 }
+
+/** Returns the pattern that matches only this path and its content. */
+const literal = (path: string): string => path.replaceAll(/[\\*?[]/g, "\\$&");
+
+const isWithin = (path: string, directory: string): boolean => `${path}/`.startsWith(join(directory, "/"));
 
 function backupOf({
   id,
