@@ -10,6 +10,13 @@ import type { Fleet } from "./fleet.ts";
 /** `cut` may log in but not forward sockets. `eve` has no key. */
 const accounts = ["root", "ann", "bob", "cut", "eve"];
 
+/** Newer OpenSSH releases consist of several binaries, and penalise addresses with failed logins. */
+export function versionSettingsOf(sshd: string): readonly string[] {
+  return Object.entries({ "sshd-session": "SshdSessionPath", "sshd-auth": "SshdAuthPath" })
+    .filter(([program]) => existsSync(join(dirname(sshd), program)))
+    .flatMap(([program, key]) => [`${key} ${join(dirname(sshd), program)}`, "PerSourcePenalties no"]);
+}
+
 export class Laptop {
   /** The laptop's home directory, which also contains its forwarded sockets. */
   readonly home: string;
@@ -70,10 +77,7 @@ export class Laptop {
         "KbdInteractiveAuthentication no",
         "SetEnv PATH=/run/bin:/usr/bin:/bin",
       ],
-      // Newer OpenSSH releases consist of several binaries, and penalise addresses with failed logins.
-      ...Object.entries({ "sshd-session": "SshdSessionPath", "sshd-auth": "SshdAuthPath" })
-        .filter(([program]) => existsSync(join(dirname(sshd), program)))
-        .flatMap(([program, key]) => [`${key} ${join(dirname(sshd), program)}`, "PerSourcePenalties no"]),
+      ...versionSettingsOf(sshd),
       ...["Match User cut", "AllowStreamLocalForwarding no", "Match User eve", "AuthorizedKeysFile none"],
     ]);
     const start = `mount --bind "$1/passwd" /etc/passwd; mount --bind "$1/shadow" /etc/shadow

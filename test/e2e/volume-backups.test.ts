@@ -12,6 +12,7 @@ import { missingTools } from "./binary.ts";
 import { pushExampleImages } from "./example-images.ts";
 import { Fleet, registryHost } from "./fleet.ts";
 import { resticImage, s3Programs, S3Server } from "./s3-server.ts";
+import { sftpPrograms, SftpServer } from "./sftp-server.ts";
 
 const image = `${registryHost}/restic/restic:test`;
 const receiver = `
@@ -20,7 +21,7 @@ const receiver = `
     return new Response("ok");
   } });`;
 
-describe.skipIf(missingTools().length > 0 || !canRun("volume backups", s3Programs))(
+describe.skipIf(missingTools().length > 0 || !canRun("volume backups", [...s3Programs, ...sftpPrograms]))(
   "the backup add-on",
   () => {
     let fleet: Fleet;
@@ -68,7 +69,9 @@ describe.skipIf(missingTools().length > 0 || !canRun("volume backups", s3Program
     beforeAll(async () => {
       fleet = await Fleet.up("backups", 3);
       s3 = await S3Server.start(fleet);
-      await pushExampleImages(fleet, { "restic/restic:test": resticImage });
+      await pushExampleImages(fleet, {
+        "restic/restic:test": { ...resticImage, programs: { ...resticImage.programs, ssh: "ssh" } },
+      });
       await Bun.write(path("hooks"), "");
       await Bun.write(path("other-password"), "another password");
       webhook = Bun.spawn(
@@ -119,6 +122,21 @@ describe.skipIf(missingTools().length > 0 || !canRun("volume backups", s3Program
       );
       expect(await Bun.file(path("restored/data/data/table")).text()).toBe("first\n");
       expect(await stat(path("restored/data/data/table"))).toMatchObject({ uid: 70, gid: 71 });
+    });
+
+    test("a second add-on backs up to an SFTP server, and refuses another host key", async () => {
+      const enter = inNamespace(`muster-${fleet.name}-sw`, []);
+      await using sftp = await SftpServer.start(path("sftp"), switchAddress4, enter);
+      const add = `add backup --name sftp of=web restic-image=${image} repository=${sftp.repository} password=@${s3.passwordFile} ssh-key=@${path("sftp/key")}`;
+      const { errors } = await attempt(`${add} host-key=@${path("sftp/other-key.pub")}`);
+      expect(errors).toContain("host key is not the one in host-key=");
+      await muster(`${add} host-key=@${path("sftp/host-key.pub")}`);
+      await waitFor("the backup on the SFTP server", async () => {
+        const status = await readBackupStatus(fleet.client("n1"), { namespace: "shop", name: "sftp" });
+        return status?.data[0]?.last !== undefined || notYet(JSON.stringify(status));
+      });
+      expect(await muster("inspect sftp --json")).not.toContain("PRIVATE KEY");
+      await muster("remove sftp --data");
     });
 
     test("a cordon and a full quota stop neither a backup nor a restore", async () => {

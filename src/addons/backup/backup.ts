@@ -4,15 +4,17 @@ import { coverageOf } from "../../client/queries/backup-coverage.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { mainContainer } from "../../model/deployment/template.ts";
 import { errorMessage } from "../../model/error-message.ts";
+import { behindProblem, isBehind, sftpBackupsSince } from "../../model/fleet/protocol.ts";
 import { isTimeZone } from "../../model/jobs/calendar.ts";
 import { parseSchedule } from "../../model/jobs/schedule.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
-import { expecting, type Addon } from "../addon.ts";
+import { expecting, type Addon, type InstallContext } from "../addon.ts";
 import { snapshotsOfAddOn } from "./destinations.ts";
 import { formatUnmatched } from "./report.ts";
 import { withRepository } from "./restic/container.ts";
 import { parseKeys } from "./restic/keys.ts";
+import { isSftp, normalizeHostKeys, parsePrivateKey, parseSftpAddress, pinnedKeysOf } from "./restic/sftp.ts";
 import { runBackups } from "./run.ts";
 
 const errorOf = (outcome: Outcome<unknown, string>) => (outcome.ok ? undefined : outcome.error);
@@ -22,11 +24,29 @@ const listFault = expecting(
 );
 
 function repositoryFault(address: string): string | undefined {
+  if (isSftp(address)) return errorOf(parseSftpAddress(address));
   // A local path would be inside a container that is removed after each backup.
   if (!/^(s3|rest|b2|azure|swift):\S+$/.test(address))
-    return "expected an address such as s3:https://HOST/BUCKET/FOLDER; rest:, b2:, azure: and swift: are also accepted";
+    return "expected an address such as s3:https://HOST/BUCKET/FOLDER; sftp:, rest:, b2:, azure: and swift: are also accepted";
   return /[@?]/.test(address)
     ? "the address must not contain credentials, because other users can see it: pass them with keys=@FILE"
+    : undefined;
+}
+
+function sftpFault({ values, secrets }: InstallContext): string | undefined {
+  const { repository = "", "host-key": hostKey } = values;
+  const server = parseSftpAddress(repository);
+  if (!server.ok)
+    return secrets.includes("ssh-key") || hostKey !== undefined
+      ? "ssh-key= and host-key= require an sftp: repository; an empty value unsets each"
+      : undefined;
+  const { host, port } = server.value;
+  const scan = `ssh-keyscan ${port === 22 ? "" : `-p ${port} `}${host}`;
+  if (!secrets.includes("ssh-key")) return "an sftp: repository requires ssh-key=@FILE, a private key";
+  if (hostKey === undefined)
+    return `an sftp: repository requires host-key=@FILE: the server's /etc/ssh/ssh_host_ed25519_key.pub, or the verified output of ${scan}`;
+  return pinnedKeysOf(server.value, hostKey).length === 0
+    ? `host-key= has no key for ${host} on port ${port}; pass the server's .pub file, or the verified output of ${scan}`
     : undefined;
 }
 
@@ -71,7 +91,7 @@ export const backup: Addon = {
     },
     {
       name: "repository",
-      help: "a restic repository, such as s3:https://HOST/BUCKET; without it, snapshots stay on their nodes",
+      help: "a restic repository, such as s3:https://HOST/BUCKET or sftp:USER@HOST:/PATH; without it, snapshots stay on their nodes",
       fault: repositoryFault,
     },
     {
@@ -87,6 +107,17 @@ export const backup: Addon = {
       parse: parseKeys,
     },
     {
+      name: "ssh-key",
+      help: "for SFTP, a private key without a passphrase, as ssh-key=@FILE",
+      secret: true,
+      parse: parsePrivateKey,
+    },
+    {
+      name: "host-key",
+      help: "for SFTP, the server's public key or known_hosts line, as host-key=@FILE",
+      parse: normalizeHostKeys,
+    },
+    {
       name: "ca",
       help: "the certificate of a private CA, as ca=@FILE",
       fault: expecting(
@@ -96,11 +127,14 @@ export const backup: Addon = {
     },
     {
       name: "restic-image",
-      help: "an image with sh and restic 0.14 or later",
+      help: "an image with sh and restic 0.14 or later, and with ssh for SFTP",
       default: "restic/restic:0.18.1",
     },
   ],
-  fault({ values, secrets }) {
+  fault(context) {
+    const { values, secrets } = context;
+    const ofSftp = sftpFault(context);
+    if (ofSftp !== undefined) return ofSftp;
     if (values["repository"] !== undefined)
       return secrets.includes("password") ? undefined : "repository= requires password=@FILE";
     return secrets.length > 0 || values["ca"] !== undefined
@@ -121,6 +155,13 @@ export const backup: Addon = {
         next: "muster volume ls lists the volumes; -n selects the namespace",
       });
     if (values["repository"] === undefined) return;
+    // The add-on may run on any machine, and an earlier release would ignore both keys.
+    const nodes = isSftp(values["repository"]) ? await client.reachableNodes() : [];
+    const behind = nodes.filter(
+      ({ status, protocol }) =>
+        status !== "left" && protocol !== undefined && isBehind(protocol, sftpBackupsSince),
+    );
+    if (behind.length > 0) throw new ProblemError(behindProblem(behind.map(({ name }) => name)));
     await note(`checking the repository ${values["repository"]}`);
     const access = { self, values, files: mainContainer(spec.template).files };
     const isNew = await withRepository(client, access, { signal }, (repository) =>

@@ -118,7 +118,7 @@ function destinationOf(
 ): Destination {
   const keep = Number(values["keep"]);
   if (values["repository"] === undefined) return localDestination(snapshots, keep);
-  const files = ["password", "keys"].flatMap((name) => {
+  const files = ["password", "keys", "ssh-key"].flatMap((name) => {
     const content = values[name];
     return content === undefined
       ? []

@@ -73,6 +73,9 @@ export const podLifecycleSince = 5;
 /** The protocol version that added `stage` and `skippedIds` to a namespace's entry. */
 export const namespaceReuseSince = 6;
 
+/** The protocol version of the first release whose backup add-on can log in to an SFTP server. */
+export const sftpBackupsSince = 6;
+
 /** The protocol version that added the eviction of tombstones from the records that every node holds. */
 export const evictionSince = 6;
 

@@ -18,6 +18,7 @@ import { snapshotMount } from "../../../model/storage/snapshot-mount.ts";
 import type { Instance, Values } from "../../addon.ts";
 import { readResult, type Restic } from "./process.ts";
 import { Repository, type RepositoryOptions } from "./repository.ts";
+import { parseSftpAddress, sftpLoginOf, type SftpLogin } from "./sftp.ts";
 
 export interface RepositoryAccess {
   readonly self: Instance;
@@ -36,6 +37,7 @@ export interface ContainerOptions extends RepositoryOptions {
 const ownerLabel = "muster.backup-controller";
 const dataDirectory = "/data";
 const caPath = "/run/backup-ca.pem";
+const sshPaths = { key: "/run/secrets/ssh-key", knownHosts: "/run/backup-known-hosts" };
 /** Includes the pull of the image. */
 const startMs = 600_000;
 
@@ -52,7 +54,10 @@ export async function withRepository<T>(
 ): Promise<T> {
   const { signal } = options;
   const spec = await specOf(client, access, options);
-  const flags = access.values["ca"] === undefined ? [] : [`--cacert=${caPath}`];
+  const flags = [
+    ...(access.values["ca"] === undefined ? [] : [`--cacert=${caPath}`]),
+    ...(loginOf(access.values)?.flags ?? []),
+  ];
   let main: ExecSession | undefined;
   const kill = (): void => main?.kill();
   signal.addEventListener("abort", kill);
@@ -102,6 +107,12 @@ async function removeRun(client: MusterClient, run: DeploymentSpec): Promise<voi
   await waitUntilGone(client, run, await client.delete(run), options);
 }
 
+/** Returns undefined unless the repository is on an SFTP server. */
+function loginOf({ repository = "", "host-key": hostKey = "" }: Values): SftpLogin | undefined {
+  const server = parseSftpAddress(repository);
+  return server.ok ? sftpLoginOf(server.value, hostKey, sshPaths) : undefined;
+}
+
 async function specOf(
   client: MusterClient,
   { self, values, files }: RepositoryAccess,
@@ -123,6 +134,7 @@ async function specOf(
     .update(`${deploymentName(self)} ${node}`)
     .digest("hex")
     .slice(0, 16)}`;
+  const login = loginOf(values);
   const template = singleContainer(
     {
       image: values["restic-image"] ?? "",
@@ -140,7 +152,11 @@ async function specOf(
         TZ: "UTC",
       },
       files: [
-        ...files,
+        // ssh refuses a private key that other users can read.
+        ...files.map((file) => (file.path === sshPaths.key ? { ...file, mode: 0o400 } : file)),
+        ...(login === undefined
+          ? []
+          : [{ path: sshPaths.knownHosts, content: login.knownHosts, mode: 0o444 }]),
         ...(values["ca"] === undefined ? [] : [{ path: caPath, content: values["ca"], mode: 0o444 }]),
       ],
       mounts: snapshot === undefined ? [] : [snapshotMount(snapshot.id, dataDirectory, snapshot.readOnly)],

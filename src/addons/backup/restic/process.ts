@@ -2,6 +2,7 @@
 import { formatDuration } from "../../../format/duration.ts";
 import type { ExecSession } from "../../../model/container/exec.ts";
 import { sanitize } from "../../../model/sanitize.ts";
+import { sftpCauses } from "./sftp.ts";
 
 export interface ResticResult {
   /** Undefined if the process was killed for lack of progress. */
@@ -77,6 +78,7 @@ const causes: readonly (readonly [RegExp, string])[] = [
     /Save\(.*(no space left|insufficient storage|quota|storage ?full|minimum free|cap exceeded)/i,
     "the repository is full",
   ],
+  ...sftpCauses,
   [/x509:/, "the repository's certificate is not trusted (ca=@FILE adds a private CA)"],
   [/dial tcp|no such host|connection reset/, "the repository is unreachable"],
   [/access ?denied|access key|signature|unauthorized|forbidden/i, "the storage service refuses the keys"],

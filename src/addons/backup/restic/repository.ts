@@ -54,7 +54,7 @@ const lockWaitMs = 35 * minuteMs;
 const restoreMs = 7 * 24 * 60 * minuteMs;
 /** Before 0.17, restic has no exit code for a missing repository. */
 const missingPattern =
-  /config.*(specified (key|bucket|blob) does not exist|> does not exist|no such file or directory|Object Not Found|: 404)/;
+  /config.*(specified (key|bucket|blob) does not exist|(>|file) does not exist|no such file or directory|Object Not Found|: 404)/;
 
 /** The agent accepts a command line of 64 KiB. */
 const argumentBytesMax = 60_000;
