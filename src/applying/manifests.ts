@@ -13,7 +13,7 @@ import { readSource, type Fault, type SourceDocument } from "../manifest/yaml/so
 import { orderFaults } from "../manifest/schemas/after-schema.ts";
 import { fieldsOf } from "./formats/format.ts";
 import { isVolumeDocument, volumeSpecOf } from "../manifest/volume-document.ts";
-import { withVolumeNames } from "../format/volume-names.ts";
+import { formatName } from "../format/volume-names.ts";
 
 export interface ManifestFile {
   /** The name as the user gave it. Undefined for text without a file. */
@@ -63,7 +63,7 @@ export function parseManifests(
       if (first !== undefined)
         faults.push({
           ...place,
-          message: `${withVolumeNames(name)} is declared a second time, first at ${formatPlace(first)}`,
+          message: `${formatName(name)} is declared a second time, first at ${formatPlace(first)}`,
         });
       seen.set(name, first ?? place);
       documents.set(name, document);

@@ -13,14 +13,16 @@ import { withheld } from "../model/permissions/redaction.ts";
 import { sanitize } from "../model/sanitize.ts";
 import type { DifferenceView } from "../model/storage/verification.ts";
 import type { CopyView, OneCopySymptom } from "../model/problems/deployment-problem.ts";
+import { formatReplicaOn, isHolderName, wordedFor } from "./volume-names.ts";
 
 /** Returns the copies for display. Without a leader, even a copy that was current may have become outdated. */
 export function displayedCopies({ copies, isStale }: CopiesView): readonly CopyView[] {
   return isStale === true ? copies.map((copy) => ({ ...copy, state: "unknown" })) : copies;
 }
 
-export function formatOneCopy({ replica, nodeName, second, cause }: OneCopySymptom): string {
-  return `one current copy: ${formatSecondCopy(second, cause)} (replica ${replica} on ${nodeName})`;
+export function formatOneCopy(symptom: OneCopySymptom, subject: string): string {
+  const { second, cause } = symptom;
+  return `one current copy: ${formatSecondCopy(second, cause && wordedFor(subject, cause))} (${formatReplicaOn(subject, symptom)})`;
 }
 
 function formatSecondCopy(second: CopyView | undefined, cause: string | undefined): string {
@@ -45,7 +47,10 @@ export function formatCopyState(
 }
 
 /** Returns a line for each slot, with its copies, the machines that it depends on, and its last comparison. */
-export function formatCopies(view: ViewWithCopies, nowMs: number): readonly string[] {
+export function formatCopies(
+  view: ViewWithCopies & { readonly name: string },
+  nowMs: number,
+): readonly string[] {
   const { copies: slots = [] } = view;
   const active = activeCopies(view);
   return slots.map((slot) => {
@@ -55,12 +60,12 @@ export function formatCopies(view: ViewWithCopies, nowMs: number): readonly stri
     // With one available copy, the diagnosis reports the problem. With none, the problem may be stale.
     const isUndiagnosed =
       active.includes(slot) && availableCopies(slot).length > 1 && slot.replacement === undefined;
-    const problem = isUndiagnosed || slot.isUnusable === true ? (secondCopyProblem(slot) ?? []) : [];
+    const problem = isUndiagnosed || slot.isUnusable === true ? secondCopyProblem(slot) : undefined;
     return [
       `${which}${copies.join(", ")}`,
-      active.includes(slot) ? formatDependence(slot) : [],
+      active.includes(slot) ? formatDependence(slot, view.name) : [],
       formatVerification(slot, nowMs),
-      problem,
+      problem === undefined ? [] : wordedFor(view.name, problem),
     ]
       .flat()
       .join("; ");
@@ -96,12 +101,13 @@ export function formatVerification(slot: CopiesView, nowMs: number): readonly st
   ];
 }
 
-export function formatDependence(slot: CopiesView): string {
+export function formatDependence(slot: CopiesView, subject: string): string {
+  const who = isHolderName(subject) ? "the volume" : "the replica";
   const { stopsWithout } = slot;
   if (availableCopies(slot).length === 0) return "no current copy is available";
   if (stopsWithout.length === 0 && slot.difference !== undefined) return "a failover may use a damaged copy";
-  if (stopsWithout.length === 0) return "the replica survives the loss of any one machine";
-  return `the replica stops if ${stopsWithout.length === 1 ? "" : "one of "}${joined(stopsWithout)} is lost`;
+  if (stopsWithout.length === 0) return `${who} survives the loss of any one machine`;
+  return `${who} stops if ${stopsWithout.length === 1 ? "" : "one of "}${joined(stopsWithout)} is lost`;
 }
 
 /** Formats the copies for a table, such as `n1+n2(syncing)`. A name without a note has a current copy. */

@@ -1,6 +1,5 @@
 /** Formats a deployment's problems and suggested fixes. The diagnosis itself is in src/model/problems/diagnosis.ts. */
 import { findCause, parseCause, parseField } from "../model/causes/parse.ts";
-import { commandOf } from "../model/problems/advice-text.ts";
 import type { Advice } from "../model/problems/advice.ts";
 import { unreachable } from "../model/assert.ts";
 import type { DeploymentName } from "../model/ids.ts";
@@ -20,7 +19,17 @@ import { formatReason, formatSchedulingReasons } from "./event-cause.ts";
 import { formatHealthy } from "./sleep-status.ts";
 import { formatDifference, formatOneCopy, formatOutdatedOn } from "./copies-status.ts";
 import type { Symptom, Help, DeploymentProblem } from "../model/problems/deployment-problem.ts";
-import { isHolderName, volumePrefix, wordedFor } from "./volume-names.ts";
+import {
+  isHolderName,
+  volumePrefix,
+  wordedFor,
+  asArgument,
+  formatCommand,
+  formatReplica,
+  formatReplicaName,
+  formatReplicaOn,
+  formatSubject,
+} from "./volume-names.ts";
 import { formatFreeDisk, formatResourceSymptom } from "./resource-warnings.ts";
 import { closedPortsWarning } from "../model/deployment/closed-ports.ts";
 
@@ -65,7 +74,7 @@ export function formatProblem(
   problem: DeploymentProblem,
 ): { readonly what: string; readonly next: string } {
   return {
-    what: wordedFor(key.name, formatSymptom(problem)),
+    what: formatSymptom(problem, key.name),
     next: hintsOf(problem)
       .map((help) => formatHelp(key, help))
       .join("; "),
@@ -75,7 +84,7 @@ export function formatProblem(
 /** Returns the first problem of each kind, with a count of the remaining problems of that kind. */
 function summary(
   problems: readonly DeploymentProblem[],
-  format = formatSymptom,
+  format: (one: Symptom) => string,
 ): readonly { readonly problem: DeploymentProblem; readonly what: string }[] {
   return [...Map.groupBy(problems, ({ kind }) => kind).values()].flatMap(([problem, ...alike]) => {
     const more = alike.length === 0 ? "" : `, and ${alike.length} more`;
@@ -89,7 +98,7 @@ function summary(
  */
 export function details(
   problems: readonly DeploymentProblem[],
-  format = formatSymptom,
+  format: (one: Symptom) => string = formatSymptom,
 ): ReturnType<typeof summary> {
   const groups = Map.groupBy(problems, (one) => {
     if (one.kind === "volume-warning") return `volume ${one.warning}`;
@@ -103,7 +112,7 @@ export function details(
 export function problemFacts(key: Key, problems: readonly DeploymentProblem[]): readonly [string, string][] {
   // A reported problem needs no prefix here, because the row has the label "problem".
   const format = (one: Symptom): string =>
-    one.kind === "reported" ? one.message : wordedFor(key.name, formatSymptom(one));
+    one.kind === "reported" ? one.message : formatSymptom(one, key.name);
   return details(problems, format).flatMap(({ problem, what }): [string, string][] => {
     if (problem.needs === "time") return [["in progress", what]];
     const { next } = formatProblem(key, problem);
@@ -114,13 +123,13 @@ export function problemFacts(key: Key, problems: readonly DeploymentProblem[]): 
 
 /** Formats the error with which a wait fails, including the deployment's name. */
 export function formatWaitFailure(key: Key, symptom: Symptom): string {
-  const name = deploymentName(key);
+  const name = formatSubject(key);
   if (symptom.kind === "awaits") return `${name} cannot start: it ${formatSymptom(symptom)}`;
   if (symptom.kind === "cannot-start")
-    return `${name}/${symptom.replica} cannot start with this spec${symptom.message === undefined ? "" : `: ${formatReason(symptom.message)}`}`;
-  if (symptom.kind !== "failed") return `${name}: ${formatSymptom(symptom)}`;
+    return `${formatReplicaName(deploymentName(key), symptom.replica)} cannot start with this spec${symptom.message === undefined ? "" : `: ${formatReason(symptom.message)}`}`;
+  if (symptom.kind !== "failed") return `${name}: ${formatSymptom(symptom, key.name)}`;
   const how = symptom.exitCode === undefined ? "with an unknown status" : `with code ${symptom.exitCode}`;
-  return `${name}/${symptom.replica} exited ${how}, and its restart policy does not restart it`;
+  return `${formatReplicaName(deploymentName(key), symptom.replica)} exited ${how}, and its restart policy does not restart it`;
 }
 
 /** Formats the one-line status. The line ends with `ok` only if nothing is wrong. */
@@ -132,7 +141,8 @@ export function formatStatus(
 ): string {
   const [first, ...rest] = problems;
   if (first?.kind === "no-steward") {
-    const formatLastKnown = (one: Symptom): string => (one.kind === "lost" ? formatLoss(one) : format(one));
+    const formatLastKnown = (one: Symptom): string =>
+      one.kind === "lost" ? formatLoss(view.name, one) : format(one, view.name);
     return `${formatSymptom(first)}; last known: ${rest.length === 0 ? "healthy" : formatStatus(view, rest, nowMs, formatLastKnown)}`;
   }
   if (view.job !== undefined && first?.kind !== "deleting")
@@ -150,8 +160,11 @@ export function formatStatus(
 }
 
 /** Formats a lost replica as a sentence, such as `replica 0 on n2 is lost (n2 is dead)`. */
-function formatLoss({ replica, nodeName, message }: Extract<Symptom, { readonly restarts: number }>): string {
-  return `replica ${replica} on ${nodeName} is lost${message === undefined ? "" : ` (${formatReason(message)})`}`;
+function formatLoss(
+  subject: string,
+  { replica, nodeName, message }: Extract<Symptom, { readonly restarts: number }>,
+): string {
+  return `${formatReplica(subject, replica)} on ${nodeName} is lost${message === undefined ? "" : ` (${formatReason(message)})`}`;
 }
 
 /** Returns whether the problem concerns only the rollout, and leaves the running replicas healthy. */
@@ -172,7 +185,7 @@ export function formatBriefProblems(
   problems: readonly DeploymentProblem[],
   format = formatSymptom,
 ): readonly string[] {
-  return summary(problems, (one) => wordedFor(key.name, format(one))).map(({ problem, what }) =>
+  return summary(problems, (one) => format(one, key.name)).map(({ problem, what }) =>
     "volumes" in problem ? `${what}; ${formatProblem(key, problem).next}` : what,
   );
 }
@@ -181,13 +194,15 @@ export function formatBriefProblems(
  * Like `formatSymptom`, but says "keeps restarting" instead of `backoff`, or "cannot start" if the image pull
  * failed. Used by the dashboards. `ps` keeps `backoff`, because scripts match it.
  */
-export function formatPlainSymptom(symptom: Symptom): string {
-  if (symptom.kind !== "backoff") return formatSymptom(symptom);
+export function formatPlainSymptom(symptom: Symptom, subject = ""): string {
+  if (symptom.kind !== "backoff") return formatSymptom(symptom, subject);
   const isPullFailure = findCause(symptom.message, "image-pull-failed") !== undefined;
-  return formatReplicaProblem(isPullFailure ? "cannot start" : "keeps restarting", symptom);
+  return formatReplicaProblem(subject, isPullFailure ? "cannot start" : "keeps restarting", symptom);
 }
 
-export function formatSymptom(symptom: Symptom): string {
+/** `subject` may be omitted unless the symptom can be a volume's. */
+export function formatSymptom(symptom: Symptom, subject = ""): string {
+  const quoted = (text: string): string => wordedFor(subject, text);
   switch (symptom.kind) {
     case "no-member":
       return "no member of its cohort responds";
@@ -202,15 +217,12 @@ export function formatSymptom(symptom: Symptom): string {
       return `overloaded: the load needs more replicas than scale.max (${symptom.max}) allows`;
     case "cannot-grow":
     case "volume-warning":
-      return `${symptom.message} (replica ${symptom.replica} on ${symptom.nodeName})`;
     case "verify-failed":
-      return `the copies could not be compared: ${symptom.message} (replica ${symptom.replica} on ${symptom.nodeName})`;
     case "copies-differ":
-      return `${formatDifference(symptom.difference)} (replica ${symptom.replica})`;
     case "new-copy":
-      return `the new copy on ${symptom.nodeName} is not current yet: ${symptom.cause} (replica ${symptom.replica})`;
+      return formatCopySymptom(symptom, subject);
     case "one-copy":
-      return formatOneCopy(symptom);
+      return formatOneCopy(symptom, subject);
     case "reported":
       return `problem: ${symptom.message}`;
     case "run-failed":
@@ -231,47 +243,48 @@ export function formatSymptom(symptom: Symptom): string {
     case "held":
       return `the update to ${symptom.images} ${formatSchedulingReasons(symptom.reasons)}`;
     case "no-place":
-      return `not scheduled: ${formatSchedulingReasons(symptom.reasons)}`;
+      return `not scheduled: ${quoted(formatSchedulingReasons(symptom.reasons))}`;
     case "no-image":
-      return `the update is blocked, and the old replicas keep running; ${symptom.nodeName}: ${symptom.detail}`;
+      return `the update is blocked, and the old replicas keep running; ${symptom.nodeName}: ${quoted(symptom.detail)}`;
     case "data-away":
-      return `not scheduled: ${formatWaitingForData(symptom)}${formatVolumes(symptom)}${formatOutdatedOn(symptom)}`;
+      return `not scheduled: ${quoted(formatWaitingForData(symptom))}${formatVolumes(symptom)}${formatOutdatedOn(symptom)}`;
     case "data-refused":
-      return `not scheduled: ${formatRefusedData(symptom)}${formatVolumes(symptom)}${formatOutdatedOn(symptom)}`;
+      return `not scheduled: ${formatRefusedData(subject, symptom)}${formatVolumes(symptom)}${formatOutdatedOn(symptom)}`;
     case "moving":
-      return `moving: replica ${symptom.replica} is stopped on ${symptom.nodeName} while its data moves`;
+      return `moving: ${formatReplica(subject, symptom.replica)} is stopped on ${symptom.nodeName} while its data moves`;
     case "misplaced":
       if (symptom.move !== undefined)
-        return `misplaced: stays on ${symptom.nodeName}, which has its data; run ${commandOf(symptom.move)}`;
-      return `misplaced: replica ${symptom.replica} runs on ${symptom.nodeName}, which ${formatMisfit(symptom.misfit)}`;
+        return `misplaced: stays on ${symptom.nodeName}, which has its data; run ${formatCommand(symptom.move)}`;
+      return `misplaced: ${formatReplica(subject, symptom.replica)} runs on ${symptom.nodeName}, which ${formatMisfit(symptom.misfit)}`;
     case "cut-off":
       return `its replicas on ${symptom.nodeName} are unreachable from ${listed(symptom.from)}`;
     case "updating":
+      if (isHolderName(subject)) return `updating${symptom.updated === 0 ? ": not mounted again yet" : ""}`;
       return `updating: ${symptom.updated} of ${counted(symptom.desired, "replica")} up to date`;
     case "version-failed":
-      return formatVersionFailure(symptom);
+      return formatVersionFailure(subject, symptom);
     case "lost":
     case "backoff":
     case "failed":
-      return formatReplicaProblem(symptom.kind, symptom);
+      return formatReplicaProblem(subject, symptom.kind, symptom);
     case "cannot-start":
-      return formatReplicaProblem("cannot start", symptom);
+      return formatReplicaProblem(subject, "cannot start", symptom);
     case "not-ready":
-      return formatReplicaProblem("not ready", symptom);
+      return formatReplicaProblem(subject, "not ready", symptom);
     case "starting": {
       const pulls = symptom.pulls.length === 0 ? {} : { message: `pulling ${symptom.pulls.join(", ")}` };
-      return formatReplicaProblem("starting", { ...pulls, ...symptom });
+      return formatReplicaProblem(subject, "starting", { ...pulls, ...symptom });
     }
     case "restarted":
-      return formatReplicaProblem(`restarted ${formatAge(symptom.agoMs)} ago`, symptom);
+      return formatReplicaProblem(subject, `restarted ${formatAge(symptom.agoMs)} ago`, symptom);
     case "limited":
-      return formatReplicaProblem(`hit a limit ${formatAge(symptom.agoMs)} ago`, {
+      return formatReplicaProblem(subject, `hit a limit ${formatAge(symptom.agoMs)} ago`, {
         ...symptom,
         message: formatLimitHits(symptom),
       });
     case "throttled":
     case "volume-nearly-full":
-      return formatResourceSymptom(symptom);
+      return formatResourceSymptom(symptom, subject);
     case "port-taken":
       return `port ${formatHostPort(symptom)} on ${symptom.nodeName} is in use by ${symptom.holder}`;
     case "firewall": {
@@ -286,27 +299,46 @@ export function formatSymptom(symptom: Symptom): string {
   }
 }
 
-function formatVersionFailure(symptom: Extract<Symptom, { readonly kind: "version-failed" }>): string {
-  if (symptom.wasHeld === true)
-    return `update to version ${symptom.version} cancelled: ${formatReason(symptom.cause)}`;
+function formatCopySymptom(
+  symptom: Symptom & {
+    readonly kind: "cannot-grow" | "volume-warning" | "verify-failed" | "copies-differ" | "new-copy";
+  },
+  subject: string,
+): string {
+  const which = isHolderName(subject) ? "" : ` (replica ${symptom.replica})`;
+  if (symptom.kind === "copies-differ") return `${formatDifference(symptom.difference)}${which}`;
+  if (symptom.kind === "new-copy")
+    return `the new copy on ${symptom.nodeName} is not current yet: ${wordedFor(subject, symptom.cause)}${which}`;
+  const start = symptom.kind === "verify-failed" ? "the copies could not be compared: " : "";
+  return `${start}${wordedFor(subject, symptom.message)} (${formatReplicaOn(subject, symptom)})`;
+}
+
+function formatVersionFailure(
+  subject: string,
+  symptom: Extract<Symptom, { readonly kind: "version-failed" }>,
+): string {
+  const cause = wordedFor(subject, formatReason(symptom.cause));
+  if (symptom.wasHeld === true) return `update to version ${symptom.version} cancelled: ${cause}`;
   if (symptom.isRetried === true)
-    return `version ${symptom.version} failed and is still being tried: ${formatReason(symptom.cause)}`;
-  return `version ${symptom.version} failed and ${symptom.isTakenBack ? "was rolled back" : "is paused"}: ${formatReason(symptom.cause)}`;
+    return `version ${symptom.version} failed and is still being tried: ${cause}`;
+  return `version ${symptom.version} failed and ${symptom.isTakenBack ? "was rolled back" : "is paused"}: ${cause}`;
 }
 
 /**
  * Formats why the node that has a replica's data refuses the replica. The wording is for display;
  * `storedRefusedDataText` produces the text that is stored in the cohort's state.
  */
-function formatRefusedData({
-  replicas,
-  nodeName,
-  detail,
-  isLasting,
-}: Extract<Symptom, { readonly kind: "data-refused" }>): string {
+function formatRefusedData(
+  subject: string,
+  { replicas, nodeName, detail, isLasting }: Extract<Symptom, { readonly kind: "data-refused" }>,
+): string {
   const who =
-    replicas.length === 1 ? `replica ${replicas[0]} has its` : `${replicas.length} replicas have their`;
-  const why = isLasting ? formatMisfit(detail) : `refuses: ${formatSchedulingReasons([detail])}`;
+    replicas.length === 1
+      ? `${formatReplica(subject, replicas[0] ?? 0)} has its`
+      : `${replicas.length} replicas have their`;
+  const why = isLasting
+    ? formatMisfit(detail)
+    : `refuses: ${wordedFor(subject, formatSchedulingReasons([detail]))}`;
   return `${who} data on ${nodeName}, which ${why}`;
 }
 
@@ -323,6 +355,7 @@ function formatVolumes({ volumes = [] }: { readonly volumes?: readonly string[] 
 }
 
 function formatReplicaProblem(
+  subject: string,
   word: string,
   {
     message,
@@ -332,17 +365,14 @@ function formatReplicaProblem(
     isTimedOut,
   }: Omit<Extract<Symptom, { readonly restarts: number }>, "kind">,
 ): string {
-  const which = `${container === undefined ? "" : `${container} of `}replica ${replica} on ${nodeName}`;
+  const which = `${container === undefined ? "" : `${container} of `}${formatReplicaOn(subject, { replica, nodeName })}`;
   const timeout = `${word === "not ready" ? "" : ", not ready"} within scale.wait`;
-  return `${word}${isTimedOut === true ? timeout : ""}${message === undefined ? "" : `: ${formatReason(message)}`} (${which})`;
+  return `${word}${isTimedOut === true ? timeout : ""}${message === undefined ? "" : `: ${wordedFor(subject, formatReason(message))}`} (${which})`;
 }
 
 export function formatHelp(key: Key, help: SuggestedFix): string {
-  return wordedFor(key.name, formatFix(key, help));
-}
-
-function formatFix(key: Key, help: SuggestedFix): string {
-  const name = deploymentName(key);
+  const name = asArgument(deploymentName(key));
+  const isVolume = isHolderName(key.name);
   switch (help.kind) {
     case "declare-anew":
       return "fix the spec and apply it again";
@@ -361,18 +391,18 @@ function formatFix(key: Key, help: SuggestedFix): string {
     case "follow-program":
       return help.text;
     case "make-room":
-      return "add or change a machine so that the replica fits, or change the spec";
+      return `add or change a machine so that the ${isVolume ? "volume" : "replica"} fits, or change the spec`;
     case "add-copy-node":
       return "add or change a machine so that it can keep the second copy; muster doctor on a machine shows what it lacks";
     case "verify-again":
       return `fix the cause, and run muster volume verify ${name}`;
     case "check-data":
       // A restart of the users leaves a shared volume mounted, but a swap mounts it again.
-      if (isHolderName(name))
+      if (isVolume)
         return help.swap === undefined
           ? "check the data"
-          : `swap the roles with ${commandOf(help.swap)} and check the data, then swap back and check it again (until a swap, the page cache can hide damage)`;
-      return `check the data after muster restart ${name} (the page cache can hide damage)${help.swap === undefined ? "" : `, swap the roles with ${commandOf(help.swap)}, and check it again`}`;
+          : `swap the roles with ${formatCommand(help.swap)} and check the data, then swap back and check it again (until a swap, the page cache can hide damage)`;
+      return `check the data after muster restart ${name} (the page cache can hide damage)${help.swap === undefined ? "" : `, swap the roles with ${formatCommand(help.swap)}, and check it again`}`;
     case "raise-max":
       return "raise scale.max, or give each replica more CPU";
     case "raise-limit":
@@ -390,12 +420,12 @@ function formatFix(key: Key, help: SuggestedFix): string {
     case "mend-awaited":
       return `fix ${help.names.join(" and ")} and apply again; this deployment then starts automatically`;
     default:
-      return formatAdvice(name, help);
+      return formatAdvice(deploymentName(key), help);
   }
 }
 
 function formatAdvice(deployment: DeploymentName, advice: Advice): string {
-  const command = commandOf(advice);
+  const command = formatCommand(advice);
   const machine = ("nodeName" in advice ? advice.nodeName : undefined) ?? "that machine";
   switch (advice.kind) {
     case "read-logs":
@@ -405,7 +435,7 @@ function formatAdvice(deployment: DeploymentName, advice: Advice): string {
     case "load-image":
       return loadImageAdvice(advice.image).next;
     case "remove-data":
-      return `or abandon the data: ${commandOf({ kind: "list-volumes" })} lists it, and ${command}${isHolderName(deployment) ? " --copy" : ""} on ${machine} removes it`;
+      return `or abandon the data: ${formatCommand({ kind: "list-volumes" })} lists it, and ${command}${isHolderName(deployment) ? " --copy" : ""} on ${machine} removes it`;
     case "move-data":
       return `${command} moves the data`;
     case "forget-data":
@@ -422,7 +452,7 @@ function formatAdvice(deployment: DeploymentName, advice: Advice): string {
     case "resume":
       return `${command} resumes updates`;
     case "recover":
-      return `${commandOf({ kind: "show-cohort", deployment })} shows which voters are missing; ${command} recovers without them`;
+      return `${formatCommand({ kind: "show-cohort", deployment })} shows which voters are missing; ${command} recovers without them`;
     case "look-at-network":
       return `${command} shows each machine's network status`;
     case "run-doctor":

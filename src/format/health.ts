@@ -6,7 +6,7 @@ import { needsAttention, severities, type Health, type RatedDeployment } from ".
 import { sanitize } from "../model/sanitize.ts";
 import { shortList } from "../model/short-list.ts";
 import { joined } from "./counting.ts";
-import { withVolumeNames, wordedFor } from "./volume-names.ts";
+import { formatName } from "./volume-names.ts";
 import { formatPlainSymptom } from "./deployment-status.ts";
 
 /** Returns a label such as `down` or `serving, at risk`. */
@@ -55,9 +55,9 @@ function formatFault({ view, problems, health }: RatedDeployment): string {
   if (kinds.has("one-copy")) return "has only one current copy";
   const [worst] = problems;
   if (worst === undefined) return "has a problem";
-  const symptom = worst.kind === "reported" ? worst.message : formatPlainSymptom(worst);
+  const symptom = worst.kind === "reported" ? worst.message : formatPlainSymptom(worst, view.name);
   // The deployment's own status has the details and the advice.
-  return `has a problem: ${sanitize(wordedFor(view.name, symptom)).split("; ")[0]}`;
+  return `has a problem: ${sanitize(symptom).split("; ")[0]}`;
 }
 
 /** Returns one line for each severity among the members, worst first, such as `down: shop/db, shop/web`. */
@@ -119,5 +119,5 @@ function formatNames(members: readonly RatedDeployment[], max: number, namespace
 export function shortName(name: DeploymentName, namespace?: string): string {
   if (name === ingressProgram) return "the ingress";
   const isLocal = namespace !== undefined && name.startsWith(`${namespace}/`);
-  return sanitize(withVolumeNames(isLocal ? name.slice(namespace.length + 1) : name));
+  return sanitize(formatName(isLocal ? name.slice(namespace.length + 1) : name));
 }

@@ -1,6 +1,7 @@
 /** The texts of resource warnings. */
 import type { ResourceSymptom } from "../model/problems/deployment-problem.ts";
 import type { ResourceWarning } from "../model/usage/warnings.ts";
+import { formatReplicaOn } from "./volume-names.ts";
 
 export interface NodeWarningText {
   /** Two or three words for a table cell. */
@@ -52,8 +53,8 @@ export function formatFreeDisk(nodeName: string): string {
   return `delete files from that disk of ${nodeName}, or enlarge it`;
 }
 
-export function formatResourceSymptom(symptom: ResourceSymptom): string {
-  const replica = `replica ${symptom.replica} on ${symptom.nodeName}`;
+export function formatResourceSymptom(symptom: ResourceSymptom, subject: string): string {
+  const replica = formatReplicaOn(subject, symptom);
   if (symptom.kind === "throttled")
     return `throttled by its CPU limit (${symptom.container === undefined ? "" : `${symptom.container} of `}${replica})`;
   const state = symptom.resource === "inodes" ? "nearly out of inodes" : "nearly full";

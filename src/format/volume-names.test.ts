@@ -1,5 +1,7 @@
 import { expect, test } from "bun:test";
-import { withVolumeNames, wordedFor } from "./volume-names.ts";
+import { withVolumeNames, wordedFor, formatCommand, formatName, formatReplicaName } from "./volume-names.ts";
+import { formatSymptom } from "./deployment-status.ts";
+import type { Symptom } from "../model/problems/deployment-problem.ts";
 
 test.each([
   ["no leader of shop/volume--up responds", "no leader of volume shop/up responds"],
@@ -20,3 +22,23 @@ test.each(["shop/my-volume--up", "cannot open /srv/volume--up", "lost (replica 0
     expect(wordedFor("shop/web", text)).toBe(text);
   },
 );
+
+test.each([
+  ["shop/volume--up", "volume shop/up", "volume shop/up", "muster inspect volume:up -n shop"],
+  ["shop/web", "shop/web", "shop/web/0", "muster inspect web -n shop"],
+])("%p has the name %p, the replica %p and the command %p", (deployment, name, replica, command) => {
+  expect(formatName(deployment)).toBe(name);
+  expect(formatReplicaName(deployment, 0)).toBe(replica);
+  expect(formatCommand({ kind: "inspect", deployment })).toBe(command);
+});
+
+const primary = { replica: 0, nodeName: "n1" };
+
+test.each<[Symptom, string]>([
+  [{ kind: "lost", ...primary, restarts: 0 }, "lost (primary on n1)"],
+  [{ kind: "moving", ...primary, restarts: 0 }, "moving: the volume is stopped on n1 while its data moves"],
+  [{ kind: "new-copy", ...primary, cause: "it syncs" }, "the new copy on n1 is not current yet: it syncs"],
+  [{ kind: "updating", updated: 0, desired: 1 }, "updating: not mounted again yet"],
+])("the symptom %j of a volume names no replica", (symptom, shown) => {
+  expect(formatSymptom(symptom, "volume--up")).toBe(shown);
+});

@@ -23,7 +23,7 @@ import { readCommit, refuseOtherManager, removedFrom, sourceOf } from "./declara
 import { readPause } from "./pause.ts";
 import { readStatus, statusKey, statusLines, type Status, isUndone, type Save } from "./status.ts";
 import type { Write } from "../../applying/changes.ts";
-import { isHolderName, withVolumeNames } from "../../format/volume-names.ts";
+import { isHolderName, withVolumeNames, formatName } from "../../format/volume-names.ts";
 import { isCausedByCommit, lineLengthMax, linesMax, linesOf, shortened } from "./errors.ts";
 import { releaseAuthor, releaseId, watchRelease } from "./atomic.ts";
 
@@ -84,8 +84,7 @@ async function applyCommit(
   before: Status,
   save: Save,
 ): Promise<void> {
-  const { client, self, values } = running;
-  const log = (line: string): void => running.log(withVolumeNames(line));
+  const { client, self, values, log } = running;
   const source = sourceOf(values);
   const known = before.commit?.id === checkout.commit ? before.commit : undefined;
   const commit = known ?? { id: checkout.commit, subject: checkout.subject, seenMs: Date.now() };
@@ -149,10 +148,10 @@ async function applyCommit(
           // Reverting drift is not a release.
           ...((isNew || prune || before.outcome === "partly") && { release }),
           areRunning: async () => starting.length === 0,
-          onDataLoss: async (all) => all.forEach((one) => log(one)),
+          onDataLoss: async (all) => all.forEach((one) => log(withVolumeNames(one))),
         },
       );
-      warnings.forEach((one) => log(one));
+      warnings.forEach((one) => log(withVolumeNames(one)));
       await recordVersions(running, checkout, writes, views);
       const isUntouched =
         isNew && before.watch === undefined && !writes.some(({ response }) => response.changed);
@@ -183,9 +182,10 @@ function reportWrites(
   for (const { key, response, end } of writes) {
     const one = changes.find(({ name }) => name === key.name);
     const wasPending = before.faults.some((fault) => fault.split(/[\s/:,]/).includes(key.name));
-    if (end !== undefined) log(`${key.name}: ${removalOf(key.name)}`);
+    if (end !== undefined) log(`${formatName(key.name)}: ${removalOf(key.name)}`);
     else if (one === undefined || !response.changed) continue;
-    else if (before.isNew || wasPending) log(`${key.name}: ${one.has === "nothing" ? "created" : "changed"}`);
+    else if (before.isNew || wasPending)
+      log(`${formatName(key.name)}: ${one.has === "nothing" ? "created" : "changed"}`);
     else putBack.push({ atMs: Date.now(), what: formatDrift(one) });
   }
   return putBack.slice(-putBackMax);

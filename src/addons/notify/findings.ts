@@ -15,7 +15,7 @@ import type { NodeView } from "../../model/views.ts";
 import type { FleetState } from "./fleet-state.ts";
 import type { DeploymentProblem } from "../../model/problems/deployment-problem.ts";
 import { mayBeRebooting } from "../../model/fleet/maintenance.ts";
-import { isHolderName, withVolumeNames, wordedFor } from "../../format/volume-names.ts";
+import { isHolderName, formatName } from "../../format/volume-names.ts";
 import { volumeOfHolderName } from "../../model/storage/guest-volume.ts";
 import { isOverdue, type BackupStatus } from "../../client/queries/backup-status.ts";
 import { shortList } from "../../model/short-list.ts";
@@ -174,14 +174,12 @@ function withOverdue(finding: Finding, status: BackupStatus | undefined, nowMs: 
   };
 }
 
-function asVolumeFinding({ name, headline, details: lines, ...finding }: Finding): Finding {
+function asVolumeFinding({ name, ...finding }: Finding): Finding {
   const [namespace, holder = ""] = name.split("/");
   return {
     ...finding,
     about: "volume",
     name: `${namespace}/${volumeOfHolderName(holder)}`,
-    headline: wordedFor(name, headline),
-    details: lines.map((line) => wordedFor(name, line)),
   };
 }
 
@@ -208,7 +206,8 @@ function deploymentFinding(rated: RatedDeployment): Finding {
     isIncident: false,
     details: [],
   } as const;
-  const [first, ...rest] = details(serious, formatPlainSymptom);
+  const [first, ...rest] = details(serious, (one) => formatPlainSymptom(one, deployment));
+  const subject = formatName(deployment);
   const isOut = health.severity === "down" || health.severity === "unknown";
   const blocked = isOut ? formatBlocked(health) : undefined;
   if (first === undefined && blocked !== undefined)
@@ -216,7 +215,7 @@ function deploymentFinding(rated: RatedDeployment): Finding {
       ...plain,
       state: "unwell",
       marks: [dependencyMark],
-      headline: `${deployment} ${blocked}`,
+      headline: `${subject} ${blocked}`,
     };
   if (first === undefined)
     return {
@@ -232,7 +231,7 @@ function deploymentFinding(rated: RatedDeployment): Finding {
     state: "unwell",
     marks: [...new Set(serious.flatMap(marksOf))],
     isIncident: serious.some(({ kind }) => ["run-failed", "run-missed", "version-failed"].includes(kind)),
-    headline: blocked === undefined ? `${deployment}: ${first.what}` : `${deployment} ${blocked}`,
+    headline: blocked === undefined ? `${subject}: ${first.what}` : `${subject} ${blocked}`,
     details: [
       ...(blocked === undefined ? [] : [first.what]),
       ...hintsFor(first.problem),
@@ -249,7 +248,7 @@ function isRetrying({ view, health }: RatedDeployment): boolean {
 }
 
 function formatRecovery(rated: RatedDeployment): string {
-  const [deployment, job] = [rated.name, rated.view?.job];
+  const [deployment, job] = [formatName(rated.name), rated.view?.job];
   if (isStoppedService(rated) || job?.isStopped === true) return `${deployment} was stopped`;
   if (job === undefined) return `${deployment} is healthy again`;
   const run = job.last?.result === "ok" ? `: run ${job.last.number} succeeded` : "";
@@ -314,7 +313,7 @@ export function replicaOutcomesOf(
     return fate === undefined ? [] : { deployment, fate };
   });
   return [...Map.groupBy(outcomes, ({ fate }) => fate)].map(([fate, group]) => {
-    const named = group.slice(0, 8).map(({ deployment }) => withVolumeNames(deployment));
+    const named = group.slice(0, 8).map(({ deployment }) => formatName(deployment));
     const more = group.length > named.length ? ` and ${counted(group.length - named.length, "other")}` : "";
     return `${named.join(", ")}${more}${group.length > 1 ? " (each)" : ""}: ${fate}`;
   });

@@ -9,6 +9,7 @@ import { formatConditions, type Dependencies } from "../../model/deployment/star
 import type { Key } from "../declared.ts";
 import type { DeploymentChange } from "../changes.ts";
 import { formatVolumeChange, formatVolumeWrite } from "../volumes/summary.ts";
+import { isHolderName } from "../../format/volume-names.ts";
 
 export const deploymentKind: Kind<"deployment"> = {
   plan: planDeployments,
@@ -22,6 +23,7 @@ export const deploymentKind: Kind<"deployment"> = {
     if (missing !== undefined) return `waiting for ${missing.join(", ")}`;
     const state = response.changed ? reached : "unchanged";
     if (volume !== undefined) return formatVolumeWrite(volume, state);
+    if (isHolderName(key.name) && response.desired === 1) return state;
     const isStopped = "replicas" in key && key.replicas === 0;
     const text =
       job === undefined ? `${state}, ${replicas(response.desired)}` : formatJob(state, job, isStopped);

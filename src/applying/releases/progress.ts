@@ -19,6 +19,7 @@ import { isRunning } from "../deployments/sync-status.ts";
 import type { StoredRelease } from "./stored.ts";
 import type { DeploymentProblem } from "../../model/problems/deployment-problem.ts";
 import { closedPortsWarning } from "../../model/deployment/closed-ports.ts";
+import { formatName } from "../../format/volume-names.ts";
 
 /** The leader's rules for updates. No leader watches a deployment's first version, so this file does. */
 const [watchMsMin, restartsMax] = [10_000, 3];
@@ -130,7 +131,10 @@ function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined,
     (one) => one.kind !== "version-failed" || one.templateHash === templateHash,
   );
   const failed = (failure: Error): Progress => ({ outcome: "failed", cause: `${name} failed`, failure });
-  const waiting: Progress = { outcome: "in-progress", state: `${name}: ${formatStatus(view, problems)}` };
+  const waiting: Progress = {
+    outcome: "in-progress",
+    state: `${formatName(name)}: ${formatStatus(view, problems)}`,
+  };
   if ((view.freshness.source !== "steward" && ageMs < outageAgeMs) || view.heldUpdate !== undefined)
     return waiting;
   const rollback =

@@ -13,6 +13,7 @@ import { releaseCommand } from "../../format/releases.ts";
 import { recreatedSpec, withPresentVolumes, type Decided } from "./undo-volumes.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import { writeSameVolume } from "../deployments/handover.ts";
+import { formatName } from "../../format/volume-names.ts";
 
 export interface UndoOptions {
   /** The release to return to. 0 stops a first installation. */
@@ -88,7 +89,10 @@ function withoutOverlaps(namespace: string, all: readonly Decided[]): readonly D
   const stuck = all.find(({ before, decision }) => before !== undefined && decision.isBlocked === true);
   const decided = all.map((one) =>
     stuck !== undefined && one.before === undefined && one.decision.text !== undefined
-      ? { ...one, decision: blocked(`is new but keeps running, because ${stuck.name} cannot return`) }
+      ? {
+          ...one,
+          decision: blocked(`is new but keeps running, because ${formatName(stuck.name)} cannot return`),
+        }
       : one,
   );
   const staying = decided.flatMap(({ before, view, decision }) => {

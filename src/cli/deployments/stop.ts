@@ -14,7 +14,6 @@ import { waitWithProgress } from "./wait-with-progress.ts";
 import { showWrites, stopLine, waitTimeoutMsDefault } from "./writes.ts";
 import { warnOfUnnamedData } from "./unnamed-data-warning.ts";
 import { discardOption } from "../terminal/discard-option.ts";
-import { withVolumeNames } from "../../format/volume-names.ts";
 
 export function registerStop(program: Program, context: CliContext): void {
   program
@@ -51,9 +50,7 @@ export function registerStop(program: Program, context: CliContext): void {
           waitUntilReady(client, key, response, wait),
         );
       const stopped = { ...key, ...response, replicasBefore: desired };
-      await show(context, flags, stopped, () =>
-        withVolumeNames(stopLine({ key, response }, desired, options.wait === true)),
-      );
+      await show(context, flags, stopped, () => stopLine({ key, response }, desired, options.wait === true));
     });
 }
 

@@ -17,7 +17,7 @@ import { waitWithProgress } from "./wait-with-progress.ts";
 import { shortList } from "../../model/short-list.ts";
 import type { Key } from "../../applying/declared.ts";
 import type { Write, DeploymentWrite } from "../../applying/changes.ts";
-import { formatSubject, isHolderName, withVolumeNames } from "../../format/volume-names.ts";
+import { formatSubject, isHolderName, asArgument, wordedFor } from "../../format/volume-names.ts";
 import { closedPortsWarning } from "../../model/deployment/closed-ports.ts";
 
 export const waitTimeoutMsDefault = 60_000;
@@ -49,9 +49,7 @@ export async function showWrites(
   if (flags.json !== true)
     for (const write of writes)
       for (const note of write.end === undefined ? notesOf(write) : [])
-        await context.console.writeError(
-          withoutControlChars(withVolumeNames(`note: ${deploymentName(write.key)}: ${note}\n`)),
-        );
+        await context.console.writeError(withoutControlChars(`note: ${formatSubject(write.key)}: ${note}\n`));
   const work = flags.outlastsJobs === true ? { work: { seenMs: 0 } } : {};
   const { arrived, missed }: Waited =
     flags.wait === true && !isCutOff && flags.isVerified !== true
@@ -75,7 +73,7 @@ export async function showWrites(
   const json = arrived.map((one, at) => jsonOf(one, warnings[at]));
   const failures = [...refusals, ...missed.map(({ failure }) => failure)];
   if (arrived.length > 0 || failures.length === 0)
-    await show(context, flags, json, () => arrived.map(lineOf).map(withVolumeNames).join(""));
+    await show(context, flags, json, () => arrived.map(lineOf).join(""));
   const failed = missed.map(({ write }) => write.key);
   if (flags.json !== true && failed.length > 0) await printCrashOutput(context, client, failed);
   const undos = (flags.undoCommands ?? []).map(
@@ -112,7 +110,10 @@ function updatedDeployment({ write, reached }: Arrived): readonly DeploymentWrit
 }
 
 function notesOf({ key, response, notes = [] }: Write): readonly string[] {
-  return [...response.notes, ...notes.map((note) => formatNote(key, note))];
+  return [
+    ...response.notes.map((note) => wordedFor(key.name, note)),
+    ...notes.map((note) => formatNote(key, note)),
+  ];
 }
 
 function jsonOf({ write }: Arrived, warnings: readonly string[] = []): object {
@@ -140,7 +141,7 @@ function lineOf({ write, reached }: Arrived): string {
   const hasWaited = reached !== "accepted";
   if (end === "deleted") return deletionLine(key, hasWaited || write.kind === "document");
   if (end !== undefined) return stopLine(write, end.replicasBefore, hasWaited);
-  return `${deploymentName(key)}: ${kindOf(write).formatWrite(write, reached)}\n`;
+  return `${formatSubject(key)}: ${kindOf(write).formatWrite(write, reached)}\n`;
 }
 
 export function deletionLine(key: Key, hasWaited: boolean): string {
@@ -154,8 +155,8 @@ export function stopLine(
   replicasBefore: number,
   hasWaited: boolean,
 ): string {
-  const name = deploymentName(key);
+  const [name, argument] = [formatSubject(key), asArgument(deploymentName(key))];
   return response.changed
-    ? `${name}: ${hasWaited ? "stopped" : "stopping"}; muster scale ${name} ${replicasBefore} starts it again\n`
-    : `${name}: already stopped; muster scale ${name} N starts it\n`;
+    ? `${name}: ${hasWaited ? "stopped" : "stopping"}; muster scale ${argument} ${replicasBefore} starts it again\n`
+    : `${name}: already stopped; muster scale ${argument} N starts it\n`;
 }

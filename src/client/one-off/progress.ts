@@ -56,7 +56,7 @@ export async function progressOf(
       code: "unplaceable",
       message: `${name} could not be started: ${formatSymptom(fatalProblem)}`,
     });
-  return { replica, state: problems.map(formatSymptom).join("; ") };
+  return { replica, state: problems.map((one) => formatSymptom(one)).join("; ") };
 }
 
 /**

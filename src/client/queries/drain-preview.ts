@@ -7,7 +7,7 @@ import { copyBytesOf } from "../../model/storage/replication.ts";
 import { storeName, type StoreView } from "../../model/storage/store.ts";
 import type { NodeView } from "../../model/views.ts";
 import { formatStores } from "./store-quorum.ts";
-import { withVolumeNames } from "../../format/volume-names.ts";
+import { formatReplicaName, formatSubject, isHolderName } from "../../format/volume-names.ts";
 
 export interface FleetViews {
   readonly nodes: readonly NodeView[];
@@ -22,7 +22,7 @@ export function drainWarnings(node: NodeView, fleet: FleetViews): readonly strin
   const others = fleet.nodes.filter(
     ({ id, status, condition }) => id !== node.id && status === "alive" && condition !== "leaving",
   );
-  return [...votesWarning(node, others, fleet), ...copiesWarning(node, others, fleet)].map(withVolumeNames);
+  return [...votesWarning(node, others, fleet), ...copiesWarning(node, others, fleet)];
 }
 
 function votesWarning(
@@ -33,7 +33,7 @@ function votesWarning(
   const undrained = others.filter(({ condition }) => condition !== "draining");
   const keepsVote = (voters: readonly string[], voter: string): boolean =>
     voters.includes(voter) && undrained.length < Math.min(voters.length, 3);
-  const deploymentNames = deployments.filter(({ voters = [] }) => keepsVote(voters, id)).map(deploymentName);
+  const deploymentNames = deployments.filter(({ voters = [] }) => keepsVote(voters, id)).map(formatSubject);
   const storeNames = stores.filter(({ voters }) => keepsVote(voters, name)).map(storeName);
   const cohorts = [
     ...(deploymentNames.length === 0 ? [] : [shortList(deploymentNames, namesMax)]),
@@ -61,12 +61,14 @@ function copiesWarning(
       const targets = others.filter(
         (other) => hasCopy(other) || acceptsCopy(other, view.spec, copyBytesOf(view.spec, [slot])),
       );
-      return targets.length < 2 ? [`${deploymentName(view)}/${replica}`] : [];
+      return targets.length < 2 ? [{ view, replica }] : [];
     }),
   );
   if (replicas.length === 0) return [];
+  const names = replicas.map(({ view, replica }) => formatReplicaName(deploymentName(view), replica));
+  const what = replicas.some(({ view }) => isHolderName(view.name)) ? "data" : "replicated volumes";
   return [
-    `no other machine fits the replicated volumes of ${shortList(replicas, namesMax)}, so their copies stay on ${name}; they have no second copy while ${name} is off`,
+    `no other machine fits the ${what} of ${shortList(names, namesMax)}, so their copies stay on ${name}; they have no second copy while ${name} is off`,
   ];
 }
 

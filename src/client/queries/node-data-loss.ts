@@ -1,19 +1,18 @@
 /** Determines what each deployment would lose if a dead node were forgotten. */
 import { formatPlainLoss } from "../../format/volume-loss.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
-import { deploymentName } from "../../model/deployment/spec.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
 import { usesCopies } from "../../model/storage/replication.ts";
 import type { MusterClient } from "../muster-client.ts";
-import { withVolumeNames } from "../../format/volume-names.ts";
+import { formatSubject, wordedFor } from "../../format/volume-names.ts";
 
 /** Returns one sentence for each consequence. A deployment that cannot be checked is named too. */
 export async function nodeDataLoss(client: MusterClient, node: NodeId): Promise<readonly string[]> {
   const deployments = await client.deployments(undefined).catch(ignoreRefusal);
   if (deployments === undefined) return ["the deployments cannot be listed, so any of them may lose data"];
   const losses = deployments.map(async (view) =>
-    (await lossOf(client, view, node)).map((note) => withVolumeNames(`${deploymentName(view)}: ${note}`)),
+    (await lossOf(client, view, node)).map((note) => `${formatSubject(view)}: ${wordedFor(view.name, note)}`),
   );
   return (await Promise.all(losses)).flat().toSorted();
 }

@@ -6,7 +6,7 @@ import type { DeploymentView, PromiseView } from "../../model/views.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { formatSchedulingReasons } from "../../format/event-cause.ts";
 import type { CopiesView } from "../../model/storage/replication.ts";
-import { formatSubject, isHolderName, withVolumeNames, wordedFor } from "../../format/volume-names.ts";
+import { formatSubject, wordedFor, formatReplicaName } from "../../format/volume-names.ts";
 import { isHolder, usesHolder } from "../../model/storage/held-volumes.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { stopRefusal } from "../../model/deployment/disruption.ts";
@@ -53,14 +53,14 @@ export function heldOn(
     const refusalOf = (slot: number): string | undefined => {
       const own = view.replicas.filter((one) => one.replica === slot && one.node === node);
       const refusal = view.spec.disruption && stopRefusal(view, known, own);
-      return refusal && `${deploymentName(view)}: ${refusal}`;
+      return refusal && `${formatSubject(view)}: ${refusal}`;
     };
     for (const slot of view.copies ?? []) {
       if (keepsCopies && !slot.copies.some((copy) => copy.node === node && copy.isPrimary)) continue;
       const found = heldCopy(node, view, slot);
       if (found !== undefined)
         (found.stays ? staying : going).push({
-          replica: `${deploymentName(view)}/${slot.replica}`,
+          ...heldOf(view, slot.replica),
           reason: (found.stays ? undefined : refusalOf(slot.replica)) ?? found.reason,
         });
     }
@@ -75,31 +75,30 @@ export function heldOn(
           : holders.length > 0
             ? stayingVolume(node, holders)
             : reasonToStay(view);
-      const held = { replica: `${deploymentName(view)}/${replica}` };
+      const held = heldOf(view, replica);
       const [unplaced] = view.unplaced;
       const reason =
-        [refusalOf(replica), unplaced && formatSchedulingReasons([unplaced])].filter(Boolean).join("; ") ||
-        awaitedReplica(view, node);
+        [refusalOf(replica), unplaced && wordedFor(view.name, formatSchedulingReasons([unplaced]))]
+          .filter(Boolean)
+          .join("; ") || awaitedReplica(view, node);
       if (why !== undefined) staying.push({ ...held, ...why });
       else going.push({ ...held, ...omitUndefined({ reason }) });
     }
   }
-  return { going: going.map(reworded), staying: staying.map(reworded) };
+  return { going, staying };
 }
 
 function awaitedReplica(view: DeploymentView, drained: string): string | undefined {
   const other = view.replicas.find(
     ({ node, phase, ready }) => node !== drained && phase === "running" && !ready,
   );
-  return other && `${deploymentName(view)}/${other.replica} is not ready yet`;
+  return other && `${formatReplicaName(deploymentName(view), other.replica)} is not ready yet`;
 }
 
-function reworded({ replica, reason, ...rest }: Held): Held {
+function heldOf(view: DeploymentView, replica: number): Held {
   return {
-    replica: withVolumeNames(replica),
-    ...omitUndefined({ reason: reason && wordedFor(replica, reason) }),
-    ...rest,
-    ...(isHolderName(replica) && { isVolume: true }),
+    replica: formatReplicaName(deploymentName(view), replica),
+    ...(isHolder(view) && { isVolume: true }),
   };
 }
 

@@ -4,7 +4,7 @@ import { isKnown, type ListedDeployment } from "../../model/deployment/listed-de
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { PromiseView } from "../../model/views.ts";
 import type { Held } from "./drained.ts";
-import { withVolumeNames } from "../../format/volume-names.ts";
+import { formatReplicaName } from "../../format/volume-names.ts";
 
 /** Returns one line for each of the `going` replicas that has a resync. Only a primary's node knows the progress. */
 export async function describeResyncs(
@@ -17,13 +17,10 @@ export async function describeResyncs(
   for (const view of deployments.filter(isKnown))
     for (const { replica, copies } of view.copies ?? []) {
       const name = `${deploymentName(view)}/${replica}`;
+      const shown = formatReplicaName(deploymentName(view), replica);
       const source = copies.find(({ isPrimary }) => isPrimary)?.node;
       const target = copies.find(({ state }) => state === "syncing");
-      if (
-        source === undefined ||
-        target === undefined ||
-        !going.some((held) => held.replica === withVolumeNames(name))
-      )
+      if (source === undefined || target === undefined || !going.some((held) => held.replica === shown))
         continue;
       if (!promises.has(source)) promises.set(source, await promisesOn(source));
       const resync = promises
@@ -33,7 +30,7 @@ export async function describeResyncs(
         resync === undefined
           ? ""
           : ` (${Math.floor((100 * resync.comparedBytes) / resync.sizeBytes)}% of ${formatBytes(resync.sizeBytes)} compared, ${formatBytes(resync.sentBytes)} sent)`;
-      lines.push(`${name} is syncing to ${target.nodeName}${progress}`);
+      lines.push(`${shown} is syncing to ${target.nodeName}${progress}`);
     }
   return lines;
 }

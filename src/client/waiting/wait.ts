@@ -10,6 +10,7 @@ import { CommandFailure } from "../failures.ts";
 import { waitFailure, WriteProgress } from "./write-progress.ts";
 import { formatAge } from "../../format/duration.ts";
 import { formatSymptom } from "../../format/deployment-status.ts";
+import { formatReplica } from "../../format/volume-names.ts";
 
 export interface WaitOptions {
   readonly timeoutMs: number;
@@ -116,7 +117,9 @@ export function waitUntilRestarted(
     const hasRestarted = one !== undefined && one.restarts > before;
     if (hasRestarted && problem?.needs === "person") throw waitFailure(view, problem);
     const state =
-      problem === undefined ? `replica ${replica} is ${one?.phase ?? "gone"}` : formatSymptom(problem);
+      problem === undefined
+        ? `${formatReplica(view.name, replica)} is ${one?.phase ?? "gone"}`
+        : formatSymptom(problem, view.name);
     return { done: hasRestarted && isThere && problem?.kind !== "failed" ? true : undefined, state };
   });
 }

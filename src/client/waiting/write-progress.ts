@@ -18,6 +18,7 @@ import {
 import { counted } from "../../format/counting.ts";
 import { formatSchedulingReasons } from "../../format/event-cause.ts";
 import type { DeploymentProblem } from "../../model/problems/deployment-problem.ts";
+import { isHolderName } from "../../format/volume-names.ts";
 
 /**
  * How long a problem must persist before it fails the wait, if the problem is derived from the state of other
@@ -110,7 +111,9 @@ export class WriteProgress {
     ];
     const running = view.replicas.length - waiting.length;
     const run = isUpdate ? "up to date" : "running";
-    return [`${running} of ${counted(view.desired, "replica")} ${run}`, ...reasons].join("; ");
+    const count = `${running} of ${counted(view.desired, "replica")} ${run}`;
+    const mount = running > 0 ? "mounted" : `not mounted${isUpdate ? " again" : ""} yet`;
+    return [isHolderName(view.name) && view.desired > 0 ? mount : count, ...reasons].join("; ");
   }
 }
 

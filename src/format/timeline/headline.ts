@@ -19,6 +19,7 @@ import type { Incident, Lane, NodeNames } from "./incident.ts";
 import type { EventGroup } from "./event-groups.ts";
 import { formatStep } from "./steps.ts";
 import { formatCause, formatExitReason } from "../event-cause.ts";
+import { countedReplicas, isHolderName, wordedFor } from "../volume-names.ts";
 
 export interface Headline extends Pick<Incident, "kind" | "isBad"> {
   readonly words: string;
@@ -29,6 +30,7 @@ export interface Headline extends Pick<Incident, "kind" | "isBad"> {
 }
 
 interface Material {
+  readonly subject: string;
   readonly events: readonly HistoryEvent[];
   readonly lanes: readonly Lane[];
   readonly names: NodeNames;
@@ -44,7 +46,12 @@ export function headlineOf(
 ): Headline {
   const { names } = around;
   const placing = events.findLast(({ kind }) => kind === "unplaceable" || kind === "placeable");
-  const all = { ...around, events, stuck: placing?.kind === "unplaceable" ? placing : undefined };
+  const all = {
+    ...around,
+    subject: first.deployment,
+    events,
+    stuck: placing?.kind === "unplaceable" ? placing : undefined,
+  };
   const data = lastOf(events, "moving", "moved", "stayed");
   const shown = (
     event: HistoryEvent | undefined,
@@ -75,12 +82,13 @@ function nodesOf(events: readonly HistoryEvent[], names: NodeNames): string {
 }
 
 /** Formats the events' replicas: `replica 0`, `replicas 0 and 2`. */
-function replicasOf(events: readonly HistoryEvent[]): string {
+function replicasOf(subject: string, events: readonly HistoryEvent[]): string {
+  if (isHolderName(subject)) return "the volume";
   const numbers = [...new Set(events.flatMap(({ replica }) => replica ?? []))].toSorted((a, b) => a - b);
   return `${numbers.length === 1 ? "replica" : "replicas"} ${joined(numbers.map(String))}`;
 }
 
-function ofDeaths({ events, lanes, names, stuck }: Material): Headline | undefined {
+function ofDeaths({ subject, events, lanes, names, stuck }: Material): Headline | undefined {
   const deaths = events.filter(isNodeLoss);
   if (deaths.length === 0) return undefined;
   const fates = lanes.flatMap(({ stretches }) => {
@@ -101,7 +109,7 @@ function ofDeaths({ events, lanes, names, stuck }: Material): Headline | undefin
   });
   const parts = [...Map.groupBy(fates, ({ fate }) => fate)].map(([fate, alike]) => {
     const where = `${fate} ${joined(alike.map(({ nodeName }) => nodeName).toSorted())}`;
-    return `${counted(alike.length, "replica")} ${fate !== "lost" ? where : stuck === undefined ? "lost" : "not scheduled"}`;
+    return `${countedReplicas(subject, alike.length)} ${fate !== "lost" ? where : stuck === undefined ? "lost" : "not scheduled"}`;
   });
   const recovered = lastOf(events, "founded") === undefined ? [] : ["recovered after quorum loss"];
   const outcome = [...recovered, ...parts].join(", ");
@@ -113,7 +121,7 @@ function ofDeaths({ events, lanes, names, stuck }: Material): Headline | undefin
   };
 }
 
-function ofExits({ events }: Material): Headline | undefined {
+function ofExits({ subject, events }: Material): Headline | undefined {
   const exits: HistoryEvent[] = [];
   /**
    * Replicas whose last exit is already counted. The next start event of such a replica mentions the same
@@ -134,13 +142,13 @@ function ofExits({ events }: Material): Headline | undefined {
   if (last === undefined) return undefined;
 
   const alike = exits.filter((one) => formatExitReason(one.cause) === formatExitReason(last.cause));
-  const who = replicasOf(alike);
+  const who = replicasOf(subject, alike);
   // The text of `slow-stop` has a verb in the singular.
   const needsEach = isCause(last.cause, "slow-stop") && alike.some(({ replica }) => replica !== last.replica);
   return {
     kind: "exit",
     isBad: true,
-    words: formatExit(needsEach ? `each of ${who}` : who, last.cause),
+    words: wordedFor(subject, formatExit(needsEach ? `each of ${who}` : who, last.cause)),
     times: alike.length,
   };
 }
@@ -162,7 +170,7 @@ function ofChange({ events, names, stuck }: Material): Headline | undefined {
   };
 }
 
-function ofMoves({ events, names, stuck }: Material): Headline | undefined {
+function ofMoves({ subject, events, names, stuck }: Material): Headline | undefined {
   const moves = events.filter(({ kind }) => kind === "replacing");
   const awards = events.filter(({ kind }) => kind === "awarded");
   const [first] = moves;
@@ -174,7 +182,7 @@ function ofMoves({ events, names, stuck }: Material): Headline | undefined {
   return {
     kind: "move",
     isBad: stuck !== undefined,
-    words: `${counted(moves.length, "replica")} ${isOver ? "moved" : "moving"} ${route}: ${formatCause(first)}`,
+    words: `${countedReplicas(subject, moves.length)} ${isOver ? "moved" : "moving"} ${route}: ${wordedFor(subject, formatCause(first))}`,
   };
 }
 
@@ -192,7 +200,7 @@ function ofVolumeMove({ events, names }: Material): Headline | undefined {
   };
 }
 
-function ofReturn({ events, names, lost }: Material): Headline | undefined {
+function ofReturn({ subject, events, names, lost }: Material): Headline | undefined {
   const back = events.filter(
     ({ kind, promise = "" }) => (kind === "released" || kind === "promised") && lost.has(promise),
   );
@@ -202,7 +210,10 @@ function ofReturn({ events, names, lost }: Material): Headline | undefined {
   // waiting for the data on that node.
   const kept = events.filter(({ kind, node }) => kind === "promised" && nodes.has(node));
   const [is, has] = nodes.size === 1 ? ["is", "has"] : ["are", "have"];
-  const what = kept.length > 0 ? `${has} resumed ${replicasOf(kept)}` : `${has} released ${replicasOf(back)}`;
+  const what =
+    kept.length > 0
+      ? `${has} resumed ${replicasOf(subject, kept)}`
+      : `${has} released ${replicasOf(subject, back)}`;
   return { kind: "return", isBad: false, words: `${nodesOf(back, names)} ${is} back and ${what}` };
 }
 

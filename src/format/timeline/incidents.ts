@@ -8,7 +8,6 @@ import { headlineOf } from "./headline.ts";
 import { lanesOf, elapsedMsOf } from "./lanes.ts";
 import { groupEvents } from "./event-groups.ts";
 import { formatStep, stepsOf, withTimes } from "./steps.ts";
-import { wordedFor } from "../volume-names.ts";
 
 /**
  * Returns the incidents, oldest first. `history` is one deployment's events in log order. The oldest events
@@ -23,7 +22,7 @@ export function incidentsOf(history: readonly HistoryEvent[], names: NodeNames):
     for (const { promise } of moments.filter(isNodeLoss)) if (promise !== undefined) lost.add(promise);
     const lanes = lanesOf(moments, names);
     const { kind, isBad, words, times = 1 } = headlineOf(group, { lanes, names, lost });
-    const headline = sanitize(wordedFor(first.deployment, words));
+    const headline = sanitize(words);
     const repeated = incidents.at(-1)?.headline === headline ? incidents.pop() : undefined;
     // The key uses the time instead of the log index, because all events from before a recovery have the same
     // index.
@@ -82,5 +81,5 @@ export function outcomeOfDeath(
   );
   const outcome =
     group && headlineOf(group, { lanes: lanesOf(group.moments, names), names, lost: new Set() }).outcome;
-  return outcome && sanitize(wordedFor(group.first.deployment, outcome));
+  return outcome && sanitize(outcome);
 }

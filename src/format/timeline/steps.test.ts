@@ -12,5 +12,7 @@ test.each([
     "replica 0 moves to n2 once that copy is current",
   ],
 ])("a step about copies names its machine: %s, %p, %s", (kind, replica, cause, shown) => {
-  expect(formatStep({ kind, replica, cause, node: "id" } as HistoryEvent, () => "n2")).toBe(shown);
+  expect(
+    formatStep({ kind, replica, cause, node: "id", deployment: "shop/db" } as HistoryEvent, () => "n2"),
+  ).toBe(shown);
 });

@@ -6,7 +6,7 @@ import { previousExit, formatExit, isDeath, causeDetail, isStoppedForData } from
 import type { NodeNames, Step } from "./incident.ts";
 import { lastSeenAfterMs, type TimedEvent } from "./event-groups.ts";
 import { formatCause, formatKind, isCancellation } from "../event-cause.ts";
-import { wordedFor } from "../volume-names.ts";
+import { wordedFor, formatReplica, isHolderName } from "../volume-names.ts";
 
 /**
  * Returns the steps of an incident. A repeated step is listed at its last occurrence, so that a replica's
@@ -24,7 +24,7 @@ export function stepsOf(moments: readonly TimedEvent[], names: NodeNames): reado
         kind: "heard",
         words: sanitize(`last contact with ${names(node)}`),
       });
-    const words = sanitize(wordedFor(moment.deployment, formatStep(moment, names)));
+    const words = sanitize(formatStep(moment, names));
     const times = (byText.get(words)?.times ?? 0) + 1;
     byText.delete(words);
     byText.set(words, { afterMs, kind, times });
@@ -41,9 +41,11 @@ export function withTimes(words: string, times: number): string {
 }
 
 export function formatStep(event: HistoryEvent, names: NodeNames): string {
+  const subject = event.deployment;
   const node = event.node === undefined ? "a machine" : names(event.node);
-  const replica = event.replica === undefined ? "a replica" : `replica ${event.replica}`;
-  const news = causeDetail(event);
+  const replica = event.replica === undefined ? "a replica" : formatReplica(subject, event.replica);
+  const quoted = (text: string): string => wordedFor(subject, text);
+  const news = quoted(causeDetail(event));
   const why = news === "" ? "" : `: ${news}`;
   switch (event.kind) {
     case "steward":
@@ -56,8 +58,9 @@ export function formatStep(event: HistoryEvent, names: NodeNames): string {
       return `${node} is no longer a voter`;
     case "broken":
       if (isCancellation(event)) return `the replacement of ${replica} on ${node} is cancelled${why}`;
-      if (isCause(event.cause, "volume-left")) return `${replica} stopped on ${node}: ${formatCause(event)}`;
-      return `${replica} on ${node} is lost: ${isDeath(event) ? `${node} is dead` : formatCause(event)}`;
+      if (isCause(event.cause, "volume-left"))
+        return `${replica} stopped on ${node}: ${quoted(formatCause(event))}`;
+      return `${replica} on ${node} is lost: ${isDeath(event) ? `${node} is dead` : quoted(formatCause(event))}`;
     case "awarded":
       return `${replica} is assigned to ${node}${why}`;
     case "promised":
@@ -69,7 +72,7 @@ export function formatStep(event: HistoryEvent, names: NodeNames): string {
       if (isStoppedForData(event)) return `${replica} on ${node} is ${news}`;
       const does = `${replica} ${event.kind === "starting" ? "starts" : "runs"} on ${node}`;
       const end = previousExit(event);
-      return end === undefined ? `${does}${why}` : `${does} again after ${formatExit("it", end)}`;
+      return end === undefined ? `${does}${why}` : `${does} again after ${quoted(formatExit("it", end))}`;
     }
     case "ready":
       return `${replica} is ready on ${node}`;
@@ -84,7 +87,7 @@ export function formatStep(event: HistoryEvent, names: NodeNames): string {
     case "backoff":
       return isStoppedForData(event)
         ? `${replica} on ${node} is ${news}`
-        : formatExit(`${replica} on ${node}`, event.cause);
+        : quoted(formatExit(`${replica} on ${node}`, event.cause));
     case "completed":
       return `${replica} on ${node} has finished${why}`;
     case "replacing": {
@@ -100,21 +103,23 @@ export function formatStep(event: HistoryEvent, names: NodeNames): string {
     case "unplaceable":
       return `cannot schedule${why}`;
     case "copies":
-      if (event.node === undefined) return formatCause(event);
+      if (event.node === undefined) return quoted(formatCause(event));
       return `${event.replica === undefined ? node : `${replica} on ${node}`}${why}`;
     case "moving":
     case "moved":
     case "stayed": {
       const moved = findCause(event.cause, "primary-move-started")?.fields.replica;
       const cause =
-        moved === undefined ? news : `replica ${moved} moves to ${node} once that copy is current`;
+        moved === undefined
+          ? news
+          : `${isHolderName(subject) ? "the volume" : `replica ${moved}`} moves to ${node} once that copy is current`;
       return `${cause}${event.by === undefined ? "" : `, requested by ${event.by}`}`;
     }
     case "founded":
     case "placeable":
     case "failed":
     case "held":
-      return formatCause(event);
+      return quoted(formatCause(event));
     default: {
       // Changes by users, and event kinds from newer releases.
       const about = [

@@ -35,7 +35,7 @@ import { formatVmStarts } from "../../../format/runtimes.ts";
 import { displayedCopies, formatCopies } from "../../../format/copies-status.ts";
 import { needs, type Need, type DeploymentProblem } from "../../../model/problems/deployment-problem.ts";
 import { availableCopies } from "../../../model/problems/copies-diagnosis.ts";
-import { countedWithVolumes, withVolumeNames, wordedFor } from "../../../format/volume-names.ts";
+import { countedWithVolumes, formatName } from "../../../format/volume-names.ts";
 import { volumeOfHolderName } from "../../../model/storage/guest-volume.ts";
 import type { BackupSummary } from "../../../format/backup-summary.ts";
 
@@ -173,7 +173,7 @@ export function deploymentRow(
   const key = { namespace, name: own };
   const volume = is === undefined || is.outline.isHolder ? sharedVolumeOf(key, state) : undefined;
   const shortName = sanitize(namespace === "default" ? own : name);
-  const label = volume === undefined ? shortName : withVolumeNames(shortName);
+  const label = volume === undefined ? shortName : formatName(shortName);
   const isUnsure = state.unsure.has(name);
   const blocked = formatBlocked(health);
   const blockers: readonly ProblemRow[] =
@@ -231,11 +231,11 @@ export function deploymentRow(
         ),
       ),
     problems: blockers.concat(
-      details(problems, formatPlainSymptom).map(({ problem, what }) => ({
+      details(problems, (one) => formatPlainSymptom(one, own)).map(({ problem, what }) => ({
         ...(problem.kind === "reported" ? { id: problem.id } : {}),
         kind: problem.kind,
         needs: problem.needs,
-        what: sanitize(wordedFor(own, what)),
+        what: sanitize(what),
         next: sanitize(formatProblem(key, problem).next),
         helps: hintsOf(problem),
       })),
@@ -331,7 +331,7 @@ function formatRuns(is: WatchedDeployment | undefined): string {
 
 function formatData(is: WatchedDeployment, nowMs: number): string | undefined {
   const copies = formatCopies(is, nowMs);
-  if (copies.length > 0) return sanitize(wordedFor(is.name, `copies: ${copies.join("; ")}`));
+  if (copies.length > 0) return sanitize(`copies: ${copies.join("; ")}`);
   const { homes = [], replicas } = is;
   // Ignore slots without a replica. A slot keeps its data after a scale-down, but no running replica needs
   // that data.

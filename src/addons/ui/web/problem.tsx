@@ -4,7 +4,7 @@
  */
 import type { ComponentChildren } from "preact";
 import { formatHelp, type SuggestedFix } from "../../../format/deployment-status.ts";
-import { adviceCommands, commandOf } from "../../../model/problems/advice-text.ts";
+import { adviceCommands } from "../../../model/problems/advice-text.ts";
 import type { Advice } from "../../../model/problems/advice.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import type { DeploymentRow, ProblemRow } from "../state/deployment-row.ts";
@@ -13,7 +13,7 @@ import { usePropose } from "./changes.tsx";
 import { hrefOf } from "./route.ts";
 import { capitalize, sentence } from "./sentences.ts";
 import { Command, Name, ReleasesLink, useWithTarget } from "./widgets.tsx";
-import { withVolumeNames } from "../../../format/volume-names.ts";
+import { formatCommand } from "../../../format/volume-names.ts";
 
 interface Props {
   readonly row: DeploymentRow;
@@ -110,7 +110,7 @@ function commandsOf(row: DeploymentRow, help: SuggestedFix): readonly string[] {
   if (!isAdvice(help)) return [];
   const before: readonly Advice[] =
     help.kind === "recover" ? [{ kind: "show-cohort", deployment: row.name }] : [];
-  return [...before, help].map((advice) => sanitize(withVolumeNames(commandOf(advice))));
+  return [...before, help].map((advice) => sanitize(formatCommand(advice)));
 }
 
 function withCommands(text: string, [command, ...later]: readonly string[]): ComponentChildren {

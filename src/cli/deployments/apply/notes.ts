@@ -10,7 +10,7 @@ import { commandOf } from "../../../model/problems/advice-text.ts";
 import { formatBytes } from "../../../format/bytes.ts";
 import type { Key } from "../../../applying/declared.ts";
 import type { DeploymentWrite } from "../../../applying/changes.ts";
-import { isHolderName, withVolumeNames } from "../../../format/volume-names.ts";
+import { isHolderName, asArgument, formatName, wordedFor } from "../../../format/volume-names.ts";
 
 /** Creates the formatter on use. At module level, it would load ICU data into every process. */
 const formatList = (items: readonly string[]): string => new Intl.ListFormat("en-GB").format(items);
@@ -25,7 +25,7 @@ export function formatNote(key: Key, note: Note): string {
     case "sleeps-without-ports":
     case "sleeps-without-probe":
     case "host-port":
-      return note.reason;
+      return wordedFor(key.name, note.reason);
     case "no-entrance":
       return "its hosts are not routed until the ingress is installed: muster add ingress mail=YOUR-ADDRESS";
     case "private-locks":
@@ -49,7 +49,7 @@ export function formatNote(key: Key, note: Note): string {
     case "copies-on-one-node":
       return `only one machine suits this ${isHolderName(key.name) ? "volume and its users" : "deployment"}, so its data has one copy: add a second machine for the other copy; automatic failover needs three`;
     case "copies-on-two-nodes":
-      return `two machines cannot fail over automatically: if the primary's machine is lost, the replica waits for it, or for muster recover ${deploymentName(key)} --may-run-twice; a third machine of any size can vote without keeping data (muster node taint)`;
+      return `two machines cannot fail over automatically: if the primary's machine is lost, the ${isHolderName(key.name) ? "volume" : "replica"} waits for it, or for muster recover ${asArgument(deploymentName(key))} --may-run-twice; a third machine of any size can vote without keeping data (muster node taint)`;
     case "ends-failure":
       return "this apply clears the failure of the version that was rolled back";
     case "host-taken": {
@@ -108,7 +108,7 @@ export async function printOrphanNotes(
         : isHolderName(name)
           ? "--prune unmounts it, and keeps its data"
           : "--prune deletes it";
-    await console.writeError(withVolumeNames(`note: ${name} is no longer in the file: ${next}\n`));
+    await console.writeError(`note: ${formatName(name)} is no longer in the file: ${next}\n`);
   }
 }
 

@@ -21,7 +21,7 @@ import {
 import { formatNote, printOrphanNotes } from "./notes.ts";
 import { messageOutput } from "./file-messages.ts";
 import type { Change } from "../../../applying/changes.ts";
-import { formatSubject, wordedFor } from "../../../format/volume-names.ts";
+import { formatSubject } from "../../../format/volume-names.ts";
 
 export function registerPlan(program: Program, context: CliContext): void {
   program
@@ -82,7 +82,7 @@ function formatChanges(changes: readonly Change[], machineLoss: string): string 
     `${change.kind === "document" || change.step === undefined ? "" : `${change.step}. `}${formatSubject(change)}: ${kindOf(change).formatChange(change)}\n`,
     ...change.fields.map(lineOf),
     ...(change.kind === "deployment" ? (change.takenPorts ?? []).map(portLine) : []),
-    ...change.notes.map((note) => `  ${wordedFor(change.name, formatNote(change, note))}\n`),
+    ...change.notes.map((note) => `  ${formatNote(change, note)}\n`),
   ]);
   return `${lines.join("")}${machineLoss}plan: ${count("create")} to create, ${count("change")} to change, ${count("none")} unchanged${count("delete") === 0 ? "" : `, ${count("delete")} to delete`}; nothing was done\n`;
 }

@@ -31,6 +31,9 @@ export async function waitForSourceVolumes(
       slot < view.desired &&
       containers.every(({ phase }) => phase === "waiting" || phase === "starting") &&
       problems.some(({ kind }) => kind === "changing" || kind === "starting");
-    return { done: isStarting ? undefined : true, state: problems.map(formatSymptom).join("; ") };
+    return {
+      done: isStarting ? undefined : true,
+      state: problems.map((one) => formatSymptom(one)).join("; "),
+    };
   });
 }

@@ -8,7 +8,7 @@ import type { MusterClient } from "../../../client/muster-client.ts";
 import type { WaitOptions } from "../../../client/waiting/wait.ts";
 import { formatAge } from "../../../format/duration.ts";
 import { formatCommit, formatOutcome, releaseCommand } from "../../../format/releases.ts";
-import { withVolumeNames } from "../../../format/volume-names.ts";
+import { formatName, formatSubject } from "../../../format/volume-names.ts";
 import type { ApplicationKey, UndoPlan } from "../../../model/deployment/release.ts";
 import { shortList } from "../../../model/short-list.ts";
 import type { DiscardOption } from "../../../model/storage/volume-move.ts";
@@ -39,7 +39,7 @@ export async function showReleases(
     one.author === undefined ? "-" : `${formatAge(Date.now() - one.atMs)} ago`,
     one.author ?? "-",
     formatCommit(one.commit),
-    withVolumeNames(shortList(one.changed, 4)) || "-",
+    shortList(one.changed.map(formatName), 4) || "-",
     formatOutcome(one),
   ]);
   await show(context, flags, releases, () =>
@@ -122,8 +122,8 @@ export function formatUndo(
     number === from && steps.length === 0
       ? `application ${application}: already returned to ${target}; --to chooses another release`
       : `application ${application}: returning to ${target}, as release ${number}`,
-    ...steps.map(({ name, text }) => `  ${namespace}/${name} ${text}`),
-    ...kept.map(({ name, text }) => `  not undone: ${namespace}/${name} ${text}`),
+    ...steps.map(({ name, text }) => `  ${formatSubject({ namespace, name })} ${text}`),
+    ...kept.map(({ name, text }) => `  not undone: ${formatSubject({ namespace, name })} ${text}`),
   ];
-  return withVolumeNames(`${lines.join("\n")}\n`);
+  return `${lines.join("\n")}\n`;
 }

@@ -26,7 +26,7 @@ import { formatCause, formatKind, formatReason } from "../../../format/event-cau
 import { verifyEvents } from "../verify/verify-events.ts";
 import { parseCheckpoint } from "../../../model/history/chain.ts";
 import type { Resuming } from "../../../client/connection/failover.ts";
-import { isHolderName, withVolumeNames, wordedFor } from "../../../format/volume-names.ts";
+import { isHolderName, wordedFor, formatName } from "../../../format/volume-names.ts";
 import { onDeploymentOrVolume } from "../../volumes/volume-target.ts";
 
 export function registerEvents(program: Program, context: CliContext): void {
@@ -137,8 +137,7 @@ async function showAll(
   try {
     for await (const one of all.read({ namespace, follow, ...retryPolicy(console) })) {
       if (one.kind === "event") await printEvent(one.event);
-      else if (one.kind !== "node")
-        await console.writeError(withoutControlChars(`${withVolumeNames(formatGap(one))}\n`));
+      else if (one.kind !== "node") await console.writeError(withoutControlChars(`${formatGap(one)}\n`));
       else if (timeline !== undefined) continue;
       else if (!isJson) await console.write(formatNodeEvent(one.event));
       // Scripts that read the JSON expect every line to be a deployment event, so node events are printed
@@ -190,8 +189,8 @@ function retryPolicy(console: CliContext["console"]): Resuming {
 
 function formatGap(gap: Extract<FleetEvent, { readonly kind: "missed" | "unsure" }>): string {
   if (gap.kind === "missed")
-    return `some events of ${gap.deployment} were missed, because they are older than its retained history`;
-  const [first, ...others] = gap.deployments;
+    return `some events of ${formatName(gap.deployment)} were missed, because they are older than its retained history`;
+  const [first, ...others] = gap.deployments.map(formatName);
   const who = others.length === 0 ? first : `${first} and ${others.length} more`;
   return `no leader responds for ${who}: those events are printed when a leader is available`;
 }
@@ -241,7 +240,7 @@ function formatEvent(event: HistoryEvent, names: NodeNames, isNamed: boolean): s
       : `after quorum loss: ${formatReason(recovery.losses)}; ${formatReason(recovery.source)}`;
   const columns = [
     new Date(event.atMs).toISOString(),
-    ...(isNamed ? [withVolumeNames(event.deployment).padEnd(16)] : []),
+    ...(isNamed ? [formatName(event.deployment).padEnd(16)] : []),
     `${event.epoch}.${event.index}`.padEnd(6),
     formatKind(event).padEnd(13),
     actor.padEnd(8),

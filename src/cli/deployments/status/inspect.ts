@@ -44,7 +44,6 @@ import { formatVerifyEvery, verifyEveryMsDefault } from "../../../model/storage/
 import { type SharedVolumeView, sharedVolumeView, withVolumes } from "./shared-volumes.ts";
 import { isHolder } from "../../../model/storage/held-volumes.ts";
 import { onDeploymentOrVolume } from "../../volumes/volume-target.ts";
-import { wordedFor } from "../../../format/volume-names.ts";
 import { rateListed } from "../../../client/queries/health.ts";
 import { readRelatedState } from "../../../client/queries/machine-loss.ts";
 import { formatBlocked, formatCause, formatSeverity } from "../../../format/health.ts";
@@ -232,7 +231,7 @@ function copiesFacts(view: DeploymentView): readonly [string, string][] {
       ["verify every", formatVerifyEvery(view.spec.verifyEveryMs ?? verifyEveryMsDefault)],
     );
   if (view.spec.template.writeThrough === true) facts.push(["writes", "write-through"]);
-  for (const text of formatCopies(view, Date.now())) facts.push(["copies", wordedFor(view.name, text)]);
+  for (const text of formatCopies(view, Date.now())) facts.push(["copies", text]);
   return facts;
 }
 

@@ -4,7 +4,7 @@ import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import type { Incident, NodeNames } from "../../../format/timeline/incident.ts";
 import { incidentsOf } from "../../../format/timeline/incidents.ts";
 import { sanitize } from "../../../model/sanitize.ts";
-import { withVolumeNames } from "../../../format/volume-names.ts";
+import { formatName } from "../../../format/volume-names.ts";
 
 /** Returns the incidents of all deployments in `events`, ordered by time. */
 export function timelineOf(events: readonly HistoryEvent[], names: NodeNames): readonly Incident[] {
@@ -23,7 +23,7 @@ export function formatIncident(
 ): string {
   const columns = [
     new Date(atMs).toISOString(),
-    ...(isNamed ? [sanitize(withVolumeNames(deployment)).padEnd(16)] : []),
+    ...(isNamed ? [sanitize(formatName(deployment)).padEnd(16)] : []),
     `${isBad ? "! " : ""}${headline}`,
     ...(tookMs === undefined ? [] : [formatElapsed(tookMs)]),
   ];

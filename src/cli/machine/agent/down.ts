@@ -17,7 +17,7 @@ import { discardOption } from "../../terminal/discard-option.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { DiscardOption } from "../../../model/storage/volume-move.ts";
 import { noteSnapshots } from "../nodes/snapshots-note.ts";
-import { isHolderName, withVolumeNames } from "../../../format/volume-names.ts";
+import { isHolderName, formatName } from "../../../format/volume-names.ts";
 
 const exitTimeoutMs = 10_000;
 
@@ -109,7 +109,7 @@ export function registerDown(program: Program, context: CliContext): void {
 
 function leasesNote(leases: readonly ExpiringLease[]): string {
   const names = [...new Set(leases.map(({ deployment }) => deployment))]
-    .map((name) => (isHolderName(name) ? `the users of ${withVolumeNames(name)}` : name))
+    .map((name) => (isHolderName(name) ? `the users of ${formatName(name)}` : name))
     .join(", ");
   const seconds = Math.floor(Math.min(...leases.map(({ stopsInMs }) => stopsInMs)) / 1_000);
   return `note: start the agent within ${seconds} s, or replicas of ${names} stop, because their leases run out\n`;

@@ -34,7 +34,7 @@ function shown(record: SlotCopies, { nowMs = 0, isRunning = true } = {}): string
   const facts = problemFacts(state.spec, copiesProblems("shop/web", view, nowMs));
   return [
     formatBriefCopies(copies),
-    ...formatCopies(view, nowMs),
+    ...formatCopies({ ...view, name: "db" }, nowMs),
     ...facts.map((fact) => fact.join(": ")),
   ].join("\n");
 }

@@ -95,7 +95,7 @@ export const eventsOf = memoized((state: DeploymentState): readonly KubernetesOb
   // A claim has no Pod whose status could show the volume's problems.
   const atMs = state.history?.at(-1)?.atMs ?? current.declaredMs;
   for (const problem of isHolder(view) ? copiesProblems(deploymentName(view), view, atMs) : []) {
-    const cause = { reason: "VolumeConditionAbnormal", message: formatSymptom(problem) };
+    const cause = { reason: "VolumeConditionAbnormal", message: formatSymptom(problem, view.name) };
     events.push(eventOf(cause, atMs, referenceTo(object), true, cause));
   }
   return blocked

@@ -18,7 +18,7 @@ import { Runs } from "./runs.tsx";
 import { Shell } from "./shell.tsx";
 import { Timeline } from "./timeline.tsx";
 import { Versions } from "./versions.tsx";
-import { withVolumeNames } from "../../../../format/volume-names.ts";
+import { formatName } from "../../../../format/volume-names.ts";
 
 interface Props {
   readonly live: Live;
@@ -186,7 +186,7 @@ export function NoDeployment({ route }: Pick<Props, "route">) {
   const [namespace = "", own = ""] = name.split("/");
   return (
     <>
-      <h1 tabIndex={-1}>There is no {withVolumeNames(name)}.</h1>
+      <h1 tabIndex={-1}>There is no {formatName(name)}.</h1>
       <p class="muted">
         It was deleted, has not been created yet, or you are not allowed to see it.{" "}
         <a href={fleetHref}>Back to the fleet</a>

@@ -135,9 +135,13 @@ export function Copies({ is, nowMs }: { readonly is: WatchedDeployment; readonly
   const remarks = slots.some(({ isStale }) => isStale)
     ? ["only a leader knows which copies are current"]
     : activeCopies(is).flatMap((slot) =>
-        [formatDependence(slot), slot.problem ?? [], formatVerification(slot, nowMs)]
+        [
+          formatDependence(slot, is.name),
+          slot.problem === undefined ? [] : wordedFor(is.name, slot.problem),
+          formatVerification(slot, nowMs),
+        ]
           .flat()
-          .map((text) => (slots.length > 1 ? `replica ${slot.replica}: ${text}` : wordedFor(is.name, text))),
+          .map((text) => (slots.length > 1 ? `replica ${slot.replica}: ${text}` : text)),
       );
   return (
     <>
