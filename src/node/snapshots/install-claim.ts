@@ -16,7 +16,7 @@ export interface InstallClaimPorts extends Pick<NotifyCohortsPorts, "change"> {
   readonly entropy: Entropy;
   readonly discovery: Discovery;
   readonly dataPlaces: Pick<DataLocations, "ofReplica" | "register" | "unregister">;
-  readonly volumeLocations: Pick<VolumeLocations, "claimRestored" | "abandon">;
+  readonly volumeLocations: Pick<VolumeLocations, "of" | "claimRestored" | "abandon">;
 }
 
 export function idOf({ namespace, name }: DeploymentSlots): DeploymentId {

@@ -2,7 +2,7 @@
 import * as v from "valibot";
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { defined } from "../../model/assert.ts";
-import { keepsOwnData } from "../../model/deployment/template.ts";
+import { keepsOwnData, sharedVolumesOf } from "../../model/deployment/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { OwnedVolume } from "../../ports/volume-copier.ts";
 import { countSchema, idSchema } from "../../wire/schemas/scalars.ts";
@@ -49,13 +49,20 @@ export function volumesToInstall({ volumes, slot, users, intact }: Data): Readon
   return new Map(missing.map(([name, { owner, volume }]) => [name, { owner: own ?? owner, volume }]));
 }
 
-export function slotsToBind(data: Data): Pick<Installation, "owner" | "sharers"> {
+/** `missing` has the shared volumes that no node has, as `NAMESPACE/NAME`. */
+export function slotsToBind(data: Data, missing: readonly string[]): Pick<Installation, "owner" | "sharers"> {
   const owners = [...volumesToInstall(data).values()].map(({ owner }) => owner);
   const name = owners.find((owner) => owner.name !== undefined)?.name;
-  // A deployment with volumes of its own keeps waiting for those.
+  const restored = [...data.volumes.values()].flatMap(({ owner, volume }) =>
+    owner.name === undefined ? `${owner.namespace}/${volume}` : [],
+  );
+  // A deployment with other missing volumes keeps waiting, because it would create them empty.
+  const lacksOthers = ({ spec }: DeploymentView): boolean =>
+    keepsOwnData(spec.template) ||
+    sharedVolumesOf(spec).some((volume) => missing.includes(volume) && !restored.includes(volume));
   const sharers = owners.every((owner) => owner.name !== undefined)
     ? []
-    : data.users.filter(({ spec, homes }) => homes !== undefined && !keepsOwnData(spec.template));
+    : data.users.filter((view) => view.homes !== undefined && !lacksOthers(view));
   return {
     ...(name !== undefined && { owner: { namespace: data.ref.namespace, name, slots: ownerSlots(data) } }),
     sharers: sharers.map((view) => ({

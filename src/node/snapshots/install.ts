@@ -17,7 +17,7 @@ import type { VolumeCopier } from "../../ports/volume-copier.ts";
 import { placesOf, unfinished } from "../moving/fence.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../turn/persisted-record.ts";
-import { downAmong } from "./find-data.ts";
+import { downAmong, missingSharedVolumes } from "./find-data.ts";
 import {
   claimData,
   entriesOf,
@@ -90,7 +90,7 @@ export class Installs {
     const { clock, copier, promiseTable } = this.#ports;
     const volumes = volumesToInstall(data);
     if (volumes.size === 0) throw notRestored(data, "the snapshot contains none of the lost volumes");
-    const slots = slotsToBind(data);
+    const slots = slotsToBind(data, await missingSharedVolumes(this.#ports, data));
     const entries = await entriesOf(this.#ports, slots);
     const installation: Installation = {
       id: `restore-${work.id}`,

@@ -99,7 +99,7 @@ export class SnapshotRequests implements SnapshotsApi {
   }
 
   async beginImport(request: ImportRequest, requester: SnapshotRequester): Promise<SnapshotOperation> {
-    const data = await findData(this.#ports, request.of, request);
+    const data = await findData(this.#ports, request.of, { ...request, isImport: true });
     mappingOf(request, data);
     const node = data.node ?? (await chooseNode(this.#ports, data, request));
     return this.#ask(
