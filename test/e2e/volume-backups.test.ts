@@ -222,12 +222,15 @@ describe.skipIf(missingTools().length > 0 || !canRun("volume backups", [...s3Pro
       await waitFor("the empty replica", () => fleet.containers("queue").length === 1);
       const restore = "volume restore --all --backup latest";
       expect((await attempt(restore)).errors).toContain("add --forget-lost");
-      await muster(`${restore} --forget-lost`);
+      // The queue has started empty, which fails the command after the other restores.
+      expect((await attempt(`${restore} --forget-lost`)).errors).toContain(
+        "shop/queue has meant different data",
+      );
       expect(await inside("db", "cat /data/table /exports/file; echo third > /data/table")).toBe(
         "second\nexport",
       );
       expect(await inside("web", "cat /uploads/file")).toBe("picture");
-      expect(await muster(`${restore} --forget-lost`)).toContain("nothing was changed");
+      expect((await attempt(`${restore} --forget-lost`)).out).not.toContain("restored from");
       expect(await inside("db", "cat /data/table")).toBe("third");
       await muster("volume backup db");
     });

@@ -1,7 +1,9 @@
 /** `muster volume ls --backups`, and access to the repositories of a namespace's backup add-ons. */
+import { readLineage } from "../../../addons/backup/lineage.ts";
+import { allData, targetOf, type NamespaceState } from "../../../addons/backup/namespace-state.ts";
 import { withRepository, type RepositoryAccess } from "../../../addons/backup/restic/container.ts";
 import { shortBackupId, type Backup } from "../../../addons/backup/restic/repository.ts";
-import { newestFirst } from "../../../addons/backup/restore-plan.ts";
+import { backupsOfOtherData, newestFirst, type Catalog } from "../../../addons/backup/restore-plan.ts";
 import { backup } from "../../../addons/backup/backup.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
@@ -11,6 +13,8 @@ import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { mainContainer } from "../../../model/deployment/template.ts";
 import { errorMessage } from "../../../model/error-message.ts";
+import { ignoreRefusal } from "../../../model/problems/problem.ts";
+import { sanitize } from "../../../model/sanitize.ts";
 import { formatData } from "../../../model/storage/snapshot.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import { defaultsOf } from "../../addons/container-main.ts";
@@ -50,7 +54,7 @@ export async function findAddOns(
 }
 
 /** Returns the complete backups, newest first. Needs neither a running add-on nor its store. */
-export async function findBackups(
+async function findBackups(
   client: MusterClient,
   { console }: CliContext,
   addOns: readonly AddOn[],
@@ -89,29 +93,86 @@ export async function findBackups(
   return newestFirst(found);
 }
 
+export type FoundCatalog = Catalog<FoundBackup>;
+
+export async function readCatalog(
+  client: MusterClient,
+  context: CliContext,
+  addOns: readonly AddOn[],
+): Promise<FoundCatalog> {
+  const backups = await findBackups(client, context, addOns);
+  const lineages = await Promise.all(
+    addOns.map(({ self }) => readLineage(client, self).catch(ignoreRefusal)),
+  );
+  return { backups, lineages: lineages.filter((one) => one !== undefined) };
+}
+
+/** Without `views`, leaves out the deployments that do not respond. */
+export async function readState(
+  client: MusterClient,
+  namespace: string,
+  views?: readonly DeploymentView[],
+): Promise<NamespaceState> {
+  const known = views ?? (await client.deployments(namespace)).filter(isKnown);
+  const live = (await client.nodes()).filter(({ status }) => status === "alive" || status === "suspect");
+  return {
+    views: known.filter(({ status, spec }) => status === "active" && spec.template.oneOff === undefined),
+    liveNodes: live.map(({ id }) => id),
+    listed: (await client.allVolumes({})).nodes,
+  };
+}
+
 export async function listBackups(
   context: CliContext,
   flags: { readonly json?: true },
   client: MusterClient,
   namespace: string | undefined,
 ): Promise<void> {
-  const backups = await findBackups(client, context, await findAddOns(client, namespace));
+  const { backups, lineages } = await readCatalog(client, context, await findAddOns(client, namespace));
+  const ofOtherData = new Set<string>();
+  for (const [name, local] of Map.groupBy(backups, ({ of }) => of.namespace)) {
+    const state = await readState(client, name);
+    for (const data of allData(state, local))
+      for (const { id, of } of backupsOfOtherData({ backups: local, lineages }, targetOf(state, data)))
+        if (formatData(of) === formatData(data)) ofOtherData.add(id);
+  }
   const rows = backups
-    .map(({ id, of, volumes, bytes, atMs }) => ({ id, of, volumes, bytes, atMs }))
+    .map(({ id, of, volumes, bytes, atMs, lineage, identities = {} }) => ({
+      id,
+      of,
+      volumes,
+      bytes,
+      atMs,
+      installation: lineage,
+      isOwnInstallation: lineages.includes(lineage),
+      identities,
+      isOtherData: ofOtherData.has(id),
+    }))
     .toReversed()
     .toSorted((a, b) => formatData(a.of).localeCompare(formatData(b.of)));
   await show(context, flags, rows, () =>
     formatTable(
-      ["DATA", "BACKUP", "VOLUMES", "SIZE", "TAKEN"],
+      ["DATA", "BACKUP", "VOLUMES", "SIZE", "TAKEN", "INSTALLATION", "IDENTITY"],
       rows.map((one) => [
         formatData(one.of),
         shortBackupId(one),
         one.volumes.join(","),
         formatSize(one.bytes),
         formatTaken(one),
+        formatInstallation(one.installation, lineages),
+        one.volumes.map((volume) => formatIdentity(one.identities[volume])).join(",") +
+          (one.isOtherData ? ` (${one.isOwnInstallation ? "earlier" : "other"} data)` : ""),
       ]),
     ),
   );
+}
+
+export function formatInstallation(lineage: string, own: readonly string[]): string {
+  return `${sanitize(lineage.replace(/^\d+\./, "").slice(0, 8)) || "-"}${own.includes(lineage) ? " (this one)" : ""}`;
+}
+
+function formatIdentity(identity: string | undefined): string {
+  return identity === undefined ? "-" : sanitize(identity.slice(-16, -8));
 }
 
 export function formatTaken({ atMs }: Pick<Backup, "atMs">): string {

@@ -4,7 +4,9 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { connect } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
-import { restoreBackup, restoreNamespace } from "../backups/restore.ts";
+import { cloneBackup } from "../backups/clone.ts";
+import { restoreNamespace } from "../backups/restore-all.ts";
+import { restoreBackup } from "../backups/restore.ts";
 import type { VolumeCommand } from "../volume-command.ts";
 import { dataHelp, resolveData } from "./data-argument.ts";
 import { timeoutOption } from "./progress.ts";
@@ -14,6 +16,11 @@ import { findSnapshot, snapshotHelp } from "./snapshot-argument.ts";
 const forgetLostOption = [
   "--forget-lost",
   "abandon the present data if its machines are down; this cannot be undone",
+] as const;
+
+const skipDamagedOption = [
+  "--skip-damaged",
+  "with --backup: leave out the files that the repository cannot return, and list them",
 ] as const;
 
 export function registerRestore(volume: VolumeCommand, context: CliContext): void {
@@ -26,12 +33,14 @@ export function registerRestore(volume: VolumeCommand, context: CliContext): voi
     .option("--backup <id>", "restore from the backup add-on's repository: latest, or an ID")
     .option("--all", "with --backup latest: restore all missing or lost data of the namespace")
     .option(...forgetLostOption)
+    .option(...skipDamagedOption)
     .addOption(timeoutOption())
-    .action(async (text, { forgetLost, backup, all }, command) => {
+    .action(async (text, { forgetLost, skipDamaged, backup, all }, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const invocation = { client, context, flags };
-      const consent = omitUndefined({ forgetLost });
+      if (backup === undefined) refuseBackupOptions({ "--skip-damaged": skipDamaged });
+      const consent = omitUndefined({ forgetLost, skipDamaged });
       if (all && text === undefined && backup === "latest")
         return restoreNamespace(invocation, flags.namespace, consent);
       if (all || text === undefined || (backup !== undefined && text.includes("@")))
@@ -57,18 +66,44 @@ export function registerRestore(volume: VolumeCommand, context: CliContext): voi
 export function registerClone(volume: VolumeCommand, context: CliContext): void {
   volume
     .command("clone")
-    .description("copy a snapshot into the volumes of another deployment, or into another shared volume")
-    .argument("<snapshot>", snapshotHelp)
+    .description(
+      "copy a snapshot or a backup into the volumes of another deployment, or into another shared volume",
+    )
+    .argument("<snapshot>", `${snapshotHelp}; with --backup, only DATA`)
     .argument("<target>", dataHelp)
+    .option("--backup <id>", "copy from the backup add-on's repository: latest, or an ID")
+    .option("--path <path>", "with --backup: copy only this file or directory, given as VOLUME/PATH")
     .option("--replace", "replace the target's data, and keep that data as a snapshot")
     .option(...forgetLostOption)
+    .option(...skipDamagedOption)
     .addOption(timeoutOption())
-    .action(async (text, target, { replace, forgetLost }, command) => {
+    .action(async (text, target, { backup, path, replace, forgetLost, skipDamaged }, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const into = await resolveData(client, target, flags.namespace);
+      if (backup === undefined) refuseBackupOptions({ "--skip-damaged": skipDamaged, "--path": path });
+      const consent = omitUndefined({ replace, forgetLost, skipDamaged });
+      if (backup !== undefined) {
+        if (text.includes("@"))
+          throw usageFailure(
+            "name one snapshot or backup to clone",
+            "use DATA@NAME TARGET, or DATA TARGET --backup latest|ID",
+          );
+        return cloneBackup(
+          { client, context, flags },
+          { text, namespace: flags.namespace, id: backup, path },
+          into,
+          consent,
+        );
+      }
       const { snapshot, argument } = await findSnapshot(client, text, flags.namespace);
-      const request = { snapshot: snapshotKeyOf(snapshot), into, ...omitUndefined({ replace, forgetLost }) };
+      const request = { snapshot: snapshotKeyOf(snapshot), into, ...consent };
       await runRestore({ client, context, flags }, request, argument, "cloned");
     });
+}
+
+function refuseBackupOptions(options: Readonly<Record<string, string | true | undefined>>): void {
+  const [name] = Object.keys(omitUndefined(options));
+  if (name !== undefined)
+    throw usageFailure(`${name} applies only to a backup`, "add --backup latest, or --backup ID");
 }

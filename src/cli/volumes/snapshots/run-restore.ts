@@ -14,6 +14,7 @@ export async function runRestore(
   source: string,
   verb: "restored" | "cloned" = "restored",
   onRestored?: () => Promise<void>,
+  damagedFiles: readonly string[] = [],
 ): Promise<void> {
   const { client, context, flags } = invocation;
   const before = await client.deployments(request.into.namespace);
@@ -27,10 +28,15 @@ export async function runRestore(
   await show(
     context,
     flags,
-    { source, replaced, ...done },
-    () => `${formatData(done.of)} on ${done.nodeName}: ${verb} from ${source}\n${undo}`,
+    { source, replaced, ...done, ...(damagedFiles.length > 0 && { damagedFiles }) },
+    () =>
+      `${formatData(done.of)} on ${done.nodeName}: ${verb} from ${source}${formatDamage(damagedFiles)}\n${undo}`,
   );
   await awaitUsers(invocation, [done], before);
+}
+
+export function formatDamage({ length }: readonly string[] = []): string {
+  return length === 0 ? "" : `, without ${length} damaged ${length === 1 ? "file" : "files"}`;
 }
 
 /** `before` is the namespace before the restores. */
