@@ -200,6 +200,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster volume restore db --backup latest",
     "muster volume restore db@before-upgrade",
     "muster volume clone db@before-upgrade staging/db",
+    "muster volume clone db yesterday --backup latest --path data/contract.pdf",
     "muster volume rm db@before-upgrade",
     "muster volume move db --to n2",
     "muster volume verify db",

@@ -31,7 +31,7 @@ interface Run {
   readonly invocation: Invocation;
   readonly consent: Consent;
   readonly addOns: readonly AddOn[];
-  /** Of the add-ons with a repository. */
+  /** The selections of the add-ons with a repository. */
   readonly selections: readonly Selection[];
   readonly catalog: FoundCatalog;
   /** The namespace before the first restore. */
