@@ -73,6 +73,13 @@ const stories: Readonly<Record<string, Timeline>> = {
     },
     fires: { BackupOverdue: [7, 12] },
   },
+  "a backup add-on is deleted, and the user accepts that in minute 12": {
+    series: {
+      [web("backups_expected")]: always(1),
+      'muster_backups_expected{namespace="shop",deployment="backup",instance="n1"}': "1x49 0x40",
+    },
+    fires: { BackupsEnded: [3, 12] },
+  },
   "a machine reboots, and its deployment fails over": {
     series: {
       [up("n2")]: "1x7 0x2 1x80",

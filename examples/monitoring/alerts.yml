@@ -90,6 +90,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The backup of {{ $labels.data }} is overdue: muster inspect {{ $labels.namespace }}/{{ $labels.deployment }}"
+      - alert: MusterBackupsEnded
+        expr: |
+          max by (namespace, deployment) (muster_backups_expected) == 1
+            unless on (namespace, deployment) muster_deployment_declared
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: "The add-on {{ $labels.namespace }}/{{ $labels.deployment }} was deleted, so its backups have ended: muster ps -n {{ $labels.namespace }}"
       - alert: MusterCertificateExpiring
         # Renewal is due at the latest when a quarter of the lifetime is left, so a threshold of a sixth also suits short-lived certificates.
         expr: |

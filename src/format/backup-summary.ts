@@ -2,12 +2,14 @@
 import { formatAge } from "./duration.ts";
 
 export interface BackupSummary {
-  /** `none`: no add-on covers the data. `unknown`: an add-on's status cannot be read. */
-  readonly state: "ok" | "pending" | "failed" | "overdue" | "none" | "unknown";
+  /** `none`: no add-on covers the data. `unknown`: an add-on's status cannot be read. `ended`: the add-on was deleted. */
+  readonly state: "ok" | "pending" | "failed" | "overdue" | "damaged" | "ended" | "none" | "unknown";
   /** The time of the last good backup's content. */
   readonly atMs?: number;
   /** False for local snapshots, which are lost with their machine. */
   readonly isOffSite?: boolean;
+  /** When the add-on last read a part of the repository back. Absent if it never has. */
+  readonly checkedAtMs?: number;
 }
 
 /** Returns text such as `3h ago`, `failed, last 2d ago` or `3h ago (local only)`. */
@@ -20,6 +22,19 @@ export function formatBackup(backup: BackupSummary, nowMs: number): string {
   return isOffSite === false ? `${text} (local only)` : text;
 }
 
+/** Returns `2d ago` or `never`. Returns undefined without a repository, because only a repository is read back. */
+export function formatCheck({ isOffSite, checkedAtMs }: BackupSummary, nowMs: number): string | undefined {
+  if (isOffSite !== true) return undefined;
+  return checkedAtMs === undefined ? "never" : `${formatAge(Math.max(0, nowMs - checkedAtMs))} ago`;
+}
+
+/** Returns text such as `3h ago; checked 2d ago` or `3h ago; never checked`. */
+export function formatCheckedBackup(backup: BackupSummary, nowMs: number): string {
+  const check = formatCheck(backup, nowMs);
+  const text = formatBackup(backup, nowMs);
+  return check === undefined ? text : `${text}; ${check === "never" ? "never checked" : `checked ${check}`}`;
+}
+
 export function isBackupFailing({ state }: BackupSummary): boolean {
-  return state === "failed" || state === "overdue";
+  return ["failed", "overdue", "damaged", "ended"].includes(state);
 }

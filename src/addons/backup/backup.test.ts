@@ -56,14 +56,19 @@ test.each<[Selection, string]>([
   expect(covered.toSorted().join(" ")).toBe(names);
 });
 
-test("a network volume is a problem until it is excluded", () => {
-  const problems = (selection: Selection) =>
-    reportOf(self, { hasRepository: true, data: [] }, coverageOf(views, selection), 0).problems;
-  expect(problems({})).toMatchObject([{ id: "external media films" }]);
-  expect(problems({ except: "volume:films" })).toEqual([]);
+test("damage is a problem, and the gauges give the time of the last check", () => {
+  const check = { atMs: 5_000, damage: "a pack is damaged" };
+  expect(reportOf(self, { hasRepository: true, data: [], check }, undefined, 0)).toMatchObject({
+    problems: [{ id: "damaged" }],
+    gauges: [
+      { name: "backup_last_check_timestamp_seconds", value: 5 },
+      { name: "backup_damaged", value: 1 },
+    ],
+  });
 });
 
 test.each([
+  ["add backup except=db:data", "web:/var/cache"],
   ["add backup repository=/srv/backups password=x", "expected an address"],
   ["add backup repository=rest:https://ann:sesame@backups.test password=x", "must not contain credentials"],
   ["add backup repository=s3:backups.test/shop", "requires password="],

@@ -8,9 +8,11 @@ import { behindProblem, isBehind, sftpBackupsSince } from "../../model/fleet/pro
 import { isTimeZone } from "../../model/jobs/calendar.ts";
 import { parseSchedule } from "../../model/jobs/schedule.ts";
 import type { Outcome } from "../../model/outcome.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
-import { expecting, type Addon, type InstallContext } from "../addon.ts";
+import { ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
+import { sanitize } from "../../model/sanitize.ts";
+import { expecting, type Addon, type InstallContext, type Values } from "../addon.ts";
 import { snapshotsOfAddOn } from "./destinations.ts";
+import { omissionLines } from "./omissions.ts";
 import { formatUnmatched } from "./report.ts";
 import { withRepository } from "./restic/container.ts";
 import { parseKeys } from "./restic/keys.ts";
@@ -21,6 +23,11 @@ const errorOf = (outcome: Outcome<unknown, string>) => (outcome.ok ? undefined :
 const listFault = expecting(
   /^(volume:)?[\w-]+(, ?(volume:)?[\w-]+)*$/,
   "comma-separated names, such as db,volume:uploads; -n selects the namespace",
+);
+
+const exceptFault = expecting(
+  /^(?!,)((^|, ?)((volume:)?[\w-]+|[\w-]+:\/[^,\p{Cc}]*))+$/u,
+  "comma-separated names, such as db,volume:uploads or web:/var/cache for a path in a container; -n selects the namespace",
 );
 
 function repositoryFault(address: string): string | undefined {
@@ -62,8 +69,8 @@ export const backup: Addon = {
     },
     {
       name: "except",
-      help: "leave out these deployments and shared, network or CSI volumes",
-      fault: listFault,
+      help: "leave out these deployments, shared, network or CSI volumes, and paths as NAME:/PATH",
+      fault: exceptFault,
     },
     {
       name: "schedule",
@@ -181,13 +188,32 @@ export const backup: Addon = {
   },
   // Only an operator can mount a snapshot, and can keep editors out of the containers that have the keys.
   manifest: (_context, container) => ({ ...container, api: "fleet", update: { order: "stop-first" } }),
-  hint: ({ self, values }) =>
-    `data without a backup gets one now; muster volume ls -n ${self.namespace} shows the results${values["repository"] === undefined ? "\nwarning: without repository=, backups are snapshots, and are lost with their machine" : ""}`,
+  async hint({ self, values }, client) {
+    const warnings = [
+      ...(values["repository"] === undefined
+        ? ["without repository=, backups are snapshots, and are lost with their machine"]
+        : []),
+      ...((await omissionLines(client, { self, values }).catch(ignoreRefusal)) ?? []),
+    ];
+    return [
+      `data without a backup gets one now; muster volume ls -n ${self.namespace} shows the results`,
+      ...warnings.map((warning) => `warning: ${sanitize(warning)}`),
+    ].join("\n");
+  },
   async leftovers(self, client) {
     const { length } = await snapshotsOfAddOn(client, self);
     return length === 0
       ? undefined
       : `the add-on's snapshots are kept; muster volume ls --snapshots -n ${self.namespace} lists them`;
   },
-  run: runBackups,
+  run: (running) => runBackups(running, argumentsOf(running.values)),
 };
+
+/** Returns the parameters that differ from their defaults. A secret or a key is shown as a file to name. */
+function argumentsOf(values: Values): readonly string[] {
+  return backup.parameters.flatMap(({ name, secret, default: usual }) => {
+    const value = values[name];
+    if (value === undefined || value === usual) return [];
+    return `${name}=${secret || ["ca", "host-key"].includes(name) ? "@FILE" : value}`;
+  });
+}

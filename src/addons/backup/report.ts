@@ -6,14 +6,14 @@ import { backupState, type BackupStatus } from "../../client/queries/backup-stat
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { formatData } from "../../model/storage/snapshot.ts";
 import type { Instance } from "../addon.ts";
+import { addBackupCommand } from "../../format/backup-advice.ts";
 
 export function reportOf(
   self: Instance,
-  { data, retentionFailure }: BackupStatus,
+  { data, retentionFailure, check, hasRepository }: BackupStatus,
   coverage: Coverage | undefined,
   nowMs: number,
 ): Report {
-  const add = `muster add backup -n ${self.namespace}${self.name === "backup" ? "" : ` --name ${self.name}`}`;
   const problems = data.flatMap((entry): ProgramProblem[] => {
     const name = formatData(entry.of);
     if (entry.failure !== undefined)
@@ -33,19 +33,20 @@ export function reportOf(
       },
     ];
   });
+  // The agent takes only so many problems, and damage must be among them.
+  if (check?.damage !== undefined)
+    problems.unshift({
+      id: "damaged",
+      message: `the repository is damaged: ${check.damage}`,
+      next: `muster volume backup -n ${self.namespace} saves the present files again; check the storage service's disks`,
+    });
   if (retentionFailure !== undefined)
     problems.push({ id: "retention", message: `old backups were not removed: ${retentionFailure}` });
-  for (const { name, volume } of coverage?.external ?? [])
-    problems.push({
-      id: `external ${name} ${volume}`,
-      message: `the volume ${volume} of ${name} has no backup, because Muster cannot snapshot network and CSI volumes`,
-      next: `back it up in its storage system, and exclude it: ${add} except=volume:${volume}`,
-    });
   for (const name of coverage?.unmatched ?? [])
     problems.push({
       id: `unmatched ${name}`,
       message: formatUnmatched(self, name),
-      next: `correct the list: ${add} of=NAME`,
+      next: `correct the list: ${addBackupCommand(self, ["of=NAME"])}`,
     });
   const gauges = data.flatMap(({ of, last, failure, overdueAtMs }) =>
     Object.entries({
@@ -55,7 +56,11 @@ export function reportOf(
       backup_failures: failure?.count ?? 0,
     }).map(([name, value]) => ({ name, labels: { data: formatData(of) }, value })),
   );
-  return { problems, gauges };
+  const ofRepository = Object.entries({
+    backup_last_check_timestamp_seconds: Math.floor((check?.atMs ?? 0) / 1_000),
+    backup_damaged: Number(check?.damage !== undefined),
+  }).map(([name, value]) => ({ name, labels: {}, value }));
+  return { problems, gauges: [...(hasRepository ? ofRepository : []), ...gauges] };
 }
 
 export function formatUnmatched({ namespace }: Instance, name: string): string {

@@ -21,14 +21,18 @@ import { ensureLineage } from "./lineage.ts";
 import { runPrefix } from "./requests.ts";
 import { removeLeftoverRuns, withRepository } from "./restic/container.ts";
 import { withoutSecrets } from "./restic/keys.ts";
+import { backupArgumentsKey, endAcceptedKey } from "../../model/storage/ended-backups.ts";
+import { Omissions } from "./omissions.ts";
 
 const roundMs = 15_000;
 const retryMs = 3_000;
 /** Keeps the status within the size of one value. */
 const messageLengthMax = 360;
 
-export async function runBackups(running: RunContext): Promise<void> {
-  const { client, self, signal, log } = running;
+/** `words` are the arguments of `muster add` that would install the add-on again. */
+export async function runBackups(running: RunContext, words: readonly string[]): Promise<void> {
+  const { client, self, values, signal, log } = running;
+  const omissions = new Omissions(client, self, values);
   let controller: Controller | undefined;
   let outage: { readonly message: string; readonly count: number } | undefined;
   const failed = (error: unknown): void => {
@@ -37,7 +41,9 @@ export async function runBackups(running: RunContext): Promise<void> {
     outage = { message: outage?.message ?? message, count: (outage?.count ?? 0) + 1 };
   };
   const reporting = keepReporting(running, () => {
-    const report = controller && reportOf(self, controller.status, controller.coverage, Date.now());
+    const own = controller && reportOf(self, controller.status, controller.coverage, Date.now());
+    // The agent takes only so many problems, so the omissions come last.
+    const report = own && { ...own, problems: [...own.problems, ...omissions.problems] };
     // A few failures are normal during a leader election.
     if (outage === undefined || outage.count < 5) return controller?.coverage && report;
     return {
@@ -47,7 +53,8 @@ export async function runBackups(running: RunContext): Promise<void> {
   });
   for (; !signal.aborted; await sleep(retryMs, signal))
     await withLock(client.stores, { store: self, lock: "controller" }, { signal }, async (held) => {
-      controller = await controllerOf({ ...running, signal: held.signal }, held);
+      await markInstalled(running, words);
+      controller = await controllerOf({ ...running, signal: held.signal }, held, omissions);
       while (!held.signal.aborted) {
         await controller.round().then(() => (outage = undefined), failed);
         await (outage === undefined
@@ -68,7 +75,13 @@ async function waitForRequest({ client, self, signal }: RunContext): Promise<voi
   }
 }
 
-async function controllerOf(running: RunContext, held: HeldLock): Promise<Controller> {
+/** Prepares the store for the warning that follows a deletion of the add-on. A failure stops no backup. */
+async function markInstalled({ client, self }: RunContext, words: readonly string[]): Promise<void> {
+  await client.stores.put(self, backupArgumentsKey, JSON.stringify(words)).catch(ignoreRefusal);
+  await client.stores.remove(self, endAcceptedKey).catch(ignoreRefusal);
+}
+
+async function controllerOf(running: RunContext, held: HeldLock, omissions: Omissions): Promise<Controller> {
   const { client, self, values, signal, log } = running;
   const { repository, password, keys, of, except, schedule, within = "" } = values;
   const withinMs = Number.parseInt(within, 10) * (within.endsWith("m") ? 60_000 : 1_000);
@@ -88,7 +101,11 @@ async function controllerOf(running: RunContext, held: HeldLock): Promise<Contro
       destination: destinationOf(running, snapshots, lineage),
       describe: (error) =>
         withoutSecrets(errorMessage(error), password, keys).slice(0, messageLengthMax).toWellFormed(),
-      deployments: () => client.deployments(self.namespace),
+      async deployments() {
+        const listed = await client.deployments(self.namespace);
+        await omissions.update(listed);
+        return listed;
+      },
       requests: async () => (await client.stores.values(self)).values,
       async removeRequest({ key, version }) {
         await client.stores.remove(self, key, { ifVersion: version }).catch((error: unknown) => {

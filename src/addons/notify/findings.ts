@@ -31,6 +31,7 @@ import {
 } from "../../model/problems/health.ts";
 import { hasFailed } from "../../model/jobs/job-problems.ts";
 import { isClockWarning, warningKey, type ResourceWarning } from "../../model/usage/warnings.ts";
+import { formatEndedBackups } from "../../format/backup-advice.ts";
 
 export interface Finding {
   readonly about: "machine" | "deployment" | "volume" | "store";
@@ -115,6 +116,19 @@ export function findingsOf(
   }
   for (const store of state.stores ?? [])
     found.set(storeSubjectPrefix + storeName(store), storeFinding(store));
+  // The finding vanishes without a message, because only a user resumes the backups or accepts their end.
+  for (const ended of state.endedBackups) {
+    const [name, { what, next }] = [storeName(ended.addOn), formatEndedBackups(ended)];
+    found.set(`${storeSubjectPrefix}${name} backups`, {
+      about: "store",
+      name,
+      state: "unwell",
+      marks: [`${backgroundMark}ended`],
+      isIncident: false,
+      headline: what,
+      details: [`next: ${next}`],
+    });
+  }
   return found;
 }
 

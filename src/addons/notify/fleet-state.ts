@@ -1,5 +1,5 @@
 /** The notify add-on's copy of the fleet's state, built from watch events. No I/O. */
-import { storeName, type StoresLine, type StoreView } from "../../model/storage/store.ts";
+import { storeName, type EndedBackups, type StoresLine, type StoreView } from "../../model/storage/store.ts";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { DeploymentName, NodeId } from "../../model/ids.ts";
 import type { NodeView } from "../../model/views.ts";
@@ -25,6 +25,7 @@ export class FleetState {
   unsure: ReadonlySet<DeploymentName> | undefined;
   /** Undefined until the first poll. */
   stores: readonly StoreView[] | undefined;
+  endedBackups: readonly EndedBackups[] = [];
   readonly stoppedBackups = new Map<DeploymentName, BackupStatus>();
   fleetSize: number | undefined;
   readonly #namespaces: readonly string[] | undefined;
@@ -38,9 +39,10 @@ export class FleetState {
     if ("synced" in line) {
       this.unfiltered.unsure = new Set(line.unsure);
       this.unsure = new Set(line.unsure.filter((name) => this.#isWanted(name)));
-    } else if ("stores" in line)
+    } else if ("stores" in line) {
       this.stores = line.stores.filter((store) => this.#isWanted(storeName(store)));
-    else if ("node" in line) {
+      this.endedBackups = line.endedBackups?.filter(({ addOn }) => this.#isWanted(storeName(addOn))) ?? [];
+    } else if ("node" in line) {
       this.fleetSize = line.fleetSize;
       if ("is" in line) this.machines.set(line.is.id, line.is);
       else

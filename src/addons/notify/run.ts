@@ -60,7 +60,7 @@ export async function notify(running: RunContext, settings: Settings): Promise<v
   const reportReceiver = receiverReporter(new ProblemReporter(client, { signal, log }));
   const state = new FleetState(settings.namespaces);
   async function watch(): Promise<void> {
-    const stores = new StorePoller({ client }, (line) => state.apply(line));
+    const stores = new StorePoller({ client, watched: settings.namespaces }, (line) => state.apply(line));
     const request = { kinds: ["deployment", "node", "event"], tail: eventsKept } as const;
     for await (const line of watchFleet(client, narrowedTo(settings.namespaces, request), { signal })) {
       state.apply(line);

@@ -4,7 +4,7 @@ import { userAt } from "../../../test/callers.ts";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { backupStatusKey } from "../../client/queries/backup-status.ts";
 import { watchFleet } from "../../client/streams/watch-fleet.ts";
-import { formatBackup } from "../../format/backup-summary.ts";
+import { formatBackup, formatCheckedBackup } from "../../format/backup-summary.ts";
 import { defined } from "../../model/assert.ts";
 import { rootCaller } from "../../model/permissions/caller.ts";
 import { BackupPoller } from "./backup-poller.ts";
@@ -54,6 +54,7 @@ test.each([
   ["9d ago", { data: [{ ...entry, last }] }],
   ["9d ago (local only)", { data: [{ ...entry, last }], hasRepository: false }],
   ["overdue, last 9d ago", { data: [{ ...entry, last, overdueAtMs: 0 }] }],
+  ["damaged, last 9d ago", { data: [{ ...entry, last }], check: { atMs: 1, damage: "a pack is damaged" } }],
   ["failed, none yet", { data: [{ ...entry, failure: { atMs: 0, message: "", count: 1 } }] }],
 ])("a viewer sees '%s' for the data, and no backup for a cache", async (text, status) => {
   await root.client.stores.put(
@@ -65,8 +66,25 @@ test.each([
   const backup = defined((await poll()).backups["default/db"], "a backup");
   expect(formatBackup(backup, Date.now())).toBe(text);
   const lines = (await viewer.muster("volume ls")).out.trim().split("\n");
-  expect(lines.map((line) => line.split(/ {2,}/).at(-1))).toEqual(["BACKUP", text, "none"]);
+  expect(lines.map((line) => line.split(/ {2,}/)[7])).toEqual(["BACKUP", text, "none"]);
   expect(JSON.parse((await viewer.muster("volume ls --json")).out)).toContainEqual(
     expect.objectContaining({ volume: "data", backup }),
   );
+});
+
+test.each([
+  ["never", "9d ago; never checked", undefined],
+  ["3d ago", "9d ago; checked 3d ago", { atMs: Date.now() - 3 * dayMs }],
+])("a viewer sees '%s' as the time of the last check", async (cell, text, check) => {
+  const status = { hasRepository: true, data: [{ ...entry, last }], check };
+  await root.client.stores.put(
+    { namespace: "default", name: "backup" },
+    backupStatusKey,
+    JSON.stringify(status),
+  );
+  expect(formatCheckedBackup(defined((await poll()).backups["default/db"], "a backup"), Date.now())).toBe(
+    text,
+  );
+  const lines = (await viewer.muster("volume ls")).out.trim().split("\n");
+  expect(lines.map((line) => line.split(/ {2,}/)[8])).toEqual(["CHECKED", cell, "-"]);
 });

@@ -11,6 +11,7 @@ import { hasRoleIn } from "../../model/permissions/caller.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import {
   leaseStoreName,
+  lineageKey,
   removalMarkerKey,
   type StoreKey,
   type ValueView,
@@ -35,7 +36,8 @@ export async function unmarkRemoval(client: MusterClient, store: StoreKey): Prom
 export async function refuseForeignStore(client: MusterClient, store: StoreKey): Promise<void> {
   // This store is shared with editors, and its add-on trusts none of its values.
   if (store.name === leaseStoreName) return;
-  const newest = (await valuesOf(client, store)).toSorted((a, b) => b.version - a.version)[0];
+  const values = await valuesOf(client, store);
+  const newest = values.toSorted((a, b) => b.version - a.version)[0];
   if (newest === undefined || newest.key === removalMarkerKey) return;
   // Only an operator can install an add-on. Skip this check for other callers, so that they get the agent's
   // permission error.
@@ -46,7 +48,9 @@ export async function refuseForeignStore(client: MusterClient, store: StoreKey):
   throw new ProblemError({
     code: "conflict",
     message: `the store ${name} has values that an editor of ${store.namespace} may have written, and the add-on would use them; nothing was changed`,
-    next: `delete the values with muster store delete ${name}, or review them with muster store ls ${name} and retry with --keep-data`,
+    next: values.some(({ key }) => key === lineageKey)
+      ? `review the values with muster store ls ${name}, and retry with --keep-data; after muster store delete ${name}, the add-on would no longer count its earlier backups as its own`
+      : `delete the values with muster store delete ${name}, or review them with muster store ls ${name} and retry with --keep-data`,
   });
 }
 

@@ -19,6 +19,8 @@ import { deploymentTarget } from "../terminal/target.ts";
 import { findAddOn } from "./add-on-names.ts";
 import { listInstalledAddons, addonNameOf } from "./declaration.ts";
 import { markRemoval } from "./leftover-store.ts";
+import { findEndedBackups } from "../../client/queries/ended-backups.ts";
+import { endAcceptedKey } from "../../model/storage/ended-backups.ts";
 
 const storeLines = {
   deleted: "the add-on's store was deleted\n",
@@ -57,6 +59,14 @@ export function registerRemove(program: Program, context: CliContext): void {
           "select one with NAMESPACE/NAME",
         );
       const [view] = found;
+      const ended = view === undefined ? await acceptEnd(client, namespace, target.name, options) : undefined;
+      if (ended !== undefined)
+        return show(
+          context,
+          flags,
+          ended,
+          () => `${deploymentName(ended)}: the end of its backups is accepted\n${storeLines[ended.store]}`,
+        );
       if (view === undefined)
         throw new CommandFailure({
           code: "not-found",
@@ -83,6 +93,29 @@ export function registerRemove(program: Program, context: CliContext): void {
         () => deletionLine(key, true) + storeLines[store],
       );
     });
+}
+
+/** Accepts the end of a backup add-on that is already deleted. Returns undefined if no such add-on has the name. */
+async function acceptEnd(
+  client: MusterClient,
+  namespace: string | undefined,
+  name: string,
+  { data }: { readonly data?: true },
+): Promise<(StoreKey & { readonly changed: true; readonly store: "deleted" | "kept" }) | undefined> {
+  const stores = (await client.stores.list(namespace)).filter((store) => store.name === name);
+  // An add-on that is still being deleted counts too.
+  const found = await findEndedBackups(client, stores, []);
+  if (found.length > 1)
+    throw usageFailure(
+      `the backups of several add-ons have ended: ${found.map(({ addOn }) => deploymentName(addOn)).join(", ")}`,
+      "select one with NAMESPACE/NAME",
+    );
+  const key = found[0]?.addOn;
+  if (key === undefined) return undefined;
+  if (data === true) await deleteStore(client, key);
+  // The content differs each time, so that the key gets a newer version than the status.
+  else await client.stores.put(key, endAcceptedKey, new Date().toISOString());
+  return { ...key, changed: true, store: data === true ? "deleted" : "kept" };
 }
 
 /** Deletes the store. Returns false if it does not exist. */

@@ -27,6 +27,9 @@ import { formatSubject } from "../../format/volume-names.ts";
 import { isHolder } from "../../model/storage/held-volumes.ts";
 import { noteRemainingSnapshots } from "../volumes/snapshots/list.ts";
 import { removeUnusedHistories } from "../../applying/releases/history.ts";
+import { isBackupAddOn } from "../../client/queries/backup-status.ts";
+import { deletedAddOnLines } from "../volumes/backups/warnings.ts";
+import { printNotes } from "../volumes/snapshots/progress.ts";
 
 export function registerDelete(program: Program, context: CliContext): void {
   program
@@ -80,7 +83,16 @@ export function registerDelete(program: Program, context: CliContext): void {
           "the deletion",
           await findUnnamedData(client, all.filter(isKnown)),
         );
-        await announceLoss(context.console, flags, warning === undefined ? [] : [warning]);
+        await announceLoss(context.console, flags, [
+          ...(warning === undefined ? [] : [warning]),
+          ...all
+            .filter(isKnown)
+            .filter(isBackupAddOn)
+            .map(
+              (one) =>
+                `the deletion includes the add-on ${deploymentName(one)}, so its backups end; muster stop --all would keep it`,
+            ),
+        ]);
         if (options.yes !== true)
           throw usageFailure(
             names.length === 0
@@ -112,6 +124,7 @@ export function registerDelete(program: Program, context: CliContext): void {
           waitUntilGone(client, key, response, wait),
         );
       await show(context, flags, { ...key, ...response }, () => deletionLine(key, options.wait === true));
+      await printNotes(context, flags, [...(await deletedAddOnLines(client, [key])).values()]);
       await noteRemainingSnapshots(context, flags, client, [key]);
     });
 }

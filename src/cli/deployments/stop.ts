@@ -14,6 +14,9 @@ import { waitWithProgress } from "./wait-with-progress.ts";
 import { showWrites, stopLine, waitTimeoutMsDefault } from "./writes.ts";
 import { warnOfUnnamedData } from "./unnamed-data-warning.ts";
 import { discardOption } from "../terminal/discard-option.ts";
+import { isBackupAddOn } from "../../client/queries/backup-status.ts";
+import { formatStoppedBackups } from "../../format/backup-advice.ts";
+import { printNotes } from "../volumes/snapshots/progress.ts";
 
 export function registerStop(program: Program, context: CliContext): void {
   program
@@ -36,6 +39,7 @@ export function registerStop(program: Program, context: CliContext): void {
           return { kind: "deployment", key, response: await client.scale(key, 0), end: { replicasBefore } };
         });
         await noteGitops(writes);
+        await printNotes(context, flags, all.filter(isKnown).filter(isBackupAddOn).map(formatStoppedBackups));
         await showWrites(context, client, writes, flags, rest);
         return;
       }

@@ -19,6 +19,7 @@ import type { Key } from "../../applying/declared.ts";
 import type { Write, DeploymentWrite } from "../../applying/changes.ts";
 import { formatSubject, isHolderName, asArgument, wordedFor } from "../../format/volume-names.ts";
 import { closedPortsWarning } from "../../model/deployment/closed-ports.ts";
+import { deletedAddOnLines } from "../volumes/backups/warnings.ts";
 
 export const waitTimeoutMsDefault = 60_000;
 
@@ -63,7 +64,20 @@ export async function showWrites(
           })),
           missed: [],
         };
-  const warnings = await Promise.all(arrived.map((one) => warningsAfterWait(client, one)));
+  const ended = await deletedAddOnLines(
+    client,
+    isCutOff
+      ? []
+      : arrived.flatMap(({ write }) =>
+          write.kind === "deployment" && write.end === "deleted" ? write.key : [],
+        ),
+  );
+  const warnings = await Promise.all(
+    arrived.map((one) => {
+      const line = one.write.kind === "deployment" ? ended.get(deploymentName(one.write.key)) : undefined;
+      return line === undefined ? warningsAfterWait(client, one) : [line];
+    }),
+  );
   if (flags.json !== true)
     for (const [at, { write }] of arrived.entries())
       for (const warning of warnings[at] ?? [])

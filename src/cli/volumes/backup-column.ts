@@ -1,36 +1,72 @@
-/** The column BACKUP of `muster volume ls`. */
+/** The columns BACKUP and CHECKED of `muster volume ls`. */
 import type { MusterClient } from "../../client/muster-client.ts";
-import { readBackups } from "../../client/queries/backup-status.ts";
+import { readBackups, type InstalledBackup } from "../../client/queries/backup-status.ts";
 import { backupOfData, type DataVolume } from "../../client/queries/backup-summaries.ts";
 import type { BackupSummary } from "../../format/backup-summary.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import { storedUseOf } from "../../model/storage/volumes.ts";
 import type { DeploymentView, VolumeView } from "../../model/views.ts";
+import { findEndedBackups } from "../../client/queries/ended-backups.ts";
+import { listStores } from "../../client/queries/store-quorum.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import { missingBackupLines, reportedBackupLines } from "./backups/warnings.ts";
 
 interface VolumeRow extends Pick<VolumeView, "namespace" | "name" | "volume"> {
   readonly node: string;
   readonly copy?: { readonly replica: number };
 }
 
-/** Adds `backup` to all rows, if one of their namespaces has a backup add-on. */
+/** Adds `backup` to all rows, if one of their namespaces has a backup add-on, or had one. Also returns the warnings about backups. */
 export async function withBackups<Row extends VolumeRow>(
   client: MusterClient,
   rows: readonly Row[],
-): Promise<readonly (Row & { readonly backup?: BackupSummary })[]> {
-  const namespaces = [...new Set(rows.map(({ namespace }) => namespace))];
+  namespace: string | undefined,
+): Promise<{
+  readonly volumes: readonly (Row & { readonly backup?: BackupSummary })[];
+  readonly warnings: readonly string[];
+}> {
+  const namespaces = [
+    ...new Set([...rows.map((row) => row.namespace), ...(namespace === undefined ? [] : [namespace])]),
+  ];
   const lists = await Promise.all(namespaces.map((one) => client.deployments(one).catch(ignoreRefusal)));
-  const deployments = lists.flatMap((list) => list ?? []).filter(isKnown);
-  const installed = await readBackups(client, deployments);
-  if (installed.length === 0) return rows;
+  const listed = lists.flatMap((list) => list ?? []);
+  const deployments = listed.filter(isKnown);
+  const stores =
+    namespaces.length === 0
+      ? []
+      : await listStores(client, namespaces.length === 1 ? namespaces[0] : undefined);
+  const ended = await findEndedBackups(
+    client,
+    stores.filter((store) => lists[namespaces.indexOf(store.namespace)] !== undefined),
+    listed,
+  );
+  const installed = await readBackups(
+    client,
+    deployments,
+    ended.map(({ addOn }) => addOn),
+  );
+  const warnings = [...missingBackupLines(ended, listed), ...reportedBackupLines(listed)];
+  if (installed.length === 0) return { volumes: rows, warnings };
   const incomplete = namespaces.filter((_, at) => lists[at]?.every(isKnown) !== true);
-  return rows.map((row) => {
+  const ofEnded = installed.filter(({ hasEnded }) => hasEnded);
+  const volumes = rows.map((row) => {
     const data = dataOf(row, deployments);
     const backup: BackupSummary =
-      data === undefined ? { state: "none" } : backupOfData(installed, data, Date.now());
+      data === undefined ? backupOfLeftover(ofEnded, row) : backupOfData(installed, data, Date.now());
     const isUnknown = backup.state === "none" && incomplete.includes(row.namespace);
-    return { ...row, backup: isUnknown ? { state: "unknown" } : backup };
+    return { ...row, backup: isUnknown ? { state: "unknown" as const } : backup };
   });
+  return { volumes, warnings };
+}
+
+/** The deletion of a whole namespace leaves volumes without a deployment, whose backups have ended too. */
+function backupOfLeftover(
+  ended: readonly InstalledBackup[],
+  { namespace, name, volume }: VolumeRow,
+): BackupSummary {
+  const backup = backupOfData(ended, { namespace, volume, ...omitUndefined({ name }) }, Date.now());
+  return backup.atMs === undefined ? { state: "none" } : backup;
 }
 
 /** Returns undefined for a volume that its deployment's backups omit: a cache, a CSI volume or a leftover. */

@@ -37,7 +37,8 @@ import { refuseSplitSnapshot, snapshotToRemove } from "./snapshots/remove.ts";
 import { registerClone, registerRestore } from "./snapshots/restore.ts";
 import { registerSnapshot } from "./snapshots/take.ts";
 import { withBackups } from "./backup-column.ts";
-import { formatBackup, type BackupSummary } from "../../format/backup-summary.ts";
+import { asWarnings } from "./backups/warnings.ts";
+import { formatBackup, formatCheck, type BackupSummary } from "../../format/backup-summary.ts";
 
 const emptyStart =
   "Its replicas start on another machine with an empty volume, unless that machine has older data";
@@ -77,7 +78,11 @@ export function registerVolume(program: Program, context: CliContext): void {
       const isListed = ({ namespace }: VolumeKey): boolean => !isLimited || namespace === flags.namespace;
       const plain = await plainRows(client, all, isListed);
       const rows = [...plain, ...(await copyRows(client, all)).map(asShared), ...csi.map(csiRow)];
-      const volumes = await withBackups(client, rows.filter(isListed));
+      const { volumes, warnings } = await withBackups(
+        client,
+        rows.filter(isListed),
+        isLimited ? flags.namespace : undefined,
+      );
       const old = nodes.flatMap(({ oldCopies = [], nodeName }) =>
         oldCopies.filter(isListed).map((each) => asShared({ ...each, node: nodeName })),
       );
@@ -89,6 +94,7 @@ export function registerVolume(program: Program, context: CliContext): void {
         await context.console.writeError(
           "note: most old copies are removed after a week; muster volume rm --old VOLUME, on the copy's machine, removes one now\n",
         );
+      if (flags.json !== true) await context.console.writeError(asWarnings(warnings));
       await noteNextPage(context, all);
       if (unreachable.length > 0)
         await context.console.writeError(
@@ -269,6 +275,7 @@ function formatVolumes(
   const place = ({ namespace, name = "", volume, node }: (typeof volumes)[number]): string =>
     `${namespace}/${name}/${volume}/${node}`;
   const hasBackups = volumes.some(({ backup }) => backup !== undefined);
+  const hasChecks = volumes.some(({ backup }) => backup?.isOffSite === true);
   return formatTable(
     [
       "NAMESPACE",
@@ -279,6 +286,7 @@ function formatVolumes(
       "LAST USED",
       "STATUS",
       ...(hasBackups ? ["BACKUP"] : []),
+      ...(hasChecks ? ["CHECKED"] : []),
     ],
     volumes
       .toSorted((a, b) => (place(a) < place(b) ? -1 : 1))
@@ -288,6 +296,7 @@ function formatVolumes(
           ? formatCopyCells(one)
           : [one.bytes === undefined ? "?" : formatSize(one.bytes), ...formatUsage(one)]),
         ...(hasBackups ? [one.backup === undefined ? "-" : formatBackup(one.backup, Date.now())] : []),
+        ...(hasChecks ? [(one.backup && formatCheck(one.backup, Date.now())) ?? "-"] : []),
       ]),
   );
 }

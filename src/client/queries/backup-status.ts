@@ -4,7 +4,7 @@ import { isKnown, type ListedDeployment } from "../../model/deployment/listed-de
 import { isFuture } from "../../model/future-time.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import type { DataRef } from "../../model/storage/snapshot.ts";
-import { publicStatusKey, type StoreKey } from "../../model/storage/store.ts";
+import { publicStatusKey, storeName, type StoreKey } from "../../model/storage/store.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../muster-client.ts";
 
@@ -56,10 +56,13 @@ export interface InstalledBackup {
   readonly addOn: StoreKey;
   /** Undefined before the first write, if the store does not respond, or if the caller may not read it. */
   readonly status: BackupStatus | undefined;
+  /** The add-on was deleted, and the user has not accepted the end of its backups. */
+  readonly hasEnded?: true;
 }
 
 export type DataBackup = DataBackupStatus &
-  Pick<BackupStatus, "hasRepository"> & { readonly addOn: StoreKey };
+  Pick<BackupStatus, "hasRepository" | "check"> &
+  Omit<InstalledBackup, "status">;
 
 /** Any editor can set the label, but only an operator can set `api`. */
 export function isBackupAddOn({ status, spec: { template } }: DeploymentView): boolean {
@@ -80,16 +83,19 @@ export async function readBackupStatus(
   return parseBackupStatus(stored?.bytes);
 }
 
-/** Reads the status of each backup add-on among `deployments`. */
+/** Reads the status of each backup add-on among `deployments`, and of each one in `ended`. */
 export function readBackups(
   client: Pick<MusterClient, "stores">,
   deployments: readonly ListedDeployment[],
+  ended: readonly StoreKey[] = [],
 ): Promise<readonly InstalledBackup[]> {
   const addOns = deployments.filter(isKnown).filter(isBackupAddOn);
+  const gone = ended.filter((key) => !addOns.some((one) => storeName(one) === storeName(key)));
   return Promise.all(
-    addOns.map(async ({ namespace, name }) => ({
+    [...addOns, ...gone].map(async ({ namespace, name }, at) => ({
       addOn: { namespace, name },
       status: await readBackupStatus(client, { namespace, name }),
+      ...(at >= addOns.length && { hasEnded: true as const }),
     })),
   );
 }
@@ -103,8 +109,10 @@ export function backupsOf(installed: readonly InstalledBackup[], data: DataRef):
   return installed
     .filter(({ addOn }) => addOn.namespace === data.namespace)
     .flatMap(
-      ({ addOn, status }) =>
-        status?.data.filter(covers).map((one) => ({ ...one, addOn, hasRepository: status.hasRepository })) ??
+      ({ status, ...source }) =>
+        status?.data
+          .filter(covers)
+          .map((one) => ({ ...one, ...source, hasRepository: status.hasRepository, check: status.check })) ??
         [],
     )
     .toSorted((a, b) => (b.last?.atMs ?? 0) - (a.last?.atMs ?? 0));

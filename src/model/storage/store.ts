@@ -135,9 +135,20 @@ export interface StoreView extends StoreKey {
   readonly freshness?: StoreFreshness;
 }
 
+/** The remains of a backup add-on that was deleted without `muster remove` (ended-backups.ts). */
+export interface EndedBackups {
+  readonly addOn: StoreKey;
+  /** The names of the data that the add-on covered last. */
+  readonly data: readonly string[];
+  readonly hasRepository: boolean;
+  /** The arguments of `muster add`. Absent for a viewer, and for an add-on of 0.4.0. */
+  readonly arguments?: readonly string[];
+}
+
 /** A polled list of stores, which add-ons apply like a line of the watch. */
 export interface StoresLine {
   readonly stores: readonly StoreView[];
+  readonly endedBackups?: readonly EndedBackups[];
 }
 
 /** Describes the writes that a recovery of a store with these voters loses. */

@@ -2,15 +2,18 @@
 import { countMissingVoters } from "../../core/cohort/voters.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { isStore, storeKeyOf, storeName } from "../../model/storage/store.ts";
+import { isStore, lineageKey, storeKeyOf, storeName } from "../../model/storage/store.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import type { NodeView } from "../../model/views.ts";
 import { isDocument } from "../../model/storage/document.ts";
 import { isUp } from "../../model/fleet/member.ts";
+import type { StoreState } from "../../core/cohort/store/state.ts";
+import { expectsBackups } from "../../model/storage/ended-backups.ts";
 
 interface Cohort {
   readonly record: CohortRecord;
-  readonly state: { readonly status: string; readonly voters: readonly NodeId[] } | undefined;
+  readonly state:
+    { readonly status: string; readonly voters: readonly NodeId[]; readonly store?: StoreState } | undefined;
   readonly isLeader: boolean;
   readonly leader: NodeId | undefined;
 }
@@ -58,6 +61,22 @@ export function missingStoreVoters(cohorts: readonly Cohort[], nodes: readonly N
       const { namespace, name } = storeKeyOf(record);
       const value = countMissingVoters(state.voters, (node) => up.has(node), aliveCount);
       return [{ labels: { namespace, store: name }, value }];
+    }),
+  };
+}
+
+/** Returns the metric `muster_backups_expected`, which outlives a deleted add-on. Only the backup add-on writes a lineage. */
+export function expectedBackups(cohorts: readonly Cohort[]): MetricFamily {
+  return {
+    type: "gauge",
+    name: "muster_backups_expected",
+    help: "1 from the installation of a backup add-on until its explicit removal. Exported by the leader of its store.",
+    samples: cohorts.flatMap(({ record, state, isLeader }) => {
+      const values =
+        isLeader && isStore(record) && state?.status === "active" ? (state.store?.values ?? []) : [];
+      if (!values.some(({ key }) => key === lineageKey)) return [];
+      const { namespace, name } = storeKeyOf(record);
+      return [{ labels: { namespace, deployment: name }, value: Number(expectsBackups(values)) }];
     }),
   };
 }

@@ -18,7 +18,12 @@ import type { CohortMembers } from "../cohorts/cohort-members.ts";
 import type { FleetView } from "../cohorts/views/deployment-views.ts";
 import { agentMetrics, deadMembers, rebootingMembers } from "../metrics/agent-metrics.ts";
 import { deploymentMetrics, declaredDeployments } from "../metrics/deployment-metrics.ts";
-import { leaderlessDocuments, missingStoreVoters, storeLeaders } from "../metrics/store-metrics.ts";
+import {
+  expectedBackups,
+  leaderlessDocuments,
+  missingStoreVoters,
+  storeLeaders,
+} from "../metrics/store-metrics.ts";
 import { FailoverMetrics } from "../metrics/failover-metrics.ts";
 import { containerMetrics, machineMetrics } from "../metrics/usage-metrics.ts";
 import { ownUsage, type UsagePorts } from "../containers/usage.ts";
@@ -194,6 +199,7 @@ export class FleetRequests implements FleetApi {
       ...deploymentMetrics(ofDeployments, view, clock.wallMs()),
       storeLeaders(cohortMembers.all(), directory.heldRecords(), this.nodes()),
       missingStoreVoters(members, this.nodes()),
+      expectedBackups(members),
       leaderlessDocuments(cohortMembers.all(), directory.heldRecords(), this.nodes()),
       ...this.#failovers.families(ofDeployments),
       ...machineMetrics(usage.machine),

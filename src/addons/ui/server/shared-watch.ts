@@ -113,8 +113,11 @@ class WatchSession {
     const cache = this.#cache;
     const flush = (line: FleetLine): void => void (cache === this.#cache && this.#record(line));
     const network = new NetworkPoller(client, flush);
-    const stores = new StorePoller(this.#access, flush);
     const backups = new BackupPoller(this.#access, flush);
+    const stores = new StorePoller(this.#access, (line) => {
+      backups.handle(line);
+      flush(line);
+    });
     const applications = new ApplicationPoller(this.#access, flush);
     using ingress = new IngressPoller(this.#access, flush);
     let permissions: string | undefined;

@@ -2,7 +2,7 @@
  * The dashboards' copy of the fleet's state, built from watch events without I/O or a clock. `viewModelOf`
  * turns the state into a view model.
  */
-import type { StoresLine } from "../../../model/storage/store.ts";
+import type { EndedBackups, StoresLine } from "../../../model/storage/store.ts";
 import type { IngressReading } from "../../../client/ingress/overview.ts";
 import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../../model/ids.ts";
@@ -74,6 +74,7 @@ export class DashboardState {
   applications: Applications = {};
   backups: BackupsLine["backups"] = {};
   stores: StoresLine["stores"] = [];
+  endedBackups: readonly EndedBackups[] = [];
   readonly #deployments = new Map<DeploymentName, WatchedDeployment>();
   readonly #nodes = new Map<string, NodeView>();
   readonly #names = new Map<NodeId, string>();
@@ -102,7 +103,7 @@ export class DashboardState {
     else if ("entrance" in line) this.#ingress = line.entrance ?? undefined;
     else if ("applications" in line) this.applications = line.applications;
     else if ("backups" in line) this.backups = line.backups;
-    else if ("stores" in line) this.stores = line.stores;
+    else if ("stores" in line) [this.stores, this.endedBackups] = [line.stores, line.endedBackups ?? []];
     else if ("synced" in line) [this.#isSynced, this.#unsure] = [true, new Set(line.unsure)];
   }
 

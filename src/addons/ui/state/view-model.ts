@@ -28,6 +28,8 @@ import { formatNodeWarning, type NodeWarningText } from "../../../format/resourc
 import { problemsOfWatched } from "../../../model/problems/diagnosis.ts";
 import { rateDeployments, severities, type HealthInput } from "../../../model/problems/health.ts";
 import { capitalized, healthViewModel, type HealthViewModel } from "./health.ts";
+import { formatEndedBackups } from "../../../format/backup-advice.ts";
+import { shortList } from "../../../model/short-list.ts";
 
 export interface FleetViewModel extends HealthViewModel {
   readonly isSynced: boolean;
@@ -43,6 +45,8 @@ export interface FleetViewModel extends HealthViewModel {
   readonly unresponsiveText: string;
   /** Whether the headline names a store with too few voters. */
   readonly hasStoreProblem: boolean;
+  /** The cause and the remedy for each backup add-on that was deleted. */
+  readonly endedBackups: readonly ReturnType<typeof formatEndedBackups>[];
   /** The deployments that need attention, most severe first, and then the others. Ties are sorted by label, with volumes last. */
   readonly rows: readonly DeploymentRow[];
   /** The number of leading rows that need attention. */
@@ -147,12 +151,17 @@ export function viewModelOf(state: DashboardState, localNowMs: number): FleetVie
   const away = machines.filter(({ isUnresponsive }) => isUnresponsive).map(({ name }) => name);
   const unresponsiveText =
     away.length === 0 ? "" : `${joined(away)} ${away.length === 1 ? "is" : "are"} not responding`;
-  const storeProblem = formatMissingVoters(state.stores);
-  const storeText = storeProblem === undefined ? "" : `${capitalized(sanitize(storeProblem))}. `;
+  const ended = [...new Set(state.endedBackups.map(({ addOn }) => addOn.namespace))];
+  const storeProblems = [
+    formatMissingVoters(state.stores),
+    ended.length === 0 ? undefined : `the backups of ${shortList(ended, 3)} have ended: see muster ps -A`,
+  ].filter((problem) => problem !== undefined);
+  const storeText = storeProblems.map((problem) => `${capitalized(sanitize(problem))}. `).join("");
   return {
     ...healthViewModel(isSynced ? rows : [], rated),
     isSynced,
-    hasStoreProblem: storeProblem !== undefined,
+    hasStoreProblem: storeProblems.length > 0,
+    endedBackups: state.endedBackups.map(formatEndedBackups),
     connectedNode: connectedNode === undefined ? undefined : sanitize(connectedNode),
     nowMs,
     headline: isSynced ? storeText + headlineOf(rows, unresponsiveText) : "Connecting to the fleet…",

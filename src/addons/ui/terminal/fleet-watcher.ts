@@ -99,8 +99,11 @@ export class FleetWatcher {
     );
     void this.#readNetwork(signal);
     using ingress = new IngressPoller(this.#options, (line) => this.#state.apply(line));
-    const stores = new StorePoller(this.#options, (line) => this.#state.apply(line));
     const backups = new BackupPoller(this.#options, (line) => this.#state.apply(line));
+    const stores = new StorePoller(this.#options, (line) => {
+      backups.handle(line);
+      this.#state.apply(line);
+    });
     const applications = new ApplicationPoller(this.#options, (line) => this.#state.apply(line));
     try {
       for await (const line of lines) {

@@ -149,9 +149,10 @@ function nameFact(row: NameRow): Fact {
 /** Gives a date, because an age would cause a new line every minute. */
 function backupFacts({ backup }: DeploymentRow): readonly string[] {
   if (backup === undefined) return [];
-  const { state, atMs, isOffSite } = backup;
+  const { state, atMs, isOffSite, checkedAtMs } = backup;
+  const check = checkedAtMs === undefined ? ", never checked" : `, checked on ${formatDay(checkedAtMs)}`;
   return [
-    `backup ${state}${atMs === undefined ? "" : `, last on ${formatDay(atMs)}`}${isOffSite === false ? ", local only" : ""}`,
+    `backup ${state}${atMs === undefined ? "" : `, last on ${formatDay(atMs)}`}${isOffSite === false ? ", local only" : ""}${isOffSite === true ? check : ""}`,
   ];
 }
 

@@ -40,6 +40,8 @@ import { groupByApplication, groupByCause } from "../../../model/problems/health
 import { needsAttention, type Health, type RatedDeployment } from "../../../model/problems/health.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import { allPortsOf } from "../../../model/network/published-aliases.ts";
+import { findEndedBackups } from "../../../client/queries/ended-backups.ts";
+import { asWarnings, missingBackupLines } from "../../volumes/backups/warnings.ts";
 
 type Row = DiagnosedDeployment & { readonly health: Health };
 
@@ -52,7 +54,8 @@ export function registerPs(program: Program, context: CliContext): void {
       const flags = command.optsWithGlobals();
       const namespace = options.allNamespaces === true ? undefined : flags.namespace;
       const client = connect(flags, context);
-      const views = (await client.deployments(namespace)).map(withPlaceholders);
+      const listed = await client.deployments(namespace);
+      const views = listed.map(withPlaceholders);
       const diagnosisContext = await diagnosisContextOf(client, views);
       const diagnosed = views.map((view) => withProblems(view, diagnosisContext));
       const holders = diagnosed.filter(isHolder);
@@ -95,7 +98,10 @@ export function registerPs(program: Program, context: CliContext): void {
       await context.console.writeError(
         formatHealth(views.map(ratedOf)) + formatWarnings(related.nodes) + formatMachineLoss(loss),
       );
-      const problem = formatMissingVoters(await listStores(client, namespace));
+      const stores = await listStores(client, namespace);
+      const ended = await findEndedBackups(client, stores, listed);
+      await context.console.writeError(asWarnings(missingBackupLines(ended, listed)));
+      const problem = formatMissingVoters(stores);
       if (problem !== undefined)
         await context.console.writeError(`warning: ${problem}: ${missingVotersAdvice}\n`);
       if (views.length === 0 && namespace !== undefined)

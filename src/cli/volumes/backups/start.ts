@@ -24,6 +24,7 @@ import { Progress } from "../../terminal/progress-line.ts";
 import { printNotes, type Invocation } from "../snapshots/progress.ts";
 import type { VolumeCommand } from "../volume-command.ts";
 import { findAddOns, type AddOn } from "./list.ts";
+import { omissionLines } from "../../../addons/backup/omissions.ts";
 
 export function registerBackup(volume: VolumeCommand, context: CliContext): void {
   volume
@@ -39,6 +40,8 @@ export function registerBackup(volume: VolumeCommand, context: CliContext): void
       const { namespace } = wanted ?? flags;
       const results: DataBackupStatus[] = [];
       for (const addOn of await findAddOns(client, namespace)) {
+        if (wanted === undefined || wanted.name !== undefined)
+          await printNotes(context, flags, await omissionLines(client, addOn, wanted?.name));
         const data = coveredData((await client.deployments(namespace)).filter(isKnown), addOn, wanted);
         if (force) for (const one of data) await acceptData(client, addOn.self, one);
         if (data.length > 0) results.push(...(await backUp({ client, context, flags }, addOn, data)));

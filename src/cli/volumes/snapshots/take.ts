@@ -16,7 +16,8 @@ import { flag } from "../../terminal/flags.ts";
 import type { VolumeCommand } from "../volume-command.ts";
 import { parseWithin } from "../volume-move.ts";
 import { dataHelp, resolveData } from "./data-argument.ts";
-import { resultOf, runOperation, timeoutOption } from "./progress.ts";
+import { printNotes, resultOf, runOperation, timeoutOption } from "./progress.ts";
+import { snapshotOmissions } from "../backups/warnings.ts";
 
 export function registerSnapshot(volume: VolumeCommand, context: CliContext): void {
   volume
@@ -54,6 +55,7 @@ export function registerSnapshot(volume: VolumeCommand, context: CliContext): vo
         { snapshot: argument, ...done, ...snapshot },
         () => `${argument}: saved${content} on ${done.nodeName}${pause}\n`,
       );
+      if (flags.json !== true) await printNotes(context, flags, await snapshotOmissions(client, of));
     });
 }
 

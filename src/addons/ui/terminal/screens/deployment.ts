@@ -13,7 +13,7 @@ import { sideBySide, bold, dim, gap, paragraph, span, table, type Line } from ".
 import type { Size } from "../screen.ts";
 import { formatApplication, selectedReplica, enterable, type State } from "../state.ts";
 import { formatRunState } from "../../state/run-state.ts";
-import { formatBackup, isBackupFailing } from "../../../../format/backup-summary.ts";
+import { formatCheckedBackup, isBackupFailing } from "../../../../format/backup-summary.ts";
 
 /** Minimum width at which the timeline is shown next to the replicas. */
 const twoColumnsMin = 150;
@@ -101,7 +101,7 @@ function factLines({ fleet }: State, row: DeploymentRow, columns: number): reado
 
 function backupLines({ backup }: DeploymentRow, nowMs: number, columns: number): readonly Line[] {
   if (backup === undefined) return [];
-  const text = span(formatBackup(backup, nowMs), isBackupFailing(backup) ? "bad" : undefined);
+  const text = span(formatCheckedBackup(backup, nowMs), isBackupFailing(backup) ? "bad" : undefined);
   return paragraph([dim("backup".padEnd(9))], [text], columns);
 }
 

@@ -18,7 +18,7 @@ import { Table } from "../table.tsx";
 import { Name, NodeLink } from "../widgets.tsx";
 import { hrefOf } from "../route.ts";
 import { wordedFor } from "../../../../format/volume-names.ts";
-import { formatBackup, isBackupFailing } from "../../../../format/backup-summary.ts";
+import { formatCheckedBackup, isBackupFailing } from "../../../../format/backup-summary.ts";
 
 interface Props {
   readonly row: DeploymentRow;
@@ -122,7 +122,8 @@ export function Backup({ backup, nowMs }: Pick<DeploymentRow, "backup"> & { read
   if (backup === undefined) return null;
   return (
     <p class="remark">
-      Backup: <span class={isBackupFailing(backup) ? "bad" : undefined}>{formatBackup(backup, nowMs)}</span>
+      Backup:{" "}
+      <span class={isBackupFailing(backup) ? "bad" : undefined}>{formatCheckedBackup(backup, nowMs)}</span>
     </p>
   );
 }

@@ -1,6 +1,7 @@
 /** The start page: the applications that serve, the problems, and the matrix of all deployments. */
 import { useLayoutEffect, useState } from "preact/hooks";
 import type { Live } from "../live.ts";
+import { sentence } from "../sentences.ts";
 import { Command, Name, useWithTarget } from "../widgets.tsx";
 import { Causes } from "./causes.tsx";
 import { layoutOf } from "./layout.ts";
@@ -41,6 +42,14 @@ export function FleetPage({ live: { viewModel }, find, onFind }: Props) {
         )}
         .
       </p>
+      {viewModel.endedBackups.map(({ what, next }) => (
+        <p key={what}>
+          <span class="bad">
+            <Name text={sentence(what)} />
+          </span>{" "}
+          <Name text={next} />
+        </p>
+      ))}
       <Causes viewModel={viewModel} />
       {rows.length === 0 ? (
         <p class="muted">
