@@ -2,8 +2,7 @@
  * An off-site backup repository for labs: rclone's S3 server on the lab's switch, which outlives the machines,
  * and an image with Debian's restic. The objects are on a tmpfs that only the server has mounted.
  */
-import { statSync } from "node:fs";
-import { mkdir, readdir, statfs } from "node:fs/promises";
+import { mkdir, statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { inNamespace, switchAddress4 } from "../../src/lab/switch.ts";
 import { notYet, waitFor } from "../wait-for.ts";
@@ -70,14 +69,6 @@ export class S3Server implements AsyncDisposable {
   restic(...args: readonly string[]): Promise<string> {
     const flags = ["--no-cache", "--repo", this.repository, "--password-file", this.passwordFile];
     return mustRun(this.#onSwitch("restic", ...flags, ...args), { ...keys, NO_PROXY: "*", no_proxy: "*" });
-  }
-
-  /** Returns the time at which each of restic's locks was written. */
-  async lockTimes(): Promise<readonly number[]> {
-    const directory = `/proc/${this.#server?.pid}/root${this.#objects}/backups/locks`;
-    // rclone removes the directory with its last file.
-    const names = await readdir(directory).catch(() => []);
-    return names.flatMap((name) => statSync(join(directory, name), { throwIfNoEntry: false })?.mtimeMs ?? []);
   }
 
   /** Leaves only this much room. The default is enough for restic's lock files. */

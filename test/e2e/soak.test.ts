@@ -315,7 +315,6 @@ describe.skipIf(!isLong || !(await canSoak()))("a fleet with every feature", () 
       return late.length === 0 || notYet(`${late.join()} in ${JSON.stringify([...times])}`);
     });
     log(`the logs of the first fleet are in ${await saveLogs(fleet, deployments, Object.values(clients))}`);
-    summary.push(`${backups.staleLocks} stale locks of restic were removed`);
     await backups.destroyFleet();
     const [lostMs, starts, times] = [Date.now(), workloads.queueStarts().length, await backups.lastTimes()];
     await backups.restore();

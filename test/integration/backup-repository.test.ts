@@ -5,12 +5,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { repositoryDestination, type OwnSnapshots } from "../../src/addons/backup/destinations.ts";
 import { launchScript } from "../../src/addons/backup/restic/container.ts";
+import { endedAfterMs, OwnRuns } from "../../src/addons/backup/restic/lease.ts";
 import type { Restic } from "../../src/addons/backup/restic/process.ts";
 import { Repository } from "../../src/addons/backup/restic/repository.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
+import { run, temporaryRepositories } from "./restic-repository.ts";
 
 const db = { of: { namespace: "shop", name: "db" }, sharedVolumes: [] };
+const temporaryRepository = temporaryRepositories();
 const directories: string[] = [];
 afterAll(() => directories.forEach((one) => rmSync(one, { recursive: true })));
 
@@ -84,61 +87,118 @@ function setUp() {
   return { root, spawn, restic, repository, backUp, listed };
 }
 
-describe.skipIf(!canRun("the backup repository", ["restic", "setpriv"]))("a restic repository", () => {
-  test("a reader creates no repository, and an unreadable repository is not created again", async () => {
-    const { root, repository } = setUp();
-    expect(await repository.open({ mayCreate: false }).catch(String)).toContain("does not exist");
-    expect(await repository.open({ mayCreate: true })).toBe(true);
-    writeFileSync(`${root}/keys`, "RESTIC_PASSWORD=wrong");
-    expect(await repository.open({ mayCreate: true }).catch(String)).toContain("the password does not open");
-  });
+describe.skipIf(!canRun("the backup repository", ["restic", "setpriv", "unshare", "hostname"]))(
+  "a restic repository",
+  () => {
+    test("a reader creates no repository, and an unreadable repository is not created again", async () => {
+      const { root, repository } = setUp();
+      expect(await repository.open({ mayCreate: false }).catch(String)).toContain("does not exist");
+      expect(await repository.open({ mayCreate: true })).toBe(true);
+      writeFileSync(`${root}/keys`, "RESTIC_PASSWORD=wrong");
+      expect(await repository.open({ mayCreate: true }).catch(String)).toContain(
+        "the password does not open",
+      );
+    });
 
-  test("retention of an empty volume spares other data, other add-ons and a user's snapshots", async () => {
-    const { root, restic, backUp, listed } = setUp();
-    await backUp();
-    const others = [
-      await backUp({ name: "weekly" }),
-      await backUp({ data: { ...db, of: { ...db.of, name: "db2" } } }),
-    ];
-    await restic(["backup", "--host=shop/db", `${root}/data/files`], 0);
-    const latest = await backUp();
-    expect(await listed()).toEqual([latest, ...others.toReversed()]);
-    expect(readdirSync(`${root}/repository/snapshots`)).toHaveLength(4);
-  });
+    test("retention of an empty volume spares other data, other add-ons and a user's snapshots", async () => {
+      const { root, restic, backUp, listed } = setUp();
+      await backUp();
+      const others = [
+        await backUp({ name: "weekly" }),
+        await backUp({ data: { ...db, of: { ...db.of, name: "db2" } } }),
+      ];
+      await restic(["backup", "--host=shop/db", `${root}/data/files`], 0);
+      const latest = await backUp();
+      expect(await listed()).toEqual([latest, ...others.toReversed()]);
+      expect(readdirSync(`${root}/repository/snapshots`)).toHaveLength(4);
+    });
 
-  test("a partial backup stays incomplete, and the next success removes it despite a stale lock", async () => {
-    const { root, spawn, backUp, listed } = setUp();
-    const good = await backUp();
-    writeFileSync(`${root}/data/files/table`, "rows", { mode: 0 });
-    expect(await backUp().catch(String)).toContain("could not read every file");
-    expect(await listed()).toEqual(["partial", good]);
-    chmodSync(`${root}/data/files/table`, 0o600);
-    const killed = spawn(["backup", "--stdin"]);
-    await waitFor("the lock", () =>
-      readdirSync(`${root}/repository/locks`).some((name) => name.length === 64),
-    );
-    killed.kill("SIGKILL");
-    await killed.exited;
-    expect([await backUp()]).toEqual(await listed());
-  });
+    test("a partial backup stays incomplete, and the next success removes it despite a stale lock", async () => {
+      const { root, spawn, backUp, listed } = setUp();
+      const good = await backUp();
+      writeFileSync(`${root}/data/files/table`, "rows", { mode: 0 });
+      expect(await backUp().catch(String)).toContain("could not read every file");
+      expect(await listed()).toEqual(["partial", good]);
+      chmodSync(`${root}/data/files/table`, 0o600);
+      const killed = spawn(["backup", "--stdin"]);
+      await waitFor("the lock", () =>
+        readdirSync(`${root}/repository/locks`).some((name) => name.length === 64),
+      );
+      killed.kill("SIGKILL");
+      await killed.exited;
+      expect([await backUp()]).toEqual(await listed());
+    });
 
-  test("backups dated a year ahead or in 1970 are listed and removed in the order of their creation", async () => {
-    const { backUp, listed } = setUp();
-    const ids: string[] = [];
-    for (const atMs of [Date.now() + 365 * 86_400_000, 60_000, Date.now()]) {
-      ids.unshift(await backUp({ atMs, keep: 2 }));
-      expect(await listed()).toEqual(ids.slice(0, 2));
-    }
-  });
+    test("the lock of a lost run is removed only after its lease, and no lock of another host", async () => {
+      const { root, command, save, objects } = await temporaryRepository();
+      const backup = await save();
+      let nowMs = 0;
+      const runs = new OwnRuns({ namespace: "shop", name: "backup" }, "first", () => nowMs);
+      const on = (host: string) => [
+        "unshare",
+        "--uts",
+        "sh",
+        "-c",
+        'hostname "$0" && exec "$@"',
+        host,
+        ...command,
+      ];
+      const lock = async (host: string) => {
+        const count = objects("locks").length;
+        const killed = Bun.spawn([...on(host), "backup", "--stdin"], { stdin: "pipe", stdout: "ignore" });
+        await waitFor(
+          "the lock",
+          () => objects("locks").filter((path) => /\w{64}$/.test(path)).length > count,
+        );
+        killed.kill("SIGKILL");
+        await killed.exited;
+      };
+      await lock("laptop");
+      const foreign = objects("locks");
+      await lock(runs.hostname);
+      const waits: (string | undefined)[] = [];
+      const onWait = async (reason?: string) => {
+        waits.push(reason);
+        if (reason === undefined) return;
+        expect(objects("locks")).toHaveLength(1);
+        nowMs += endedAfterMs;
+      };
+      const options = { signal: new AbortController().signal, runs, onWait };
+      const repository = new Repository(
+        (args) => run([...on(runs.hostname), ...args]),
+        `${root}/data`,
+        options,
+      );
+      runs.begin();
+      nowMs += endedAfterMs;
+      await repository.unlock();
+      expect(objects("locks")).toEqual(foreign);
+      foreign.forEach((path) => rmSync(path));
+      await lock(runs.hostname);
+      runs.begin();
+      runs.end({ isLost: true });
+      await repository.remove([backup]);
+      expect(waits).toEqual([expect.stringContaining("an interrupted backup"), undefined]);
+    });
 
-  test("a new fleet saves only accepted data, and removes no backup of the old fleet", async () => {
-    const { backUp, listed } = setUp();
-    const first = await backUp();
-    const reinstalled = await backUp({ lineage: "second" });
-    const newFleet = { lineage: "third", node: "n9" };
-    expect(await backUp(newFleet).catch(String)).toContain("from another installation");
-    expect(await listed()).toEqual([reinstalled, first]);
-    await backUp({ ...newFleet, isAccepted: true });
-    expect([await backUp({ ...newFleet, node: "n8" }), reinstalled, first]).toEqual(await listed());
-  });
-});
+    test("backups dated a year ahead or in 1970 are listed and removed in the order of their creation", async () => {
+      const { backUp, listed } = setUp();
+      const ids: string[] = [];
+      for (const atMs of [Date.now() + 365 * 86_400_000, 60_000, Date.now()]) {
+        ids.unshift(await backUp({ atMs, keep: 2 }));
+        expect(await listed()).toEqual(ids.slice(0, 2));
+      }
+    });
+
+    test("a new fleet saves only accepted data, and removes no backup of the old fleet", async () => {
+      const { backUp, listed } = setUp();
+      const first = await backUp();
+      const reinstalled = await backUp({ lineage: "second" });
+      const newFleet = { lineage: "third", node: "n9" };
+      expect(await backUp(newFleet).catch(String)).toContain("from another installation");
+      expect(await listed()).toEqual([reinstalled, first]);
+      await backUp({ ...newFleet, isAccepted: true });
+      expect([await backUp({ ...newFleet, node: "n8" }), reinstalled, first]).toEqual(await listed());
+    });
+  },
+);

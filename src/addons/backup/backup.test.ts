@@ -16,6 +16,7 @@ import { localDestination, ownSnapshots, type Destination } from "./destinations
 import { reportOf } from "./report.ts";
 import { acceptKey, runKey } from "./requests.ts";
 import { withRepository } from "./restic/container.ts";
+import { OwnRuns } from "./restic/lease.ts";
 import { expired } from "./schedule.ts";
 
 const node = await createMemoryNode();
@@ -339,7 +340,7 @@ test.each([
   const nodes = (await client.nodes()).map((one) => ({ ...one, warnings: [{ kind }] }));
   spyOn(client, "nodes").mockResolvedValue(nodes);
   const declare = spyOn(client, "declare").mockRejectedValue(new Error("not started"));
-  const options = { signal: new AbortController().signal, isController: true } as const;
+  const options = { signal: new AbortController().signal, runs: new OwnRuns(self, "first") };
   await withRepository(client, { self, values: {}, files: [] }, options, async () => {}).catch(String);
   expect(declare.mock.calls[0]?.[0].place).toEqual({ [field]: [`node=${nodes[0]?.id}`], tolerate: [] });
 });

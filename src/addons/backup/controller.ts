@@ -76,6 +76,11 @@ export class Controller {
     for (const request of requests) if (request.key.startsWith(runPrefix)) await ports.removeRequest(request);
   }
 
+  /** Saves what the round waits for, so that `volume backup` can show it. */
+  announce(waiting: string | undefined): Promise<void> {
+    return this.#save({ waiting });
+  }
+
   /** Updates the list of data in the status. Returns the names of the data whose users are starting. */
   async #refresh(): Promise<readonly string[]> {
     const listed = await this.#ports.deployments();

@@ -15,14 +15,16 @@ import {
   repositoryDestination,
   type Destination,
   type OwnSnapshots,
+  type RepositoryPorts,
 } from "./destinations.ts";
 import { reportOf } from "./report.ts";
 import { ensureLineage } from "./lineage.ts";
 import { runPrefix } from "./requests.ts";
-import { removeLeftoverRuns, withRepository } from "./restic/container.ts";
+import { removeLeftoverRuns, withRepository, type ContainerOptions } from "./restic/container.ts";
 import { withoutSecrets } from "./restic/keys.ts";
 import { backupArgumentsKey, endAcceptedKey } from "../../model/storage/ended-backups.ts";
 import { Omissions } from "./omissions.ts";
+import { OwnRuns } from "./restic/lease.ts";
 
 const roundMs = 15_000;
 const retryMs = 3_000;
@@ -92,13 +94,18 @@ async function controllerOf(running: RunContext, held: HeldLock, omissions: Omis
     .digest("hex")
     .slice(0, 16);
   const stored = parseBackupStatus((await client.stores.get(self, backupStatusKey))?.bytes);
-  return new Controller(
+  const onWait = async (reason?: string): Promise<void> => {
+    if (reason !== undefined) log(reason);
+    await controller.announce(reason).catch(ignoreRefusal);
+  };
+  const useRepository = repositoryUser(running, { runs: new OwnRuns(self, lineage), onWait });
+  const controller: Controller = new Controller(
     {
       signal,
       log,
       lineage,
       now: Date.now,
-      destination: destinationOf(running, snapshots, lineage),
+      destination: destinationOf(running, snapshots, lineage, useRepository),
       describe: (error) =>
         withoutSecrets(errorMessage(error), password, keys).slice(0, messageLengthMax).toWellFormed(),
       async deployments() {
@@ -123,37 +130,41 @@ async function controllerOf(running: RunContext, held: HeldLock, omissions: Omis
     },
     { of, except, schedule, timeZone: values["time-zone"] },
     stored?.destination === destination
-      ? stored
+      ? { ...stored, waiting: undefined }
       : { hasRepository: repository !== undefined, destination, data: [] },
   );
+  return controller;
 }
 
-function destinationOf(
-  { client, self, values, signal, log }: RunContext,
-  snapshots: OwnSnapshots,
-  lineage: string,
-): Destination {
-  const keep = Number(values["keep"]);
-  if (values["repository"] === undefined) return localDestination(snapshots, keep);
+function repositoryUser(
+  { client, self, values, signal }: RunContext,
+  common: Pick<ContainerOptions, "runs" | "onWait">,
+): RepositoryPorts["withRepository"] {
   const files = ["password", "keys", "ssh-key"].flatMap((name) => {
     const content = values[name];
     return content === undefined
       ? []
       : { path: `/run/secrets/${name}`, content, mode: 0o400, secret: true as const };
   });
+  return (options, work) =>
+    withRepository(client, { self, values, files }, { ...options, ...common, signal }, work);
+}
+
+function destinationOf(
+  { client, self, values, signal }: RunContext,
+  snapshots: OwnSnapshots,
+  lineage: string,
+  useRepository: RepositoryPorts["withRepository"],
+): Destination {
+  const keep = Number(values["keep"]);
+  if (values["repository"] === undefined) return localDestination(snapshots, keep);
   return repositoryDestination(
     {
       self,
       lineage,
       snapshots,
       abandonments: (data) => abandonmentsOf({ client, self, signal }, data, lineage),
-      withRepository: (options, work) =>
-        withRepository(
-          client,
-          { self, values, files },
-          { ...options, signal, log, isController: true },
-          work,
-        ),
+      withRepository: useRepository,
     },
     keep,
   );

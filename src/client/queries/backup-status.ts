@@ -45,6 +45,8 @@ const statusSchema = v.object({
   data: v.array(dataStatusSchema),
   /** The reason why old backups could not be removed. */
   retentionFailure: v.optional(v.string()),
+  /** What the current round waits for. */
+  waiting: v.optional(v.string()),
   /** When the add-on last read a part of the repository back, and the damage that is still there. */
   check: v.optional(v.object({ atMs: v.number(), damage: v.optional(v.string()) })),
 });

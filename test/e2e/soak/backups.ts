@@ -5,12 +5,8 @@ import { members, spares } from "./machines.ts";
 
 /** The schedules differ, because the machines share their CPUs. */
 const schedules = { default: "*/6 * * * *", forum: "3-59/6 * * * *" };
-/** restic's own limit of 30 minutes suits nightly backups, but one power cut would end the backups of this test. */
-const staleLockMs = 120_000;
 
 export class Backups {
-  staleLocks = 0;
-  #timer: Timer | undefined;
   readonly #fleet: Fleet;
   readonly #disaster: Disaster;
 
@@ -24,7 +20,6 @@ export class Backups {
   }
 
   close(): Promise<void> {
-    clearInterval(this.#timer);
     return this.#disaster.s3.stop();
   }
 
@@ -34,7 +29,6 @@ export class Backups {
       const parameters = [...this.#disaster.s3.parameters, `schedule=${schedule}`, "keep=2"];
       await this.#fleet.text("n1", "add", "backup", "-n", namespace, ...parameters, "--timeout=10m");
     }
-    this.#timer = setInterval(() => void this.#removeStaleLocks().catch(console.log), 15_000);
   }
 
   /** Returns the time of each volume's last complete backup, according to restic. */
@@ -56,12 +50,5 @@ export class Backups {
     const words = ["volume", "restore", "--all", "--backup=latest", "--forget-lost"];
     for (const namespace of Object.keys(schedules))
       await this.#fleet.text(spares[0], ...words, "-n", namespace);
-  }
-
-  async #removeStaleLocks(): Promise<void> {
-    const times = await this.#disaster.s3.lockTimes();
-    if (times.length === 0 || Math.max(...times) > Date.now() - staleLockMs) return;
-    this.staleLocks += times.length;
-    await this.#disaster.s3.restic("unlock", "--remove-all");
   }
 }

@@ -2,7 +2,6 @@
  * Runs restic in the fleet. The container is a one-off run that only waits on its standard input, so the agent kills
  * it when its caller dies. Each command is an `exec`, whose output reaches no log. Notify and pruning ignore one-off runs.
  */
-import { createHash } from "node:crypto";
 import { CommandFailure } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { attach } from "../../../client/one-off/hook.ts";
@@ -11,11 +10,12 @@ import { randomRunName } from "../../../client/one-off/source-spec.ts";
 import { poll, waitUntilGone } from "../../../client/waiting/wait.ts";
 import type { ExecSession } from "../../../model/container/exec.ts";
 import { isKnown } from "../../../model/deployment/listed-deployment.ts";
-import { deploymentName, type DeploymentSpec, type FileSpec } from "../../../model/deployment/spec.ts";
+import type { DeploymentSpec, FileSpec } from "../../../model/deployment/spec.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { snapshotMount } from "../../../model/storage/snapshot-mount.ts";
 import type { Instance, Values } from "../../addon.ts";
+import { heartbeatMs, leaseScript, leaseSeconds } from "./lease.ts";
 import { readResult, type Restic } from "./process.ts";
 import { Repository, type RepositoryOptions } from "./repository.ts";
 import { parseSftpAddress, sftpLoginOf, type SftpLogin } from "./sftp.ts";
@@ -30,8 +30,6 @@ export interface RepositoryAccess {
 export interface ContainerOptions extends RepositoryOptions {
   readonly node?: NodeId;
   readonly snapshot?: { readonly id: string; readonly readOnly: boolean };
-  /** The caller holds the add-on's lock. */
-  readonly isController?: true;
 }
 
 const ownerLabel = "muster.backup-controller";
@@ -52,7 +50,7 @@ export async function withRepository<T>(
   options: ContainerOptions,
   work: (repository: Repository) => Promise<T>,
 ): Promise<T> {
-  const { signal } = options;
+  const { signal, runs } = options;
   const spec = await specOf(client, access, options);
   const flags = [
     ...(access.values["ca"] === undefined ? [] : [`--cacert=${caPath}`]),
@@ -61,6 +59,10 @@ export async function withRepository<T>(
   let main: ExecSession | undefined;
   const kill = (): void => main?.kill();
   signal.addEventListener("abort", kill);
+  const beat = (): void => void (signal.aborted || main?.write(Buffer.from("\n")).catch(() => undefined));
+  const heartbeats = runs && setInterval(beat, heartbeatMs);
+  let unfinished = 0;
+  runs?.begin();
   try {
     await client.declare(spec, { createOnly: true });
     const subject = { name: "the restic container", lacks: "has not started", next: "check restic-image=" };
@@ -76,7 +78,9 @@ export async function withRepository<T>(
     });
     const exec = async (args: readonly string[], idleMs: number, retriesMax?: number) => {
       signal.throwIfAborted();
+      unfinished++;
       const result = await readResult(await client.exec(spec, {}, { args, env: [] }), idleMs, retriesMax);
+      if (result.exitCode !== undefined) unfinished--;
       signal.throwIfAborted();
       return result;
     };
@@ -85,13 +89,15 @@ export async function withRepository<T>(
     return await work(new Repository(restic, dataDirectory, options, (args) => exec(args, startMs)));
   } finally {
     signal.removeEventListener("abort", kill);
+    clearInterval(heartbeats);
     kill();
+    runs?.end({ isLost: unfinished > 0 });
     // If the removal fails, the run's leader deletes the run after an hour.
     await removeRun(client.uninterrupted(), spec).catch(() => undefined);
   }
 }
 
-/** Removes the containers of earlier controllers. */
+/** Removes the runs of earlier controllers. A run that remains does no harm, because its lease ends. */
 export async function removeLeftoverRuns(client: MusterClient, self: Instance): Promise<void> {
   for (const { spec, status } of (await client.deployments(self.namespace)).filter(isKnown))
     if (
@@ -99,7 +105,7 @@ export async function removeLeftoverRuns(client: MusterClient, self: Instance): 
       spec.template.oneOff !== undefined &&
       spec.template.labels[ownerLabel] === self.name
     )
-      await removeRun(client, spec);
+      await removeRun(client, spec).catch(() => undefined);
 }
 
 async function removeRun(client: MusterClient, run: DeploymentSpec): Promise<void> {
@@ -116,7 +122,7 @@ function loginOf({ repository = "", "host-key": hostKey = "" }: Values): SftpLog
 async function specOf(
   client: MusterClient,
   { self, values, files }: RepositoryAccess,
-  { node: wanted, snapshot, isController }: ContainerOptions,
+  { node: wanted, snapshot, runs }: ContainerOptions,
 ): Promise<DeploymentSpec> {
   const node = wanted ?? (await client.status()).id;
   const {
@@ -127,18 +133,12 @@ async function specOf(
   // A full disk on the controller's node must not stop the backups of other nodes.
   const isHealthy =
     condition === undefined && !warnings.some(({ kind }) => kind === "space" || kind === "inodes");
-  const isPinned = snapshot !== undefined || (isController === true && isHealthy);
-  // restic removes a lock at once if the lock has its own host name and no process. That is safe only if no other
-  // container has this host name: a controller runs one container at a time, and a node removes the previous one.
-  const hostname = `muster-${createHash("sha256")
-    .update(`${deploymentName(self)} ${node}`)
-    .digest("hex")
-    .slice(0, 16)}`;
+  const isPinned = snapshot !== undefined || (runs !== undefined && isHealthy);
   const login = loginOf(values);
   const template = singleContainer(
     {
       image: values["restic-image"] ?? "",
-      entrypoint: ["sh", "-c", "read -r line"],
+      entrypoint: ["sh", "-c", ...(runs ? [leaseScript, String(leaseSeconds)] : ["read -r line"])],
       command: [],
       stdin: true,
       stopSignal: "SIGKILL",
@@ -166,8 +166,8 @@ async function specOf(
       restart: "never",
       // With `api`, only operators may enter or change the container, which has the repository's keys.
       api: "self",
-      labels: { "muster.backup": self.name, ...(isController && { [ownerLabel]: self.name }) },
-      ...(isController && isPinned && { hostname }),
+      labels: { "muster.backup": self.name, ...(runs && { [ownerLabel]: self.name }) },
+      ...(runs && { hostname: runs.hostname }),
     },
   );
   const place = { [isPinned ? "on" : "prefer"]: [`node=${node}`], tolerate: taints };

@@ -22,3 +22,22 @@ test.each([
     .catch(String);
   expect(commands.includes("init")).toBe(isCreated);
 });
+
+test.each([0, 3])(
+  "a removal fails if the server keeps the backup, and forget exits with %i",
+  async (code) => {
+    const listed = [{ id: "a1", time: "", hostname: "shop/db", paths: [], tags: ["add-on=backup"] }];
+    const restic = async ([command]: readonly string[], idleMs: number) => {
+      return {
+        exitCode: command === "forget" ? code : 0,
+        stdout: JSON.stringify(listed),
+        stderr: "",
+        idleMs,
+      };
+    };
+    const repository = new Repository(restic, "/data", { signal: new AbortController().signal });
+    expect(await repository.remove(await repository.list("shop")).catch(String)).toContain(
+      "refuses to delete",
+    );
+  },
+);

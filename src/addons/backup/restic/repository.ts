@@ -10,6 +10,7 @@ import { sanitize } from "../../../model/sanitize.ts";
 import type { DataIdentities } from "../../../model/storage/data-identity.ts";
 import { formatData, type DataRef } from "../../../model/storage/snapshot.ts";
 import { damagedPathsOf, lacksBlob, matchesOf, missingBlobsOf, type Match } from "./damage.ts";
+import type { OwnRuns } from "./lease.ts";
 import { formatFailure, type Program, type Restic, type ResticResult } from "./process.ts";
 
 export interface Backup {
@@ -56,6 +57,8 @@ const restoreMs = 7 * 24 * 60 * minuteMs;
 const missingPattern =
   /config.*(specified (key|bucket|blob) does not exist|(>|file) does not exist|no such file or directory|Object Not Found|: 404)/;
 
+const lockPattern = /already locked(?:.* by PID \d+ on |)(\S*)/;
+
 /** The agent accepts a command line of 64 KiB. */
 const argumentBytesMax = 60_000;
 const idsMax = 800;
@@ -71,7 +74,10 @@ const listSchema = v.pipe(v.string(), v.parseJson(), v.nullable(v.array(snapshot
 
 export interface RepositoryOptions {
   readonly signal: AbortSignal;
-  readonly log?: (line: string) => void;
+  /** Set by the controller, which holds the add-on's lock. */
+  readonly runs?: OwnRuns;
+  /** Called with the reason when a command starts to wait for a lock, and without one when the wait has ended. */
+  readonly onWait?: (reason?: string) => Promise<void>;
 }
 
 export interface RestoreOptions {
@@ -191,8 +197,13 @@ export class Repository {
 
   /** Removes these backups, and the content that no snapshot of the repository uses. */
   async remove(backups: readonly Backup[]): Promise<void> {
-    if (backups.length === 0) return;
-    await this.#write(["forget", ...backups.map(({ id }) => id)]);
+    const [first] = backups;
+    if (first === undefined) return;
+    const ids = backups.map(({ id }) => id);
+    for (const batch of batchesOf(ids)) await this.#write(["forget", ...batch]);
+    // Before 0.19, restic exits with 0 even if the server refuses each deletion.
+    const { length } = (await this.list(first.of.namespace)).filter(({ id }) => ids.includes(id));
+    if (length > 0) fail(`the repository refuses to delete backups: ${length} of ${ids.length} remain`);
     await this.#write(["prune"]);
   }
 
@@ -256,8 +267,8 @@ export class Repository {
   /** Returns the files that use these blobs or packs. */
   async #find(flags: readonly string[], ids: readonly string[]): Promise<readonly Match[]> {
     let matches: readonly Match[] = [];
-    for (let at = 0; at < ids.length; at += idsMax) {
-      const args = ["find", "--json", "--no-lock", ...flags, ...ids.slice(at, at + idsMax)];
+    for (const batch of batchesOf(ids)) {
+      const args = ["find", "--json", "--no-lock", ...flags, ...batch];
       matches = matches.concat(matchesOf(outputOf(await this.#restic(args, idleMs))));
     }
     return matches;
@@ -269,24 +280,37 @@ export class Repository {
     return Number(/^restic 0\.(\d+)/.exec(version)?.[1] ?? Infinity);
   }
 
-  /** Runs a command that takes a lock. Removes stale locks, and waits for the others. */
   async #write(args: readonly string[]): Promise<string> {
-    const { signal, log } = this.#options;
+    return outputOf(await this.#locking(args), args[0]);
+  }
+
+  /** Runs a command that takes a lock. Removes stale locks, and waits for the others. */
+  async #locking(args: readonly string[], retriesMax?: number): Promise<ResticResult> {
+    const { signal, runs, onWait } = this.#options;
     const untilMs = performance.now() + lockWaitMs;
-    for (let tries = 0; ; tries++) {
-      const result = await this.#restic(args, idleMs);
-      const isLocked = result.exitCode !== 0 && result.stderr.includes("already locked");
-      if (!isLocked || performance.now() > untilMs) return outputOf(result, args[0]);
-      if (tries === 1) log?.(`waiting: ${formatFailure(result)}`);
-      await sleep(Math.random() * Math.min(tries * 2_000, minuteMs), signal);
-      signal.throwIfAborted();
-      await this.unlock();
+    let reason: string | undefined;
+    try {
+      for (let tries = 0; ; tries++) {
+        const result = await this.#restic(args, idleMs, retriesMax);
+        const holder = result.exitCode === 0 ? undefined : lockPattern.exec(result.stderr)?.[1];
+        if (holder === undefined || performance.now() > untilMs) return result;
+        const isOwn = holder === runs?.hostname;
+        const latest = isOwn
+          ? "waiting until an interrupted backup has certainly ended, which takes less than a minute"
+          : `waiting for the repository's lock, which restic on ${sanitize(holder).slice(0, 64)} holds; an abandoned lock expires after 30 minutes`;
+        if (tries > 0 && latest !== reason) await onWait?.((reason = latest));
+        await sleep(Math.random() * Math.min(tries * 2_000, isOwn ? 6_000 : minuteMs), signal);
+        signal.throwIfAborted();
+        await this.unlock();
+      }
+    } finally {
+      if (reason !== undefined && !signal.aborted) await onWait?.();
     }
   }
 
-  /** Removes the locks of processes that have ended. */
+  /** Removes the locks of processes that have ended. Does nothing while a lost run of the add-on may still write. */
   async unlock(): Promise<void> {
-    outputOf(await this.#restic(["unlock"], 4 * openMs));
+    if (this.#options.runs?.isAlone() !== false) outputOf(await this.#restic(["unlock"], 4 * openMs));
   }
 }
 
@@ -296,6 +320,11 @@ function fail(message: string): never {
 
 function outputOf(result: ResticResult, command?: string): string {
   return result.exitCode === 0 ? result.stdout : fail(formatFailure(result, command));
+}
+
+function batchesOf(ids: readonly string[]): readonly (readonly string[])[] {
+  const length = Math.ceil(ids.length / idsMax);
+  return Array.from({ length }, (_, at) => ids.slice(at * idsMax, (at + 1) * idsMax));
 }
 
 /** Returns the pattern that matches only this path and its content. */

@@ -5,12 +5,14 @@ import { coverageOf } from "../../../client/queries/backup-coverage.ts";
 import {
   backupStatusKey,
   parseBackupStatus,
+  readBackupStatus,
   type DataBackupStatus,
 } from "../../../client/queries/backup-status.ts";
 import { poll } from "../../../client/waiting/wait.ts";
 import { parseDuration } from "../../../manifest/values/quantity.ts";
 import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
+import { sanitize } from "../../../model/sanitize.ts";
 import { sharedVolumeNamesOf } from "../../../model/storage/held-mounts.ts";
 import { formatData, type DataRef } from "../../../model/storage/snapshot.ts";
 import type { DeploymentView } from "../../../model/views.ts";
@@ -114,8 +116,10 @@ async function backUp(
   };
   await poll(subject, { timeoutMs: flags.timeout, signal: context.console.interrupted }, async () => {
     const { values } = await client.stores.values(self);
-    await progress.show(`${name}: backing up`);
-    return { done: values.some(({ key }) => keys.includes(key)) ? undefined : true, state: "in progress" };
+    const { waiting } = (await readBackupStatus(client, self)) ?? {};
+    const state = sanitize(waiting ?? "in progress");
+    await progress.show(`${name}: ${waiting === undefined ? "backing up" : state}`);
+    return { done: values.some(({ key }) => keys.includes(key)) ? undefined : true, state };
   }).finally(() => progress.clear());
   const status = parseBackupStatus((await client.stores.get(self, backupStatusKey))?.bytes);
   if (status?.retentionFailure !== undefined)
