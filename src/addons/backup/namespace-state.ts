@@ -8,6 +8,7 @@ import {
   deploymentsOf,
   keptVolumesOf,
   ownVolumesOf,
+  standsFor,
   storedSharedVolumesOf,
   storedUseOf,
 } from "../../model/storage/volumes.ts";
@@ -29,8 +30,8 @@ export interface NamespaceState {
 /** A deployment whose only data is one shared volume stands for that volume. */
 export function canonicalData({ views }: NamespaceState, data: DataRef): DataRef {
   const spec = views.find(({ name }) => name === data.name)?.spec;
-  const [only, another] = spec === undefined ? [] : keptVolumesOf(spec);
-  return only && !another && !only.name ? { namespace: data.namespace, volume: only.volume } : data;
+  const [volume, another] = spec === undefined ? [] : standsFor(spec, { withPlain: true });
+  return volume === undefined || another !== undefined ? data : { namespace: data.namespace, volume };
 }
 
 /** `absent` data has never been on a node. `lost` data is on nodes that are down, or is unusable. */

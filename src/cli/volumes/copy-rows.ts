@@ -11,7 +11,7 @@ import type { DeploymentView, VolumesView, VolumeView } from "../../model/views.
 import { formatBytes } from "../../format/bytes.ts";
 import type { CopyView } from "../../model/problems/deployment-problem.ts";
 import { formatUsers } from "../../format/copies-status.ts";
-import { holderNameOf } from "../../model/storage/guest-volume.ts";
+import { isSharedVolume } from "../../model/storage/volumes.ts";
 import { usersOf } from "../../model/storage/held-volumes.ts";
 
 export interface CopyRow extends Omit<VolumeView, "copy" | "usedAtMs"> {
@@ -60,9 +60,10 @@ export async function copyRows(client: MusterClient, { nodes }: VolumesView): Pr
   });
   return [...logged, ...unlogged].map((row) => ({
     ...row,
-    ...(row.name === holderNameOf(row.volume) && {
-      users: usersOf({ ...row, name: row.name }, deployments).users.map(({ name }) => name),
-    }),
+    ...(row.name !== undefined &&
+      isSharedVolume(row) && {
+        users: usersOf({ ...row, name: row.name }, deployments).users.map(({ name }) => name),
+      }),
     node: members.find(({ id }) => id === row.node)?.name ?? shortId(row.node),
   }));
 }
@@ -150,6 +151,6 @@ export function formatCopyCells({
 
 /** Drops the holder's name from the row of a shared replicated volume. */
 export function asShared<Row extends Pick<VolumeView, "name" | "volume">>(row: Row): Row | Omit<Row, "name"> {
-  const { name, ...shared } = row;
-  return name === holderNameOf(row.volume) ? shared : row;
+  const { name: _name, ...shared } = row;
+  return isSharedVolume(row) ? shared : row;
 }

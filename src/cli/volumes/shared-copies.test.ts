@@ -124,7 +124,7 @@ test("a move of any volume or user returns when the whole group runs on the targ
   }
   expect(await output("events web --timeline")).toMatch(/Z 1 replica moved from n2 to n3 with the volume/);
   expect(await output("volume move web --to n3")).toContain("already on n3");
-  expect(await output("volume verify web")).toContain("volume:a, volume:b");
+  expect(await output("volume verify web")).toContain("default/volume:a, default/volume:b");
 });
 
 test.each([3, 4])("a drain among %d machines returns after the users have left", async (nodes) => {
@@ -182,7 +182,7 @@ test("volume rm refuses a volume that an unfinished update has yet to leave", as
 
 test("volume rm --copy and --old remove nothing else", async () => {
   await start(3, [volume("uploads")]);
-  expect(await output("volume rm uploads --copy")).toContain("this node has no volume");
+  expect(await output("volume rm uploads --copy")).toContain("default/volume:uploads --copy --node n2, or");
   expect(await output("volume rm uploads --old")).toContain("this node has no old copy");
   expect(await output("ps")).toContain("n2+n3 ok");
 });

@@ -33,7 +33,7 @@ test("ps suggests a move after a placement change, drain suggests --move-data, a
     expect(JSON.parse((await muster("volume ls --old --json")).out)).toMatchObject([
       { node: "n1", movedTo: "n2" },
     ]);
-    expect((await muster("volume rm db/data")).errors).toContain("this node has no volume data");
+    expect((await muster("volume rm db/data")).errors).toContain("volume rm default/db/data --node n2");
     expect((await muster("volume rm --old db/data")).out).toBe("default/db/data: old copy removed\n");
     expect((await muster("volume rm --old db/data")).errors).toContain(
       "this node has no old copy of volume data",

@@ -20,7 +20,6 @@ import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { ProgressLine } from "../terminal/progress-line.ts";
-import { replicaTarget } from "../terminal/target.ts";
 import { isSameName } from "../../model/fleet/member.ts";
 import { isKnown, unknownProblem } from "../../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -29,9 +28,10 @@ import { readAll } from "../../client/queries/known-views.ts";
 import { formatSize } from "../images/image-format.ts";
 import { usesCopies } from "../../model/storage/replication.ts";
 import type { VolumeCommand } from "./volume-command.ts";
-import { findHolder, holderKey, onDeploymentOrVolume } from "./volume-target.ts";
+import { candidatesOf, holderKey, keyOf, refuseOtherKinds, resolveName } from "./volume-target.ts";
 import { formatSubject } from "../../format/volume-names.ts";
-import { heldVolumesOf } from "../../model/storage/guest.ts";
+import type { DataRef } from "../../model/storage/snapshot.ts";
+import { standsFor } from "../../model/storage/volumes.ts";
 import { isHolder } from "../../model/storage/held-volumes.ts";
 
 export interface MoveOptions extends DiscardOption {
@@ -59,7 +59,7 @@ export function registerMove(volume: VolumeCommand, context: CliContext): void {
     .description(
       "move volume data to another machine; replicas keep running during the copy, and stop only while the last changes are copied; a replicated volume moves by making the target its secondary, and swapping the roles",
     )
-    .argument("<name>", "a deployment, DEPLOYMENT/REPLICA, or a shared volume of the namespace")
+    .argument("<name>", "a deployment, DEPLOYMENT/REPLICA, DEPLOYMENT/VOLUME, or a shared volume")
     .option(
       "--to <node>",
       "target machine (default: the secondary, or any machine that fits)",
@@ -78,11 +78,8 @@ export function registerMove(volume: VolumeCommand, context: CliContext): void {
     .action(async (text, options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
-      const { key, replica } = replicaTarget(text, flags.namespace);
-      const view =
-        options.shared === true
-          ? await findHolder(client, key).then((holder) => holder && client.inspect(holder))
-          : await deploymentUnlessShared(client, key);
+      const { data, view } = await moveTarget(client, text, flags.namespace, options.shared === true);
+      const { replica } = data;
       const mover = new Mover(client, context, options);
       if (view === undefined) {
         if (replica !== undefined || options.from !== undefined)
@@ -90,12 +87,12 @@ export function registerMove(volume: VolumeCommand, context: CliContext): void {
             "a shared volume cannot be moved for one replica or with --from: it is on one machine, and moves together with all replicas that mount it",
             "specify only the volume name, without a replica or --from",
           );
-        await mover.move({ namespace: key.namespace, volume: key.name });
+        await mover.move(data);
       } else
         await mover.reportCompletedOnFailure(
           mover.moveReplicas(view, selectReplicas(view, isHolder(view) ? undefined : replica, options)),
         );
-      const nothing = `${formatSubject(view ?? key)}: the data is already on ${options.to}\n`;
+      const nothing = `${formatSubject(view ?? keyOf(data))}: the data is already on ${options.to}\n`;
       await show(
         context,
         flags,
@@ -105,26 +102,31 @@ export function registerMove(volume: VolumeCommand, context: CliContext): void {
     });
 }
 
-async function deploymentUnlessShared(
+/** Returns the data with the deployment that records its nodes. A plain shared volume has no such deployment. */
+async function moveTarget(
   client: MusterClient,
-  key: { namespace: string; name: string },
-): Promise<DeploymentView | undefined> {
-  try {
-    const view = await onDeploymentOrVolume(client, key, (one) => client.inspect(one));
-    const [used] = heldVolumesOf(view.spec.template);
-    return used === undefined ? view : await client.inspect(holderKey(key.namespace, used));
-  } catch (error) {
-    if (!(error instanceof ProblemError) || error.problem.code !== "not-found") throw error;
-    const volumes = (await client.allVolumes()).nodes.flatMap((node) => node.volumes);
-    if (
-      volumes.some(
-        ({ namespace, name, volume }) =>
-          namespace === key.namespace && name === undefined && volume === key.name,
-      )
-    )
-      return undefined;
-    throw error;
-  }
+  text: string,
+  namespace: string,
+  isShared: boolean,
+): Promise<{ readonly data: DataRef; readonly view?: DeploymentView }> {
+  const candidates = await candidatesOf(client, text, namespace);
+  const shared = candidates.find(({ data }) => data.name === undefined);
+  if (isShared && shared === undefined)
+    throw usageFailure(
+      `${text} is not the name of a shared volume`,
+      "omit --shared, or name only the volume",
+    );
+  const named = await resolveName(client, isShared && shared ? [shared] : candidates);
+  refuseOtherKinds(named, "it cannot move");
+  const { data, deployment } = named;
+  if (data.name === undefined && deployment === undefined) return { data };
+  const view = await client.inspect(keyOf(data));
+  // Volumes with a common user move together, so any of them will do.
+  const [volume] = standsFor(view.spec);
+  return {
+    data,
+    view: volume === undefined ? view : await client.inspect(holderKey(view.namespace, volume)),
+  };
 }
 
 type DataLocation = NonNullable<DeploymentView["homes"]>[number];

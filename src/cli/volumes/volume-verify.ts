@@ -15,10 +15,12 @@ import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { ProgressLine } from "../terminal/progress-line.ts";
-import { replicaTarget, type Target } from "../terminal/target.ts";
+import type { Target } from "../terminal/target.ts";
 import { parseMachine } from "./volume-move.ts";
 import type { VolumeCommand } from "./volume-command.ts";
-import { dataOwner } from "./volume-target.ts";
+import { candidatesOf, keyOf, refuseOtherKinds, resolveName, withOnlyVolume } from "./volume-target.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { formatData } from "../../model/storage/snapshot.ts";
 import { withVolumeNames, wordedFor } from "../../format/volume-names.ts";
 
 type Flags = AgentFlags & { readonly json?: true };
@@ -31,7 +33,10 @@ export function registerVerify(volume: VolumeCommand, context: CliContext): void
     .description(
       "compare the two copies of replicated volumes while the replicas run, or choose the copy to keep",
     )
-    .argument("<deployment>", "a deployment, DEPLOYMENT/REPLICA, or a shared replicated volume")
+    .argument(
+      "<deployment>",
+      "a deployment, DEPLOYMENT/REPLICA, DEPLOYMENT/VOLUME, or a shared replicated volume",
+    )
     .option("--no-wait", "do not wait for the result of the comparison")
     .option(
       "--timeout <duration>",
@@ -47,17 +52,30 @@ export function registerVerify(volume: VolumeCommand, context: CliContext): void
     .option("--yes", "with --keep: skip the confirmation prompt")
     .action(async (text, options, command) => {
       const flags = command.optsWithGlobals();
-      const given = replicaTarget(text, flags.namespace);
       if (options.keep === undefined && options.yes === true)
         throw usageFailure(
           "--yes confirms the choice of a copy, so it requires --keep",
           "add --keep NODE, or remove --yes",
         );
-      const key = await dataOwner(connect(flags, context), given.key);
-      const target = { key, replica: key.name === given.key.name ? given.replica : undefined };
+      const target = await replicatedTarget(connect(flags, context), text, flags.namespace);
       if (options.keep !== undefined) return keep(context, flags, target, { ...options, node: options.keep });
       return verify(context, flags, target, options);
     });
+}
+
+async function replicatedTarget(client: MusterClient, text: string, namespace: string): Promise<Target> {
+  const given = await resolveName(client, await candidatesOf(client, text, namespace));
+  const named = await withOnlyVolume(client, given);
+  const { data, deployment } = named;
+  if (data.name === undefined || deployment === undefined || named.volumes !== undefined)
+    refuseOtherKinds(named, "it has no copies to compare");
+  if (data.name === undefined && deployment === undefined && named.exists)
+    throw new CommandFailure({
+      code: "conflict",
+      message: `${formatData(data)} is a plain volume, so it has no copies to compare`,
+      next: "declare the volume with copies: 2 to replicate it",
+    });
+  return { key: keyOf(data), replica: data.replica };
 }
 
 async function verify(

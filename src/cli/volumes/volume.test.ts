@@ -24,9 +24,7 @@ test("volumes are listed with their owner and removed individually", async () =>
     const gone = await muster("volume rm db/other shop/web/data");
     expect([gone.code, gone.out]).toEqual([1, "shop/web/data: removed\n"]);
     expect(gone.errors).toContain("this node has no volume other of default/db");
-    expect((await muster("volume rm data")).errors).toContain(
-      "this node has no volume data shared in default",
-    );
+    expect((await muster("volume rm data")).errors).toContain("name the deployment: default/db/data");
     expect((await muster("volume rm db/")).code).toBe(2);
     expect((await muster("volume forget db n1")).errors).toContain("n1 is up and still has the data");
     expect((await muster("volume forget db n9")).errors).toContain("has no known data on n9");

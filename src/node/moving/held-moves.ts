@@ -5,7 +5,7 @@ import type { MoveRequest, MoveView } from "../../model/storage/volume-move.ts";
 import { type PlanningPorts, assertMovable, refuseUnnamedData } from "./planning.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
-import { heldVolumesOf } from "../../model/storage/guest.ts";
+import { standsFor } from "../../model/storage/volumes.ts";
 import { holderNameOf } from "../../model/storage/guest-volume.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { usersOf, volumeOf } from "../../model/storage/held-volumes.ts";
@@ -21,9 +21,11 @@ export async function withLeadingHolder(
   const { namespace, name, volume = "", replica: _replica, ...options } = request;
   const named = await deployments.inspect({ namespace, name: name ?? holderNameOf(volume) });
   if (!named.ok) return request;
-  const [used] = heldVolumesOf(named.value.spec.template);
+  const [used] = standsFor(named.value.spec);
   const found =
-    used === undefined ? named : await deployments.inspect({ namespace, name: holderNameOf(used) });
+    used === undefined || used === volumeOf(named.value)
+      ? named
+      : await deployments.inspect({ namespace, name: holderNameOf(used) });
   if (!found.ok) throw new ProblemError(found.error);
   const beside = found.value.spec.holder?.beside;
   const followed =

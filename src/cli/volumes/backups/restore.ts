@@ -18,9 +18,10 @@ import {
 import { CommandFailure } from "../../../client/failures.ts";
 import { joined } from "../../../format/counting.ts";
 import { formatData, type DataRef, type RestoreRequest } from "../../../model/storage/snapshot.ts";
-import { keptVolumesOf } from "../../../model/storage/volumes.ts";
+import { standsFor } from "../../../model/storage/volumes.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { printNotes, type Invocation } from "../snapshots/progress.ts";
+import { restoreTarget } from "../snapshots/restore-target.ts";
 import { runRestore } from "../snapshots/run-restore.ts";
 import { checkBackupOption, chooseBackup, formatSource, refuseMisfit } from "./choose.ts";
 import { withDownload } from "./download.ts";
@@ -55,6 +56,17 @@ export async function restoreBackup(
   const backup = await chooseBackup(invocation, catalog, target, id);
   const isOwn = isBackupOf(catalog, target, backup);
   const condition = conditionOf(state, data);
+  if (condition === "undeclared" && isOwn) {
+    const {
+      volumes,
+      sharedVolumes: shared,
+      identities = {},
+    } = catalog.backups.find((one) => one.id === backup.id) ?? backup;
+    // The latest backup under a former name is not the data's latest.
+    const source = { of: data, volumes, shared, identities: id === "latest" ? {} : identities };
+    const present = await restoreTarget(client, source, (to) => `muster volume restore ${to} --backup ${id}`);
+    if (present !== data) return restoreBackup(invocation, present, id, { skipDamaged, ...consent });
+  }
   // The agent knows a shared volume's place without a deployment.
   if (condition === "undeclared" && (data.name !== undefined || !isOwn)) throw undeclared(data, backup);
   refuseMisfit(backup, target);
@@ -118,11 +130,11 @@ export function emptyVolumeNotes({ backups }: FoundCatalog, target: Target, back
 /** A deployment with only shared replicated volumes has no backup under its own name. */
 export function refuseSeveralVolumes({ views }: NamespaceState, { namespace, name }: DataRef): void {
   const spec = views.find((view) => view.name === name)?.spec;
-  const uses = spec === undefined ? [] : keptVolumesOf(spec);
-  if (uses.length > 1 && uses.every((use) => !use.stores && use.name === undefined))
+  const shared = spec === undefined ? [] : standsFor(spec);
+  if (shared.length > 1)
     throw usageFailure(
       `${namespace}/${name} uses several replicated volumes, and each has its own backups`,
-      `name one of them: ${uses.map(({ volume }) => formatData({ namespace, volume })).join(", ")}`,
+      `name one of them: ${shared.map((volume) => formatData({ namespace, volume })).join(", ")}`,
     );
 }
 

@@ -38,7 +38,10 @@ export function registerBackup(volume: VolumeCommand, context: CliContext): void
     .action(async (text, { force }, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
-      const wanted = text === undefined ? undefined : await resolveData(client, text, flags.namespace);
+      const wanted =
+        text === undefined
+          ? undefined
+          : await resolveData(client, text, flags.namespace, { allowsPart: true });
       const { namespace } = wanted ?? flags;
       const results: DataBackupStatus[] = [];
       for (const addOn of await findAddOns(client, namespace)) {

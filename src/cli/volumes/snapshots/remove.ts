@@ -3,7 +3,7 @@ import type { MusterClient } from "../../../client/muster-client.ts";
 import { ignoreRefusal } from "../../../model/problems/problem.ts";
 import { formatData, matchesData, snapshotNamePattern } from "../../../model/storage/snapshot.ts";
 import { usageFailure } from "../../terminal/failure.ts";
-import { parseData } from "./data-argument.ts";
+import { parseData } from "../data-name.ts";
 import { findSnapshot, snapshotArgument, type FoundSnapshot } from "./snapshot-argument.ts";
 
 /** Returns undefined for a volume. `a/b@c` can be both a snapshot and a volume of the CSI driver `c`. */

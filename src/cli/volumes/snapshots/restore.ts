@@ -10,6 +10,7 @@ import { restoreBackup } from "../backups/restore.ts";
 import type { VolumeCommand } from "../volume-command.ts";
 import { dataHelp, resolveData } from "./data-argument.ts";
 import { timeoutOption } from "./progress.ts";
+import { restoreTarget } from "./restore-target.ts";
 import { runRestore } from "./run-restore.ts";
 import { findSnapshot, snapshotHelp } from "./snapshot-argument.ts";
 
@@ -51,7 +52,11 @@ export function registerRestore(volume: VolumeCommand, context: CliContext): voi
       if (backup !== undefined)
         return restoreBackup(invocation, await resolveData(client, text, flags.namespace), backup, consent);
       const { snapshot, argument } = await findSnapshot(client, text, flags.namespace);
-      const { of } = snapshot;
+      const of = await restoreTarget(
+        client,
+        snapshot,
+        (to) => `muster volume clone ${argument} ${to} --replace`,
+      );
       const into = of.name === undefined ? of : { replica: 0, ...of };
       const request = {
         snapshot: snapshotKeyOf(snapshot),

@@ -4,7 +4,6 @@ import { joined } from "../../../format/counting.ts";
 import { formatAge } from "../../../format/duration.ts";
 import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 import { hasCode, ProblemError } from "../../../model/problems/problem.ts";
-import { heldVolumesOf } from "../../../model/storage/guest.ts";
 import {
   formatData,
   matchesData,
@@ -13,7 +12,9 @@ import {
   type SnapshotView,
 } from "../../../model/storage/snapshot.ts";
 import { usageFailure } from "../../terminal/failure.ts";
-import { findDeployment, parseData, refusePart, type Candidate } from "./data-argument.ts";
+import { standsFor } from "../../../model/storage/volumes.ts";
+import { parseData, refusePart, type Candidate } from "../data-name.ts";
+import { findDeployment } from "../volume-target.ts";
 
 export const snapshotHelp = "DATA@NAME or DATA@ID, as muster volume ls --snapshots prints it";
 
@@ -112,10 +113,11 @@ async function withUsedVolume(
   let result = candidates;
   for (const candidate of candidates) {
     const { namespace, name } = candidate.data;
-    const found = name === undefined ? undefined : await findDeployment(client, namespace, name);
+    const found = name === undefined ? undefined : await findDeployment(client, { namespace, name });
     if (found === undefined) continue;
     result = result.filter(({ data }) => !matchesData({ namespace, volume: found.name }, data));
-    const [volume, another] = isKnown(found) ? heldVolumesOf(found.spec.template) : [];
+    const shared = isKnown(found) ? standsFor(found.spec) : [];
+    const [volume, another] = shared.filter((one) => candidate.volumes?.includes(one) ?? true);
     if (volume !== undefined && another === undefined)
       result = [...result, { ...candidate, data: { namespace, volume } }];
   }

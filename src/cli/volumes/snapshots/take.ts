@@ -11,7 +11,6 @@ import {
 import { formatSize } from "../../images/image-format.ts";
 import { connect, show } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
-import { usageFailure } from "../../terminal/failure.ts";
 import { flag } from "../../terminal/flags.ts";
 import type { VolumeCommand } from "../volume-command.ts";
 import { parseWithin } from "../volume-move.ts";
@@ -35,11 +34,6 @@ export function registerSnapshot(volume: VolumeCommand, context: CliContext): vo
     )
     .addOption(timeoutOption())
     .action(async (text, { name, within }, command) => {
-      if (text.includes("@"))
-        throw usageFailure(
-          `${JSON.stringify(text)} names a snapshot instead of data`,
-          "give the new snapshot's name with --name",
-        );
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const of = await resolveData(client, text, flags.namespace, { allowsPart: true });

@@ -1,71 +1,27 @@
 /** Determines what `muster volume rm` would delete, and whether the data exists anywhere else. */
-import type { VolumeKey } from "../../api/volumes.ts";
-import type { MusterClient } from "../../client/muster-client.ts";
-import { formatAge } from "../../format/duration.ts";
-import type { ListedDeployment } from "../../model/deployment/listed-deployment.ts";
-import { ignoreRefusal } from "../../model/problems/problem.ts";
-import type { OldCopyView } from "../../model/storage/volume-move.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import { formatAge } from "../../../format/duration.ts";
+import type { ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
+import { ignoreRefusal } from "../../../model/problems/problem.ts";
+import type { OldCopyView } from "../../../model/storage/volume-move.ts";
 import {
   declaredVolumeProblem,
   formatDeclaration,
   type LocatedVolume,
-} from "../../model/storage/volume-users.ts";
-import type { VolumesView } from "../../model/views.ts";
-import { formatSize } from "../images/image-format.ts";
-import { copyRows, formatCopyCells, type CopyRow, asShared } from "./copy-rows.ts";
-import { findHolder, holderKey } from "./volume-target.ts";
-import { holderNameOf } from "../../model/storage/guest-volume.ts";
-import { joined } from "../../format/counting.ts";
-import { usageFailure } from "../terminal/failure.ts";
-import { usersOf } from "../../model/storage/held-volumes.ts";
-import { wordedFor } from "../../format/volume-names.ts";
+} from "../../../model/storage/volume-users.ts";
+import type { VolumesView } from "../../../model/views.ts";
+import { formatSize } from "../../images/image-format.ts";
+import { copyRows, formatCopyCells, type CopyRow, asShared } from "../copy-rows.ts";
+import { holderKey } from "../volume-target.ts";
+import { formatVolumeName, overlaps, type Named, type RemovalTarget } from "./targets.ts";
+import { joined } from "../../../format/counting.ts";
+import { usersOf } from "../../../model/storage/held-volumes.ts";
+import { wordedFor } from "../../../format/volume-names.ts";
 
 export interface RemovalLoss {
   readonly text: string;
   /** False if the volume is left over, or if another machine has its data. */
   readonly needsConfirmation: boolean;
-}
-
-export interface RemovalTarget {
-  readonly key: VolumeKey;
-  /** As the user wrote it: one name, several names with commas, or `NAME@DRIVER`. */
-  readonly volume: string;
-  /** Set for a shared replicated volume that is removed from all nodes: the nodes that list a copy. */
-  readonly everywhere?: readonly string[];
-}
-
-type Named = VolumeKey & { readonly volume: string };
-
-export function formatVolumeName({ namespace, name, volume }: Named): string {
-  return [namespace, name === holderNameOf(volume) ? [] : (name ?? []), volume].flat().join("/");
-}
-
-/** Finds out whether a shared volume is replicated. A plain volume of that name on this node takes precedence. */
-export async function removalTargets(
-  client: MusterClient,
-  target: RemovalTarget,
-  { old, copy }: { readonly old?: true; readonly copy?: true },
-): Promise<readonly RemovalTarget[]> {
-  const { key, volume } = target;
-  if (key.name !== undefined) {
-    if (copy === undefined) return [target];
-    throw usageFailure("--copy requires a shared replicated volume", "omit --copy, or name only the volume");
-  }
-  const held = { key: holderKey(key.namespace, volume), volume };
-  if (copy === true) return [held];
-  const [{ id }, all] = await Promise.all([client.status(), client.allVolumes({}).catch(ignoreRefusal)]);
-  const own = all?.nodes.find(({ node }) => node === id);
-  if (all === undefined || own === undefined) return [target];
-  const isIn = (list: readonly Named[], one: RemovalTarget): boolean =>
-    list.some((each) => overlaps(each, { ...one.key, volume }));
-  if (old === true) {
-    const found = [target, held].filter((one) => isIn(own.oldCopies ?? [], one));
-    return found.length > 0 ? found : [target];
-  }
-  if (isIn(own.volumes, target)) return [target];
-  const everywhere = all.nodes.filter(({ volumes }) => isIn(volumes, held)).map(({ nodeName }) => nodeName);
-  const exists = everywhere.length > 0 || (await findHolder(client, { ...key, name: volume })) !== undefined;
-  return [exists ? { ...target, everywhere } : target];
 }
 
 /** Returns nothing for an absent volume, or for a plain one whose removal the agent will refuse. */
@@ -82,15 +38,20 @@ export async function removalLoss(
       needsConfirmation: true,
     },
   ];
-  return losses.map((loss) => ({
-    ...loss,
+  // A volume that is in use now may be free when the request arrives.
+  const isSilent = losses.length === 0 && target.isInferred === true;
+  const where = target.node === undefined ? "" : ` on ${target.node.name}`;
+  return (
+    isSilent ? [{ text: `deletes its data${where}, unless it is in use`, needsConfirmation: true }] : losses
+  ).map((loss) => ({
+    needsConfirmation: loss.needsConfirmation || target.isInferred === true,
     text: `removing ${name} ${wordedFor(target.key.name ?? "", loss.text)}`,
   }));
 }
 
 async function findLoss(
   client: MusterClient,
-  { key, volume, everywhere }: RemovalTarget,
+  { key, volume, everywhere, node }: RemovalTarget,
   isOld: boolean,
 ): Promise<readonly RemovalLoss[] | undefined> {
   const [names = "", driver] = volume.split("@");
@@ -113,7 +74,7 @@ async function findLoss(
       return one.attachedTo.length === 0 ? plainLoss(one, data, deployments) : [];
     });
   }
-  const { id, name } = await client.status();
+  const { id, name } = node ?? (await client.status());
   const [own] = (await client.allVolumes({ node: id })).nodes;
   if (own === undefined) return undefined;
   const named = own.volumes.filter((one) => !isOld && isTarget(one));
@@ -137,15 +98,6 @@ async function findLoss(
     ...old.map((one) => oldCopyLoss(one, all, copies)),
     ...[...replicas].map((replica) => copyLoss(replica, own.nodeName, copies)),
   ];
-}
-
-function overlaps(a: Named, b: Named): boolean {
-  const volumes = b.volume.split(",");
-  return (
-    a.namespace === b.namespace &&
-    a.name === b.name &&
-    a.volume.split(",").some((one) => volumes.includes(one))
-  );
 }
 
 function plainLoss(
