@@ -9,7 +9,6 @@ import { data, key, plainSpec, type OneVolume } from "./one-volume.ts";
 import { kinds, layouts, RestoredFleet } from "./restore-harness.ts";
 import { plain, users } from "./shared-copies-harness.ts";
 import { problemsOf } from "../../src/model/problems/diagnosis.ts";
-import { outcomeOf } from "../../src/model/problems/problem.ts";
 import { isLong } from "../../test/rounds.ts";
 
 /** The normal run has only the last variant of a scenario. */
@@ -169,16 +168,6 @@ test("a stopped deployment is restored, including a volume that does not exist y
   expect(await rig.restore("v2", primary)).toMatchObject(done);
   await fleet.declare(layouts.plain[0]);
   expect(await rig.serves(layouts.plain)).toBe("v2");
-});
-
-test("the refusal for a stopped deployment with copies names the command that starts it", async () => {
-  await using rig = await RestoredFleet.start(layouts.replicated);
-  const { primary, world } = rig.fleet;
-  await rig.fleet.declare({ ...layouts.replicated[0], replicas: 0 });
-  await world.run(3_000);
-  expect(await outcomeOf(rig.begin("v2", primary))).toMatchObject({
-    error: { next: expect.stringContaining("run muster scale db -n default 1") },
-  });
 });
 
 test("a restore through the symlink of a volume that became shared stops the other users too", async () => {

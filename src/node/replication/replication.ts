@@ -22,6 +22,7 @@ import { Ages } from "../turn/ages.ts";
 import { HungDiskError } from "./disk-checks.ts";
 import { Handovers } from "./handover.ts";
 import { checkBorrowed } from "./hidden-data.ts";
+import { IdleMounts } from "./idle-mounts.ts";
 import { discardAfterExport } from "./link.ts";
 import { copyIdOf, LocalCopies, type Slot } from "./local-copies.ts";
 import { plainSinceMs, volumeNamesOf } from "./plain-volumes.ts";
@@ -39,6 +40,7 @@ export interface ListedCopy extends StoredCopy {
 }
 
 export class Replication implements VolumeMounter {
+  readonly idleMounts: IdleMounts;
   readonly #ports: ReplicationPorts;
   readonly #copies: LocalCopies;
   readonly #secondary: Secondary;
@@ -57,6 +59,7 @@ export class Replication implements VolumeMounter {
   constructor(ports: ReplicationPorts) {
     this.#ports = ports;
     this.#copies = new LocalCopies(ports);
+    this.idleMounts = new IdleMounts(ports, this.#copies);
     this.#secondary = new Secondary(ports, this.#copies);
     this.#handovers = new Handovers(ports);
     this.#ages = new Ages(ports, "old-copies");
@@ -65,6 +68,7 @@ export class Replication implements VolumeMounter {
   /** Stops this agent's work. Mounts, links and servers stay. */
   close(): void {
     this.#isClosed = true;
+    this.idleMounts.close();
     for (const primary of this.#primaries.values()) primary.stop();
   }
 
@@ -97,6 +101,7 @@ export class Replication implements VolumeMounter {
 
   async #start(terms: PromiseTerms, signals: PromotionSignals): Promise<void> {
     const id = copyIdOf(terms);
+    if (this.idleMounts.has(id)) throw new Error(causeText("stopped-for-restore"));
     const running = this.#primaries.get(id) ?? (await this.#adopt(terms));
     if (running?.terms.id === terms.id) return;
     if (running !== undefined) throw new Error("an earlier replica on this node still uses the volume");
@@ -339,6 +344,7 @@ export class Replication implements VolumeMounter {
   }
 
   #owns(terms: PromiseTerms): boolean {
+    if (this.idleMounts.has(copyIdOf(terms))) return false;
     const owner = this.#primaries.get(copyIdOf(terms))?.terms ?? terms;
     return terms.template.copies !== undefined && owner.id === terms.id;
   }

@@ -1,9 +1,6 @@
 /** Replaces existing data with a draft (B4 in docs/internals/protocols/snapshots.md). */
 import { defined } from "../../../model/assert.ts";
-import type { Advice } from "../../../model/problems/advice.ts";
-import { deploymentName } from "../../../model/deployment/spec.ts";
 import { errorMessage } from "../../../model/error-message.ts";
-import { advise } from "../../../model/problems/advice-text.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { formatData, formatSnapshot, type SnapshotRecord } from "../../../model/storage/snapshot.ts";
 import { unlessAborted } from "../../../model/unless-aborted.ts";
@@ -11,19 +8,19 @@ import type { ReplicatedDisks } from "../../../ports/replicated-disks.ts";
 import type { VolumeStore } from "../../../ports/volume-store.ts";
 import type { SwapSite } from "../../../ports/volume-swaps.ts";
 import { unfinished } from "../../moving/fence.ts";
+import type { IdleMount } from "../../replication/idle-mounts.ts";
 import type { MountedImage } from "../../replication/replication-ports.ts";
-import type { Replication } from "../../replication/replication.ts";
 import type { Data, Work } from "../steps.ts";
 import { Holds, type HoldsPorts } from "./holds.ts";
 import { checkRoom, stageInImage, type ImageCopiesPorts } from "./image-copies.ts";
 import type { RestoreRecovery } from "./recovery.ts";
+import { awaitImage, outdateOthers, type StoppedCopiesPorts } from "./stopped-copies.ts";
 import { imageTargets, plainTargets, type Targets } from "./targets.ts";
 import { Cancellation } from "../operations.ts";
 
-export interface RestoresPorts extends HoldsPorts, ImageCopiesPorts {
+export interface RestoresPorts extends HoldsPorts, ImageCopiesPorts, StoppedCopiesPorts {
   readonly volumes: VolumeStore;
   readonly disks?: ReplicatedDisks;
-  readonly replication: Pick<Replication, "mountedImage"> | undefined;
   readonly restoreRecovery: RestoreRecovery;
 }
 
@@ -41,15 +38,40 @@ export class Restores {
 
   /** Rejects with ProblemError if this much new data cannot replace the data. */
   async check(data: Data, bytes: number): Promise<void> {
-    const usage = await this.#imageOf(data)?.usage();
+    const usage = data.slot && (await this.#ports.replication?.mountedImage(data.slot)?.usage());
     if (usage !== undefined) checkRoom(data.ref, usage, { bytes });
   }
 
   /** Resolves when the new data is durable. Rejects with a ProblemError that says which data the volumes have. */
   async replace(data: Data, record: SnapshotRecord, work: Work): Promise<void> {
+    if (data.slot === undefined) return this.#replaceIn(undefined, data, record, work);
+    const refuse = (error: unknown): never => {
+      throw unchanged(data, error);
+    };
+    const image = await awaitImage(this.#ports, data, work).catch(refuse);
+    if (!("supersede" in image)) return this.#replaceIn(image, data, record, work);
+    await using mount = image;
+    await this.#prepareIdle(mount, data, work).catch(refuse);
+    await this.#replaceIn(mount, data, record, work);
+  }
+
+  async #prepareIdle(mount: IdleMount, data: Data, work: Work): Promise<void> {
+    const { swaps, restoreRecovery } = this.#ports;
+    const usage = await mount.usage();
+    const hasLeftovers = (await swaps.recover(mount)).length > 0;
+    if (usage !== undefined && !hasLeftovers) checkRoom(data.ref, usage, await swaps.measure(work, work.id));
+    await outdateOthers(this.#ports, data, mount, work);
+    await restoreRecovery.finishAll(mount);
+  }
+
+  async #replaceIn(
+    image: MountedImage | undefined,
+    data: Data,
+    record: SnapshotRecord,
+    work: Work,
+  ): Promise<void> {
     const { restoreRecovery: recovery } = this.#ports;
     const { id } = record;
-    const image = this.#imageOf(data);
     const site = image ?? recovery.plainSite;
     const signal = AbortSignal.any([work.signal, site.signal]);
     using atEnd = new DisposableStack();
@@ -152,33 +174,6 @@ export class Restores {
         message: "the volumes are getting copies",
         next: "try again when that update has finished",
       });
-  }
-
-  /** Returns undefined for plain volumes. */
-  #imageOf({ slot, users, ref }: Data): MountedImage | undefined {
-    if (slot === undefined) return undefined;
-    const image = this.#ports.replication?.mountedImage(slot);
-    if (image !== undefined) return image;
-    const owner = defined(
-      users.find(({ id }) => id === slot.deployment),
-      "the owner of the image",
-    );
-    const deployment = deploymentName(owner);
-    const hasEnded = owner.replicas.some(
-      ({ replica, phase }) => replica === slot.replica && phase === "completed",
-    );
-    const replicas = slot.replica + 1;
-    const isStopped = owner.spec.replicas < replicas;
-    const start: Advice = isStopped
-      ? { kind: "scale", deployment, replicas }
-      : { kind: "restart", deployment };
-    throw new ProblemError({
-      code: "conflict",
-      message: `${formatData(ref)} has copies, which a restore can change only while they are mounted; the data is unchanged`,
-      ...(!(isStopped || hasEnded) || ref.name === undefined
-        ? advise`try again when they are mounted; ${{ kind: "list-volumes" }} shows their state`
-        : advise`run ${start}, and then the restore, which stops and starts the containers by itself`),
-    });
   }
 }
 
