@@ -8,17 +8,20 @@ export interface BackupSummary {
   readonly atMs?: number;
   /** False for local snapshots, which are lost with their machine. */
   readonly isOffSite?: boolean;
+  /** The last backup is of the live files, and so is not from one moment. */
+  readonly isLive?: true;
   /** When the add-on last read a part of the repository back. Absent if it never has. */
   readonly checkedAtMs?: number;
 }
 
 /** Returns text such as `3h ago`, `failed, last 2d ago` or `3h ago (local only)`. */
 export function formatBackup(backup: BackupSummary, nowMs: number): string {
-  const { state, atMs, isOffSite } = backup;
+  const { state, atMs, isOffSite, isLive } = backup;
   const age = atMs === undefined ? undefined : `${formatAge(Math.max(0, nowMs - atMs))} ago`;
   const text = isBackupFailing(backup)
     ? `${state}, ${age === undefined ? "none yet" : `last ${age}`}`
     : (age ?? state);
+  if (isLive === true) return `${text} (live files)`;
   return isOffSite === false ? `${text} (local only)` : text;
 }
 

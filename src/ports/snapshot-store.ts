@@ -36,6 +36,20 @@ export interface SnapshotStore {
   room(): Promise<number>;
   /** Returns the absolute path of a snapshot or a draft, or undefined if there is none. */
   directory(id: string): Promise<string | undefined>;
+  /** Returns whether a copy of a large file shares its blocks. Never rejects. */
+  hasReflinks(): Promise<boolean>;
+
+  /** Returns the directory of a plain volume, or undefined if it does not exist. A discarded volume has no files. */
+  findVolume(
+    volume: OwnedVolume,
+  ): Promise<{ readonly path: string; readonly isDiscarded: boolean } | undefined>;
+  /** Returns the disk usage of plain volumes, which can take minutes. */
+  measureVolumes(volumes: readonly OwnedVolume[]): Promise<number>;
+  /**
+   * Durably deletes the files of a plain volume that no container uses. The volume then cannot be mounted or copied,
+   * until a swap replaces it or it is removed. Does nothing if the volume does not exist.
+   */
+  discardVolume(draft: string, volume: OwnedVolume): Promise<void>;
 
   /** Creates an empty draft. `scratch` is a directory for temporary files, which ends with the draft. */
   createDraft(id: string): Promise<{ readonly directory: string; readonly scratch: string }>;

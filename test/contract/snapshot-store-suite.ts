@@ -48,6 +48,21 @@ export function runSnapshotStoreSuite(name: string, open: () => SnapshotMachine)
     });
     afterEach(() => machine.dispose());
 
+    test("a discarded volume has no files and cannot be mounted, until it is removed", async () => {
+      const user = { replica: 0, promise: "p", atMs: 1 };
+      const before = await store.findVolume(data);
+      expect(await store.measureVolumes([data])).toBeGreaterThan(0);
+      await store.createDraft(first);
+      for (const volume of [data, data, { owner, volume: "absent" }])
+        await store.discardVolume(first, volume);
+      await machine.openSnapshots().removeLeftovers();
+      expect(await store.findVolume(data)).toEqual({ path: before?.path ?? "", isDiscarded: true });
+      expect(await store.measureVolumes([data])).toBe(0);
+      await expect(machine.volumes.directory(owner, "data", user)).rejects.toThrow("not a directory");
+      expect(await machine.volumes.remove(owner.deployment, "data")).toBe(true);
+      expect(await store.findVolume(data)).toBeUndefined();
+    });
+
     test("a snapshot has the volumes as the last pass read them, and is listed only after finish", async () => {
       const log = { owner, volume: "log.1" };
       await machine.write(log, { c: "three" });

@@ -346,7 +346,9 @@ async function sharedPath(path: string): Promise<string | undefined> {
   if (!/^\.\.\/[0-9a-f]{32}\/[^/]+$/.test(to))
     throw new Error(`${path} is a symlink that Muster did not create`);
   const place = join(dirname(path), to);
-  if ((await ifExists(lstat(place)))?.isDirectory() === true) return place;
+  const status = await ifExists(lstat(place));
+  if (status?.isDirectory() === true) return place;
+  if (status !== undefined) throw new Error(`${place} is not a directory`);
   await rm(path);
   return undefined;
 }

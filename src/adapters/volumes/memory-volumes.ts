@@ -8,10 +8,13 @@ import type {
   VolumeUser,
 } from "../../ports/volume-store.ts";
 import type { IncomingCopy, OldCopy, OwnedVolume } from "../../ports/volume-copier.ts";
-import { checkVolumePath } from "./volume-name.ts";
+import { checkVolumePath, volumeFailure } from "./volume-name.ts";
 
 /** File contents by name. */
 export type MemoryFiles = Map<string, string>;
+
+/** The only file of a discarded volume. */
+export const placeholderFile = ".discarded";
 
 /** A snapshot or, without a record, a draft. */
 export interface MemorySnapshot {
@@ -35,6 +38,7 @@ export class MemoryVolumes implements VolumeStore {
   readonly snapshots = new Map<string, MemorySnapshot>();
   /** Free disk space. */
   capacityBytes = 2 ** 40;
+  hasReflinks = false;
   readonly #files = new Map<string, MemoryFiles>();
   readonly #held = new Map<string, StoredVolume>();
   readonly #users = new Map<DeploymentId, Map<number, VolumeUser>>();
@@ -54,6 +58,8 @@ export class MemoryVolumes implements VolumeStore {
     users.set(user.replica, last);
     const path = pathOf(owner.deployment, volume);
     const shared = this.#shared.get(path);
+    if (this.#files.get(shared ?? path)?.has(placeholderFile) === true)
+      throw volumeFailure(`volume ${volume} cannot be created`, volume, "the path is not a directory");
     if (shared !== undefined && this.#held.has(shared)) return { path: shared, sinceMs: last.atMs };
     this.#held.set(path, { owner, volume, bytes: 0, usedAtMs: last.atMs });
     return { path, sinceMs: last.atMs };

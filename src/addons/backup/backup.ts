@@ -97,6 +97,11 @@ export const backup: Addon = {
       fault: expecting(/^(([1-9]\d?|[12]\d\d|300)s|[1-5]m)$/, "seconds or minutes up to 5m, such as 30s"),
     },
     {
+      name: "live-upload",
+      help: "true: if a plain volume has no room for a snapshot, upload its live files, which are then not from one moment",
+      fault: expecting(/^(true|false)$/, "true or false"),
+    },
+    {
       name: "repository",
       help: "a restic repository, such as s3:https://HOST/BUCKET or sftp:USER@HOST:/PATH; without it, snapshots stay on their nodes",
       fault: repositoryFault,
@@ -142,6 +147,8 @@ export const backup: Addon = {
     const { values, secrets } = context;
     const ofSftp = sftpFault(context);
     if (ofSftp !== undefined) return ofSftp;
+    if (values["live-upload"] === "true" && values["repository"] === undefined)
+      return "live-upload= requires repository=";
     if (values["repository"] !== undefined)
       return secrets.includes("password") ? undefined : "repository= requires password=@FILE";
     return secrets.length > 0 || values["ca"] !== undefined

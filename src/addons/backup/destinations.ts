@@ -16,6 +16,7 @@ import type { Instance } from "../addon.ts";
 import { discontinuityOf, partsOf, type Abandonments } from "./continuity.ts";
 import type { ContainerOptions } from "./restic/container.ts";
 import { shortBackupId, type Backup, type Repository } from "./restic/repository.ts";
+import { lowRoomOf, type LiveUploads, type Source } from "./room.ts";
 import { expired, nextOrder } from "./schedule.ts";
 
 export type Saved = NonNullable<DataBackupStatus["last"]>;
@@ -26,9 +27,9 @@ type Data = Pick<DataBackupStatus, "of" | "sharedVolumes">;
 export interface Destination {
   open(options: { readonly mayCreate: boolean }): Promise<void>;
   /** With `isAlone`, the round holds no other temporary snapshot, and a failure is final. */
-  take(data: Data, options: { readonly isAlone: boolean }): Promise<SnapshotView>;
+  take(data: Data, options: { readonly isAlone: boolean }): Promise<Source>;
   /** Makes a backup of the snapshot. Removes a temporary snapshot, even after a failure. */
-  save(data: Data, snapshot: SnapshotView, isAccepted: boolean): Promise<Saved>;
+  save(data: Data, snapshot: Source, isAccepted: boolean): Promise<Saved>;
   expire(saved: readonly SavedData[]): Promise<void>;
 }
 
@@ -54,7 +55,13 @@ export async function snapshotsOfAddOn(client: MusterClient, { namespace, name }
   return snapshots.filter(({ by = "" }) => by.startsWith(`${namespace}/${name}/`));
 }
 
-export function ownSnapshots(client: MusterClient, self: Instance, withinMs: number, signal: AbortSignal) {
+export function ownSnapshots(
+  client: MusterClient,
+  self: Instance,
+  withinMs: number,
+  signal: AbortSignal,
+  allowsLive = false,
+) {
   const { namespace } = self;
   /** Waits for other operations on the data, such as the snapshot of a second add-on with the same schedule. */
   async function begin(request: SnapshotRequest): Promise<SnapshotOperation> {
@@ -78,7 +85,7 @@ export function ownSnapshots(client: MusterClient, self: Instance, withinMs: num
       of: DataRef,
       kind: "backup" | "upload",
       earlier: readonly SnapshotView[] = [],
-    ): Promise<SnapshotView> {
+    ): Promise<Source> {
       const nowMs = Date.now();
       const begun = await begin({
         of,
@@ -86,10 +93,12 @@ export function ownSnapshots(client: MusterClient, self: Instance, withinMs: num
         withinMs,
         ignoreQuota: kind === "upload",
       });
-      const { id, node, nodeName } = await waitForOperation(client, begun, { signal });
-      const taken = (await client.snapshots.list({ namespace, node })).snapshots.find((one) => one.id === id);
+      const { id, node, nodeName, method } = await waitForOperation(client, begun, { signal });
+      const listed = await client.snapshots.list({ namespace, node });
+      const taken = listed.snapshots.find((one) => one.id === id);
       if (taken === undefined) throw new Error(`${nodeName} does not list the new snapshot`);
-      return taken;
+      const needsRoom = method !== "reflinks" && !(method === "copy" && allowsLive);
+      return { ...taken, ...(needsRoom && lowRoomOf(taken, listed)) };
     },
     async list(kind: "backup" | "upload"): Promise<readonly SnapshotView[]> {
       return (await snapshotsOfAddOn(client, self)).filter(({ name }) => name.startsWith(`${kind}-`));
@@ -107,7 +116,13 @@ export function localDestination(snapshots: OwnSnapshots, keep: number): Destina
       const earlier = (await snapshots.list("backup")).filter((one) => isSame(one.of, of));
       return snapshots.take(of, "backup", earlier);
     },
-    save: async (_data, { name, atMs, bytes, volumes }) => ({ id: name, atMs, bytes, volumes: [...volumes] }),
+    save: async (_data, { name, atMs, bytes, volumes, lowRoomBytes }) => ({
+      id: name,
+      atMs,
+      bytes,
+      volumes: [...volumes],
+      lowRoomBytes,
+    }),
     async expire(saved) {
       const all = await snapshots.list("backup");
       for (const { of, id: name } of saved) {
@@ -123,6 +138,7 @@ export interface RepositoryPorts {
   readonly self: Instance;
   readonly lineage: string;
   readonly snapshots: OwnSnapshots;
+  readonly live?: LiveUploads;
   readonly abandonments: Abandonments;
   withRepository<T>(
     options: Pick<ContainerOptions, "node" | "snapshot">,
@@ -131,7 +147,7 @@ export interface RepositoryPorts {
 }
 
 export function repositoryDestination(
-  { self, lineage, snapshots, abandonments, withRepository }: RepositoryPorts,
+  { self, lineage, snapshots, live, abandonments, withRepository }: RepositoryPorts,
   keep: number,
 ): Destination {
   let earlier: readonly Backup[] = [];
@@ -142,9 +158,14 @@ export function repositoryDestination(
         await repository.unlock();
         earlier = (await repository.list(self.namespace)).filter(({ isComplete }) => isComplete);
       }),
-    take: ({ of }) => snapshots.take(of, "upload"),
+    take: ({ of }, { isAlone }) =>
+      snapshots
+        .take(of, "upload")
+        .catch((error: unknown) =>
+          isAlone && live ? live.insteadOfSnapshot(of, error) : Promise.reject(error),
+        ),
     async save({ of, sharedVolumes }, snapshot, isAccepted) {
-      const { id, node, atMs, bytes, volumes } = snapshot;
+      const { id, node, atMs, bytes, volumes, isLive, lowRoomBytes } = snapshot;
       try {
         const reason = isAccepted
           ? undefined
@@ -158,24 +179,30 @@ export function repositoryDestination(
           partsOf({ of, sharedVolumes }).map((data) => abandonments(data).catch(() => [])),
         );
         const position = { order: nextOrder(earlier, atMs), abandonments: [...new Set(known.flat())] };
-        const backup = await withRepository({ node, snapshot: { id, readOnly: true } }, (repository) =>
-          repository.save({
-            of,
-            atMs,
-            bytes,
-            volumes,
-            sharedVolumes,
-            addOn: self.name,
-            lineage,
-            node,
-            ...position,
-          }),
+        const backup = await withRepository(
+          { node, snapshot: { id, readOnly: true, ...(isLive && { liveVolumes: volumes }) } },
+          (repository) =>
+            repository.save(
+              {
+                of,
+                atMs,
+                bytes,
+                volumes,
+                sharedVolumes,
+                addOn: self.name,
+                lineage,
+                node,
+                ...position,
+                ...(isLive && { isLive }),
+              },
+              isLive && live && (() => live.confirm(snapshot)),
+            ),
         );
         earlier = [backup, ...earlier];
-        return { id: shortBackupId(backup), atMs, bytes, volumes: [...volumes] };
+        return { id: shortBackupId(backup), atMs, bytes, volumes: [...volumes], isLive, lowRoomBytes };
       } finally {
         // The next round removes a snapshot that remains.
-        await snapshots.remove(snapshot).catch(() => undefined);
+        await (isLive && live ? live.end(snapshot) : snapshots.remove(snapshot)).catch(() => undefined);
       }
     },
     expire: (saved) =>

@@ -6,6 +6,7 @@ import { backupState, type BackupStatus } from "../../client/queries/backup-stat
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { formatData } from "../../model/storage/snapshot.ts";
 import type { Instance } from "../addon.ts";
+import { roomProblems } from "./room.ts";
 import { addBackupCommand } from "../../format/backup-advice.ts";
 
 export function reportOf(
@@ -24,7 +25,7 @@ export function reportOf(
           next: `the add-on retries; muster volume backup ${name} tries now`,
         },
       ];
-    if (backupState(entry, nowMs) !== "overdue") return [];
+    if (backupState(entry, nowMs) !== "overdue") return roomProblems(self, entry, hasRepository);
     return [
       {
         id: `overdue ${name}`,

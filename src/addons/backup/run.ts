@@ -20,6 +20,7 @@ import {
 import { reportOf } from "./report.ts";
 import { ensureLineage } from "./lineage.ts";
 import { runPrefix } from "./requests.ts";
+import { liveUploads } from "./room.ts";
 import { removeLeftoverRuns, withRepository, type ContainerOptions } from "./restic/container.ts";
 import { withoutSecrets } from "./restic/keys.ts";
 import { backupArgumentsKey, endAcceptedKey } from "../../model/storage/ended-backups.ts";
@@ -87,7 +88,7 @@ async function controllerOf(running: RunContext, held: HeldLock, omissions: Omis
   const { client, self, values, signal, log } = running;
   const { repository, password, keys, of, except, schedule, within = "" } = values;
   const withinMs = Number.parseInt(within, 10) * (within.endsWith("m") ? 60_000 : 1_000);
-  const snapshots = ownSnapshots(client, self, withinMs, signal);
+  const snapshots = ownSnapshots(client, self, withinMs, signal, values["live-upload"] === "true");
   const lineage = await ensureLineage(client, self);
   const destination = createHash("sha256")
     .update(repository ?? "")
@@ -124,6 +125,7 @@ async function controllerOf(running: RunContext, held: HeldLock, omissions: Omis
       },
       async removeLeftovers() {
         await removeLeftoverRuns(client, self);
+        await liveUploads(running).endLeftovers();
         for (const snapshot of await snapshots.list("upload"))
           await snapshots.remove(snapshot).catch(ignoreRefusal);
       },
@@ -163,6 +165,7 @@ function destinationOf(
       self,
       lineage,
       snapshots,
+      live: liveUploads({ client, self, values, signal }),
       abandonments: (data) => abandonmentsOf({ client, self, signal }, data, lineage),
       withRepository: useRepository,
     },

@@ -29,6 +29,10 @@ const dataStatusSchema = v.object({
       bytes: v.number(),
       volumes: v.optional(v.array(v.string())),
       beganMs: v.optional(v.number()),
+      /** The backup is of the live files, and so is not from one moment. */
+      isLive: v.optional(v.boolean()),
+      /** The space that the node had for the snapshot, if the data will soon outgrow it. */
+      lowRoomBytes: v.optional(v.number()),
     }),
   ),
   /** The last attempt, if it failed. `count` is the number of failures in a row. */

@@ -64,6 +64,9 @@ export const longLeasesSince = 5;
 /** The protocol version that added the log entry `restore-data`. */
 export const snapshotsSince = 5;
 
+/** The protocol version that added uploads of live files, and restores in place. */
+export const liveFilesSince = 6;
+
 /** The protocol version that added resource warnings to gossip and to status reports. */
 export const resourceWarningsSince = 5;
 

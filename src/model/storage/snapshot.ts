@@ -67,6 +67,11 @@ export interface SnapshotRequest {
   readonly ignoreQuota?: boolean;
   /** Copies nothing, and gives the snapshot these empty volumes. Restoring it resets them. */
   readonly empty?: readonly string[];
+  /**
+   * For operators: copies nothing, and begins an `upload`. Until the caller finishes it like an import, a job can mount
+   * the operation's ID to read a plain volume's live files. The last part of the mount's target names the volume.
+   */
+  readonly live?: boolean;
 }
 
 /** Asks for an empty directory that a job fills, for example from a backup. */
@@ -76,6 +81,11 @@ export interface ImportRequest extends Pick<
 > {
   /** The expected size. */
   readonly bytes: number;
+  /**
+   * `discard` first stops the users of the plain volumes, and deletes the present data. The users then wait for a
+   * restore. `check` only tests whether `discard` would be accepted.
+   */
+  readonly inPlace?: "check" | "discard";
 }
 
 /** A restore or, with other data as `into`, a clone. */
@@ -93,18 +103,20 @@ export interface RestoreRequest {
 }
 
 /**
- * `importing` lasts until the caller finishes the import. Containers are paused during `frozen`, and down during
- * `stopping` and `swapping`. `saving` keeps the replaced data. `done` and `failed` are final.
+ * `importing` and `uploading` last until the caller finishes them. Containers are paused during `frozen`, and down during
+ * `stopping`, `discarding` and `swapping`. `saving` keeps the replaced data. `done` and `failed` are final.
  */
 export const snapshotStages = [
   "preparing",
   "importing",
+  "uploading",
   "copying",
   "frozen",
   "extracting",
   "syncing",
   "staging",
   "stopping",
+  "discarding",
   "swapping",
   "saving",
   "done",
@@ -114,7 +126,7 @@ export type SnapshotStage = (typeof snapshotStages)[number];
 
 /** An operation as its node reports it. The node forgets its operations when its agent restarts. */
 export interface SnapshotOperation extends SnapshotKey {
-  readonly kind: OpenEnum<"snapshot" | "import" | "restore">;
+  readonly kind: OpenEnum<"snapshot" | "import" | "restore" | "upload">;
   readonly nodeName: string;
   readonly of: DataRef;
   /** The name of the snapshot that results, with the operation's ID. For a restore, that is the replaced data, if any. */
@@ -122,6 +134,11 @@ export interface SnapshotOperation extends SnapshotKey {
   readonly stage: OpenEnum<SnapshotStage>;
   /** The expected size of the data. */
   readonly bytes?: number;
+  /** For an upload or an import in place: the volumes that have live files. */
+  readonly volumes?: readonly string[];
+  readonly identities?: DataIdentities;
+  /** How a snapshot gets its files. `reflinks` need no room for a full copy, and an `image` is of replicated volumes. */
+  readonly method?: OpenEnum<"copy" | "reflinks" | "image">;
   /** The progress of the present stage. */
   readonly copiedBytes: number;
   /** How long the containers could not write. */
@@ -141,6 +158,13 @@ export interface SnapshotsView {
   readonly operations: readonly SnapshotOperation[];
   /** Names of the nodes that did not respond. */
   readonly unreachable: readonly string[];
+  /** If one node was selected and has a snapshot or an operation: its free space beyond the reserve for live volumes. */
+  readonly roomBytes?: number;
+}
+
+/** Returns whether an operation was refused or stopped for lack of disk space. Nodes of 0.4.0 use the same words. */
+export function lacksRoom({ message }: Pick<Problem, "message">): boolean {
+  return /beyond its reserve for live volumes|need the remaining disk space/.test(message);
 }
 
 export function isFinished({ stage }: Pick<SnapshotOperation, "stage">): boolean {

@@ -91,7 +91,7 @@ async function livePasses(clock: Clock, copy: LiveCopy, withinMs: number): Promi
 
 function tooSlow(message: string): Problem {
   const next =
-    "allow a longer pause with --within; for large files that keep changing, use a file system with reflinks (XFS or Btrfs), `copies: 2`, or the database's own dump";
+    "allow a longer pause with --within; the pause grows with the number of files, which `copies: 2` avoids; for large files that keep changing, a file system with reflinks (XFS or Btrfs) or the database's own dump also helps";
   return { code: "conflict", message, next };
 }
 

@@ -1,4 +1,4 @@
-/** Imports: drafts that a job fills, and that become snapshots when the job's creator says so. */
+/** The operations that wait for a job: imports, whose draft the job fills, and uploads, whose live files it reads. */
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { DataRef, SnapshotRecord } from "../../model/storage/snapshot.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
@@ -14,9 +14,15 @@ export interface ImportsPorts {
 const pollMs = 100;
 const idleMinutesMax = 30;
 
+interface Offer {
+  readonly of: DataRef;
+  /** For an upload: the directory of each volume. */
+  readonly directories?: ReadonlyMap<string, string>;
+}
+
 export class Imports {
   readonly #ports: ImportsPorts;
-  readonly #open = new Map<string, DataRef>();
+  readonly #open = new Map<string, Offer>();
 
   constructor(ports: ImportsPorts) {
     this.#ports = ports;
@@ -24,7 +30,11 @@ export class Imports {
 
   /** Returns the data of an import that a job may still write to. */
   dataOf(id: string): DataRef | undefined {
-    return this.#open.get(id);
+    return this.#open.get(id)?.of;
+  }
+
+  liveDirectoriesOf(id: string): ReadonlyMap<string, string> | undefined {
+    return this.#open.get(id)?.directories;
   }
 
   /** The import ends once no job has it mounted. */
@@ -33,10 +43,17 @@ export class Imports {
   }
 
   async run(record: SnapshotRecord, bytes: number, work: Work): Promise<void> {
+    await this.awaitJob({ of: record.of }, bytes, work);
+    work.enter("syncing");
+    await this.#ports.snapshots.finish(record);
+  }
+
+  /** Resolves when the job's creator has called `finish`. The job writes `bytes`. */
+  async awaitJob(offer: Offer, bytes: number, work: Work): Promise<void> {
     const { clock, snapshots, isMounted } = this.#ports;
     const { id, signal } = work;
-    this.#open.set(id, record.of);
-    work.enter("importing");
+    this.#open.set(id, offer);
+    work.enter(offer.directories === undefined ? "importing" : "uploading");
     try {
       let usedAt = clock.now();
       const roomBefore = await snapshots.room();
@@ -45,7 +62,7 @@ export class Imports {
         if (clock.now() > usedAt + idleMinutesMax * 60_000)
           throw new ProblemError({
             code: "conflict",
-            message: `no job has used the import for ${idleMinutesMax} minutes`,
+            message: `no job has used the operation for ${idleMinutesMax} minutes`,
           });
         // The progress is an estimate, because other programs write to the disk too.
         work.progress(Math.min(bytes, Math.max(0, roomBefore - (await snapshots.room()))));
@@ -55,7 +72,5 @@ export class Imports {
     } finally {
       this.#open.delete(id);
     }
-    work.enter("syncing");
-    await snapshots.finish(record);
   }
 }

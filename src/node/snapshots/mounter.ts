@@ -1,4 +1,5 @@
 /** The `VolumeMounter` for snapshots. The runtime binds the directory, so the mounter only checks and counts uses. */
+import { basename } from "node:path/posix";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import type { VolumeMount } from "../../model/deployment/template.ts";
 import type { PromiseId } from "../../model/ids.ts";
@@ -11,6 +12,8 @@ export interface SnapshotMounterPorts {
   readonly snapshots: Pick<SnapshotStore, "list" | "directory">;
   /** Returns the data of an import that still accepts writes. */
   readonly importOf: (id: string) => DataRef | undefined;
+  /** Returns the volumes of an upload. */
+  readonly liveDirectoriesOf: (id: string) => ReadonlyMap<string, string> | undefined;
   /** Returns whether a removal or a restore is about to delete the snapshot. */
   readonly isRemoving: (id: string) => boolean;
 }
@@ -41,17 +44,18 @@ export class SnapshotMounter implements VolumeMounter {
 
   async directory(
     { namespace }: PromiseTerms,
-    { snapshot: id, readOnly }: VolumeMount,
+    { snapshot: id, readOnly, target }: VolumeMount,
   ): Promise<string | undefined> {
     if (id === undefined) return undefined;
-    const { snapshots, importOf, isRemoving } = this.#ports;
+    const { snapshots, importOf, liveDirectoriesOf, isRemoving } = this.#ports;
     const finished = isRemoving(id) ? undefined : (await snapshots.list()).find((one) => one.id === id);
-    const directory = await snapshots.directory(id);
+    const live = liveDirectoriesOf(id);
+    const directory = live === undefined ? await snapshots.directory(id) : live.get(basename(target));
     if (directory === undefined || (finished?.of ?? importOf(id))?.namespace !== namespace)
       throw new MachineMountError(
         `this node has no snapshot ${id} of the namespace ${namespace}: check the ID, and place the job on the snapshot's node`,
       );
-    if (finished !== undefined && !readOnly)
+    if ((finished ?? live) !== undefined && !readOnly)
       throw new Error(`the snapshot ${id} is finished and cannot change: set readOnly on its mount`);
     return directory;
   }

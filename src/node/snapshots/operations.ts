@@ -26,11 +26,13 @@ export interface OperationsPorts {
   readonly logger: Logger;
 }
 
-export interface Plan extends Pick<SnapshotOperation, "kind" | "of"> {
+export interface Plan extends Pick<SnapshotOperation, "kind" | "of" | "method"> {
   readonly name: string | undefined;
   readonly bytes: number | undefined;
   /** The disk space that the operation needs at its peak. */
   readonly neededBytes: number;
+  /** The operation writes nothing, or only the live data itself, so the reserve does not limit it. */
+  readonly ignoresReserve?: boolean;
   /** The operation's share of the storage quota, which is undefined if unknown. An exempt operation counts, but is never refused. */
   readonly quota: { readonly bytes: number | undefined; readonly isExempt: boolean };
   /** The keys of the volumes, which no other operation may use meanwhile. */
@@ -55,7 +57,10 @@ const roomPollMs = 100;
 const finishedMax = 100;
 /** Each operation has its own child processes. */
 const activeMax = 8;
-const freeSpace = "remove snapshots or other files on that node";
+const withoutCopy: Readonly<Record<string, string>> = {
+  snapshot: "; with live-upload=true, the backup add-on uploads a plain volume without a snapshot",
+  import: "; muster volume restore --in-place deletes a plain volume's data first, and needs no second copy",
+};
 
 export class Operations {
   readonly #ports: OperationsPorts;
@@ -131,13 +136,13 @@ export class Operations {
         message: `node ${nodeName} already runs ${activeMax} snapshots or restores for this namespace`,
         next: "try again when one has finished",
       });
-    if (plan.neededBytes > room)
+    if (plan.neededBytes > room && plan.ignoresReserve !== true)
       throw new ProblemError({
         code: "conflict",
         message: `${describe(plan)} needs ${formatMemory(plan.neededBytes)} of disk space, but node ${nodeName} has ${formatMemory(Math.max(0, room))} beyond its reserve for live volumes`,
-        next: freeSpace,
+        next: roomAdvice(plan),
       });
-    const { kind, of, name, bytes } = plan;
+    const { kind, of, name, bytes, method } = plan;
     const id = entropy.bytes(8).toHex();
     const view = {
       namespace: of.namespace,
@@ -146,7 +151,7 @@ export class Operations {
       kind,
       nodeName,
       of,
-      ...omitUndefined({ name, bytes }),
+      ...omitUndefined({ name, bytes, method }),
       stage: "preparing",
       copiedBytes: 0,
     };
@@ -163,7 +168,7 @@ export class Operations {
     const update = (change: Partial<SnapshotOperation>): void => {
       if (!isFinished(entry.view)) entry.view = { ...entry.view, ...change };
     };
-    void this.#watchRoom(entry);
+    if (plan.ignoresReserve !== true) void this.#watchRoom(entry);
     let isKept = false;
     let problem: Problem | undefined;
     try {
@@ -174,6 +179,7 @@ export class Operations {
         progress: (bytes) => update({ copiedBytes: Math.round(bytes) }),
         enter: (stage) => update({ stage, copiedBytes: 0 }),
         paused: (durationMs) => update({ pauseMs: Math.round(durationMs) }),
+        describe: update,
         note: (text) => update({ notes: [...(entry.view.notes ?? []), text] }),
       });
     } catch (error) {
@@ -216,7 +222,7 @@ export class Operations {
     while (!stop.signal.aborted) {
       // A disk that fails this call also fails the copy.
       if ((await snapshots.room().catch(() => 0)) < 0)
-        stop.abort(new ProblemError({ code: "conflict", message, next: freeSpace }));
+        stop.abort(new ProblemError({ code: "conflict", message, next: roomAdvice(plan) }));
       await pause(clock, roomPollMs, stop.signal);
     }
   }
@@ -248,6 +254,10 @@ export class Operations {
       next: "try again when it is back",
     });
   }
+}
+
+function roomAdvice({ kind }: Plan): string {
+  return `remove snapshots on that node, or enlarge its disk${withoutCopy[kind] ?? ""}`;
 }
 
 function describe({ kind, of }: Plan): string {

@@ -17,31 +17,31 @@ import {
   matchesData,
 } from "../../model/storage/snapshot.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { SnapshotStore } from "../../ports/snapshot-store.ts";
 import type { OwnedVolume } from "../../ports/volume-copier.ts";
 import { placesOf } from "../moving/fence.ts";
 import { checkReader, checkTarget, mappingOf, newName, nodeOf } from "./checks.ts";
 import { externalVolumesOf, findData } from "./find-data.ts";
 import type { Imports } from "./imports.ts";
+import { checkFit, liveDirectories, refuseReplicated, type LiveFilesPorts } from "./live-files.ts";
 import type { Plan } from "./operations.ts";
 import type { SnapshotRequests, SnapshotRequestsPorts } from "./requests.ts";
 import type { Data, Steps, Work } from "./steps.ts";
 import type { Transfers } from "./transfers.ts";
 
-export type PlansPorts = SnapshotRequestsPorts & {
-  readonly clock: Clock;
-  readonly snapshots: Pick<SnapshotStore, "finish" | "addEmpty">;
-  readonly requests: SnapshotRequests;
-  readonly transfers: Transfers;
-  readonly imports: Imports;
-  readonly steps: Steps;
-  readonly quota: {
-    checkStorage<T>(namespace: string, addedBytes: number | undefined, begin: () => Promise<T>): Promise<T>;
-    checkExcess(namespace: string, bytes: number): Promise<void>;
+export type PlansPorts = SnapshotRequestsPorts &
+  LiveFilesPorts & {
+    readonly clock: Clock;
+    readonly requests: SnapshotRequests;
+    readonly transfers: Transfers;
+    readonly imports: Imports;
+    readonly steps: Steps;
+    readonly quota: {
+      checkStorage<T>(namespace: string, addedBytes: number | undefined, begin: () => Promise<T>): Promise<T>;
+      checkExcess(namespace: string, bytes: number): Promise<void>;
+    };
+    readonly activePromises: () => readonly PromiseTerms[];
+    readonly moves: { refuseMoving(volume: OwnedVolume): void };
   };
-  readonly activePromises: () => readonly PromiseTerms[];
-  readonly moves: { refuseMoving(volume: OwnedVolume): void };
-};
 
 export class Plans {
   readonly #ports: PlansPorts;
@@ -59,6 +59,7 @@ export class Plans {
     this.#authorize(whole, request);
     const data = await steps.checkCopy(whole);
     const record = this.#authorize(data, request);
+    if (request.live === true) return this.#upload(data, request);
     const name = await this.#newName(data.ref, { wanted: request.name });
     if (request.ignoreQuota === true && request.isConfined === true)
       throw new ProblemError({ code: "forbidden", message: "only an operator can set ignoreQuota" });
@@ -80,6 +81,31 @@ export class Plans {
         // The volumes can grow during the copy, and a measurement can time out.
         if (!isExempt && bytes > (size.bytes ?? 0)) await quota.checkExcess(data.ref.namespace, bytes);
         return true;
+      },
+    };
+  }
+
+  #upload(data: Data, request: SnapshotRequest & SnapshotRequester): Plan {
+    const { snapshots, imports } = this.#ports;
+    if (request.isConfined === true)
+      throw new ProblemError({ code: "forbidden", message: "only an operator can set live" });
+    refuseReplicated(data, "uploaded without a snapshot");
+    return {
+      ...this.#planOf(data, request),
+      kind: "upload",
+      name: request.name,
+      bytes: undefined,
+      neededBytes: 0,
+      ignoresReserve: true,
+      quota: { bytes: 0, isExempt: true },
+      run: async (work) => {
+        // A restore in place may have begun and failed since the plan.
+        await this.#ports.steps.checkCopy(data);
+        const directories = await liveDirectories(this.#ports, data);
+        const bytes = await snapshots.measureVolumes([...data.volumes.values()]);
+        work.describe({ bytes, volumes: [...directories.keys()] });
+        await imports.awaitJob({ of: data.ref, directories }, 0, work);
+        return false;
       },
     };
   }
@@ -108,7 +134,7 @@ export class Plans {
   }
 
   async restore(request: RestoreRequest & SnapshotRequester): Promise<Plan> {
-    const { view, steps, requests, transfers, peers, clock } = this.#ports;
+    const { view, steps, requests, transfers, snapshots, peers, clock } = this.#ports;
     const { consume = false, isConfined, by } = request;
     const requester = { ...byField(by), ...(isConfined && { isConfined }) };
     const snapshot = await requests.find(request.snapshot);
@@ -118,8 +144,13 @@ export class Plans {
     const mapping = mappingOf(snapshot, whole);
     const data = { ...whole, volumes: new Map([...whole.volumes].filter(([volume]) => mapping.has(volume))) };
     const record = this.#authorize(data, request);
+    const kept: string[] = [];
+    for (const [volume, place] of data.volumes)
+      if ((await snapshots.findVolume(place))?.isDiscarded !== true) kept.push(volume);
     const name =
-      data.node === undefined ? undefined : await this.#newName(data.ref, { prefix: "before-restore-" });
+      data.node === undefined || kept.length === 0
+        ? undefined
+        : await this.#newName(data.ref, { prefix: "before-restore-" });
     const extraBytes = name === undefined ? 0 : await steps.checkReplace(data, snapshot.bytes);
     // The replaced data becomes a snapshot, which may be larger than the restored one.
     const replaced = name === undefined ? undefined : await steps.measure(data);
@@ -146,17 +177,25 @@ export class Plans {
       name,
       bytes: snapshot.bytes,
       neededBytes: extraBytes + (consume && isLocal ? 0 : snapshot.bytes),
+      ignoresReserve: consume && isLocal && kept.length < data.volumes.size,
       run: async (work) => {
         noteOmissions(work);
         noteUndeclared(data, work);
         await transfers.fill(work, snapshot, mapping, consume);
         const access = this.#recheck(whole, await findData(this.#ports, whole.ref, snapshot), request);
         work.signal.throwIfAborted();
-        if (name === undefined) await steps.install(data, work, requester);
+        if (data.node === undefined) await steps.install(data, work, requester);
         else
           await steps.replace(
             { ...data, newInstance: request.newInstance === true },
-            { ...access, ...record, id: work.id, name, atMs: clock.wallMs() },
+            {
+              ...access,
+              ...record,
+              volumes: kept,
+              id: work.id,
+              name: name ?? "discarded",
+              atMs: clock.wallMs(),
+            },
             work,
           );
         if (consume && !isLocal) await requests.remove(request.snapshot, requester).catch(ignoreRefusal);
@@ -171,12 +210,13 @@ export class Plans {
     atMs,
     volumes,
     bytes,
+    inPlace,
     by,
   }: ImportRequest & SnapshotRequester): Promise<Plan> {
     const name = await this.#newName(of, { wanted });
     // The origin of imported data is unknown, so editors cannot read it.
     const record = { of, name, atMs, volumes, isOperatorOnly: true, ...byField(by) } as const;
-    return {
+    const plan: Plan = {
       kind: "import",
       quota: { bytes, isExempt: true },
       of,
@@ -187,6 +227,29 @@ export class Plans {
       isOperatorOnly: true,
       check() {},
       run: (work) => this.#ports.imports.run({ ...record, id: work.id }, bytes, work).then(() => true),
+    };
+    return inPlace === undefined ? plan : this.#inPlace(plan, record, inPlace);
+  }
+
+  /** Lets an import take the disk space of the data that it will replace. */
+  async #inPlace(plan: Plan, record: Omit<SnapshotRecord, "id">, mode: "check" | "discard"): Promise<Plan> {
+    const whole = await findData(this.#ports, record.of, record);
+    refuseReplicated(whole, "restored in place");
+    const mapping = mappingOf(record, whole);
+    const data = { ...whole, volumes: new Map([...whole.volumes].filter(([volume]) => mapping.has(volume))) };
+    const hasData = data.node !== undefined;
+    return {
+      ...plan,
+      ...this.#planOf(whole, {}),
+      ignoresReserve: hasData,
+      run: async (work) => {
+        if (hasData) await checkFit(this.#ports, data, plan.neededBytes);
+        work.describe({ volumes: [...(await liveDirectories(this.#ports, data)).keys()] });
+        if (mode === "check") return false;
+        this.#recheck(whole, await findData(this.#ports, whole.ref, record), {});
+        if (hasData) await this.#ports.steps.discard(data, work);
+        return plan.run(work);
+      },
     };
   }
 

@@ -1,6 +1,6 @@
 /** The API for snapshots. The node that receives a request forwards it to the node with the data. */
 import type { SnapshotRequester, SnapshotsApi, SnapshotSelection } from "../../api/snapshots.ts";
-import { behindProblem, snapshotsSince } from "../../model/fleet/protocol.ts";
+import { behindProblem, liveFilesSince, snapshotsSince } from "../../model/fleet/protocol.ts";
 import { rangeOfPrefix } from "../../model/fleet/ring.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -40,7 +40,9 @@ export class SnapshotRequests implements SnapshotsApi {
     const { discovery } = this.#ports;
     const selection = { range: rangeOfPrefix(node), timeoutMs: queryTimeoutMs };
     const result = await discovery.query(methods.listSnapshots, omitUndefined({ namespace }), selection);
+    const selected = result.rows.flatMap(({ response }) => response.roomBytes ?? []);
     return {
+      ...omitUndefined({ roomBytes: node === "" ? undefined : selected[0] }),
       snapshots: result.rows
         .flatMap(({ response }) => response.snapshots)
         .toSorted((a, b) => a.atMs - b.atMs),
@@ -70,6 +72,7 @@ export class SnapshotRequests implements SnapshotsApi {
     const { peers, view } = this.#ports;
     const data = await findData(this.#ports, request.of);
     const node = request.empty === undefined ? nodeOf(view, data) : (data.node ?? peers.self);
+    if (request.live === true) this.#refuseEarlierRelease(node);
     return this.#ask(
       node,
       peers.call(node, methods.takeSnapshot, { ...request, ...requester }, beginTimeoutMs),
@@ -102,6 +105,7 @@ export class SnapshotRequests implements SnapshotsApi {
     const data = await findData(this.#ports, request.of, { ...request, isImport: true });
     mappingOf(request, data);
     const node = data.node ?? (await chooseNode(this.#ports, data, request));
+    if (request.inPlace !== undefined) this.#refuseEarlierRelease(node);
     return this.#ask(
       node,
       this.#ports.peers.call(
@@ -136,6 +140,13 @@ export class SnapshotRequests implements SnapshotsApi {
       key.node,
       this.#ports.peers.call(key.node, methods.removeSnapshot, { ...key, ...requester }, beginTimeoutMs),
     );
+  }
+
+  /** An earlier release would ignore `live` and `inPlace`. */
+  #refuseEarlierRelease(node: NodeId): void {
+    const { discovery, view } = this.#ports;
+    const name = nodeNameOf(view, node);
+    if (discovery.behind(liveFilesSince).includes(name)) throw new ProblemError(behindProblem([name]));
   }
 
   async #ask<T>(node: NodeId, call: Promise<Outcome<T, Problem>>): Promise<T> {

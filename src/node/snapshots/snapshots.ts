@@ -16,6 +16,7 @@ import { checkPlain, copyPlain, type CopyPlainPorts } from "./copy-plain.ts";
 import { copyReplicated, replicatedSize, type CopyReplicatedPorts } from "./copy-replicated.ts";
 import { Imports } from "./imports.ts";
 import { Installs, type InstallsPorts } from "./install.ts";
+import { discardData, refuseDiscarded, type LiveFilesPorts } from "./live-files.ts";
 import { Operations, type OperationsPorts, type Plan } from "./operations.ts";
 import { Plans, type PlansPorts } from "./plans.ts";
 import { beginTimeoutMs, SnapshotRequests, type SnapshotRequestsPorts } from "./requests.ts";
@@ -30,6 +31,7 @@ export type SnapshotsPorts = SnapshotRequestsPorts &
   InstallsPorts &
   RestoresPorts &
   CopyReplicatedPorts &
+  LiveFilesPorts &
   Pick<PlansPorts, "quota" | "moves"> & {
     readonly promiseTable: PromiseTableDriver;
     readonly copier: Pick<VolumeCopier, "sizeOf">;
@@ -56,6 +58,7 @@ export class Snapshots {
     const mounter = new SnapshotMounter({
       snapshots: ports.snapshots,
       importOf: (id) => this.importOf(id),
+      liveDirectoriesOf: (id) => this.#imports.liveDirectoriesOf(id),
       isRemoving: (id) => this.#transfers.isRemoving(id),
     });
     ports.promiseTable.mounts.register(mounter);
@@ -103,20 +106,28 @@ export class Snapshots {
     const ports = this.#ports;
     return {
       async measure(data) {
-        if (data.slot !== undefined) return replicatedSize(ports, data);
+        if (data.slot !== undefined) return { ...(await replicatedSize(ports, data)), method: "image" };
         const { volumes } = data;
         const sizes = await Promise.all(volumes.values().map((volume) => ports.copier.sizeOf(volume)));
-        const neededBytes = sizes.reduce<number>((sum, size) => sum + (size ?? 0), 0);
-        return { bytes: sizes.includes(undefined) ? undefined : neededBytes, neededBytes };
+        const sum = sizes.reduce<number>((total, size) => total + (size ?? 0), 0);
+        const bytes = sizes.includes(undefined) ? undefined : sum;
+        // Small files are copied even with reflinks. If they fill the disk, the check of the reserve stops the copy.
+        if (await ports.snapshots.hasReflinks()) return { bytes, neededBytes: 0, method: "reflinks" };
+        return { bytes, neededBytes: sum, method: "copy" };
       },
 
-      checkCopy: async (data) => (data.slot === undefined ? checkPlain(ports, data) : data),
+      async checkCopy(data) {
+        if (data.slot !== undefined) return data;
+        await refuseDiscarded(ports.snapshots, data.ref, data.volumes.values());
+        return checkPlain(ports, data);
+      },
       copy: (data, work, withinMs) =>
         data.slot === undefined ? copyPlain(ports, data, work, withinMs) : copyReplicated(ports, data, work),
 
       checkReplace: (data, bytes) => this.restores.check(data, bytes).then(() => 0),
       replace: (data, replaced, work) => this.restores.replace(data, replaced, work),
 
+      discard: (data, work) => discardData(ports, this.restores.holds, data, work),
       install: (...args) => this.installs.install(...args),
     };
   }
@@ -147,6 +158,7 @@ export class Snapshots {
       return {
         operations: operations.list().filter(isSelected),
         snapshots: (await snapshots.list()).filter(isSelected).map((one) => ({ ...one, ...place })),
+        roomBytes: await snapshots.room().catch(() => 0),
       };
     });
     peers.handle(methods.snapshotRoom, async () => ({ bytes: await operations.room() }));

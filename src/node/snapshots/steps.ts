@@ -1,6 +1,11 @@
 /** The interface between an operation on snapshots and its steps, which differ for each kind of volume. */
 import type { NodeId } from "../../model/ids.ts";
-import type { DataRef, SnapshotStage, SnapshotRecord } from "../../model/storage/snapshot.ts";
+import type {
+  DataRef,
+  SnapshotOperation,
+  SnapshotStage,
+  SnapshotRecord,
+} from "../../model/storage/snapshot.ts";
 import type { CopyControl } from "../../ports/snapshot-store.ts";
 import type { VolumePlace } from "../promises/spec/volume-locations.ts";
 import type { Slot } from "../replication/local-copies.ts";
@@ -35,13 +40,18 @@ export interface Work extends CopyControl {
   /** Starts a stage, whose progress begins at 0. */
   readonly enter: (stage: SnapshotStage) => void;
   readonly paused: (durationMs: number) => void;
+  readonly describe: (content: Pick<SnapshotOperation, "bytes" | "volumes" | "identities">) => void;
   readonly note: (text: string) => void;
 }
 
 /** The methods throw or reject with ProblemError. */
 export interface Steps {
   /** Returns the data's size, if measuring is quick, and the disk space that `copy` needs at its peak. */
-  measure(data: Data): Promise<{ readonly bytes: number | undefined; readonly neededBytes: number }>;
+  measure(
+    data: Data,
+  ): Promise<
+    { readonly bytes: number | undefined; readonly neededBytes: number } & Pick<SnapshotOperation, "method">
+  >;
   /** Returns the part of the data that exists. */
   checkCopy(data: Data): Promise<Data>;
   /** Fills the draft, and returns the wall-clock time of its content. */
@@ -50,6 +60,8 @@ export interface Steps {
   checkReplace(data: Data, bytes: number): Promise<number>;
   /** Makes the draft the data, and the former data the snapshot `replaced`. */
   replace(data: Data, replaced: SnapshotRecord, work: Work): Promise<void>;
+  /** Stops the users of plain volumes, and deletes the files. */
+  discard(data: Data, work: Work): Promise<void>;
   /** Makes the draft the data of a target that has none on a live node. */
   install(data: Data, work: Work, requester: SnapshotRequester): Promise<void>;
 }

@@ -54,6 +54,7 @@ export function volumeResponsesOf(rules: ViewRules, problem: Checked<Problem>) {
     snapshots: array(snapshotViewOf(rules)),
     operations: array(snapshotOperation),
     unreachable,
+    roomBytes: exactOptional(number()),
   });
   return { volumes, move, moves, snapshots, snapshotOperation, allVolumes, verifyStarted, keptCopy };
 }

@@ -44,7 +44,9 @@ export async function commitRestore(
   const { root } = system;
   const swaps = [];
   for (const [volume, target] of targets) {
-    if (!(await lstat(target)).isDirectory()) throw new Error(`${target} is not a directory`);
+    const status = await lstat(target);
+    // A regular file stands for a discarded volume.
+    if (!status.isDirectory() && !status.isFile()) throw new Error(`${target} is not a directory`);
     const inode = await inodeOf(await volumeDirectory(root, replaced.id, volume));
     swaps.push({ volume, target: relative(await realpath(root), await realpath(target)), inode });
   }

@@ -16,7 +16,15 @@ import { LocalCopy, type CopiedTree } from "../passes/local-copy.ts";
 import { acknowledge, receivePasses, SendingProcess } from "../passes/move-process.ts";
 import { treeName } from "../passes/records.ts";
 import { checkVolumePath, wrapErrors } from "../volume-name.ts";
-import { recordSchema, snapshotIds, snapshotPaths, volumeDirectory, volumePath } from "./layout.ts";
+import {
+  recordSchema,
+  snapshotIds,
+  snapshotPaths,
+  volumeDirectory,
+  snapshotsDirectory,
+  volumePath,
+} from "./layout.ts";
+import { discardDirectory, findVolume, probeReflinks } from "./live-files.ts";
 
 /**
  * The reserve for live volumes. By default, image pulls stop when less than both 5 % and 10 GiB are free, so
@@ -70,6 +78,40 @@ export class LocalSnapshots implements SnapshotStore {
     if (!snapshotIdPattern.test(id)) return undefined;
     const { data } = snapshotPaths(this.#root, id);
     return (await wrapErrors("the snapshot cannot be read", "", () => exists(data))) ? data : undefined;
+  }
+
+  /** Probes each time, because another disk may have been mounted meanwhile. */
+  hasReflinks(): Promise<boolean> {
+    return this.#changes.run("", async () => {
+      const directory = snapshotsDirectory(this.#root);
+      await mkdir(directory, { mode: 0o700 }).catch(() => {});
+      return probeReflinks(directory);
+    });
+  }
+
+  findVolume(volume: OwnedVolume): ReturnType<SnapshotStore["findVolume"]> {
+    return wrapErrors(`volume ${volume.volume} cannot be read`, volume.volume, () =>
+      findVolume(this.#root, volume),
+    );
+  }
+
+  measureVolumes(volumes: readonly OwnedVolume[]): Promise<number> {
+    return wrapErrors("the volumes cannot be measured", "", async () => {
+      let sum = 0;
+      for (const volume of volumes) {
+        const { path } = (await findVolume(this.#root, volume)) ?? {};
+        if (path !== undefined) sum += await sizeOf(path);
+      }
+      return sum;
+    });
+  }
+
+  discardVolume(draft: string, volume: OwnedVolume): Promise<void> {
+    return this.#change(draft, `the files of volume ${volume.volume} cannot be deleted`, async () => {
+      const found = await findVolume(this.#root, volume);
+      if (found?.isDiscarded === false)
+        await discardDirectory(found.path, snapshotPaths(this.#root, draft).scratch);
+    });
   }
 
   createDraft(id: string): Promise<{ readonly directory: string; readonly scratch: string }> {
@@ -173,9 +215,7 @@ export class LocalSnapshots implements SnapshotStore {
       for (const volume of record.volumes) await volumeDirectory(this.#root, id, volume);
       await deleteTree(paths.scratch);
       await programOutput(["sync", "-f", paths.top]);
-      const bytes = (await diskUsage([paths.data], measureTimeoutMs)).get(paths.data);
-      if (bytes === undefined) throw new Error(`du cannot measure ${paths.data}`);
-      const snapshot = { ...record, bytes };
+      const snapshot = { ...record, bytes: await sizeOf(paths.data) };
       await writeDurably(paths.record, JSON.stringify(snapshot));
       this.#drafts.delete(id);
       return snapshot;
@@ -233,6 +273,12 @@ export class LocalSnapshots implements SnapshotStore {
   #change<T>(id: string, what: string, work: () => Promise<T>): Promise<T> {
     return this.#changes.run(id, () => wrapErrors(what, "", work));
   }
+}
+
+async function sizeOf(path: string): Promise<number> {
+  const bytes = (await diskUsage([path], measureTimeoutMs)).get(path);
+  if (bytes === undefined) throw new Error(`du cannot measure ${path}`);
+  return bytes;
 }
 
 async function exists(path: string): Promise<boolean> {

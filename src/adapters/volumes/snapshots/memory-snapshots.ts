@@ -6,7 +6,12 @@ import type { Duplex } from "../../../ports/transport.ts";
 import type { OwnedVolume } from "../../../ports/volume-copier.ts";
 import { jsonLine, JsonLines } from "../json-lines.ts";
 import { bytesOf, responseSchema, sentBytesPerMs, stepMs } from "../memory-copier.ts";
-import type { MemoryFiles, MemorySnapshot, MemoryVolumes } from "../memory-volumes.ts";
+import {
+  placeholderFile,
+  type MemoryFiles,
+  type MemorySnapshot,
+  type MemoryVolumes,
+} from "../memory-volumes.ts";
 import { acknowledge } from "../passes/move-process.ts";
 import { volumeFailure, wrapErrors } from "../volume-name.ts";
 
@@ -36,6 +41,33 @@ export class MemorySnapshots implements SnapshotStore {
     return this.#volumes.snapshots.has(id) ? `/snapshots/${id}` : undefined;
   }
 
+  async hasReflinks(): Promise<boolean> {
+    return this.#volumes.hasReflinks;
+  }
+
+  async findVolume({ owner, volume }: OwnedVolume): ReturnType<SnapshotStore["findVolume"]> {
+    const path = `/volumes/${(await this.#volumes.directoryKeys()).get(`${owner.deployment}/${volume}`)}`;
+    const files = this.#volumes.filesAt(path);
+    return files && { path, isDiscarded: files.has(placeholderFile) };
+  }
+
+  async measureVolumes(volumes: readonly OwnedVolume[]): Promise<number> {
+    let sum = 0;
+    for (const volume of volumes) sum += bytesOf((await this.#liveFiles(volume)) ?? []);
+    return sum;
+  }
+
+  async discardVolume(_draft: string, volume: OwnedVolume): Promise<void> {
+    await pause(this.#clock, stepMs);
+    const files = await this.#liveFiles(volume);
+    files?.clear();
+    files?.set(placeholderFile, "");
+  }
+
+  async #liveFiles(volume: OwnedVolume): Promise<MemoryFiles | undefined> {
+    return this.#volumes.filesAt((await this.findVolume(volume))?.path ?? "");
+  }
+
   async createDraft(id: string): Promise<{ readonly directory: string; readonly scratch: string }> {
     await pause(this.#clock, stepMs);
     if (!this.#isLeftover(id)) throw failure("the directory already exists");
@@ -56,9 +88,8 @@ export class MemorySnapshots implements SnapshotStore {
     const copies = new Map<string, MemoryFiles>();
     // Time passes between two volumes, so a writer that is not frozen makes the copies inconsistent.
     const pass = async (): Promise<void> => {
-      for (const [name, { owner, volume }] of volumes) {
-        const key = (await this.#volumes.directoryKeys()).get(`${owner.deployment}/${volume}`);
-        const files = this.#volumes.filesAt(`/volumes/${key}`);
+      for (const [name, volume] of volumes) {
+        const files = await this.#liveFiles(volume);
         if (files === undefined) throw failure("this machine has no such volume");
         await this.#copy(copies, name, files, control);
       }

@@ -29,7 +29,14 @@ export interface RepositoryAccess {
 
 export interface ContainerOptions extends RepositoryOptions {
   readonly node?: NodeId;
-  readonly snapshot?: { readonly id: string; readonly readOnly: boolean };
+  /** The container fails rather than run on another node than `node`. A snapshot implies this. */
+  readonly isPinned?: true;
+  /** With `liveVolumes`, the ID is that of an upload, which has one mount for each volume. */
+  readonly snapshot?: {
+    readonly id: string;
+    readonly readOnly: boolean;
+    readonly liveVolumes?: readonly string[];
+  };
 }
 
 const ownerLabel = "muster.backup-controller";
@@ -122,7 +129,7 @@ function loginOf({ repository = "", "host-key": hostKey = "" }: Values): SftpLog
 async function specOf(
   client: MusterClient,
   { self, values, files }: RepositoryAccess,
-  { node: wanted, snapshot, runs }: ContainerOptions,
+  { node: wanted, snapshot, runs, isPinned: mustPin }: ContainerOptions,
 ): Promise<DeploymentSpec> {
   const node = wanted ?? (await client.status()).id;
   const {
@@ -133,7 +140,7 @@ async function specOf(
   // A full disk on the controller's node must not stop the backups of other nodes.
   const isHealthy =
     condition === undefined && !warnings.some(({ kind }) => kind === "space" || kind === "inodes");
-  const isPinned = snapshot !== undefined || (runs !== undefined && isHealthy);
+  const isPinned = snapshot !== undefined || mustPin === true || (runs !== undefined && isHealthy);
   const login = loginOf(values);
   const template = singleContainer(
     {
@@ -159,7 +166,12 @@ async function specOf(
           : [{ path: sshPaths.knownHosts, content: login.knownHosts, mode: 0o444 }]),
         ...(values["ca"] === undefined ? [] : [{ path: caPath, content: values["ca"], mode: 0o444 }]),
       ],
-      mounts: snapshot === undefined ? [] : [snapshotMount(snapshot.id, dataDirectory, snapshot.readOnly)],
+      mounts:
+        snapshot === undefined
+          ? []
+          : (snapshot.liveVolumes?.map((volume) => `${dataDirectory}/${volume}`) ?? [dataDirectory]).map(
+              (target) => snapshotMount(snapshot.id, target, snapshot.readOnly),
+            ),
     },
     {
       oneOff: {},

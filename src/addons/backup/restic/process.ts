@@ -22,7 +22,7 @@ export type Program = (args: readonly string[]) => Promise<ResticResult>;
 
 const stdoutLengthMax = 32 * 1024 * 1024;
 /** Enough for the names of some thousand damaged files. */
-const stderrLengthMax = 1024 * 1024;
+export const stderrLengthMax = 1024 * 1024;
 /** Only the last errors explain a failure. */
 const causeLengthMax = 8 * 1024;
 const progressLine = /^(\[[\d:]+\]|\{"message_type":"status")/;

@@ -12,6 +12,7 @@ import { formatData, type DataRef } from "../../../model/storage/snapshot.ts";
 import { damagedPathsOf, lacksBlob, matchesOf, missingBlobsOf, type Match } from "./damage.ts";
 import type { OwnRuns } from "./lease.ts";
 import { formatFailure, type Program, type Restic, type ResticResult } from "./process.ts";
+import { lacksOnlyVanishedFiles } from "./vanished-files.ts";
 
 export interface Backup {
   /** The ID of the restic snapshot. */
@@ -31,6 +32,8 @@ export interface Backup {
    * backup of the same name and identities was confirmed. `latest` needs this if the name has also meant other data.
    */
   readonly isConfirmed?: boolean;
+  /** The files were read while the application ran, so they are not from one moment. */
+  readonly isLive?: boolean;
   /** The subset of `volumes` that belongs to the namespace. */
   readonly sharedVolumes: readonly string[];
   /** The name and the lineage of the add-on, and the node that had the data. */
@@ -143,7 +146,8 @@ export class Repository {
       .toSorted((a, b) => b.order - a.order);
   }
 
-  async save(backup: Omit<Backup, "id" | "isComplete">): Promise<Backup> {
+  /** `confirm` rejects if the uploaded files must not become a complete backup. */
+  async save(backup: Omit<Backup, "id" | "isComplete">, confirm?: () => Promise<void>): Promise<Backup> {
     const {
       of,
       atMs,
@@ -169,6 +173,7 @@ export class Repository {
         ([volume, identity]) => `identity=${volume}:${identity}`,
       ),
       ...(backup.isConfirmed === true ? ["confirmed"] : []),
+      ...(backup.isLive === true ? ["live"] : []),
     ];
     const time = new Date(atMs).toISOString().replace("T", " ").replace("Z", "");
     // Without --force, restic would compare with the previous backup, although every file is a new copy.
@@ -179,12 +184,15 @@ export class Repository {
       `--time=${time}`,
       `--tag=${tags.join(",")}`,
     ];
-    const output = await this.#write([
+    const result = await this.#locking([
       "backup",
       ...flags,
       ...volumes.map((volume) => `${this.#directory}/${volume}`),
     ]);
+    const output =
+      backup.isLive === true && lacksOnlyVanishedFiles(result) ? result.stdout : outputOf(result, "backup");
     const id = /"snapshot_id":"(\w+)"/.exec(output)?.[1] ?? fail("restic has not saved a snapshot");
+    await confirm?.();
     await this.#write(["tag", "--add=complete", id]);
     // A new tag gives the snapshot a new ID. restic exits with 0 even if it could not save the tag.
     const isSaved = (one: Backup): boolean =>
@@ -255,6 +263,13 @@ export class Repository {
     if (path !== undefined && (await this.#program(["ls", "-d", "--", ...roots])).exitCode !== 0)
       throw new CommandFailure({ code: "not-found", message: `the backup has no ${sanitize(path)}` });
     return names(skipped);
+  }
+
+  /** Downloads a backup without storing it. Before 0.17, only checks that the index lists all of its content. */
+  async readAll({ id }: Pick<Backup, "id">): Promise<void> {
+    const canDiscard = (await this.#minorVersion()) >= 17;
+    const args = canDiscard ? ["dump", id, "/", "--target=/dev/null"] : ["stats", id, "--mode=raw-data"];
+    outputOf(await this.#restic([...args, "--no-lock"], restoreMs));
   }
 
   /** Returns the files of a snapshot whose content the index lacks, as it does after a repair. */
@@ -356,6 +371,7 @@ function backupOf({
     volumes: paths.map((path) => basename(path)),
     identities: Object.fromEntries(values("identity").map((pair) => pair.split(":"))),
     isConfirmed: tags.includes("confirmed"),
+    ...(tags.includes("live") && { isLive: true }),
     sharedVolumes: values("shared"),
     addOn,
     lineage: values("lineage")[0] ?? "",

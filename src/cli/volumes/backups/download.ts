@@ -12,11 +12,14 @@ import { ProblemError } from "../../../model/problems/problem.ts";
 import { formatData, type DataRef, type RestoreRequest } from "../../../model/storage/snapshot.ts";
 import { Progress } from "../../terminal/progress-line.ts";
 import { formatCopied, printNotes, runOperation, type Invocation } from "../snapshots/progress.ts";
+import { awaitDiscard, checkInPlace, inPlacePrefix, unfinishedInPlace } from "./in-place.ts";
 import { formatTaken, type FoundBackup, type FoundCatalog } from "./list.ts";
 
 export interface DownloadOptions extends RestoreOptions {
   /** Has the alternatives to a damaged backup. */
   readonly catalog: FoundCatalog;
+  /** Deletes the present data before the download. Until `isRestored`, a failure may leave the users stopped. */
+  readonly inPlace?: { readonly isRestored: () => boolean };
 }
 
 const alternativesMax = 5;
@@ -29,15 +32,16 @@ export async function withDownload<T>(
   invocation: Invocation,
   backup: FoundBackup,
   data: DataRef,
-  { catalog, ...restoreOptions }: DownloadOptions,
+  { catalog, inPlace, ...restoreOptions }: DownloadOptions,
   restore: (request: RestoreRequest, damagedFiles: readonly string[]) => Promise<T>,
 ): Promise<T> {
   const { client, context, flags } = invocation;
   const { snapshots } = client.uninterrupted();
   const { atMs, bytes, volumes, identities = {} } = backup;
   const of = data.name === undefined ? data : { replica: 0, ...data };
-  const name = `download-${crypto.randomUUID().slice(0, 8)}`;
-  const request = { of, name, atMs, bytes, volumes };
+  const name = `${inPlace ? inPlacePrefix : "download-"}${crypto.randomUUID().slice(0, 8)}`;
+  const request = { of, name, atMs, bytes, volumes, ...(inPlace && { inPlace: "discard" as const }) };
+  if (inPlace) await checkInPlace(invocation, backup, request, restoreOptions.skipDamaged === true);
   const begun = await snapshots.beginImport({ ...request, identities }).catch((error: unknown) => {
     // The API of 0.4.0 refuses the field.
     if (!(error instanceof ProblemError && error.problem.places?.some(({ path }) => path === "identities")))
@@ -51,7 +55,7 @@ export async function withDownload<T>(
   let latest = begun;
   const problemOf = async () => (latest = await snapshots.operation(begun).catch(() => latest)).problem;
   const timer = setInterval(() => {
-    void progress.show(step, formatCopied(latest));
+    if (latest.stage === "importing") void progress.show(step, formatCopied(latest));
     void problemOf().then((problem) => problem && ended.abort());
   }, 500);
   try {
@@ -62,6 +66,7 @@ export async function withDownload<T>(
     };
     let damagedFiles: readonly string[];
     try {
+      if (inPlace) await awaitDiscard(invocation, begun);
       damagedFiles = await withRepository(client, backup.access, options, (repository) =>
         repository.restore(backup, restoreOptions),
       );
@@ -91,7 +96,7 @@ export async function withDownload<T>(
   } catch (error) {
     await snapshots.cancel(begun).catch(() => undefined);
     await snapshots.remove(begun).catch(() => undefined);
-    throw error;
+    throw inPlace?.isRestored() === false ? unfinishedInPlace(invocation, backup, of, error) : error;
   }
 }
 

@@ -137,7 +137,7 @@ export async function listBackups(
         if (formatData(of) === formatData(data)) ofOtherData.add(id);
   }
   const rows = backups
-    .map(({ id, of, volumes, bytes, atMs, lineage, identities = {} }) => ({
+    .map(({ id, of, volumes, bytes, atMs, lineage, identities = {}, isLive = false }) => ({
       id,
       of,
       volumes,
@@ -146,6 +146,7 @@ export async function listBackups(
       installation: lineage,
       isOwnInstallation: lineages.includes(lineage),
       identities,
+      isLive,
       isOtherData: ofOtherData.has(id),
     }))
     .toReversed()
@@ -175,6 +176,6 @@ function formatIdentity(identity: string | undefined): string {
   return identity === undefined ? "-" : sanitize(identity.slice(-16, -8));
 }
 
-export function formatTaken({ atMs }: Pick<Backup, "atMs">): string {
-  return `${new Date(atMs).toISOString().slice(0, 16).replace("T", " ")} UTC (${formatAge(Date.now() - atMs)} ago)`;
+export function formatTaken({ atMs, isLive }: Pick<Backup, "atMs" | "isLive">): string {
+  return `${new Date(atMs).toISOString().slice(0, 16).replace("T", " ")} UTC (${formatAge(Date.now() - atMs)} ago${isLive === true ? ", live files" : ""})`;
 }

@@ -42,7 +42,7 @@ export async function restoreBackup(
   invocation: Invocation,
   named: DataRef,
   id: string,
-  { skipDamaged = false, ...consent }: Consent,
+  { skipDamaged = false, inPlace = false, ...consent }: Consent & { readonly inPlace?: boolean },
 ): Promise<void> {
   const { client, context, flags } = invocation;
   checkBackupOption(id);
@@ -71,11 +71,12 @@ export async function restoreBackup(
   if (condition === "undeclared" && (data.name !== undefined || !isOwn)) throw undeclared(data, backup);
   refuseMisfit(backup, target);
   if (!isOwn) await checkEditors(invocation, { state, data: backup.of }, { state, data });
+  let isRestored = false;
   await withDownload(
     invocation,
     withIdentities(catalog, state, target, backup),
     data,
-    { catalog, skipDamaged },
+    { catalog, skipDamaged, ...(inPlace && { inPlace: { isRestored: () => isRestored } }) },
     (request, damagedFiles) =>
       runRestore(
         invocation,
@@ -83,6 +84,7 @@ export async function restoreBackup(
         formatSource(backup, data),
         "restored",
         async () => {
+          isRestored = true;
           await accept(invocation, addOns, data);
           if (condition !== "present")
             await printNotes(context, flags, emptyVolumeNotes(catalog, target, backup));

@@ -35,6 +35,7 @@ const stageTexts: Readonly<Record<string, string>> = {
   syncing: "syncing to disk",
   staging: "copying into the replicated volume",
   stopping: "stopping the containers",
+  discarding: "deleting the present data",
   swapping: "swapping the data",
   saving: "saving the replaced data",
 } satisfies Partial<Record<SnapshotStage, string>>;

@@ -33,14 +33,23 @@ export function registerRestore(volume: VolumeCommand, context: CliContext): voi
     .argument("[snapshot]", `${snapshotHelp}; with --backup, only DATA`)
     .option("--backup <id>", "restore from the backup add-on's repository: latest, or an ID")
     .option("--all", "with --backup latest: restore all missing or lost data of the namespace")
+    .option(
+      "--in-place",
+      "with --backup: delete the data of plain volumes before the download, which then needs no room for a second copy; no snapshot keeps the deleted data",
+    )
     .option(...forgetLostOption)
     .option(...skipDamagedOption)
     .addOption(timeoutOption())
-    .action(async (text, { forgetLost, skipDamaged, backup, all }, command) => {
+    .action(async (text, { forgetLost, skipDamaged, inPlace, backup, all }, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const invocation = { client, context, flags };
-      if (backup === undefined) refuseBackupOptions({ "--skip-damaged": skipDamaged });
+      if (backup === undefined) refuseBackupOptions({ "--skip-damaged": skipDamaged, "--in-place": inPlace });
+      if (all && inPlace)
+        throw usageFailure(
+          "--all replaces no data, so it takes no --in-place",
+          "name the data instead of --all",
+        );
       const consent = omitUndefined({ forgetLost, skipDamaged });
       if (all && text === undefined && backup === "latest")
         return restoreNamespace(invocation, flags.namespace, consent);
@@ -50,7 +59,10 @@ export function registerRestore(volume: VolumeCommand, context: CliContext): voi
           "use DATA@NAME, DATA --backup latest, DATA --backup ID, or --all --backup latest",
         );
       if (backup !== undefined)
-        return restoreBackup(invocation, await resolveData(client, text, flags.namespace), backup, consent);
+        return restoreBackup(invocation, await resolveData(client, text, flags.namespace), backup, {
+          ...consent,
+          ...omitUndefined({ inPlace }),
+        });
       const { snapshot, argument } = await findSnapshot(client, text, flags.namespace);
       const of = await restoreTarget(
         client,

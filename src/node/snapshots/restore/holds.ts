@@ -23,6 +23,8 @@ const runWaitMs = 60_000;
 /** Extra time on top of the containers' stop timeouts. */
 const stopGraceMs = 30_000;
 
+export const isRun: PromiseFilter = ({ run, template }) => (run ?? template.oneOff) !== undefined;
+
 export class Holds {
   readonly #ports: HoldsPorts;
   #filters: readonly PromiseFilter[] = [];
@@ -43,11 +45,9 @@ export class Holds {
    */
   async awaitRuns(isUser: PromiseFilter, { signal, note }: Work): Promise<() => void> {
     const { promiseTable, clock } = this.#ports;
-    const isRun: PromiseFilter = (terms) =>
-      (terms.run ?? terms.template.oneOff) !== undefined && isUser(terms);
-    const runs = unfinished(promiseTable).filter(isRun);
+    const runs = unfinished(promiseTable).filter(isRun).filter(isUser);
     const isEarlier: PromiseFilter = ({ id }) => runs.some((run) => run.id === id);
-    const release = this.add((terms) => isRun(terms) && !isEarlier(terms));
+    const release = this.add((terms) => isRun(terms) && isUser(terms) && !isEarlier(terms));
     for (const name of new Set(runs.map(deploymentName)))
       note(`the restore waits for a run of ${name} to end`);
     for (const until = clock.now() + runWaitMs; ; await pause(clock, pollMs)) {

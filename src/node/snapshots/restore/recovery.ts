@@ -9,6 +9,7 @@ import type { StagedRestore, SwapSite } from "../../../ports/volume-swaps.ts";
 import { placesOf } from "../../moving/fence.ts";
 import type { VolumeMounter } from "../../promises/mounts/volume-mounter.ts";
 import type { ImageRestores } from "../../replication/replication-ports.ts";
+import { refuseDiscarded } from "../live-files.ts";
 import type { Work } from "../steps.ts";
 import { saveFromImage, type ImageCopiesPorts } from "./image-copies.ts";
 import { backoffMs } from "../../../model/backoff.ts";
@@ -21,7 +22,7 @@ export interface RecoveryPorts extends ImageCopiesPorts {
 const retryMinMs = 2_000;
 const retryMaxMs = 60_000;
 
-/** As the first mounter, keeps replicas from starting on plain volumes that may be half swapped. */
+/** As the first mounter, keeps replicas from starting on plain volumes that may be half swapped, or are discarded. */
 export class RestoreRecovery implements VolumeMounter, ImageRestores {
   readonly #ports: RecoveryPorts;
   readonly #closed = new AbortController();
@@ -74,7 +75,10 @@ export class RestoreRecovery implements VolumeMounter, ImageRestores {
   /** Saves the replaced data of a restore, if there is any, and then removes the restore's files. */
   async finish(site: SwapSite, { id, replaced }: StagedRestore, work?: Work): Promise<void> {
     const { swaps, snapshots, entropy } = this.#ports;
-    if (replaced !== undefined && site.image === undefined) await snapshots.finish(replaced);
+    // Discarded volumes leave nothing to save.
+    const isEmpty = replaced?.volumes.length === 0;
+    if (isEmpty) await swaps.clear(site, id).then(() => snapshots.remove(id));
+    else if (replaced !== undefined && site.image === undefined) await snapshots.finish(replaced);
     else if (replaced !== undefined)
       // A failed operation removes the snapshot with its own ID.
       await saveFromImage(
@@ -91,7 +95,15 @@ export class RestoreRecovery implements VolumeMounter, ImageRestores {
   }
 
   async mount(terms: PromiseTerms): Promise<void> {
-    if (placesOf(terms).length > 0) this.refuseUnfinished();
+    const { namespace, name, replica } = terms;
+    for (const place of placesOf(terms)) {
+      this.refuseUnfinished();
+      const isShared = place.owner.name === undefined;
+      const ref = isShared
+        ? { namespace, volume: place.volume }
+        : { namespace, name: place.owner.name ?? name, replica };
+      await refuseDiscarded(this.#ports.snapshots, ref, [place]);
+    }
   }
 
   async directory(): Promise<undefined> {}

@@ -7,7 +7,6 @@ import { unlessAborted } from "../../../model/unless-aborted.ts";
 import type { ReplicatedDisks } from "../../../ports/replicated-disks.ts";
 import type { VolumeStore } from "../../../ports/volume-store.ts";
 import type { SwapSite } from "../../../ports/volume-swaps.ts";
-import { unfinished } from "../../moving/fence.ts";
 import type { IdleMount } from "../../replication/idle-mounts.ts";
 import type { MountedImage } from "../../replication/replication-ports.ts";
 import type { Data, Work } from "../steps.ts";
@@ -15,7 +14,7 @@ import { Holds, type HoldsPorts } from "./holds.ts";
 import { checkRoom, stageInImage, type ImageCopiesPorts } from "./image-copies.ts";
 import type { RestoreRecovery } from "./recovery.ts";
 import { awaitImage, outdateOthers, type StoppedCopiesPorts } from "./stopped-copies.ts";
-import { imageTargets, plainTargets, type Targets } from "./targets.ts";
+import { imageTargets, plainTargets, refuseImport, type Targets } from "./targets.ts";
 import { Cancellation } from "../operations.ts";
 
 export interface RestoresPorts extends HoldsPorts, ImageCopiesPorts, StoppedCopiesPorts {
@@ -106,11 +105,11 @@ export class Restores {
     record: SnapshotRecord,
     work: Work,
   ): Promise<Targets> {
-    const { disks, volumes, swaps } = this.#ports;
+    const { disks, swaps } = this.#ports;
     work.enter(image === undefined ? "syncing" : "staging");
     // The targets come first, so that the sync also covers a new one.
     const targets = await (data.slot === undefined
-      ? plainTargets(volumes, data, record)
+      ? plainTargets(this.#ports, data, record)
       : imageTargets(defined(disks, "the disks"), data.slot, data));
     if (image === undefined) await swaps.stage({ signal: work.signal }, work.id);
     else await stageInImage(this.#ports, image, data.ref, work);
@@ -132,7 +131,7 @@ export class Restores {
     const since = clock.now();
     try {
       await this.holds.awaitStop(targets.isUser, work.signal);
-      if (site.image === undefined) this.#refuseImport(targets);
+      if (site.image === undefined) refuseImport(this.#ports.promiseTable, targets.isUser);
       work.enter("swapping");
       const replaced = { ...record, atMs: Math.round(clock.wallMs()) };
       await this.#swap(site, replaced, targets);
@@ -161,19 +160,6 @@ export class Restores {
       });
       if (!found.some((one) => one.replaced?.id === replaced.id)) throw error;
     }
-  }
-
-  /** An import that began before the hold reads the old directories, and would discard the new ones. */
-  #refuseImport({ isUser }: Targets): void {
-    const importer = unfinished(this.#ports.promiseTable).find(
-      (terms) => terms.template.copies !== undefined && isUser(terms),
-    );
-    if (importer !== undefined)
-      throw new ProblemError({
-        code: "conflict",
-        message: "the volumes are getting copies",
-        next: "try again when that update has finished",
-      });
   }
 }
 
