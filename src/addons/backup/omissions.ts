@@ -1,9 +1,11 @@
 /** Reads the places that an add-on's backups omit. Only a replica's node knows its unnamed data. */
 import type { MusterClient } from "../../client/muster-client.ts";
 import { omissionsOf, selectedUsersOf, type Selection } from "../../client/queries/backup-coverage.ts";
+import { namedOrMounting } from "../../client/queries/omitted-places.ts";
 import { findUnnamedData } from "../../client/queries/unnamed-data.ts";
 import type { ProgramProblem } from "../../model/problems/reported-problems.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
+import type { DataRef } from "../../model/storage/snapshot.ts";
 import type { UnnamedDataHolder } from "../../model/storage/unnamed-data.ts";
 import type { Instance } from "../addon.ts";
 
@@ -37,15 +39,14 @@ export class Omissions {
   }
 }
 
-/** Returns one line for each omitted place. With `name`, only the places of that deployment count. */
+/** Returns one line for each omitted place. With `data`, only the places of the deployments that use it count. */
 export async function omissionLines(
   client: MusterClient,
   { self, values }: { readonly self: Instance; readonly values: Selection },
-  name?: string,
+  data?: DataRef,
 ): Promise<readonly string[]> {
   const omissions = new Omissions(client, self, values);
-  await omissions.update(
-    (await client.deployments(self.namespace)).filter((one) => one.name === (name ?? one.name)),
-  );
+  const views = (await client.deployments(self.namespace)).filter(isKnown);
+  await omissions.update(data === undefined ? views : namedOrMounting(data, views));
   return omissions.problems.map(({ message, next }) => `${message}; ${next}`);
 }

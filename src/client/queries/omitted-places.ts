@@ -4,7 +4,9 @@ import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { problemLimits, type ProgramProblem } from "../../model/problems/reported-problems.ts";
 import type { StoreKey } from "../../model/storage/store.ts";
 import type { UnnamedDataHolder } from "../../model/storage/unnamed-data.ts";
-import { volumesOf } from "../../model/storage/volumes.ts";
+import type { DataRef } from "../../model/storage/snapshot.ts";
+import { deploymentsOf, volumesOf } from "../../model/storage/volumes.ts";
+import type { DeploymentView } from "../../model/views.ts";
 
 /** `name` is the deployment. `entry` is the entry of `except` that excludes the place. */
 export type OmittedPlace = { readonly name: string; readonly entry: string } & (
@@ -50,6 +52,13 @@ export function omittedPlacesOf(
     .flatMap((one) => (one.name === name ? (one.unnamedData ?? []) : []))
     .map((target): OmittedPlace => ({ kind: "unnamed", name, target, entry: entryOf(name, target) }));
   return [...new Map([...external, ...binds, ...written].map((one) => [JSON.stringify(one), one])).values()];
+}
+
+/** Returns the deployments whose places a command on `data` names. The name of a Compose service may stand for its shared volume. */
+export function namedOrMounting(data: DataRef, views: readonly DeploymentView[]): readonly DeploymentView[] {
+  return data.name === undefined
+    ? deploymentsOf(data, views, { role: "mounts" })
+    : views.filter(({ name }) => name === data.name);
 }
 
 /** An entry with a directory also excludes the paths below it. */

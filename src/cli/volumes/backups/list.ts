@@ -23,6 +23,7 @@ import { formatSize } from "../../images/image-format.ts";
 import { show } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { formatTable } from "../../terminal/table.ts";
+import { resumeAdvice } from "./warnings.ts";
 
 export type AddOn = RepositoryAccess & { readonly view: DeploymentView };
 export type FoundBackup = Backup & { readonly access: RepositoryAccess };
@@ -44,7 +45,9 @@ export async function findAddOns(
     throw new CommandFailure({
       code: "not-found",
       message: `no backup add-on was found${namespace === undefined ? "" : ` in the namespace ${namespace}`}`,
-      next: "select its namespace with -n, or install it; muster add backup --help lists the parameters",
+      next:
+        (await resumeAdvice(client, namespace)) ??
+        "select its namespace with -n, or install it; muster add backup --help lists the parameters",
     });
   return views.map((view) => {
     const { command = [], files } = mainContainer(view.spec.template);

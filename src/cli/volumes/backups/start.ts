@@ -45,8 +45,7 @@ export function registerBackup(volume: VolumeCommand, context: CliContext): void
       const { namespace } = wanted ?? flags;
       const results: DataBackupStatus[] = [];
       for (const addOn of await findAddOns(client, namespace)) {
-        if (wanted === undefined || wanted.name !== undefined)
-          await printNotes(context, flags, await omissionLines(client, addOn, wanted?.name));
+        await printNotes(context, flags, await omissionLines(client, addOn, wanted));
         const data = coveredData((await client.deployments(namespace)).filter(isKnown), addOn, wanted);
         if (force) for (const one of data) await acceptData(client, addOn.self, one);
         if (data.length > 0) results.push(...(await backUp({ client, context, flags }, addOn, data)));

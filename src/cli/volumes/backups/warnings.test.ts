@@ -71,7 +71,8 @@ test("after delete --all, the backups are a problem everywhere until muster remo
   expect(await errorsOf("delete --all -n shop --yes --wait")).toContain(warning);
   expect((await node.muster("volume ls -n shop")).out).toContain("ended, last");
   await apply("shop", db);
-  for (const words of ["ps -n shop", "ps -A", "volume ls"]) expect(await errorsOf(words)).toContain(warning);
+  for (const words of ["ps -n shop", "ps -A", "volume ls", "volume backup -n shop"])
+    expect(await errorsOf(words)).toContain(warning);
   expect((await viewer.muster("ps -n shop")).errors).toContain("-n shop, with all earlier parameters,");
   expect(JSON.parse((await viewer.muster("volume ls -n shop --json")).out)).toMatchObject([
     { backup: { state: "ended" } },
@@ -149,4 +150,15 @@ test("the volume of a job gets backups, and a snapshot names the host path that 
   const status = await readBackupStatus(client, { namespace: "jobs", name: "backup" });
   expect(status?.data.map(({ of }) => of.name)).toEqual(["db", "report"]);
   expect(await errorsOf("volume snapshot jobs/report")).toContain("the snapshot omits the host path /tmp");
+});
+
+test("a snapshot of a shared volume names the host paths of the deployments that mount it", async () => {
+  await apply(
+    "pics",
+    "{name: web, image: web, mounts: [{volume: files, target: /f, shared: true}, '/tmp:/db']}",
+  );
+  for (const data of ["web", "volume:files"])
+    expect(await errorsOf(`volume snapshot -n pics ${data} --name ${data.at(0)}`)).toContain(
+      "which web mounts at /db",
+    );
 });

@@ -2,7 +2,8 @@
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { isBackupAddOn } from "../../../client/queries/backup-status.ts";
 import { findEndedBackups } from "../../../client/queries/ended-backups.ts";
-import { formatPlace, omittedPlacesOf } from "../../../client/queries/omitted-places.ts";
+import { formatPlace, namedOrMounting, omittedPlacesOf } from "../../../client/queries/omitted-places.ts";
+import { listStores } from "../../../client/queries/store-quorum.ts";
 import { findUnnamedData } from "../../../client/queries/unnamed-data.ts";
 import { formatEndedBackups, formatStoppedBackups } from "../../../format/backup-advice.ts";
 import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
@@ -66,15 +67,26 @@ export async function deletedAddOnLines(
   return lines;
 }
 
-/** Names the places with persistent files of a deployment that its snapshot lacks. */
+/** Names the places with persistent files that the users of the data have outside its snapshot. */
 export async function snapshotOmissions(client: MusterClient, of: DataRef): Promise<readonly string[]> {
-  const { namespace, name } = of;
-  const view =
-    name === undefined ? undefined : await client.inspect({ namespace, name }).catch(ignoreRefusal);
-  if (view === undefined) return [];
-  const places = omittedPlacesOf(view.spec, (await findUnnamedData(client, [view])).holders).map(formatPlace);
-  const separate = keptVolumesOf(view.spec).flatMap(({ name: owner, volume, stores }) =>
-    stores ? [] : `the volume ${volume}, which has its own snapshots as ${owner ?? `volume:${volume}`}`,
-  );
+  const listed = (await client.deployments(of.namespace).catch(ignoreRefusal)) ?? [];
+  const views = namedOrMounting(of, listed.filter(isKnown));
+  const { holders } = await findUnnamedData(client, views);
+  const places = views.flatMap(({ spec }) => omittedPlacesOf(spec, holders)).map(formatPlace);
+  const separate = (of.name === undefined ? [] : views)
+    .flatMap(({ spec }) => keptVolumesOf(spec))
+    .flatMap(({ name, volume, stores }) =>
+      stores ? [] : `the volume ${volume}, which has its own snapshots as ${name ?? `volume:${volume}`}`,
+    );
   return [...places, ...new Set(separate)].map((place) => `the snapshot omits ${place}`);
+}
+
+/** Returns the advice for a namespace whose backups have ended, if they have. */
+export async function resumeAdvice(
+  client: MusterClient,
+  namespace: string | undefined,
+): Promise<string | undefined> {
+  const stores = await listStores(client, namespace);
+  const [ended] = await findEndedBackups(client, stores, await client.deployments(namespace));
+  return ended && endedLine(ended);
 }
