@@ -279,6 +279,16 @@ test("only node/fleet reads the member list", () => {
   expect(linesWith(others, /\b(members|allKnownMembers|knownNodes)\(\)/), advice).toEqual([]);
 });
 
+test("only the resolver of names knows how a shared replicated volume is stored", () => {
+  // The first file resolves the arguments of volume commands, and the second `volume:NAME` in other commands.
+  const resolver = ["src/cli/volumes/volume-target.ts", "src/cli/terminal/target.ts"];
+  const clients = code.filter(
+    (path) => /^src\/(cli|client|addons)\//.test(path) && !isTest(path) && !resolver.includes(path),
+  );
+  const pattern = /\b(holderNameOf|heldVolumesOf)\b|[sS]pec\??\.holder\b/;
+  expect(linesWith(clients, pattern), "Use src/model/storage/volumes.ts.").toEqual([]);
+});
+
 test("src imports neither the simulator nor the benchmarks", () => {
   expect(
     linesWith(
