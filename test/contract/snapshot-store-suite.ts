@@ -85,6 +85,7 @@ export function runSnapshotStoreSuite(name: string, open: () => SnapshotMachine)
       const snapshot = await store.finish(recordOf(first, ["data", "log"]));
       expect(snapshot.bytes).toBeGreaterThan(0);
       expect(await machine.openSnapshots().list()).toEqual([snapshot]);
+      expect(snapshot.emptyVolumes).toBeUndefined();
       expect(await store.directory(first)).toBe(directory);
       expect(machine.readSnapshot(first, "data")).toEqual({ a: "1" });
       expect(machine.readSnapshot(first, "log")).toEqual({ c: "three" });
@@ -140,6 +141,13 @@ export function runSnapshotStoreSuite(name: string, open: () => SnapshotMachine)
       ]);
       abort.abort();
       for (const result of await results) expect(result).toMatchObject({ reason: expect.any(VolumeError) });
+    });
+
+    test("a snapshot names its volumes without files", async () => {
+      await store.createDraft(first);
+      await store.addEmpty(first, "data");
+      await store.finish(recordOf(first));
+      expect(await machine.openSnapshots().list()).toMatchObject([{ emptyVolumes: ["data"] }]);
     });
 
     test("a draft cannot be copied, or finished without its volumes", async () => {

@@ -60,6 +60,7 @@ function setUp() {
         name: "",
         atMs,
         volumes: ["files"],
+        identities: { files: Bun.hash(of.name ?? "").toString(16) },
         bytes: 1,
         node,
         nodeName: node,
@@ -73,13 +74,14 @@ function setUp() {
         lineage,
         snapshots,
         abandonments: async () => [],
+        isDownloading: async () => false,
         withRepository: (_options, work) => work(repository),
       },
-      keep,
+      { keep },
     );
     await destination.open({ mayCreate: true });
     const saved = await destination.save(data, await destination.take(data, { isAlone: true }), isAccepted);
-    await destination.expire([{ ...saved, ...data }]);
+    await destination.expire([{ ...saved, ...data }], { isInUse: () => true, forks: [] });
     return saved.id;
   };
   const listed = async () =>

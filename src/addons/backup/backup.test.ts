@@ -4,24 +4,35 @@ import { createMemoryNode } from "../../../test/memory-node.ts";
 import { userAt } from "../../../test/callers.ts";
 import { programCaller } from "../../model/permissions/program.ts";
 import { MusterClient } from "../../client/muster-client.ts";
+import { snapshotKeyOf } from "../../client/snapshots-client.ts";
 import { coverageOf, type Selection } from "../../client/queries/backup-coverage.ts";
-import { backupStatusKey, type BackupStatus } from "../../client/queries/backup-status.ts";
+import {
+  backupStatusKey,
+  type BackupStatus,
+  type DataBackupStatus,
+} from "../../client/queries/backup-status.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { formatData } from "../../model/storage/snapshot.ts";
+import { snapshotMount } from "../../model/storage/snapshot-mount.ts";
+import { mainContainer, singleContainer } from "../../model/deployment/template.ts";
+import { formatData, type SnapshotOperation, type SnapshotView } from "../../model/storage/snapshot.ts";
+import { lineageKey } from "../../model/storage/store.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { abandonmentsOf, discontinuityOf } from "./continuity.ts";
 import { Controller } from "./controller.ts";
 import { localDestination, ownSnapshots, type Destination } from "./destinations.ts";
 import { reportOf } from "./report.ts";
-import { acceptKey, runKey } from "./requests.ts";
+import { acceptData, acceptKey, readRequests, requestBackup, runKey } from "./requests.ts";
 import { withRepository } from "./restic/container.ts";
 import { OwnRuns } from "./restic/lease.ts";
-import { expired } from "./schedule.ts";
+import { isDownloading, RestoreInProgress } from "./downloads.ts";
+import { parseLaunchCommand } from "../../cli/addons/launch-command.ts";
+import { policyOf, usageOf } from "./retention.ts";
 
 const node = await createMemoryNode();
 const self = { namespace: "default", name: "backup" };
 const db = { namespace: "default", name: "db" };
+const usage = { isInUse: () => true, forks: [] };
 const hourMs = 3_600_000;
 const yearHours = 365 * 24;
 let views: readonly DeploymentView[] = [];
@@ -79,6 +90,7 @@ test.each([
   ["add backup password=sesame", "require repository="],
   ["add backup keys=sesame", "line 1 is not NAME=VALUE"],
   ["add backup keep=0", "from 1 to 999"],
+  ["add backup keep-daily=week", "from 0 to 999"],
   ["add backup schedule=daily", "schedule:"],
   ["add backup of=bd", "of=bd matches no"],
   ["volume backup", "no backup add-on"],
@@ -97,6 +109,9 @@ function controlled(selection = "db") {
     nowMs: 12 * hourMs,
     error: "",
     tooLarge: "",
+    isRestoring: false,
+    isChanged: false,
+    isRemoved: false,
     keys: [] as string[],
     listed: views as readonly ListedDeployment[],
     stored: { hasRepository: true, data: [] } as BackupStatus,
@@ -125,10 +140,15 @@ function controlled(selection = "db") {
         async save(_data, _snapshot, isAccepted) {
           calls.push(isAccepted ? "force" : "save");
           if (state.error !== "") throw new Error(state.error);
+          const changed = state.isChanged && !isAccepted ? { volumes: ["data"], since: "0" } : undefined;
           // The node with the data has a clock that is behind.
-          return { id: "1", atMs: state.nowMs - 60_000, bytes: 1 };
+          return { id: "1", atMs: state.nowMs - 60_000, bytes: 1, changed };
         },
-        expire: async () => void calls.push("expire"),
+        async expire() {
+          calls.push("expire");
+          if (state.isRestoring) throw new RestoreInProgress();
+        },
+        inventory: async () => (state.isRemoved ? [] : undefined),
       },
     },
     { of: selection, schedule: "0 0 * * *" },
@@ -141,7 +161,7 @@ function controlled(selection = "db") {
   };
   const problemsAt = (hours: number) =>
     reportOf(self, state.stored, undefined, hours * hourMs).problems.map(({ id }) => id);
-  return { state, roundAt, problemsAt };
+  return { state, controller, roundAt, problemsAt };
 }
 
 test("a backup runs at the installation, on schedule, once after downtime, and on request", async () => {
@@ -214,6 +234,92 @@ test("only an acceptance of this lineage causes a retry, and only one", async ()
   expect([await roundAt(12), await roundAt(12)]).toEqual(["create force", ""]);
 });
 
+test("retention waits for a restore without a problem, and runs in the first round after it", async () => {
+  const { state, roundAt, problemsAt } = controlled();
+  state.isRestoring = true;
+  expect([await roundAt(12), await roundAt(13), problemsAt(13)]).toEqual([
+    "create save expire",
+    "expire",
+    [],
+  ]);
+  state.isRestoring = false;
+  expect([await roundAt(14), await roundAt(15)]).toEqual(["expire", ""]);
+});
+
+test("retention removes nothing from a repository with known damage", async () => {
+  const { controller, roundAt } = controlled();
+  controller.status = { ...controller.status, check: { atMs: 12 * hourMs, damage: "a pack is missing" } };
+  expect(await roundAt(12)).toBe("create save");
+});
+
+test("a last backup that no longer exists is replaced at once, or no longer shown", async () => {
+  const { state, roundAt } = controlled();
+  await roundAt(12);
+  state.isRemoved = true;
+  expect(await roundAt(13)).toEndWith("save expire");
+  state.error = "full";
+  await roundAt(14);
+  expect(state.stored.data.map(({ last }) => last)).toEqual([undefined]);
+});
+
+test("changed data is a problem until an acceptance, which causes a backup at once", async () => {
+  const { state, roundAt, problemsAt } = controlled();
+  state.isChanged = true;
+  await roundAt(12);
+  expect([await roundAt(13), problemsAt(13)]).toEqual(["", ["changed default/db"]]);
+  state.keys = [acceptKey(db, "new")];
+  expect([await roundAt(14), problemsAt(14)]).toEqual(["open force expire", []]);
+});
+
+test("a request during a round gets a new version, also from the CLI of 0.4.0", async () => {
+  const client = new MusterClient(node.socketPath);
+  const store = { ...self, name: "requests" };
+  for (const request of [
+    () => requestBackup(client, store, "run:a"),
+    () => client.stores.put(store, "run:a", ""),
+  ]) {
+    await request();
+    const [{ version = 0 } = {}] = await readRequests(client, store);
+    await request();
+    expect(await client.stores.remove(store, "run:a", { ifVersion: version }).catch(String)).toBeString();
+    expect(await client.stores.get(store, "run:a")).toBeDefined();
+  }
+});
+
+test("the acceptance of a restore names the restored identities", async () => {
+  const client = new MusterClient(node.socketPath);
+  const store = { ...self, name: "acceptances" };
+  await client.stores.put(store, lineageKey, "new");
+  for (const [identities, restored] of [
+    [{ data: "a1" }, ["a1"]],
+    [{}, []],
+    [undefined, undefined],
+  ] as const) {
+    await acceptData(client, store, db, identities);
+    const found = (await readRequests(client, store)).find(({ key }) => key === acceptKey(db, "new"));
+    expect(found?.restored).toEqual(restored);
+  }
+});
+
+test.each([
+  ["keep=all", { keep: Infinity }, Infinity],
+  ["keep-weekly=4", { keep: 7, weekly: 4 }, Infinity],
+  ["keep=2 keep-daily=9", { keep: 2, daily: 9 }, Infinity],
+  ["keep=2", { keep: 2, daily: 0 }, 2],
+])("with %s, the add-on gets %j, and 0.4.0 keeps %d backups", async (words, policy, earlierKeep) => {
+  const client = new MusterClient(node.socketPath);
+  const name = `rules-${Bun.hash.crc32(words)}`;
+  // The second command reads the parameters from the installed spec.
+  for (const more of [words, "within=6s"])
+    expect(await node.muster(`add backup -n rules --name ${name} --no-wait ${more}`)).toMatchObject({
+      code: 0,
+    });
+  const { command = [] } = mainContainer((await client.inspect({ namespace: "rules", name })).spec.template);
+  expect(policyOf(parseLaunchCommand(command)?.given ?? {})).toMatchObject(policy);
+  // 0.4.0 reads the last value of a name, and converts it with Number.
+  expect(Number(command.findLast((word) => word.startsWith("keep="))?.slice(5))).toBe(earlierKeep);
+});
+
 test("a deployment that does not respond keeps its status, and a deleted one loses it", async () => {
   const { state, roundAt } = controlled();
   await roundAt(12);
@@ -225,9 +331,81 @@ test("a deployment that does not respond keeps its status, and a deleted one los
   expect(state.stored.data).toEqual([]);
 });
 
-test("retention keeps the new backup even if its order is the lowest", () => {
-  const backups = [1, 2, 3].map((order) => ({ id: String(order), order }));
-  expect(expired(backups, "1", 2)).toEqual([{ id: "2", order: 2 }]);
+test("an identity is a fork once two live volumes have it, unlike a shared volume in two backups", () => {
+  const entryOf = (name: string, identities: Record<string, string>, sharedVolumes: string[] = []) => ({
+    of: { ...db, name },
+    replicas: [0],
+    sharedVolumes,
+    overdueAtMs: 0,
+    last: { id: "1", atMs: 0, bytes: 1, identities },
+  });
+  const entries = [
+    entryOf("db", { data: "a", dumps: "b", dropped: "c" }, ["dumps"]),
+    entryOf("queue", { data: "a", dumps: "b" }, ["dumps"]),
+    entryOf("split", { wal: "c" }, ["wal"]),
+  ];
+  expect(usageOf(entries, views).forks).toEqual(["a"]);
+  expect(usageOf([], views, ["a"]).forks).toEqual(["a"]);
+});
+
+test.each([
+  ["an import without a run", true, undefined, "s3:own", true],
+  ["an import whose run starts", true, "starting", "s3:own", true],
+  ["an import whose command was killed", true, "completed", "s3:own", false],
+  ["an import from another repository", true, "running", "s3:other", false],
+  ["a run whose node has not listed its import", false, "running", "s3:own", true],
+  ["no import", false, undefined, "s3:own", false],
+])("%s is judged as a download or not", async (_case, hasImport, phase, repository, expected) => {
+  const client = new MusterClient(node.socketPath);
+  // A clone downloads in the namespace of its target.
+  const namespace = hasImport ? "staging" : "default";
+  const operations = hasImport ? [{ kind: "import", stage: "importing", id: "1", namespace }] : [];
+  spyOn(client.snapshots, "list").mockResolvedValue({ operations } as never);
+  const view = views.find(({ name }) => name === "db");
+  const container = {
+    ...(view && mainContainer(view.spec.template)),
+    mounts: [snapshotMount("1", "/data", false)],
+  };
+  const template = singleContainer({ ...container, image: "restic", env: { RESTIC_REPOSITORY: repository } });
+  const run = { ...view, spec: { ...view?.spec, template }, replicas: [{ ...view?.replicas[0], phase }] };
+  spyOn(client, "deployments").mockImplementation(
+    async (one) => (phase && one === namespace ? [run] : []) as never,
+  );
+  expect(await isDownloading(client, "default", "s3:own")).toBe(expected);
+});
+
+test("local snapshots report changed data until it is accepted or restored, and wait for a restore", async () => {
+  let taken: SnapshotView[] = [];
+  let operations: SnapshotOperation[] = [];
+  const local = localDestination(
+    {
+      take: () => Promise.reject(new Error("unused")),
+      list: async () => taken,
+      remove: async ({ id }) => void (taken = taken.filter((one) => one.id !== id)),
+      overview: async () => ({ snapshots: taken, operations, unreachable: [] }),
+    },
+    { keep: 1 },
+  );
+  let changed: DataBackupStatus["changed"];
+  const backUp = async (atMs: number, data: string, isAccepted = false) => {
+    const names = { id: String(atMs), name: String(atMs), node: "n1", nodeName: "n1" };
+    const snapshot = { ...names, of: db, atMs, volumes: ["data"], identities: { data }, bytes: 1 };
+    taken.push(snapshot);
+    const saved = await local.save({ of: db, sharedVolumes: [], changed }, snapshot, isAccepted);
+    ({ changed } = saved);
+    await local.expire([{ ...saved, of: db }], usage);
+    return `${changed?.since ?? "confirmed"}: ${taken.map(({ id }) => id).join(" ")}`;
+  };
+  expect([await backUp(1, "a"), await backUp(2, "b"), await backUp(3, "b"), await backUp(4, "a")]).toEqual([
+    "confirmed: 1",
+    "1: 1 2",
+    "1: 1 3",
+    "confirmed: 3 4",
+  ]);
+  expect(await backUp(5, "b", true)).toBe("confirmed: 4 5");
+  operations = [{ kind: "restore", stage: "copying" } as never];
+  expect(await backUp(6, "b").catch((error: unknown) => error)).toBeInstanceOf(RestoreInProgress);
+  expect(taken).toHaveLength(3);
 });
 
 async function saveDb(destination: Destination) {
@@ -237,11 +415,13 @@ async function saveDb(destination: Destination) {
 
 test("local retention spares a user's snapshot with a name like the add-on's", async () => {
   const program = userAt(node, programCaller({ deployment: "default/backup", replica: 0, api: "fleet" }));
-  const local = localDestination(ownSnapshots(program.client, self, 5_000, new AbortController().signal), 1);
+  const local = localDestination(ownSnapshots(program.client, self, 5_000, new AbortController().signal), {
+    keep: 1,
+  });
   await node.muster("volume snapshot db --name backup-1");
   await saveDb(local);
   const saved = await saveDb(local);
-  await local.expire([{ ...saved, of: db }]);
+  await local.expire([{ ...saved, of: db }], usage);
   expect((await program.client.snapshots.list({})).snapshots.map(({ name }) => name)).toEqual([
     "backup-1",
     saved.id,
@@ -257,13 +437,13 @@ test("local retention keeps the last snapshots, whatever their dates", async () 
     5_000,
     new AbortController().signal,
   );
-  const local = localDestination(snapshots, 2);
+  const local = localDestination(snapshots, { keep: 2 });
   const names: string[] = [];
   try {
     for (const day of ["2031-01-01", "2030-01-02", "1970-01-01", "2030-01-04"]) {
       setSystemTime(new Date(day));
       const saved = await saveDb(local);
-      await local.expire([{ ...saved, of: db }]);
+      await local.expire([{ ...saved, of: db }], usage);
       names.push(saved.id);
       const kept = (await snapshots.list("backup")).map(({ name }) => name);
       expect(kept.toSorted()).toEqual(names.slice(-2).toSorted());
@@ -273,6 +453,30 @@ test("local retention keeps the last snapshots, whatever their dates", async () 
     await program.close();
   }
   expect(names[0]).toBe("backup-20310101-000000.000");
+});
+
+test("an editor restores the add-on's snapshot, but cannot remove or consume it", async () => {
+  const program = userAt(node, programCaller({ deployment: "default/guarded", replica: 0, api: "fleet" }));
+  const editor = userAt(node, { name: "ann", role: "editor" });
+  const { signal } = new AbortController();
+  const snapshots = ownSnapshots(program.client, { ...self, name: "guarded" }, 5_000, signal);
+  const local = localDestination(snapshots, { keep: 1 });
+  const snapshot = await snapshots.take(db, "backup");
+  expect((await editor.muster(`volume rm db@${snapshot.name}`)).errors).toContain(
+    "only an operator can remove",
+  );
+  const consuming = editor.client.snapshots.restore({
+    snapshot: snapshotKeyOf(snapshot),
+    into: db,
+    replace: true,
+    consume: true,
+  });
+  expect(await consuming.catch(String)).toContain("only an operator can remove");
+  expect(await editor.muster(`volume restore db@${snapshot.name}`)).toMatchObject({ code: 0 });
+  expect(await local.inventory()).toMatchObject([{ id: snapshot.name }]);
+  expect(await node.muster(`volume rm db@${snapshot.name}`)).toMatchObject({ code: 0 });
+  expect(await local.inventory()).toEqual([]);
+  await Promise.all([program.close(), editor.close()]);
 });
 
 test("an editor cannot list, start or restore backups", async () => {

@@ -1,10 +1,16 @@
 /** The backup add-on, which backs up the volumes of its namespace. Documented in docs/reference/volume-backups.md. */
 import { CommandFailure } from "../../client/failures.ts";
 import { coverageOf } from "../../client/queries/backup-coverage.ts";
+import { joined } from "../../format/counting.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { mainContainer } from "../../model/deployment/template.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { behindProblem, isBehind, sftpBackupsSince } from "../../model/fleet/protocol.ts";
+import {
+  behindProblem,
+  isBehind,
+  retentionRulesSince,
+  sftpBackupsSince,
+} from "../../model/fleet/protocol.ts";
 import { isTimeZone } from "../../model/jobs/calendar.ts";
 import { parseSchedule } from "../../model/jobs/schedule.ts";
 import type { Outcome } from "../../model/outcome.ts";
@@ -17,6 +23,7 @@ import { formatUnmatched } from "./report.ts";
 import { withRepository } from "./restic/container.ts";
 import { parseKeys } from "./restic/keys.ts";
 import { isSftp, normalizeHostKeys, parsePrivateKey, parseSftpAddress, pinnedKeysOf } from "./restic/sftp.ts";
+import { periodParameters } from "./retention.ts";
 import { runBackups } from "./run.ts";
 
 const errorOf = (outcome: Outcome<unknown, string>) => (outcome.ok ? undefined : outcome.error);
@@ -57,6 +64,9 @@ function sftpFault({ values, secrets }: InstallContext): string | undefined {
     : undefined;
 }
 
+const hasNewRules = (values: Values): boolean =>
+  values["keep"] === "all" || periodParameters.some((name) => Number(values[name]) > 0);
+
 export const backup: Addon = {
   name: "backup",
   summary: "backs up a namespace's volumes on a schedule, to a restic repository or as snapshots",
@@ -86,10 +96,15 @@ export const backup: Addon = {
     },
     {
       name: "keep",
-      help: "how many backups to keep of each deployment or volume",
+      help: "how many of the newest backups to keep of each volume, or all",
       default: "7",
-      fault: expecting(/^[1-9]\d{0,2}$/, "a number from 1 to 999"),
+      fault: expecting(/^([1-9]\d{0,2}|all)$/, "a number from 1 to 999, or all"),
     },
+    ...periodParameters.map((name, at) => ({
+      name,
+      help: `also keep the last backup of this many ${["days", "weeks", "months"][at]}`,
+      fault: expecting(/^(0|[1-9]\d{0,2})$/, "a number from 0 to 999"),
+    })),
     {
       name: "within",
       help: "the longest pause of the containers for a snapshot",
@@ -155,6 +170,8 @@ export const backup: Addon = {
       ? "password=, keys= and ca= require repository="
       : undefined;
   },
+  // 0.4.0 would ignore the periods, and with `all` it would keep only one backup. This count makes it delete none.
+  forEarlierRelease: (values) => (hasNewRules(values) ? { keep: "Infinity" } : {}),
   async check({ self, values }, client, { spec, signal, note }) {
     // The agent refuses the installation itself with a better message.
     if ((await client.self()).role !== "operator") return;
@@ -168,6 +185,13 @@ export const backup: Addon = {
         message: formatUnmatched(self, unmatched),
         next: "muster volume ls lists the volumes; -n selects the namespace",
       });
+    const earlier = (hasNewRules(values) ? await client.reachableNodes() : []).filter(
+      ({ status, protocol }) => status !== "left" && isBehind(protocol ?? Infinity, retentionRulesSince),
+    );
+    if (earlier.length > 0)
+      await note(
+        `warning: the add-on removes no old backups while it runs on an earlier release; upgrade ${joined(earlier.map(({ name }) => name))}`,
+      );
     if (values["repository"] === undefined) return;
     // The add-on may run on any machine, and an earlier release would ignore both keys.
     const nodes = isSftp(values["repository"]) ? await client.reachableNodes() : [];

@@ -5,12 +5,12 @@ import { formatBytes } from "../../format/bytes.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import type { Timetable } from "../../model/jobs/calendar.ts";
 import { formatData, type SnapshotView } from "../../model/storage/snapshot.ts";
-import type { ValueView } from "../../model/storage/store.ts";
 import type { Destination, Saved, SavedData } from "./destinations.ts";
-import { acceptKey, runKey, runPrefix } from "./requests.ts";
+import { RestoreInProgress } from "./downloads.ts";
+import { acceptKey, runKey, runPrefix, type Request } from "./requests.ts";
+import { usageOf } from "./retention.ts";
 import { deadlineOf, isDue, overdueAtMs } from "./schedule.ts";
 
-type Request = Pick<ValueView, "key" | "version">;
 type AcceptanceOf = (entry: DataBackupStatus) => Request | undefined;
 
 /** Half of the operations that a node runs for one namespace, so that a user's snapshot or restore can start too. */
@@ -40,6 +40,10 @@ export class Controller {
   #saved: BackupStatus | undefined;
   /** The acceptances that have already caused a retry, by version. */
   readonly #triedAcceptances = new Set<number>();
+  /** The namespace's deployments at the start of the round. */
+  #listed: readonly ListedDeployment[] = [];
+  /** The new backups whose retention waits for a restore. */
+  #unexpired: readonly SavedData[] = [];
 
   constructor(ports: ControllerPorts, settings: Selection & Timetable, status: BackupStatus) {
     this.#ports = ports;
@@ -58,21 +62,23 @@ export class Controller {
     // A restart may bring corrected parameters.
     const isFirst = this.#saved === undefined;
     const starting = await this.#refresh();
+    await this.#dropRemovedBackups();
     const due = this.status.data.filter((entry) => {
-      const { of, last, failure } = entry;
+      const { of, last, failure, changed } = entry;
       if (requestOf(runKey(of)) !== undefined) return true;
       const acceptance = acceptanceOf(entry);
       const isAcceptanceNew = acceptance !== undefined && !this.#triedAcceptances.has(acceptance.version);
       const isNew = (last ?? failure) === undefined || isAcceptanceNew;
       if (isNew && starting.includes(formatData(of)) && ports.now() < entry.overdueAtMs) return false;
       if (acceptance !== undefined) this.#triedAcceptances.add(acceptance.version);
+      if (changed !== undefined && isAcceptanceNew) return true;
       return (
         (failure !== undefined && (isFirst || isAcceptanceNew)) || isDue(this.#settings, entry, ports.now())
       );
     });
     if (isFirst || due.length > 0) await ports.removeLeftovers();
     const saved = due.length > 0 ? await this.#backUp(due, acceptanceOf) : [];
-    if (saved.length > 0) await this.#expire(saved);
+    await this.#expire(saved);
     for (const request of requests) if (request.key.startsWith(runPrefix)) await ports.removeRequest(request);
   }
 
@@ -94,8 +100,24 @@ export class Controller {
       entries.set(name, this.#withDeadline({ ...known, ...data }));
     }
     this.coverage = coverage;
+    this.#listed = listed;
     await this.#save({ data: [...entries.values()] });
     return coverage.data.filter(({ isReady }) => !isReady).map(({ of }) => formatData(of));
+  }
+
+  /** Makes a backup due at once if the last one no longer exists. */
+  async #dropRemovedBackups(): Promise<void> {
+    const { destination, log } = this.#ports;
+    const inventory = await this.#attempt(destination.inventory());
+    if (typeof inventory === "string") return log(`cannot list the backups: ${inventory}`);
+    if (inventory === undefined) return;
+    const existing = new Set(inventory.map(({ of, id }) => `${formatData(of)}@${id}`));
+    for (const entry of this.status.data) {
+      const name = formatData(entry.of);
+      if (entry.last === undefined || existing.has(`${name}@${entry.last.id}`)) continue;
+      log(`the backup ${entry.last.id} of ${name} no longer exists`);
+      await this.#replace(entry, { last: undefined });
+    }
   }
 
   #withDeadline(entry: DataBackupStatus): DataBackupStatus {
@@ -119,7 +141,7 @@ export class Controller {
         destination.save(
           entry,
           together?.get(entry) ?? (await destination.take(entry, { isAlone: true })),
-          acceptance !== undefined,
+          acceptance?.restored ?? acceptance !== undefined,
         );
       const result = refusal ?? (await this.#attempt(save()));
       await this.#record(entry, result, beganMs);
@@ -154,14 +176,28 @@ export class Controller {
       return this.#replace(entry, { failure: { atMs: now(), message: result, count } });
     }
     log(`backed up ${name} as ${result.id} (${formatBytes(result.bytes)})`);
-    return this.#replace(entry, { last: { ...result, beganMs }, failure: undefined });
+    const { changed, ...last } = result;
+    return this.#replace(entry, { last: { ...last, beganMs }, changed, failure: undefined });
   }
 
   async #expire(saved: readonly SavedData[]): Promise<void> {
     const { destination, log } = this.#ports;
-    const retentionFailure = (await this.#attempt(destination.expire(saved))) ?? undefined;
+    const usage = usageOf(this.status.data, this.#listed, this.status.forks);
+    if (usage.forks.length > 0) await this.#save({ forks: [...usage.forks] });
+    const added = [
+      ...new Map([...this.#unexpired, ...saved].map((one) => [formatData(one.of), one])).values(),
+    ];
+    this.#unexpired = [];
+    // In a damaged repository, any backup may be the last good one.
+    if (added.length === 0 || this.status.check?.damage !== undefined) return;
+    const removal = destination.expire(added, usage).catch((error: unknown) => {
+      if (!(error instanceof RestoreInProgress)) throw error;
+      this.#unexpired = added;
+      if (saved.length > 0) log("old backups stay until the restore in progress has ended");
+    });
+    const retentionFailure = (await this.#attempt(removal)) ?? undefined;
     if (retentionFailure !== undefined) log(`old backups were not removed: ${retentionFailure}`);
-    await this.#save({ retentionFailure });
+    if (this.#unexpired.length === 0) await this.#save({ retentionFailure });
   }
 
   /** Returns the result, or the error's message. An interruption is not a failure. */

@@ -10,18 +10,21 @@ import {
   type DataRef,
   type SnapshotOperation,
   type SnapshotRequest,
+  type SnapshotsView,
   type SnapshotView,
 } from "../../model/storage/snapshot.ts";
 import type { Instance } from "../addon.ts";
-import { discontinuityOf, partsOf, type Abandonments } from "./continuity.ts";
+import { changeOf, discontinuityOf, partsOf, type Abandonments, type Acceptance } from "./continuity.ts";
+import { RestoreInProgress } from "./downloads.ts";
 import type { ContainerOptions } from "./restic/container.ts";
 import { shortBackupId, type Backup, type Repository } from "./restic/repository.ts";
 import { lowRoomOf, type LiveUploads, type Source } from "./room.ts";
-import { expired, nextOrder } from "./schedule.ts";
+import { expiredBackups, type Policy, type Usage } from "./retention.ts";
+import { nextOrder } from "./schedule.ts";
 
-export type Saved = NonNullable<DataBackupStatus["last"]>;
+export type Saved = NonNullable<DataBackupStatus["last"]> & Pick<DataBackupStatus, "changed">;
 export type SavedData = Saved & { readonly of: DataRef };
-type Data = Pick<DataBackupStatus, "of" | "sharedVolumes">;
+type Data = Pick<DataBackupStatus, "of" | "sharedVolumes" | "changed">;
 
 /** A round calls `open`, then `take` and `save` for each data, and `expire` if a backup has succeeded. */
 export interface Destination {
@@ -29,11 +32,16 @@ export interface Destination {
   /** With `isAlone`, the round holds no other temporary snapshot, and a failure is final. */
   take(data: Data, options: { readonly isAlone: boolean }): Promise<Source>;
   /** Makes a backup of the snapshot. Removes a temporary snapshot, even after a failure. */
-  save(data: Data, snapshot: Source, isAccepted: boolean): Promise<Saved>;
-  expire(saved: readonly SavedData[]): Promise<void>;
+  save(data: Data, snapshot: Source, acceptance: Acceptance): Promise<Saved>;
+  /** Rejects with RestoreInProgress if it must be repeated later. */
+  expire(saved: readonly SavedData[], usage: Usage): Promise<void>;
+  /** Returns the backups that exist, or undefined if that is unknown or too costly now. Each round calls it first. */
+  inventory(): Promise<readonly Pick<SavedData, "of" | "id">[] | undefined>;
 }
 
 const busyMaxMs = 30 * 60_000;
+/** Listing a repository takes a container, so a round without a backup does it this rarely. */
+const inventoryMs = 3_600_000;
 
 const isSame = (one: DataRef, other: DataRef): boolean => formatData(one) === formatData(other);
 
@@ -50,9 +58,16 @@ function withOrder(snapshot: SnapshotView): SnapshotView & { readonly order: num
 }
 
 /** Returns the snapshots of one add-on. The agent records who took a snapshot, so no user's snapshot is among them. */
-export async function snapshotsOfAddOn(client: MusterClient, { namespace, name }: Instance) {
-  const { snapshots } = await client.snapshots.list({ namespace });
-  return snapshots.filter(({ by = "" }) => by.startsWith(`${namespace}/${name}/`));
+export async function snapshotsOfAddOn(client: MusterClient, self: Instance) {
+  return (await overviewOf(client, self)).snapshots;
+}
+
+async function overviewOf(client: MusterClient, { namespace, name }: Instance): Promise<SnapshotsView> {
+  const view = await client.snapshots.list({ namespace });
+  return {
+    ...view,
+    snapshots: view.snapshots.filter(({ by = "" }) => by.startsWith(`${namespace}/${name}/`)),
+  };
 }
 
 export function ownSnapshots(
@@ -104,32 +119,52 @@ export function ownSnapshots(
       return (await snapshotsOfAddOn(client, self)).filter(({ name }) => name.startsWith(`${kind}-`));
     },
     remove: (snapshot: SnapshotView) => client.uninterrupted().snapshots.remove(snapshot),
+    /** Returns all operations of the namespace, but only the add-on's snapshots. */
+    overview: () => overviewOf(client, self),
   };
 }
 
-export type OwnSnapshots = ReturnType<typeof ownSnapshots>;
+export type OwnSnapshots = Omit<ReturnType<typeof ownSnapshots>, "overview">;
 
-export function localDestination(snapshots: OwnSnapshots, keep: number): Destination {
+function savedOf(id: string, { atMs, bytes, volumes, identities, isLive, lowRoomBytes }: Source): Saved {
+  return { id, atMs, bytes, volumes: [...volumes], identities, isLive, lowRoomBytes };
+}
+
+export function localDestination(snapshots: ReturnType<typeof ownSnapshots>, policy: Policy): Destination {
+  const backups = async () =>
+    (await snapshots.list("backup"))
+      .map((one) => ({ ...withOrder(one), sharedVolumes: one.shared ?? (one.of.name ? [] : one.volumes) }))
+      .toSorted((a, b) => b.order - a.order);
   return {
     open: async () => {},
     async take({ of }) {
-      const earlier = (await snapshots.list("backup")).filter((one) => isSame(one.of, of));
+      const earlier = await snapshots.list("backup");
       return snapshots.take(of, "backup", earlier);
     },
-    save: async (_data, { name, atMs, bytes, volumes, lowRoomBytes }) => ({
-      id: name,
-      atMs,
-      bytes,
-      volumes: [...volumes],
-      lowRoomBytes,
-    }),
-    async expire(saved) {
-      const all = await snapshots.list("backup");
-      for (const { of, id: name } of saved) {
-        const own = all.filter((one) => isSame(one.of, of)).map(withOrder);
-        const latest = own.find((one) => one.name === name);
-        for (const old of latest ? expired(own, latest.id, keep) : []) await snapshots.remove(old);
+    async save({ sharedVolumes, changed }, snapshot, acceptance) {
+      // A snapshot has no tags, so only the status knows of a change that the user has not confirmed.
+      const earlier = (await backups())
+        .filter(({ id, name }) => id !== snapshot.id && name === (changed?.since ?? name))
+        .map((one) => ({ ...one, id: one.name, lineage: "", isConfirmed: true }));
+      const present = { ...snapshot, sharedVolumes, lineage: "" };
+      return { ...savedOf(snapshot.name, snapshot), changed: changeOf(present, earlier, acceptance) };
+    },
+    async expire(saved, usage) {
+      const isNew = (one: SnapshotView) => saved.some(({ of, id }) => one.name === id && isSame(one.of, of));
+      for (const old of expiredBackups(await backups(), isNew, { policy, usage, nowMs: Date.now() })) {
+        const { operations } = await snapshots.overview();
+        if (operations.some((one) => one.kind === "restore" && !isFinished(one)))
+          throw new RestoreInProgress();
+        // The node refuses while a clone into another namespace, or a job, reads the snapshot.
+        await snapshots.remove(old).catch((error: unknown) => {
+          if (!hasCode(error, "not-found"))
+            throw hasCode(error, "conflict") ? new RestoreInProgress() : error;
+        });
       }
+    },
+    async inventory() {
+      const { snapshots: all, unreachable } = await snapshots.overview();
+      return unreachable.length > 0 ? undefined : all.map(({ of, name }) => ({ of, id: name }));
     },
   };
 }
@@ -140,23 +175,28 @@ export interface RepositoryPorts {
   readonly snapshots: OwnSnapshots;
   readonly live?: LiveUploads;
   readonly abandonments: Abandonments;
+  isDownloading(): Promise<boolean>;
   withRepository<T>(
     options: Pick<ContainerOptions, "node" | "snapshot">,
     work: (repository: Repository) => Promise<T>,
   ): Promise<T>;
 }
 
-export function repositoryDestination(
-  { self, lineage, snapshots, live, abandonments, withRepository }: RepositoryPorts,
-  keep: number,
-): Destination {
+export function repositoryDestination(ports: RepositoryPorts, policy: Policy): Destination {
+  const { self, lineage, snapshots, live, abandonments, withRepository } = ports;
   let earlier: readonly Backup[] = [];
+  /** `isUnread` means that `earlier` is newer than the last inventory. */
+  let listing = { atMs: Date.now(), isUnread: false };
+  async function list(repository: Repository): Promise<void> {
+    earlier = (await repository.list(self.namespace)).filter(({ isComplete }) => isComplete);
+    listing = { atMs: Date.now(), isUnread: true };
+  }
   return {
     open: (options) =>
       withRepository({}, async (repository) => {
         await repository.open(options);
         await repository.unlock();
-        earlier = (await repository.list(self.namespace)).filter(({ isComplete }) => isComplete);
+        await list(repository);
       }),
     take: ({ of }, { isAlone }) =>
       snapshots
@@ -164,12 +204,13 @@ export function repositoryDestination(
         .catch((error: unknown) =>
           isAlone && live ? live.insteadOfSnapshot(of, error) : Promise.reject(error),
         ),
-    async save({ of, sharedVolumes }, snapshot, isAccepted) {
-      const { id, node, atMs, bytes, volumes, isLive, lowRoomBytes } = snapshot;
+    async save({ of, sharedVolumes }, snapshot, acceptance) {
+      const { id, node, atMs, bytes, volumes, isLive, identities = {}, emptyVolumes = [] } = snapshot;
       try {
-        const reason = isAccepted
-          ? undefined
-          : await discontinuityOf({ of, sharedVolumes, lineage, node }, earlier, abandonments);
+        const reason =
+          acceptance !== false
+            ? undefined
+            : await discontinuityOf({ of, sharedVolumes, lineage, node }, earlier, abandonments);
         if (reason !== undefined)
           throw new Error(
             `${reason}, so this data may be empty: run muster volume restore ${formatData(of)} --backup latest, or keep this data with muster volume backup ${formatData(of)} --force`,
@@ -179,6 +220,7 @@ export function repositoryDestination(
           partsOf({ of, sharedVolumes }).map((data) => abandonments(data).catch(() => [])),
         );
         const position = { order: nextOrder(earlier, atMs), abandonments: [...new Set(known.flat())] };
+        const changed = changeOf({ of, sharedVolumes, volumes, identities, lineage }, earlier, acceptance);
         const backup = await withRepository(
           { node, snapshot: { id, readOnly: true, ...(isLive && { liveVolumes: volumes }) } },
           (repository) =>
@@ -188,6 +230,9 @@ export function repositoryDestination(
                 atMs,
                 bytes,
                 volumes,
+                identities,
+                emptyVolumes,
+                isConfirmed: changed === undefined,
                 sharedVolumes,
                 addOn: self.name,
                 lineage,
@@ -199,27 +244,55 @@ export function repositoryDestination(
             ),
         );
         earlier = [backup, ...earlier];
-        return { id: shortBackupId(backup), atMs, bytes, volumes: [...volumes], isLive, lowRoomBytes };
+        return {
+          ...savedOf(shortBackupId(backup), snapshot),
+          changed: changed && { ...changed, since: shortBackupId({ id: changed.since }) },
+        };
       } finally {
         // The next round removes a snapshot that remains.
         await (isLive && live ? live.end(snapshot) : snapshots.remove(snapshot)).catch(() => undefined);
       }
     },
-    expire: (saved) =>
-      withRepository({}, async (repository) => {
-        // Another lineage may still run, for example while this fleet is a rehearsal of a restore.
-        const all = (await repository.list(self.namespace)).filter(
-          (one) => one.addOn === self.name && one.lineage === lineage,
-        );
-        const old = saved.flatMap(({ of, id }) => {
-          const own = all.filter((one) => isSame(one.of, of));
-          const latest = own.find((one) => one.id.startsWith(id));
-          const complete = own.filter(({ isComplete }) => isComplete);
-          return latest
-            ? [...own.filter(({ isComplete }) => !isComplete), ...expired(complete, latest.id, keep)]
-            : [];
+    expire: (saved, usage) => removeExpired(ports, policy, saved, usage),
+    async inventory() {
+      if (!listing.isUnread && Math.abs(Date.now() - listing.atMs) >= inventoryMs) {
+        // A failure is not repeated sooner either.
+        listing = { ...listing, atMs: Date.now() };
+        await withRepository({}, async (repository) => {
+          await repository.open({ mayCreate: false });
+          await list(repository);
         });
-        await repository.remove(old);
-      }),
+      }
+      if (!listing.isUnread) return undefined;
+      listing = { ...listing, isUnread: false };
+      return earlier.map((one) => ({ of: one.of, id: shortBackupId(one) }));
+    },
   };
+}
+
+async function removeExpired(
+  { self, lineage, isDownloading, withRepository }: RepositoryPorts,
+  policy: Policy,
+  saved: readonly SavedData[],
+  usage: Usage,
+): Promise<void> {
+  async function spareDownloads(): Promise<void> {
+    if (await isDownloading()) throw new RestoreInProgress();
+  }
+  // An append-only server refuses every deletion, even that of an incomplete backup.
+  if (policy.keep === Infinity) return;
+  await spareDownloads();
+  await withRepository({}, async (repository) => {
+    // Another lineage may still run, for example while this fleet is a rehearsal of a restore.
+    const all = (await repository.list(self.namespace)).filter(
+      (one) => one.addOn === self.name && one.lineage === lineage,
+    );
+    const complete = all.filter(({ isComplete }) => isComplete);
+    const added = complete.filter((one) => saved.some(({ id }) => one.id.startsWith(id)));
+    const old = [
+      ...all.filter((one) => !one.isComplete && added.some(({ of }) => isSame(one.of, of))),
+      ...expiredBackups(complete, (one) => added.includes(one), { policy, usage, nowMs: Date.now() }),
+    ];
+    await repository.remove(old, spareDownloads);
+  });
 }

@@ -2,7 +2,8 @@
 import type { Report } from "../../client/keep-reporting.ts";
 import type { ProgramProblem } from "../../client/problem-reporter.ts";
 import type { Coverage } from "../../client/queries/backup-coverage.ts";
-import { backupState, type BackupStatus } from "../../client/queries/backup-status.ts";
+import { backupState, type BackupStatus, type DataBackupStatus } from "../../client/queries/backup-status.ts";
+import { joined } from "../../format/counting.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { formatData } from "../../model/storage/snapshot.ts";
 import type { Instance } from "../addon.ts";
@@ -41,6 +42,10 @@ export function reportOf(
       message: `the repository is damaged: ${check.damage}`,
       next: `muster volume backup -n ${self.namespace} saves the present files again; check the storage service's disks`,
     });
+  for (const entry of data) {
+    const change = changeProblem(entry, hasRepository);
+    if (change !== undefined) problems.push(change);
+  }
   if (retentionFailure !== undefined)
     problems.push({ id: "retention", message: `old backups were not removed: ${retentionFailure}` });
   for (const name of coverage?.unmatched ?? [])
@@ -62,6 +67,28 @@ export function reportOf(
     backup_damaged: Number(check?.damage !== undefined),
   }).map(([name, value]) => ({ name, labels: {}, value }));
   return { problems, gauges: [...(hasRepository ? ofRepository : []), ...gauges] };
+}
+
+/** Describes volumes that have other data than before, if the entry has any. */
+export function changeProblem(
+  { of, changed, last }: DataBackupStatus,
+  hasRepository: boolean,
+): (ProgramProblem & { readonly next: string }) | undefined {
+  if (changed === undefined) return undefined;
+  const name = formatData(of);
+  const { volumes, since } = changed;
+  const subject =
+    volumes.length === 1
+      ? `the volume ${volumes[0]} of ${name} has`
+      : `the volumes ${joined(volumes)} of ${name} have`;
+  // A machine of 0.4.0 reports no identities.
+  const isCertain = volumes.every((volume) => last?.identities?.[volume] !== undefined);
+  const restore = hasRepository ? `${name} --backup ${since}` : `${name}@${since}`;
+  return {
+    id: `changed ${name}`,
+    message: `${subject} ${isCertain ? "" : "possibly "}other data than in the backup ${since}, and may have started empty; the earlier backups are kept`,
+    next: `run muster volume restore ${restore}, or confirm the new data with muster volume backup ${name} --force`,
+  };
 }
 
 export function formatUnmatched({ namespace }: Instance, name: string): string {

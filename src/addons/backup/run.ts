@@ -14,12 +14,13 @@ import {
   ownSnapshots,
   repositoryDestination,
   type Destination,
-  type OwnSnapshots,
   type RepositoryPorts,
 } from "./destinations.ts";
 import { reportOf } from "./report.ts";
 import { ensureLineage } from "./lineage.ts";
-import { runPrefix } from "./requests.ts";
+import { isDownloading } from "./downloads.ts";
+import { readRequests, runPrefix } from "./requests.ts";
+import { policyOf } from "./retention.ts";
 import { liveUploads } from "./room.ts";
 import { removeLeftoverRuns, withRepository, type ContainerOptions } from "./restic/container.ts";
 import { withoutSecrets } from "./restic/keys.ts";
@@ -114,7 +115,7 @@ async function controllerOf(running: RunContext, held: HeldLock, omissions: Omis
         await omissions.update(listed);
         return listed;
       },
-      requests: async () => (await client.stores.values(self)).values,
+      requests: () => readRequests(client, self),
       async removeRequest({ key, version }) {
         await client.stores.remove(self, key, { ifVersion: version }).catch((error: unknown) => {
           if (!hasCode(error, "changed", "not-found")) throw error;
@@ -154,12 +155,12 @@ function repositoryUser(
 
 function destinationOf(
   { client, self, values, signal }: RunContext,
-  snapshots: OwnSnapshots,
+  snapshots: ReturnType<typeof ownSnapshots>,
   lineage: string,
   useRepository: RepositoryPorts["withRepository"],
 ): Destination {
-  const keep = Number(values["keep"]);
-  if (values["repository"] === undefined) return localDestination(snapshots, keep);
+  const policy = policyOf(values);
+  if (values["repository"] === undefined) return localDestination(snapshots, policy);
   return repositoryDestination(
     {
       self,
@@ -167,8 +168,9 @@ function destinationOf(
       snapshots,
       live: liveUploads({ client, self, values, signal }),
       abandonments: (data) => abandonmentsOf({ client, self, signal }, data, lineage),
+      isDownloading: () => isDownloading(client, self.namespace, values["repository"]),
       withRepository: useRepository,
     },
-    keep,
+    policy,
   );
 }

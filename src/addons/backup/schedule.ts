@@ -1,4 +1,4 @@
-/** Decides when backups are due, overdue and expired. No I/O. */
+/** Decides when backups are due and overdue. No I/O. */
 import type { DataBackupStatus } from "../../client/queries/backup-status.ts";
 import { backoffMs } from "../../model/backoff.ts";
 import { isFuture } from "../../model/future-time.ts";
@@ -46,16 +46,4 @@ export function overdueAtMs(timetable: Timetable, dueMs: number): number {
 /** Returns the `order` of a new backup: its time, unless an earlier backup has that order or a higher one. */
 export function nextOrder(earlier: readonly { readonly order: number }[], atMs: number): number {
   return earlier.reduce((next, { order }) => Math.max(next, order + 1), Math.trunc(atMs));
-}
-
-/** Returns all but the last `keep` backups of one data. `newId` always stays. */
-export function expired<One extends { readonly id: string; readonly order: number }>(
-  backups: readonly One[],
-  newId: string,
-  keep: number,
-): readonly One[] {
-  return backups
-    .filter(({ id }) => id !== newId)
-    .toSorted((a, b) => b.order - a.order)
-    .slice(keep - 1);
 }

@@ -17,9 +17,11 @@ export interface Launch {
   readonly given: Values;
 }
 
-export function launchCommand({ program, self, given }: Launch): readonly string[] {
-  const pairs = Object.entries(given).map(([name, value]) => `${name}=${value}`);
-  return [launchSubcommand, program, `${self.namespace}/${self.name}`, ...pairs.toSorted()];
+/** If a name occurs twice, this release reads the first value, and 0.4.0 reads the last, which is from `earlier`. */
+export function launchCommand({ program, self, given }: Launch, earlier: Values = {}): readonly string[] {
+  const pairsOf = (values: Values) => Object.entries(values).map(([name, value]) => `${name}=${value}`);
+  const deployment = `${self.namespace}/${self.name}`;
+  return [launchSubcommand, program, deployment, ...pairsOf(given).toSorted(), ...pairsOf(earlier)];
 }
 
 /** Parses the container command of an add-on. Returns undefined for any other command. */
@@ -27,7 +29,7 @@ export function parseLaunchCommand(command: readonly string[]): Launch | undefin
   const [argument, program, deployment = "", ...pairs] = command;
   const [namespace, name] = deployment.split("/");
   if (argument !== launchSubcommand || program === undefined || !namespace || !name) return undefined;
-  const given = Object.fromEntries(pairs.map((pair) => parseKeyValue(pair) ?? [pair, ""]));
+  const given = Object.fromEntries(pairs.toReversed().map((pair) => parseKeyValue(pair) ?? [pair, ""]));
   return { program, self: { namespace, name }, given };
 }
 

@@ -28,6 +28,7 @@ const dataStatusSchema = v.object({
       atMs: v.number(),
       bytes: v.number(),
       volumes: v.optional(v.array(v.string())),
+      identities: v.optional(v.record(v.string(), v.string())),
       beganMs: v.optional(v.number()),
       /** The backup is of the live files, and so is not from one moment. */
       isLive: v.optional(v.boolean()),
@@ -35,6 +36,8 @@ const dataStatusSchema = v.object({
       lowRoomBytes: v.optional(v.number()),
     }),
   ),
+  /** These volumes have other data than in the backup `since`, and the user has not confirmed that. */
+  changed: v.optional(v.object({ volumes: v.array(v.string()), since: v.string() })),
   /** The last attempt, if it failed. `count` is the number of failures in a row. */
   failure: v.optional(v.object({ atMs: v.number(), message: v.string(), count: v.number() })),
   /** Readers compare this time with their clock, so that a stopped add-on's backups become overdue too. */
@@ -49,6 +52,8 @@ const statusSchema = v.object({
   data: v.array(dataStatusSchema),
   /** The reason why old backups could not be removed. */
   retentionFailure: v.optional(v.string()),
+  /** The identities that two volumes have had at the same time. Retention counts each of these volumes separately. */
+  forks: v.optional(v.array(v.string())),
   /** What the current round waits for. */
   waiting: v.optional(v.string()),
   /** When the add-on last read a part of the repository back, and the damage that is still there. */

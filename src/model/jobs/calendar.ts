@@ -48,6 +48,12 @@ export function lastDue(timetable: Timetable, untilMs: number): number | undefin
   return undefined;
 }
 
+/** Returns the local date as the number of days since 1 January 1970. An unknown time zone counts as UTC. */
+export function localDay(timeZone: string | undefined, atMs: number): number {
+  const clock = clockOf(timeZone ?? "UTC");
+  return Math.floor((atMs + (clock === undefined ? 0 : offsetAt(clock, atMs))) / dayMs);
+}
+
 export function isTimeZone(name: string): boolean {
   return clockOf(name) !== undefined;
 }

@@ -43,6 +43,8 @@ export interface SnapshotRecord {
 export interface Snapshot extends SnapshotRecord {
   /** Disk usage, in which extents that are shared with a volume count in full. */
   readonly bytes: number;
+  /** The volumes that have nothing but directories. A node of 0.4.0 does not report them. */
+  readonly emptyVolumes?: readonly string[];
 }
 
 export interface SnapshotView extends Snapshot {

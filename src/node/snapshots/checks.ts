@@ -1,4 +1,5 @@
 /** The rules for snapshots and restores that need no I/O. The functions throw ProblemError. */
+import type { SnapshotRequester } from "../../api/snapshots.ts";
 import { joined } from "../../format/counting.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
@@ -60,6 +61,20 @@ export function checkReader(snapshot: SnapshotRecord, { isConfined }: Confinemen
     throw new ProblemError({
       code: "forbidden",
       message: `only an operator can use or remove ${formatSnapshot(snapshot)}, because only operators have access to its source`,
+    });
+}
+
+/** Refuses the removal of a backup add-on's snapshot by an editor, who may still restore it. */
+export function checkRemover(snapshot: SnapshotRecord, requester: SnapshotRequester): void {
+  checkReader(snapshot, requester);
+  // Only the name of a replica's caller has slashes. A program may remove its own snapshots of any name.
+  const [taker, remover] = [snapshot, requester].map(({ by = "" }) => /^(.+\/.+)\/\d+$/.exec(by)?.[1]);
+  const isOfAddOn = taker !== undefined && /^(backup|upload)-\d{8}-\d{6}\.\d{3}/.test(snapshot.name);
+  if (requester.isConfined === true && isOfAddOn && taker !== remover)
+    throw new ProblemError({
+      code: "forbidden",
+      message: `only an operator can remove ${formatSnapshot(snapshot)}, because it is a backup of the add-on ${taker}`,
+      next: "ask an operator; the add-on removes its old backups itself",
     });
 }
 

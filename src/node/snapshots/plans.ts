@@ -19,7 +19,7 @@ import {
 import type { Clock } from "../../ports/clock.ts";
 import type { OwnedVolume } from "../../ports/volume-copier.ts";
 import { placesOf } from "../moving/fence.ts";
-import { checkReader, checkTarget, mappingOf, newName, nodeOf } from "./checks.ts";
+import { checkReader, checkRemover, checkTarget, mappingOf, newName, nodeOf } from "./checks.ts";
 import { externalVolumesOf, findData } from "./find-data.ts";
 import type { Imports } from "./imports.ts";
 import { checkFit, liveDirectories, refuseReplicated, type LiveFilesPorts } from "./live-files.ts";
@@ -139,6 +139,7 @@ export class Plans {
     const requester = { ...byField(by), ...(isConfined && { isConfined }) };
     const snapshot = await requests.find(request.snapshot);
     checkReader(snapshot, request);
+    if (consume) checkRemover(snapshot, request);
     const whole = await findData(this.#ports, request.into, snapshot);
     checkTarget(view, whole, request);
     const mapping = mappingOf(snapshot, whole);

@@ -19,7 +19,7 @@ import { TransportError } from "../../ports/transport.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 import { unreachableIn } from "../fleet/listings.ts";
-import { checkReader, checkTarget, mappingOf, nodeOf } from "./checks.ts";
+import { checkReader, checkRemover, checkTarget, mappingOf, nodeOf } from "./checks.ts";
 import { chooseNode, type ChooseNodePorts } from "./choose-node.ts";
 import { findData, type FindDataPorts } from "./find-data.ts";
 
@@ -86,6 +86,7 @@ export class SnapshotRequests implements SnapshotsApi {
     if (behind.length > 0) throw new ProblemError(behindProblem(behind));
     const snapshot = await this.find(request.snapshot);
     checkReader(snapshot, requester);
+    if (request.consume === true) checkRemover(snapshot, requester);
     const data = await findData(this.#ports, request.into, snapshot);
     checkTarget(view, data, request);
     const node =
@@ -136,6 +137,8 @@ export class SnapshotRequests implements SnapshotsApi {
   }
 
   async remove(key: SnapshotKey, requester: SnapshotRequester): Promise<void> {
+    // The snapshot's node checks too, unless it runs 0.4.0.
+    if (requester.isConfined === true) checkRemover(await this.find(key), requester);
     await this.#ask(
       key.node,
       this.#ports.peers.call(key.node, methods.removeSnapshot, { ...key, ...requester }, beginTimeoutMs),

@@ -11,7 +11,7 @@ import { volumeKey } from "../../core/moving/move-records.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { unfinished } from "../moving/fence.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
-import { checkReader } from "./checks.ts";
+import { checkRemover } from "./checks.ts";
 import { checkPlain, copyPlain, type CopyPlainPorts } from "./copy-plain.ts";
 import { copyReplicated, replicatedSize, type CopyReplicatedPorts } from "./copy-replicated.ts";
 import { Imports } from "./imports.ts";
@@ -204,7 +204,7 @@ export class Snapshots {
   }
 
   async #remove(key: SnapshotKey & SnapshotRequester): Promise<void> {
-    checkReader(await this.requests.find(key), key);
+    checkRemover(await this.requests.find(key), key);
     await this.#transfers.remove(key.id);
   }
 

@@ -41,6 +41,7 @@ export function snapshotViewOf(is: ViewRules): Checked<SnapshotView> {
     isOperatorOnly: optional(v.literal(true)),
     by: optional(text),
     bytes: is.count,
+    emptyVolumes: optional(v.array(text)),
     node: text,
     nodeName: text,
   } satisfies FieldsOf<SnapshotView>);

@@ -1,5 +1,5 @@
 /** Stores snapshots beside the plain volumes (layout.ts). */
-import { lstat, chmod, mkdir, mkdtemp, readFile, rename, rm, statfs } from "node:fs/promises";
+import { lstat, chmod, mkdir, mkdtemp, readdir, readFile, rename, rm, statfs } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import * as v from "valibot";
 import { diskUsage } from "../../../linux/disk-usage.ts";
@@ -36,8 +36,14 @@ const inodeReserveShare = 0.05;
 /** Deleting many files can take minutes, so `remove` lets the rest continue in the background. */
 const removeWaitMs = 10_000;
 const measureTimeoutMs = 3_600_000;
+const emptyDirectoriesMax = 1_000;
+const emptyDirectoryBytesMax = 64 * 1024;
 
-const storedSchema = v.object({ ...recordSchema.entries, bytes: v.number() });
+const storedSchema = v.object({
+  ...recordSchema.entries,
+  bytes: v.number(),
+  emptyVolumes: v.exactOptional(v.array(v.string())),
+});
 
 export class LocalSnapshots implements SnapshotStore {
   readonly #root: string;
@@ -212,10 +218,19 @@ export class LocalSnapshots implements SnapshotStore {
     const { id } = record;
     return this.#change(id, `snapshot ${record.name} cannot be saved`, async () => {
       const paths = snapshotPaths(this.#root, id);
-      for (const volume of record.volumes) await volumeDirectory(this.#root, id, volume);
+      const emptyVolumes: string[] = [];
+      for (const volume of record.volumes) {
+        const directory = await volumeDirectory(this.#root, id, volume);
+        // A path can be too long, or not UTF-8.
+        if (!(await hasFiles(directory).catch(() => true))) emptyVolumes.push(volume);
+      }
       await deleteTree(paths.scratch);
       await programOutput(["sync", "-f", paths.top]);
-      const snapshot = { ...record, bytes: await sizeOf(paths.data) };
+      const snapshot = {
+        ...record,
+        bytes: await sizeOf(paths.data),
+        ...(emptyVolumes.length > 0 && { emptyVolumes }),
+      };
       await writeDurably(paths.record, JSON.stringify(snapshot));
       this.#drafts.delete(id);
       return snapshot;
@@ -283,6 +298,19 @@ async function sizeOf(path: string): Promise<number> {
 
 async function exists(path: string): Promise<boolean> {
   return (await ifExists(lstat(path))) !== undefined;
+}
+
+/** Returns false only for a small tree of nothing but directories, so the agent never reads a large one. */
+async function hasFiles(root: string): Promise<boolean> {
+  const directories = [root];
+  for (const path of directories) {
+    if (directories.length > emptyDirectoriesMax || (await lstat(path)).size > emptyDirectoryBytesMax)
+      return true;
+    const entries = await readdir(path, { withFileTypes: true });
+    if (entries.some((entry) => !entry.isDirectory())) return true;
+    directories.push(...entries.map(({ name }) => join(path, name)));
+  }
+  return false;
 }
 
 /** Uses a child process, because fs.rm would occupy one of the agent's few I/O threads until the end. */

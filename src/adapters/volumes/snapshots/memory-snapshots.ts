@@ -138,8 +138,12 @@ export class MemorySnapshots implements SnapshotStore {
   async finish(record: SnapshotRecord): Promise<Snapshot> {
     await pause(this.#clock, stepMs);
     const entry = this.#entry(record.id);
-    for (const volume of record.volumes) filesOf(entry, volume);
-    entry.record = { ...record, bytes: sizeOf(entry.volumes) };
+    const emptyVolumes = record.volumes.filter((volume) => filesOf(entry, volume).size === 0);
+    entry.record = {
+      ...record,
+      bytes: sizeOf(entry.volumes),
+      ...(emptyVolumes.length > 0 && { emptyVolumes }),
+    };
     return entry.record;
   }
 

@@ -27,6 +27,8 @@ export interface Backup {
   readonly volumes: readonly string[];
   /** Absent or empty in a backup of 0.4.0. */
   readonly identities?: DataIdentities;
+  /** The subset of `volumes` that had no files. */
+  readonly emptyVolumes?: readonly string[];
   /**
    * The name was known to mean this data: it had meant no other data, the user had accepted this data, or an earlier
    * backup of the same name and identities was confirmed. `latest` needs this if the name has also meant other data.
@@ -172,6 +174,7 @@ export class Repository {
       ...Object.entries(backup.identities ?? {}).map(
         ([volume, identity]) => `identity=${volume}:${identity}`,
       ),
+      ...(backup.emptyVolumes ?? []).map((volume) => `empty=${volume}`),
       ...(backup.isConfirmed === true ? ["confirmed"] : []),
       ...(backup.isLive === true ? ["live"] : []),
     ];
@@ -203,16 +206,19 @@ export class Repository {
     );
   }
 
-  /** Removes these backups, and the content that no snapshot of the repository uses. */
-  async remove(backups: readonly Backup[]): Promise<void> {
+  /**
+   * Removes these backups, and the content that no snapshot of the repository uses. `guard` runs right before each
+   * attempt to delete, and rejects to stop the removal.
+   */
+  async remove(backups: readonly Backup[], guard?: () => Promise<void>): Promise<void> {
     const [first] = backups;
     if (first === undefined) return;
     const ids = backups.map(({ id }) => id);
-    for (const batch of batchesOf(ids)) await this.#write(["forget", ...batch]);
+    for (const batch of batchesOf(ids)) await this.#write(["forget", ...batch], guard);
     // Before 0.19, restic exits with 0 even if the server refuses each deletion.
     const { length } = (await this.list(first.of.namespace)).filter(({ id }) => ids.includes(id));
     if (length > 0) fail(`the repository refuses to delete backups: ${length} of ${ids.length} remain`);
-    await this.#write(["prune"]);
+    await this.#write(["prune"], guard);
   }
 
   /**
@@ -295,17 +301,22 @@ export class Repository {
     return Number(/^restic 0\.(\d+)/.exec(version)?.[1] ?? Infinity);
   }
 
-  async #write(args: readonly string[]): Promise<string> {
-    return outputOf(await this.#locking(args), args[0]);
+  async #write(args: readonly string[], guard?: () => Promise<void>): Promise<string> {
+    return outputOf(await this.#locking(args, undefined, guard), args[0]);
   }
 
   /** Runs a command that takes a lock. Removes stale locks, and waits for the others. */
-  async #locking(args: readonly string[], retriesMax?: number): Promise<ResticResult> {
+  async #locking(
+    args: readonly string[],
+    retriesMax?: number,
+    guard?: () => Promise<void>,
+  ): Promise<ResticResult> {
     const { signal, runs, onWait } = this.#options;
     const untilMs = performance.now() + lockWaitMs;
     let reason: string | undefined;
     try {
       for (let tries = 0; ; tries++) {
+        await guard?.();
         const result = await this.#restic(args, idleMs, retriesMax);
         const holder = result.exitCode === 0 ? undefined : lockPattern.exec(result.stderr)?.[1];
         if (holder === undefined || performance.now() > untilMs) return result;
@@ -370,6 +381,7 @@ function backupOf({
     bytes: Number(values("bytes")[0]) || 0,
     volumes: paths.map((path) => basename(path)),
     identities: Object.fromEntries(values("identity").map((pair) => pair.split(":"))),
+    emptyVolumes: values("empty"),
     isConfirmed: tags.includes("confirmed"),
     ...(tags.includes("live") && { isLive: true }),
     sharedVolumes: values("shared"),

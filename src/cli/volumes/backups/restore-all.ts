@@ -151,9 +151,10 @@ async function restoreMissing(run: Run, data: DataRef): Promise<Restored | undef
   }
   const latest = await chooseBackup(invocation, catalog, target, "latest");
   const backup = { ...latest, volumes: latest.volumes.filter((volume) => !present.includes(volume)) };
+  const identified = withIdentities(catalog, state, whole, backup);
   const done = await withDownload(
     invocation,
-    withIdentities(catalog, state, whole, backup),
+    identified,
     data,
     { catalog, skipDamaged },
     async (request, damagedFiles) => ({
@@ -167,7 +168,7 @@ async function restoreMissing(run: Run, data: DataRef): Promise<Restored | undef
   if (done === undefined) return undefined;
   for (const volume of whole.sharedVolumes)
     if (backup.volumes.includes(volume)) restoredSharedVolumes.add(volume);
-  await accept(invocation, addOns, data);
+  await accept(invocation, addOns, data, identified.identities);
   const [source, notes] = [formatSource(backup, data), emptyVolumeNotes(catalog, target, backup)];
   await printNotes(context, flags, notes);
   if (flags.json !== true)

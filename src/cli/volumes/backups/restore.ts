@@ -17,6 +17,7 @@ import {
 } from "../../../addons/backup/restore-plan.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import { joined } from "../../../format/counting.ts";
+import type { DataIdentities } from "../../../model/storage/data-identity.ts";
 import { formatData, type DataRef, type RestoreRequest } from "../../../model/storage/snapshot.ts";
 import { standsFor } from "../../../model/storage/volumes.ts";
 import { usageFailure } from "../../terminal/failure.ts";
@@ -71,10 +72,11 @@ export async function restoreBackup(
   if (condition === "undeclared" && (data.name !== undefined || !isOwn)) throw undeclared(data, backup);
   refuseMisfit(backup, target);
   if (!isOwn) await checkEditors(invocation, { state, data: backup.of }, { state, data });
+  const identified = withIdentities(catalog, state, target, backup);
   let isRestored = false;
   await withDownload(
     invocation,
-    withIdentities(catalog, state, target, backup),
+    identified,
     data,
     { catalog, skipDamaged, ...(inPlace && { inPlace: { isRestored: () => isRestored } }) },
     (request, damagedFiles) =>
@@ -85,7 +87,7 @@ export async function restoreBackup(
         "restored",
         async () => {
           isRestored = true;
-          await accept(invocation, addOns, data);
+          await accept(invocation, addOns, data, identified.identities);
           if (condition !== "present")
             await printNotes(context, flags, emptyVolumeNotes(catalog, target, backup));
         },
@@ -157,6 +159,12 @@ export function refuseLost(
 }
 
 /** Lets the add-ons continue with the restored data. Without its store, an add-on reports what to do. */
-export async function accept({ client }: Invocation, addOns: readonly AddOn[], data: DataRef): Promise<void> {
-  for (const { self } of addOns) await acceptData(client.uninterrupted(), self, data).catch(() => undefined);
+export async function accept(
+  { client }: Invocation,
+  addOns: readonly AddOn[],
+  data: DataRef,
+  restored: DataIdentities = {},
+): Promise<void> {
+  for (const { self } of addOns)
+    await acceptData(client.uninterrupted(), self, data, restored).catch(() => undefined);
 }

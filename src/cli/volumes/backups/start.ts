@@ -1,11 +1,13 @@
 /** `muster volume backup`, which makes the backup add-on run now. */
-import { acceptData, runKey } from "../../../addons/backup/requests.ts";
+import { changeProblem } from "../../../addons/backup/report.ts";
+import { acceptData, requestBackup, runKey } from "../../../addons/backup/requests.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import { coverageOf } from "../../../client/queries/backup-coverage.ts";
 import {
   backupStatusKey,
   parseBackupStatus,
   readBackupStatus,
+  type BackupStatus,
   type DataBackupStatus,
 } from "../../../client/queries/backup-status.ts";
 import { poll } from "../../../client/waiting/wait.ts";
@@ -33,7 +35,7 @@ export function registerBackup(volume: VolumeCommand, context: CliContext): void
     .command("backup")
     .description("make the backup add-on back up now, and wait for the result")
     .argument("[data]", `${dataHelp} (default: all data that the namespace's add-on covers)`)
-    .option("--force", "also back up data that may have started empty since its last backup")
+    .option("--force", "confirm data that is new, or that may have started empty since its last backup")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), 6 * 3_600_000)
     .action(async (text, { force }, command) => {
       const flags = command.optsWithGlobals();
@@ -44,13 +46,17 @@ export function registerBackup(volume: VolumeCommand, context: CliContext): void
           : await resolveData(client, text, flags.namespace, { allowsPart: true });
       const { namespace } = wanted ?? flags;
       const results: DataBackupStatus[] = [];
+      const failures: CommandFailure[] = [];
       for (const addOn of await findAddOns(client, namespace)) {
         await printNotes(context, flags, await omissionLines(client, addOn, wanted));
         const data = coveredData((await client.deployments(namespace)).filter(isKnown), addOn, wanted);
-        if (force) for (const one of data) await acceptData(client, addOn.self, one);
-        if (data.length > 0) results.push(...(await backUp({ client, context, flags }, addOn, data)));
+        if (data.length === 0) continue;
+        const status = await backUp({ client, context, flags }, addOn, data, force === true);
+        results.push(...status.data);
+        failures.push(...failuresOf(addOn, data, status));
+        await printNotes(context, flags, notesOf(status));
       }
-      if (results.length === 0)
+      if (results.length + failures.length === 0)
         throw new CommandFailure({
           code: "not-found",
           message: `the backup add-on covers no data of ${wanted === undefined ? `the namespace ${namespace}` : formatData(wanted)}`,
@@ -63,14 +69,6 @@ export function registerBackup(volume: VolumeCommand, context: CliContext): void
         saved
           .map(({ of, id, bytes }) => `${formatData(of)}: backed up as ${id} (${formatSize(bytes)})\n`)
           .join(""),
-      );
-      const failures = results.flatMap(({ of, failure }) =>
-        failure
-          ? new CommandFailure({
-              code: "failed",
-              message: `the backup of ${formatData(of)} failed: ${failure.message}`,
-            })
-          : [],
       );
       if (failures.length > 0) throw new SeveralFailures(failures);
     });
@@ -95,11 +93,13 @@ function coveredData(
   return [...new Set([...own, ...shared])].map(({ of }) => of);
 }
 
+/** Returns the add-on's status after the backup, with only the entries of `data`. */
 async function backUp(
   invocation: Invocation,
   { self, view }: AddOn,
   data: readonly DataRef[],
-): Promise<readonly DataBackupStatus[]> {
+  isForced: boolean,
+): Promise<BackupStatus> {
   const { client, context, flags } = invocation;
   const name = deploymentName(self);
   if (view.running === 0)
@@ -108,8 +108,9 @@ async function backUp(
       message: `the add-on ${name} is not running`,
       next: `muster inspect ${name} shows why`,
     });
+  if (isForced) for (const one of data) await acceptData(client, self, one);
   const keys = data.map(runKey);
-  for (const key of keys) await client.stores.put(self, key, "");
+  for (const key of keys) await requestBackup(client, self, key);
   const progress = new Progress(invocation);
   const subject = {
     name: "the backup",
@@ -124,7 +125,34 @@ async function backUp(
     return { done: values.some(({ key }) => keys.includes(key)) ? undefined : true, state };
   }).finally(() => progress.clear());
   const status = parseBackupStatus((await client.stores.get(self, backupStatusKey))?.bytes);
-  if (status?.retentionFailure !== undefined)
-    await printNotes(context, flags, [`old backups were not removed: ${status.retentionFailure}`]);
-  return status?.data.filter(({ of }) => keys.includes(runKey(of))) ?? [];
+  const entries = status?.data.filter(({ of }) => keys.includes(runKey(of))) ?? [];
+  return { hasRepository: false, ...status, data: entries };
+}
+
+/** Known damage fails the command too, because a new backup reuses the stored content of earlier ones. */
+function failuresOf({ self }: AddOn, wanted: readonly DataRef[], status: BackupStatus): CommandFailure[] {
+  const messages = wanted.map(formatData).flatMap((name) => {
+    const { last, failure } = status.data.find(({ of }) => formatData(of) === name) ?? {};
+    if (failure !== undefined) return `the backup of ${name} failed: ${failure.message}`;
+    return last === undefined ? `the add-on has made no backup of ${name}, which may have been deleted` : [];
+  });
+  const failures = messages.map((message) => new CommandFailure({ code: "failed", message }));
+  if (status.check?.damage !== undefined)
+    failures.push(
+      new CommandFailure({
+        code: "failed",
+        message: `the repository is damaged: ${status.check.damage}`,
+        next: `no old backups are removed meanwhile; muster inspect ${deploymentName(self)} shows what to do`,
+      }),
+    );
+  return failures;
+}
+
+function notesOf({ data, hasRepository, retentionFailure }: BackupStatus): readonly string[] {
+  return [
+    ...data
+      .flatMap((entry) => changeProblem(entry, hasRepository) ?? [])
+      .map(({ message, next }) => `${message}; ${next}`),
+    ...(retentionFailure === undefined ? [] : [`old backups were not removed: ${retentionFailure}`]),
+  ];
 }
