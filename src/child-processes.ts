@@ -39,6 +39,8 @@ export const childProcesses = new Map<string | undefined, ChildMain>([
     "internal-mount",
     async (args) => (await import("./adapters/remote-volumes/mount-child.ts")).mountMain(args),
   ],
+  // Reads or writes the identities of the volumes in a mounted image.
+  ["internal-label", async () => (await import("./adapters/volumes/labels/label-child.ts")).labelMain()],
   // Sends or receives a volume that moves between nodes.
   ["internal-move", moveMain],
   // Talks to image registries.

@@ -76,6 +76,7 @@ import { memoryCsiHost, type MemoryCsiOptions } from "../../src/adapters/csi/mem
 import { MemoryCsiStorage } from "../../src/adapters/csi/memory-csi-storage.ts";
 import { MemoryScratch } from "../../src/adapters/scratch/memory-scratch.ts";
 import type { Resources } from "../../src/model/deployment/spec.ts";
+import { MemoryLabels } from "../../src/adapters/volumes/labels/memory-labels.ts";
 import { MemorySwaps } from "../../src/adapters/volumes/restore/memory-swaps.ts";
 import type { VolumeSwaps } from "../../src/ports/volume-swaps.ts";
 import type { ResourceReaders } from "../../src/node/containers/resource-monitor.ts";
@@ -411,6 +412,7 @@ export class World {
         logArchive: node.machine.logArchive,
         remoteVolumes: node.remoteVolumes,
         swaps: (doubles?.swaps ?? ((real) => real))(new MemorySwaps({ ...node, clock })),
+        labels: new MemoryLabels(node),
         copier: doubles?.copier?.(copier) ?? copier,
         snapshots: new MemorySnapshots({ volumes: node.volumes, clock }),
         disks: doubles?.disks?.(disks, node) ?? disks,

@@ -18,7 +18,7 @@ export interface VolumesApi {
    * Deletes a volume on `node`, by default this one. Fails with `conflict` if a replica uses it or may mount it again.
    * `force` drops the record of a CSI volume whose creation keeps failing.
    */
-  remove(key: VolumeKey, volume: string, node?: NodeId, force?: boolean): Promise<void>;
+  remove(key: RemovalKey, volume: string, node?: NodeId, force?: boolean): Promise<void>;
   /**
    * Deletes the outdated copies of a volume that remained on this node after it was moved. Never deletes the
    * volume itself.
@@ -32,6 +32,11 @@ export interface VolumesApi {
 export interface VolumeKey {
   readonly namespace: string;
   readonly name?: string;
+}
+
+export interface RemovalKey extends VolumeKey {
+  /** The expected identities, separated by commas. The removal fails with `conflict` if a volume has another. */
+  readonly identity?: string;
 }
 
 export interface MoveRequester extends Confinement {

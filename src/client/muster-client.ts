@@ -518,9 +518,12 @@ export class MusterClient {
   async removeVolume(
     { namespace, name }: VolumeKey,
     volume: string,
-    { isOld = false, node, force }: Readonly<{ isOld?: boolean; node?: string; force?: true }> = {},
+    {
+      isOld = false,
+      ...rest
+    }: Readonly<{ isOld?: boolean; node?: string; force?: true; identity?: string }> = {},
   ): Promise<void> {
-    const query = { namespace, ...omitUndefined({ name, node, force }), volume };
+    const query = { namespace, ...omitUndefined({ name, ...rest }), volume };
     await this.#text(isOld ? "DELETE /v1/volumes/old" : "DELETE /v1/volumes", { query });
   }
 

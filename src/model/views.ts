@@ -22,6 +22,7 @@ import type { VolumeCopyView } from "./storage/volume-copy.ts";
 import type { Outages } from "./fleet/outages.ts";
 import type { Page } from "./fleet/listing.ts";
 import type { ResourceWarning } from "./usage/warnings.ts";
+import type { DataIdentity } from "./storage/data-identity.ts";
 
 export interface NodeView extends RuntimesView {
   readonly id: NodeId;
@@ -396,6 +397,10 @@ export interface VolumeView {
   readonly usedAtMs: number;
   /** Set for a replicated volume, which has no `bytes`. */
   readonly copy?: VolumeCopyView;
+  /** Absent for a cache, a copy that is not mounted, and on a machine of 0.4.0. */
+  readonly identity?: DataIdentity;
+  /** The node's recorded data is not on its disk. With `replaced`, the volume has other data. */
+  readonly missing?: OpenEnum<"absent" | "replaced">;
 }
 
 /** An invite's metadata, without its secret token. */

@@ -27,6 +27,7 @@ import type { RemoteVolumes } from "../ports/remote-volumes.ts";
 import type { CsiHost } from "../ports/csi.ts";
 import type { LogArchive } from "../ports/log-archive.ts";
 import type { ScratchStore } from "../ports/scratch-store.ts";
+import type { VolumeLabels } from "../ports/volume-labels.ts";
 import type { VolumeSwaps } from "../ports/volume-swaps.ts";
 import type { ResourceReaders } from "./containers/resource-monitor.ts";
 
@@ -48,6 +49,7 @@ export interface AgentPorts extends ResourceReaders {
   readonly copier: VolumeCopier;
   readonly snapshots: SnapshotStore;
   readonly swaps: VolumeSwaps;
+  readonly labels: VolumeLabels;
   readonly logArchive: LogArchive;
   readonly scratch: ScratchStore;
   readonly remoteVolumes: RemoteVolumes;

@@ -88,6 +88,7 @@ export { hasWorkloads } from "../adapters/runtimes/monitored/cgroups/helper-proc
 export { virtiofsdWarning } from "../adapters/runtimes/vm/host/virtiofsd-program.ts";
 export { missingByRuntime } from "../adapters/runtimes/detect-runtimes.ts";
 import { LocalScratch } from "../adapters/scratch/local-scratch.ts";
+import { LocalLabels } from "../adapters/volumes/labels/local-labels.ts";
 import { LocalSwaps } from "../adapters/volumes/restore/local-swaps.ts";
 import { machineLoadReader } from "../adapters/system/machine-load.ts";
 import { readFilesystemUsage } from "../adapters/system/filesystem-usage.ts";
@@ -344,6 +345,10 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       swaps: new LocalSwaps({
         root: join(dataDirectory, "volumes"),
         command: [...options.selfCommand, "internal-swap"],
+      }),
+      labels: new LocalLabels({
+        root: join(dataDirectory, "volumes"),
+        command: [...options.selfCommand, "internal-label"],
       }),
       scratch: new LocalScratch(join(dataDirectory, "scratch")),
       remoteVolumes: new KernelRemoteVolumes({

@@ -25,6 +25,7 @@ import type { MemoryCopy, MemoryDiskHost } from "./memory-disk-host.ts";
 import { diskError, fileSystemErrors, MemoryImage, superblock } from "./memory-image.ts";
 import { MemoryLink, type MemoryServer } from "./memory-link.ts";
 import { MemoryMount } from "./memory-mount.ts";
+import { directoryOf, entriesOf } from "../volumes/labels/memory-directory.ts";
 
 export interface MemoryDisksPorts {
   readonly host: MemoryDiskHost;
@@ -103,7 +104,7 @@ export class MemoryDisks implements ReplicatedDisks {
       const image = new MemoryImage();
       if (content !== undefined) image.write(superblock, "new");
       for (const [volume, path] of content ?? [])
-        for (const [name, text] of this.#filesAt(id, path)) image.write(`${volume}/${name}`, text);
+        for (const [name, text] of entriesOf(this.#filesAt(id, path))) image.write(`${volume}/${name}`, text);
       image.flush();
       this.#host.copies.set(id, { id, metadata, sizeBytes, image, revision: ++image.revision });
     });
@@ -141,8 +142,10 @@ export class MemoryDisks implements ReplicatedDisks {
       const { image } = await this.#slowly(() => this.#intactCopy(this.#unusedCopy(id).id));
       refuseUnfinishedRestore(image);
       const files = this.#filesAt(id, path);
-      files.clear();
-      for (const [name, text] of image.filesOf(volume)) await this.#slowly(() => files.set(name, text));
+      const source = image.filesOf(volume);
+      directoryOf([], files);
+      for (const [name, text] of source) await this.#slowly(() => files.set(name, text));
+      directoryOf(entriesOf(source), files);
     }
   }
 

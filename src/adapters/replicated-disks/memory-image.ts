@@ -1,6 +1,7 @@
 /** A fake disk image with a write cache. Each file is one block, whose name is `VOLUME/FILE`. */
 import type { Rng } from "../../core/rng.ts";
 import { VolumeError } from "../../ports/volume-store.ts";
+import { directoryOf } from "../volumes/labels/memory-directory.ts";
 
 /** The block that only an image with a file system has. Each mount and unmount writes it. */
 export const superblock = "superblock";
@@ -98,7 +99,7 @@ export class MemoryImage {
 
   filesOf(volume: string): Map<string, string> {
     const own = [...this.#visible].filter(([block]) => block.startsWith(`${volume}/`));
-    return new Map(own.map(([block, content]) => [block.slice(volume.length + 1), content]));
+    return directoryOf(own.map(([block, content]) => [block.slice(volume.length + 1), content]));
   }
 }
 

@@ -15,11 +15,13 @@ import * as v from "valibot";
 import { jsonLine, JsonLines } from "./json-lines.ts";
 import type { MemoryFiles, MemoryVolumes } from "./memory-volumes.ts";
 import { checkVolumePath, volumeFailure } from "./volume-name.ts";
+import { memoryLabels } from "./labels/memory-directory.ts";
 
 const passSchema = v.object({
   written: v.array(v.tuple([v.string(), v.string()])),
   removed: v.array(v.string()),
   isLast: v.boolean(),
+  label: v.exactOptional(v.string()),
 });
 export const responseSchema = v.object({ failure: v.exactOptional(v.string()) });
 
@@ -63,7 +65,7 @@ export class MemoryCopier implements VolumeCopier {
       sent = new Map(files);
       const sentBytes = bytesOf(written);
       await pause(this.#clock, stepMs + sentBytes / sentBytesPerMs);
-      await stream.write(jsonLine({ written, removed, isLast }));
+      await stream.write(jsonLine({ written, removed, isLast, label: memoryLabels.get(files) }));
       const { failure } = await responses.next();
       if (failure !== undefined) throw new Error(`on the target node: ${failure}`);
       sender.sentBytes += sentBytes;
@@ -91,12 +93,13 @@ export class MemoryCopier implements VolumeCopier {
       if (incoming.has(keyOf(copy))) throw new Error("this node already has a copy for this volume move");
       incoming.set(keyOf(copy), entry);
       while (!entry.isWhole) {
-        const { written, removed, isLast } = await passes.next();
+        const { written, removed, isLast, label } = await passes.next();
         await this.#step();
         if (!this.#receiving.has(stream)) throw new Error("it was dropped");
         for (const name of removed) entry.files.delete(name);
         for (const [name, text] of written) entry.files.set(name, text);
         if (bytesOf(entry.files) > this.#volumes.capacityBytes) throw new Error("the disk is full");
+        if (label !== undefined && this.#volumes.storesLabels) memoryLabels.set(entry.files, label);
         entry.isWhole = isLast;
         await stream.write(jsonLine({})).catch(() => {});
       }

@@ -38,6 +38,8 @@ export class MemoryVolumes implements VolumeStore {
   readonly snapshots = new Map<string, MemorySnapshot>();
   /** Free disk space. */
   capacityBytes = 2 ** 40;
+  /** False for a file system without extended attributes. */
+  storesLabels = true;
   hasReflinks = false;
   readonly #files = new Map<string, MemoryFiles>();
   readonly #held = new Map<string, StoredVolume>();

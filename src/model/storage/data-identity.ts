@@ -12,3 +12,10 @@ export const dataIdentityPattern = /^(adopted-)?[0-9a-f]{16}$/;
 export function isAdopted(identity: DataIdentity): boolean {
   return identity.startsWith("adopted-");
 }
+
+export function newIdentity(
+  entropy: { bytes(count: number): Uint8Array },
+  options: { readonly isAdopted: boolean },
+): DataIdentity {
+  return `${options.isAdopted ? "adopted-" : ""}${entropy.bytes(8).toHex()}`;
+}

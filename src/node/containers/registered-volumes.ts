@@ -16,11 +16,17 @@ import { DataLocations, type DataLocationsPorts } from "../fleet/directory/data-
 import type { Directory } from "../fleet/directory/directory.ts";
 import { ImageOwners } from "../fleet/directory/image-owners.ts";
 import { VolumeLocations, type VolumeLocationsPorts } from "../fleet/directory/volume-locations.ts";
+import type { VolumeCopier } from "../../ports/volume-copier.ts";
+import { volumeKey } from "../../core/moving/move-records.ts";
+import { recordingCopier } from "./recording-copier.ts";
+import { VolumeIdentities, type VolumeIdentitiesPorts } from "./volume-identities.ts";
 
-export interface DataPorts extends DataLocationsPorts, Omit<VolumeLocationsPorts, "imageOwners"> {
+export interface DataPorts
+  extends VolumeIdentitiesPorts, DataLocationsPorts, Omit<VolumeLocationsPorts, "imageOwners"> {
   readonly directory: Directory;
   /** The local volume store. */
   readonly volumes: VolumeStore;
+  readonly copier: VolumeCopier;
 }
 
 /**
@@ -33,6 +39,8 @@ export function openData(
   self: NodeId,
 ): {
   readonly volumes: RegisteredVolumes;
+  readonly identities: VolumeIdentities;
+  readonly copier: VolumeCopier;
   readonly dataPlaces: DataLocations;
   readonly volumeLocations: VolumeLocations;
   readonly imageOwners: ImageOwners;
@@ -40,12 +48,21 @@ export function openData(
   const dataPlaces = new DataLocations(ports);
   const imageOwners = new ImageOwners({ ...ports, dataPlaces });
   const volumeLocations = new VolumeLocations({ ...ports, imageOwners }, self);
-  const parts = { ...ports, store: ports.volumes, places: dataPlaces, locations: volumeLocations };
-  return { dataPlaces, volumeLocations, imageOwners, volumes: new RegisteredVolumes(parts, self) };
+  const identities = new VolumeIdentities(ports);
+  const parts = {
+    ...ports,
+    identities,
+    store: ports.volumes,
+    places: dataPlaces,
+    locations: volumeLocations,
+  };
+  const [volumes, copier] = [new RegisteredVolumes(parts, self), recordingCopier(ports.copier, identities)];
+  return { dataPlaces, volumeLocations, imageOwners, identities, volumes, copier };
 }
 
 interface RegisteredVolumesPorts {
   readonly store: VolumeStore;
+  readonly identities: VolumeIdentities;
   readonly places: DataLocations;
   readonly locations: Pick<VolumeLocations, "claim" | "beforeCreate" | "registerExisting" | "abandon">;
   readonly clock: Clock;
@@ -65,7 +82,7 @@ export class RegisteredVolumes implements VolumeStore {
   readonly #store: VolumeStore;
   readonly #places: DataLocations;
   readonly #locations: RegisteredVolumesPorts["locations"];
-  readonly #ports: Pick<RegisteredVolumesPorts, "clock" | "logger">;
+  readonly #ports: Pick<RegisteredVolumesPorts, "clock" | "logger" | "identities">;
   readonly #self: NodeId;
   #timer: (() => void) | undefined;
   #copies: RegisteredCopies | undefined;
@@ -108,6 +125,9 @@ export class RegisteredVolumes implements VolumeStore {
   }
 
   async #registerAll(): Promise<void> {
+    // An unreadable volume fails when it is used or listed.
+    for (const { owner, volumes } of await this.#store.owners())
+      for (const volume of volumes) await this.#ports.identities.check({ owner, volume }).catch(() => {});
     for (const { owner, uses, volumes } of await this.#store.owners())
       if (owner.name === undefined)
         for (const volume of volumes) await this.#locations.registerExisting(`${owner.namespace}/${volume}`);
@@ -126,9 +146,11 @@ export class RegisteredVolumes implements VolumeStore {
       // already have created the volume. A volume that exists locally needs no check.
       if (!(await this.#has(owner.deployment)))
         await this.#locations.beforeCreate(`${owner.namespace}/${volume}`);
-      return this.#store.directory(owner, volume, user);
     }
     const place = await this.#store.directory(owner, volume, user);
+    // A new volume must get its identity while it is empty.
+    await this.#ports.identities.check({ owner, volume });
+    if (owner.name === undefined) return place;
     const location = { node: this.#self, replica: user.replica, atMs: place.sinceMs };
     // After a restart of the same promise, another node may have newer data.
     if (place.sinceMs === user.atMs) void this.#places.registerNewest(owner.deployment, location);
@@ -161,7 +183,14 @@ export class RegisteredVolumes implements VolumeStore {
     )
       return false;
     await this.#locations.beforeCreate(shared);
-    return this.#unregisterIfEmptyAfter(deployment, () => this.#store.share(deployment, volume, owner));
+    const { identities } = this.#ports;
+    const source = { owner: own.owner, volume };
+    if ((await identities.check(source)).missing ?? (await identities.check({ owner, volume })).missing)
+      return false;
+    await identities.convert(source, owner.deployment);
+    return this.#unregisterIfEmptyAfter(deployment, () =>
+      identities.changing([source, { owner, volume }], () => this.#store.share(deployment, volume, owner)),
+    );
   }
 
   firstMissingPath(paths: readonly string[]): Promise<string | undefined> {
@@ -169,16 +198,23 @@ export class RegisteredVolumes implements VolumeStore {
   }
 
   async remove(deployment: DeploymentId, volume: string): Promise<boolean> {
-    const owner = (await this.#store.owners()).find((one) => one.owner.deployment === deployment)?.owner;
-    const isRemoved = await this.#unregisterIfEmptyAfter(deployment, () =>
-      this.#store.remove(deployment, volume),
+    const { identities } = this.#ports;
+    const recorded = identities.recorded().find((one) => volumeKey(one) === `${deployment}/${volume}`);
+    const stored = (await this.#store.owners()).find((one) => one.owner.deployment === deployment);
+    const owner = (recorded ?? stored)?.owner;
+    const remove = (): Promise<boolean> => this.#store.remove(deployment, volume);
+    const isDeleted = await this.#unregisterIfEmptyAfter(deployment, () =>
+      identities.changing(owner === undefined ? [] : [{ owner, volume }], remove),
     );
+    const isRemoved = isDeleted || recorded !== undefined;
     if (isRemoved && owner !== undefined && owner.name === undefined)
       await this.#locations.abandon(`${owner.namespace}/${volume}`, this.#self);
     return isRemoved;
   }
 
+  /** Missing data counts too. */
   async #has(owner: DeploymentId): Promise<boolean> {
+    if (this.#ports.identities.recorded().some((one) => one.owner.deployment === owner)) return true;
     return (await this.#store.owners()).some((one) => one.owner.deployment === owner);
   }
 
@@ -189,10 +225,14 @@ export class RegisteredVolumes implements VolumeStore {
   async #unregisterIfEmptyAfter(deployment: DeploymentId, change: () => Promise<boolean>): Promise<boolean> {
     const isOf = ({ owner }: OwnedData): boolean => owner.deployment === deployment;
     const before = (await this.#store.owners()).find(isOf);
+    const recorded = this.#ports.identities.recorded().find(({ owner }) => owner.deployment === deployment);
     const isChanged = await change();
     if ((await this.#copies?.has(deployment)) === true) return isChanged;
-    if (before?.owner.name !== undefined && !(await this.#has(deployment)))
-      for (const use of before.uses) await this.#places.unregister(deployment, { node: this.#self, ...use });
+    if ((before ?? recorded)?.owner.name === undefined || (await this.#has(deployment))) return isChanged;
+    // The record of the uses is missing with the data.
+    const uses =
+      before?.uses ?? (await this.#places.of(deployment)).filter(({ node }) => node === this.#self);
+    for (const use of uses) await this.#places.unregister(deployment, { node: this.#self, ...use });
     return isChanged;
   }
 }

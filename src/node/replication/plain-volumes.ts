@@ -92,6 +92,8 @@ export class PlainVolumes {
     const places = this.#placesOf(sources.own, sharedSources);
     const content = new Map<string, string>();
     for (const { owner, volume } of places) content.set(volume, await this.#directory(owner, volume));
+    for (const place of this.#placesOf([], sharedSources))
+      await this.#ports.identities.convert(place, deployment);
     const fields = {
       deployment,
       namespace,
@@ -137,7 +139,9 @@ export class PlainVolumes {
       into.set(volume, await this.#directory(this.#owner, volume));
     }
     this.#ports.mountCopying(this.#terms.id);
-    await disks.extract(id, into);
+    await this.#ports.identities.changing(this.#placesOf(metadata.volumes, []), () =>
+      disks.extract(id, into),
+    );
   }
 
   /** Turns the extracted volumes into shared volumes, where the template asks for that. */

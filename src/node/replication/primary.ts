@@ -21,6 +21,7 @@ import { checkPeer } from "./handover.ts";
 import { Link } from "./link.ts";
 import { copyIdOf, type LocalCopies } from "./local-copies.ts";
 import { PeriodicSync } from "./periodic-sync.ts";
+import { volumeNamesOf } from "./plain-volumes.ts";
 import { isFleetBehind, type MountedImage, type ReplicationPorts } from "./replication-ports.ts";
 import { errorLengthMax } from "./secondary.ts";
 import { Verifier } from "./verifier.ts";
@@ -119,7 +120,18 @@ export class Primary {
     if (path === undefined) throw new Error(unmounted);
     const image = { image: path, signal: this.#ended.signal, usage: () => disks.usage(this.#id) };
     await restoreRecovery.complete(image);
+    // A full image must not keep its replica from starting.
+    await this.#identify(image).catch((error: unknown) =>
+      this.#logger.warn("failed to give replicated volumes their identities", { error: errorMessage(error) }),
+    );
     return image;
+  }
+
+  /** A new volume must get its identity while it is empty. */
+  async #identify(image: MountedImage): Promise<void> {
+    const volumes = volumeNamesOf(this.terms);
+    for (const volume of volumes) await this.#ports.disks.directory(this.#id, volume);
+    await this.#ports.identities.checkImage(image, this.terms.deployment, volumes);
   }
 
   /** Unmounts. The machine keeps running meanwhile, because the unmount may wait for a lost secondary. */

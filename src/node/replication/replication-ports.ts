@@ -21,6 +21,7 @@ import type { MounterHost } from "../promises/mounts/volume-mounter.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Cause } from "../../model/causes/cause.ts";
 import type { SwapSite } from "../../ports/volume-swaps.ts";
+import type { VolumeIdentities } from "../containers/volume-identities.ts";
 
 /** The mount of a primary. `signal` aborts when the mount fails or is about to end. */
 export interface MountedImage extends Required<SwapSite> {
@@ -39,6 +40,7 @@ export interface ReplicationPorts extends MounterHost {
   readonly restoreRecovery: ImageRestores;
   readonly disks: ReplicatedDisks;
   readonly volumes: VolumeStore;
+  readonly identities: VolumeIdentities;
   readonly copier: Pick<VolumeCopier, "setAside">;
   readonly dataPlaces: DataLocations;
   readonly imageOwners: ImageOwners;

@@ -21,6 +21,13 @@ import type { OwnedVolume } from "../../ports/volume-copier.ts";
 import { placesOf } from "../moving/fence.ts";
 import { checkReader, checkRemover, checkTarget, mappingOf, newName, nodeOf } from "./checks.ts";
 import { externalVolumesOf, findData } from "./find-data.ts";
+import {
+  identitiesInDraft,
+  labelDraft,
+  liveIdentities,
+  originsOf,
+  type IdentitiesPorts,
+} from "./identities.ts";
 import type { Imports } from "./imports.ts";
 import { checkFit, liveDirectories, refuseReplicated, type LiveFilesPorts } from "./live-files.ts";
 import type { Plan } from "./operations.ts";
@@ -29,6 +36,7 @@ import type { Data, Steps, Work } from "./steps.ts";
 import type { Transfers } from "./transfers.ts";
 
 export type PlansPorts = SnapshotRequestsPorts &
+  IdentitiesPorts &
   LiveFilesPorts & {
     readonly clock: Clock;
     readonly requests: SnapshotRequests;
@@ -51,7 +59,8 @@ export class Plans {
   }
 
   async take(request: SnapshotRequest & SnapshotRequester): Promise<Plan> {
-    const { view, steps, snapshots, quota } = this.#ports;
+    const ports = this.#ports;
+    const { view, steps, snapshots, quota } = ports;
     const whole = await findData(this.#ports, request.of);
     if (request.empty !== undefined) return this.#takeEmpty(whole, request.empty, request);
     nodeOf(view, whole);
@@ -77,7 +86,8 @@ export class Plans {
         const atMs = await steps.copy(data, work, request.withinMs ?? defaultPauseLimitMs);
         work.signal.throwIfAborted();
         work.enter("syncing");
-        const { bytes } = await snapshots.finish({ ...record, id: work.id, name, atMs });
+        const identities = await identitiesInDraft(ports, data, work.id);
+        const { bytes } = await snapshots.finish({ ...record, ...identities, id: work.id, name, atMs });
         // The volumes can grow during the copy, and a measurement can time out.
         if (!isExempt && bytes > (size.bytes ?? 0)) await quota.checkExcess(data.ref.namespace, bytes);
         return true;
@@ -103,7 +113,11 @@ export class Plans {
         await this.#ports.steps.checkCopy(data);
         const directories = await liveDirectories(this.#ports, data);
         const bytes = await snapshots.measureVolumes([...data.volumes.values()]);
-        work.describe({ bytes, volumes: [...directories.keys()] });
+        work.describe({
+          bytes,
+          volumes: [...directories.keys()],
+          ...(await liveIdentities(this.#ports, data)),
+        });
         await imports.awaitJob({ of: data.ref, directories }, 0, work);
         return false;
       },
@@ -185,10 +199,13 @@ export class Plans {
         await transfers.fill(work, snapshot, mapping, consume);
         const access = this.#recheck(whole, await findData(this.#ports, whole.ref, snapshot), request);
         work.signal.throwIfAborted();
-        if (data.node === undefined) await steps.install(data, work, requester);
-        else
+        const origins = originsOf(snapshot, data, mapping);
+        if (data.node === undefined) {
+          await labelDraft(this.#ports, { ...data, origins }, work.id);
+          await steps.install(data, work, requester);
+        } else
           await steps.replace(
-            { ...data, newInstance: request.newInstance === true },
+            { ...data, origins, newInstance: request.newInstance === true },
             {
               ...access,
               ...record,
@@ -210,13 +227,22 @@ export class Plans {
     name: wanted,
     atMs,
     volumes,
+    identities,
     bytes,
     inPlace,
     by,
   }: ImportRequest & SnapshotRequester): Promise<Plan> {
     const name = await this.#newName(of, { wanted });
     // The origin of imported data is unknown, so editors cannot read it.
-    const record = { of, name, atMs, volumes, isOperatorOnly: true, ...byField(by) } as const;
+    const record = {
+      of,
+      name,
+      atMs,
+      volumes,
+      ...(identities && { identities }),
+      isOperatorOnly: true,
+      ...byField(by),
+    } as const;
     const plan: Plan = {
       kind: "import",
       quota: { bytes, isExempt: true },

@@ -11,11 +11,21 @@ import type { VolumePlace } from "../promises/spec/volume-locations.ts";
 import type { Slot } from "../replication/local-copies.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { SnapshotRequester } from "../../api/snapshots.ts";
+import type { DataIdentity } from "../../model/storage/data-identity.ts";
+
+/** The source of one restored volume. */
+export interface Origin {
+  readonly identity?: DataIdentity;
+  /** The snapshot is of the volume that it replaces, by name. */
+  readonly isSameName: boolean;
+}
 
 /** The volumes that a request names. */
 export interface Data {
   /** For a restore: see `RestoreRequest`. */
   readonly newInstance?: boolean;
+  /** For a restore: the source of each volume. */
+  readonly origins?: ReadonlyMap<string, Origin>;
   readonly ref: DataRef;
   /** By the name in the snapshot. For replicated volumes, the plain volumes that a first start would import. */
   readonly volumes: ReadonlyMap<string, VolumePlace>;

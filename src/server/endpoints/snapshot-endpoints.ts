@@ -8,6 +8,7 @@ import { body, endpoint, json, query } from "../http/endpoint.ts";
 import { flag, integerInRange } from "../requests/body-values.ts";
 import { nameSchema } from "../requests/request-schemas.ts";
 import { nodeId, requesterOf } from "./move-endpoints.ts";
+import { dataIdentityPattern } from "../../model/storage/data-identity.ts";
 
 /** The latest time that a `Date` can represent. */
 const timeMaxMs = 8.64e15;
@@ -48,6 +49,11 @@ const volumes = v.pipe(
   v.minLength(1, "expected at least one volume"),
   v.maxLength(listLengthMax, `more than ${listLengthMax} items`),
   v.check((names) => new Set(names).size === names.length, "expected each volume only once"),
+);
+
+const identities = v.pipe(
+  v.record(nameSchema, v.pipe(v.string(), v.regex(dataIdentityPattern, "expected the identity of a volume"))),
+  v.maxEntries(listLengthMax, `more than ${listLengthMax} items`),
 );
 
 export const snapshotEndpoints = [
@@ -119,6 +125,7 @@ export const snapshotEndpoints = [
         name: snapshotName,
         atMs: integerInRange(0, timeMaxMs),
         volumes,
+        identities: v.exactOptional(identities),
         bytes: integerInRange(0, Number.MAX_SAFE_INTEGER),
         inPlace: v.exactOptional(v.picklist(["check", "discard"], "expected check or discard")),
       }),

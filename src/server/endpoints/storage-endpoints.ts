@@ -25,6 +25,15 @@ import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
 import { nodeId } from "./move-endpoints.ts";
 import * as v from "valibot";
 import { closedObject } from "../../manifest/validation/check.ts";
+import { dataIdentityPattern } from "../../model/storage/data-identity.ts";
+
+const identityList = v.pipe(
+  v.string(),
+  v.check(
+    (text) => text.split(",").every((one) => dataIdentityPattern.test(one)),
+    "expected identities of volumes, separated by commas",
+  ),
+);
 
 export const storageEndpoints = [
   endpoint({
@@ -180,7 +189,12 @@ export const storageEndpoints = [
     needs: "change",
     summary: "Delete a volume and its data",
     takes: query(
-      closedObject({ ...volumeFields, node: v.exactOptional(nodeId), force: v.exactOptional(queryFlag) }),
+      closedObject({
+        ...volumeFields,
+        node: v.exactOptional(nodeId),
+        force: v.exactOptional(queryFlag),
+        identity: v.exactOptional(identityList),
+      }),
     ),
     response: json("empty"),
     async handle({ api, given: { volume, node, force, ...key } }) {

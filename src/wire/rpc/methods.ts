@@ -425,7 +425,12 @@ export const methods = {
   /** Removes the node's copy of a shared replicated volume. */
   removeVolume: {
     name: "node.remove-volume",
-    request: v.object({ namespace: nameSchema, name: v.exactOptional(nameSchema), volume: v.string() }),
+    request: v.object({
+      namespace: nameSchema,
+      name: v.exactOptional(nameSchema),
+      volume: v.string(),
+      identity: v.exactOptional(v.string()),
+    }),
     response: v.object({ refusal: v.exactOptional(v.string()) }),
   },
   ...movingMethods,

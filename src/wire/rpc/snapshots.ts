@@ -15,6 +15,7 @@ import type { Checked, FieldsOf } from "../schemas/template.ts";
 import { peerViewRules } from "../views/deployments.ts";
 import type { ViewRules } from "../views/view-rules.ts";
 import type { Problem } from "../../model/problems/problem.ts";
+import { dataIdentityPattern } from "../../model/storage/data-identity.ts";
 
 const optional = v.exactOptional;
 const text = v.string();
@@ -132,6 +133,7 @@ export const snapshotMethods = {
       name,
       atMs: v.number(),
       volumes: v.array(nameSchema),
+      identities: optional(v.record(text, v.pipe(text, v.regex(dataIdentityPattern)))),
       bytes: countSchema,
       inPlace: optional(v.picklist(["check", "discard"])),
       ...requester,

@@ -357,6 +357,8 @@ export function volumeViewOf(is: ViewRules): Checked<VolumeView> {
     bytes: optional(is.count),
     usedAtMs: number,
     copy: optional(volumeCopyViewOf(is)),
+    identity: optional(text),
+    missing: optional(is.word(["absent", "replaced"])),
   } satisfies FieldsOf<VolumeView>);
 }
 

@@ -3,6 +3,9 @@
  * other process touches. Never follows a symlink or reads a file.
  */
 import { ftruncateSync, writeSync } from "node:fs";
+import { constants } from "node:os";
+import { hasErrno } from "../../../linux/libc.ts";
+import { labelAttribute } from "../labels/label-text.ts";
 import { removeTree } from "../../../linux/remove-tree.ts";
 import { nodeTypes, openFlags, type FileSyscalls } from "../../../linux/file-syscalls.ts";
 import { failureAt } from "./failure-at.ts";
@@ -137,7 +140,12 @@ export class TreeReceiver {
     for (const [key] of this.#calls.attributesOf(directory, name))
       if (!wanted.has(key)) this.#calls.removeAttribute(directory, name, key);
     for (const [key, value] of wanted)
-      tree.setAttribute(directory, name, { name: key, value: Buffer.from(value, "latin1") });
+      try {
+        tree.setAttribute(directory, name, { name: key, value: Buffer.from(value, "latin1") });
+      } catch (error) {
+        // A volume works without its label on a file system that has no attributes.
+        if (key !== labelAttribute || !hasErrno(error, constants.errno.EOPNOTSUPP)) throw error;
+      }
     if (this.#typeOf(name) !== nodeTypes.symlink) tree.changeMode(directory, name, traits.mode);
     tree.setTimes(directory, name, BigInt(traits.modifiedNs), BigInt(traits.accessedNs));
   }

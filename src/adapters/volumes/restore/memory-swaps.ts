@@ -9,17 +9,22 @@ import { bytesOf, sentBytesPerMs, stepMs } from "../memory-copier.ts";
 import type { MemoryFiles, MemorySnapshot, MemoryVolumes } from "../memory-volumes.ts";
 import { recordSchema } from "../snapshots/layout.ts";
 import { volumeFailure } from "../volume-name.ts";
+import { directoryOf, entriesOf } from "../labels/memory-directory.ts";
 
 /** The part of `MemoryMount` that swaps need. Each file is a block, and an empty block is no file. */
-interface Mount {
+export interface Mount {
   readonly image: { read(block: string): string; filesOf(directory: string): MemoryFiles };
   write(block: string, content: string): Promise<boolean>;
   flush(): Promise<boolean>;
 }
 
+export interface MemoryMounts {
+  volumeAt(path: string): { readonly mount: Mount } | undefined;
+}
+
 interface MemorySwapsPorts {
   readonly volumes: MemoryVolumes;
-  readonly disks: { volumeAt(path: string): { readonly mount: Mount } | undefined };
+  readonly disks: MemoryMounts;
   readonly clock: Clock;
 }
 
@@ -56,8 +61,8 @@ export class MemorySwaps implements VolumeSwaps {
       const staged = stagedPath(replaced.id, volume);
       const target = site.image === undefined ? directory : directory.slice(site.image.length + 1);
       return [
-        [staged, [...this.#read(site, target)]],
-        [target, [...this.#read(site, staged)]],
+        [staged, entriesOf(this.#read(site, target))],
+        [target, entriesOf(this.#read(site, staged))],
       ];
     });
     await this.#setMarker(site, replaced.id, JSON.stringify({ replaced, due }));
@@ -91,7 +96,7 @@ export class MemorySwaps implements VolumeSwaps {
     if (replaced === undefined) return { id };
     // A killed agent may not have flushed the marker.
     await this.#setMarker(site, id, JSON.stringify({ replaced, due }));
-    for (const [path, files] of due) await this.#write(site, path, new Map(files));
+    for (const [path, files] of due) await this.#write(site, path, directoryOf(files));
     await this.#setMarker(site, id, JSON.stringify({ replaced, due: [] }));
     return { id, replaced };
   }
@@ -126,17 +131,17 @@ export class MemorySwaps implements VolumeSwaps {
     await this.#step(site, bytesOf(content));
     const mount = this.#mount(site);
     if (mount !== undefined) {
-      const names = new Set([...mount.image.filesOf(path).keys(), ...content.keys()]);
+      const entries = new Map(entriesOf(content));
+      const names = new Set([...new Map(entriesOf(mount.image.filesOf(path))).keys(), ...entries.keys()]);
       return writeBlocks(
         mount,
-        [...names].map((name) => [`${path}/${name}`, content.get(name) ?? ""]),
+        [...names].map((name) => [`${path}/${name}`, entries.get(name) ?? ""]),
       );
     }
     const [, id = "", , volume = ""] = path.split("/");
     const files = this.#ports.volumes.filesAt(path);
     if (files === undefined) return void this.#draft(id).volumes.set(volume, content);
-    files.clear();
-    for (const [name, text] of content) files.set(name, text);
+    directoryOf(entriesOf(content), files);
   }
 
   async #step({ signal }: SwapSite, bytes: number): Promise<void> {

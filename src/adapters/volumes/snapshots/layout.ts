@@ -26,6 +26,7 @@ export const recordSchema = v.object({
   name: v.string(),
   atMs: v.number(),
   volumes: v.array(v.string()),
+  identities: v.exactOptional(v.record(v.string(), v.string())),
   perReplica: v.exactOptional(v.array(v.string())),
   shared: v.exactOptional(v.array(v.string())),
   isOperatorOnly: v.exactOptional(v.literal(true)),

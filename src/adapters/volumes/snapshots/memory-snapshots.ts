@@ -14,6 +14,7 @@ import {
 } from "../memory-volumes.ts";
 import { acknowledge } from "../passes/move-process.ts";
 import { volumeFailure, wrapErrors } from "../volume-name.ts";
+import { directoryOf, entriesOf } from "../labels/memory-directory.ts";
 
 const filesSchema = v.array(v.tuple([v.string(), v.string()]));
 
@@ -170,7 +171,7 @@ export class MemorySnapshots implements SnapshotStore {
     control: CopyControl,
   ): Promise<void> {
     const changed = [...files].filter(([file, text]) => copies.get(name)?.get(file) !== text);
-    copies.set(name, new Map(files));
+    copies.set(name, directoryOf(entriesOf(files)));
     await pause(this.#clock, stepMs + bytesOf(changed) / sentBytesPerMs, control.signal);
     if (control.signal.aborted) throw failure(control.signal.reason);
     if (sizeOf(copies) > (await this.room())) throw failure("the disk is full");

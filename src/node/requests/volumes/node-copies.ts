@@ -22,12 +22,14 @@ import type { Peers } from "../../peers/peers.ts";
 import type { ListedCopy, Replication } from "../../replication/replication.ts";
 import { confirmedView, type LocatingPorts } from "../../cohorts/views/located-view.ts";
 import { formatSubject, isHolderName } from "../../../format/volume-names.ts";
+import type { VolumeIdentities } from "../../containers/volume-identities.ts";
 
 export interface NodeCopiesPorts extends LocatingPorts {
-  readonly replication: Pick<Replication, "list" | "remove"> | undefined;
+  readonly replication: Pick<Replication, "list" | "remove" | "mountedImage"> | undefined;
   readonly inspect: (key: DeploymentKey) => Promise<Outcome<DeploymentView, Problem>>;
   readonly dataPlaces: Pick<DataLocations, "ofReplica">;
   readonly keyring: Pick<Keyring, "isForgotten">;
+  readonly identities: VolumeIdentities;
   readonly peers: Peers;
   readonly clock: Clock;
 }
@@ -45,7 +47,16 @@ export class NodeCopies {
       const { namespace, name, volumes, writtenMs } = copy.metadata;
       const isInUse = copy.role !== undefined;
       const usedAtMs = isInUse ? Math.round(this.#ports.clock.wallMs()) : writtenMs;
-      return volumes.map((volume) => ({ namespace, name, volume, isInUse, usedAtMs, copy: viewOf(copy) }));
+      const mount = this.#ports.replication?.mountedImage(copy.metadata);
+      return volumes.map((volume) => ({
+        namespace,
+        name,
+        volume,
+        isInUse,
+        usedAtMs,
+        copy: viewOf(copy),
+        ...omitUndefined({ identity: mount && this.#ports.identities.inImage(mount.image, volume) }),
+      }));
     });
   }
 

@@ -1,5 +1,6 @@
 /** API requests and RPCs for this node's volumes. */
-import type { VolumesApi, VolumeKey } from "../../../api/volumes.ts";
+import { volumeKey } from "../../../core/moving/move-records.ts";
+import type { RemovalKey, VolumesApi, VolumeKey } from "../../../api/volumes.ts";
 import { advise, commandName } from "../../../model/problems/advice-text.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";
@@ -10,7 +11,7 @@ import type { VolumesView, VolumeView } from "../../../model/views.ts";
 import type { VolumeCopier } from "../../../ports/volume-copier.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
-import { VolumeError, type VolumeStore } from "../../../ports/volume-store.ts";
+import { VolumeError, type StoredVolume, type VolumeStore } from "../../../ports/volume-store.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import { deploymentIdOf, volumeIdOf } from "../../../wire/encoding/digest.ts";
 import type { DataAbandonment } from "./abandon-data.ts";
@@ -55,9 +56,9 @@ export class NodeVolumes implements VolumesApi {
     ports.discovery.serve(methods.oldCopies);
     ports.peers.handle(methods.volumes, async () => ({ json: JSON.stringify(await this.list()) }));
     ports.peers.handle(methods.oldCopies, async () => ({ copies: await this.#oldCopies() }));
-    ports.peers.handle(methods.removeVolume, async (_from, { volume, ...key }) => {
+    ports.peers.handle(methods.removeVolume, async (_from, { volume, identity, ...key }) => {
       try {
-        await this.remove(key, volume);
+        await this.remove({ ...key, ...omitUndefined({ identity }) }, volume);
         return {};
       } catch (error) {
         if (!(error instanceof ProblemError)) throw error;
@@ -107,17 +108,29 @@ export class NodeVolumes implements VolumesApi {
 
   async list(): Promise<readonly VolumeView[]> {
     const stored = await withProblemErrors(this.#ports.volumes.list());
-    const plain = stored.map(({ owner: { deployment, namespace, name }, volume, bytes, usedAtMs }) => {
+    const { identities } = this.#ports;
+    const keys = new Set(stored.map(volumeKey));
+    const absent = identities.recorded().filter((one) => !keys.has(volumeKey(one)));
+    const plain: VolumeView[] = [];
+    for (const one of [...stored, ...absent.map((volume): StoredVolume => ({ ...volume, usedAtMs: 0 }))]) {
+      const {
+        owner: { deployment, namespace, name },
+        volume,
+        bytes,
+        usedAtMs,
+      } = one;
+      const { identity, missing } = await withProblemErrors(identities.check(one));
+      if (missing === undefined && !keys.has(volumeKey(one))) continue;
       const isInUse = this.#userOf(deployment, volume) !== undefined;
-      return {
+      plain.push({
         namespace,
         ...omitUndefined({ name }),
         volume,
         isInUse,
-        ...omitUndefined({ bytes }),
+        ...omitUndefined({ bytes, identity, missing }),
         usedAtMs: isInUse ? Math.round(this.#ports.clock.wallMs()) : usedAtMs,
-      };
-    });
+      });
+    }
     return [...plain, ...(await withProblemErrors(this.#copies.list()))];
   }
 
@@ -161,10 +174,10 @@ export class NodeVolumes implements VolumesApi {
     });
   }
 
-  async remove(key: VolumeKey, volume: string, node?: NodeId): Promise<void> {
+  async remove({ identity, ...key }: RemovalKey, volume: string, node?: NodeId): Promise<void> {
     if (node !== undefined) {
       const { refusal } = await this.#ports.peers
-        .call(node, methods.removeVolume, { ...key, volume }, listTimeoutMs)
+        .call(node, methods.removeVolume, { ...key, volume, ...omitUndefined({ identity }) }, listTimeoutMs)
         .catch((error: unknown) => {
           throw new ProblemError(
             {
@@ -182,6 +195,7 @@ export class NodeVolumes implements VolumesApi {
     const volumes = volume.split(",");
     for (const one of volumes) this.#refuseUsed(key, one);
     await this.#refuseDeclared(key, owner, volumes);
+    if (identity !== undefined) await this.#refuseOtherData(key, volumes, identity.split(","));
     let isRemoved = await withProblemErrors(this.#copies.remove(owner, volumes, { isOld: false }));
     for (const one of volumes) {
       // A replica may have started in the meantime.
@@ -197,7 +211,8 @@ export class NodeVolumes implements VolumesApi {
     const plain = (await withProblemErrors(this.#ports.volumes.owners())).flatMap((one) =>
       one.volumes.map((kept) => ({ ...one.owner, volume: kept })),
     );
-    const left = [...plain, ...(await withProblemErrors(this.#copies.list()))];
+    const recorded = this.#ports.identities.recorded().map((one) => ({ ...one.owner, volume: one.volume }));
+    const left = [...plain, ...recorded, ...(await withProblemErrors(this.#copies.list()))];
     // The volume is already gone, so a failed notification does not fail the request.
     await this.#ports.dataAbandonment.volumeRemoved({ ...key, volume }, left).catch((error: unknown) => {
       this.#ports.logger.warn("failed to notify deployments that a volume was removed", {
@@ -205,6 +220,25 @@ export class NodeVolumes implements VolumesApi {
         error: String(error),
       });
     });
+  }
+
+  /** An idle replicated copy passes, because only a mount shows its identities. */
+  async #refuseOtherData(
+    key: VolumeKey,
+    volumes: readonly string[],
+    expected: readonly string[],
+  ): Promise<void> {
+    for (const volume of volumes) {
+      const { owner, of } = ownerOf(key, volume);
+      const place = { owner: { ...key, deployment: owner }, volume };
+      const { identity } = await withProblemErrors(this.#ports.identities.check(place));
+      if (identity !== undefined && !expected.includes(identity))
+        throw new ProblemError({
+          code: "conflict",
+          message: `volume ${volume} ${of} was kept, because it now has other data, with the identity ${identity}`,
+          ...advise`${{ kind: "list-volumes" }} shows the volume`,
+        });
+    }
   }
 
   /** Checks only plain volumes, because `NodeCopies` checks the replicated ones. */
@@ -239,6 +273,7 @@ export class NodeVolumes implements VolumesApi {
     const owner = volumeIdOf(volume);
     const name = volume.slice(volume.indexOf("/") + 1);
     if (this.#userOf(owner, name) !== undefined) return true;
+    if (this.#ports.identities.recorded().some((one) => one.owner.deployment === owner)) return true;
     return (await withProblemErrors(this.#ports.volumes.owners())).some(
       (one) => one.owner.deployment === owner,
     );

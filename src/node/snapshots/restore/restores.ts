@@ -16,8 +16,9 @@ import type { RestoreRecovery } from "./recovery.ts";
 import { awaitImage, outdateOthers, type StoppedCopiesPorts } from "./stopped-copies.ts";
 import { imageTargets, plainTargets, refuseImport, type Targets } from "./targets.ts";
 import { Cancellation } from "../operations.ts";
+import { confirmRestored, labelDraft, type IdentitiesPorts } from "../identities.ts";
 
-export interface RestoresPorts extends HoldsPorts, ImageCopiesPorts, StoppedCopiesPorts {
+export interface RestoresPorts extends IdentitiesPorts, HoldsPorts, ImageCopiesPorts, StoppedCopiesPorts {
   readonly volumes: VolumeStore;
   readonly disks?: ReplicatedDisks;
   readonly restoreRecovery: RestoreRecovery;
@@ -79,7 +80,12 @@ export class Restores {
       const targets = await unlessAborted(site.signal, this.#stage(data, image, record, { ...work, signal }));
       // The instance keeps its image mounted until the replaced data is saved.
       if (data.newInstance === true) atEnd.defer(this.holds.retire(data.ref));
-      replaced = await this.#stopAndSwap(site, targets, record, { ...work, signal });
+      replaced = await this.#stopAndSwap(
+        site,
+        targets,
+        { ...record, ...targets.replaced },
+        { ...work, signal },
+      );
     } catch (error) {
       if (error instanceof InterruptedSwap) throw error;
       const problem = unchanged(data, signal.aborted ? signal.reason : error);
@@ -88,6 +94,7 @@ export class Restores {
       );
       throw problem;
     }
+    await confirmRestored(this.#ports, data, image);
     work.enter("saving");
     try {
       await unlessAborted(site.signal, recovery.finish(site, { id, replaced }, work));
@@ -104,16 +111,17 @@ export class Restores {
     image: MountedImage | undefined,
     record: SnapshotRecord,
     work: Work,
-  ): Promise<Targets> {
+  ): Promise<Targets & { readonly replaced: Pick<SnapshotRecord, "identities"> }> {
     const { disks, swaps } = this.#ports;
     work.enter(image === undefined ? "syncing" : "staging");
     // The targets come first, so that the sync also covers a new one.
     const targets = await (data.slot === undefined
       ? plainTargets(this.#ports, data, record)
       : imageTargets(defined(disks, "the disks"), data.slot, data));
+    const replaced = await labelDraft(this.#ports, data, work.id, image);
     if (image === undefined) await swaps.stage({ signal: work.signal }, work.id);
     else await stageInImage(this.#ports, image, data.ref, work);
-    return targets;
+    return { ...targets, replaced };
   }
 
   async #stopAndSwap(

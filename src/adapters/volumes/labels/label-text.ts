@@ -1,0 +1,15 @@
+/** The stored form of a label: the identity and the keys, separated by spaces. */
+import { dataIdentityPattern } from "../../../model/storage/data-identity.ts";
+import type { VolumeLabel } from "../../../ports/volume-labels.ts";
+
+/** Only a process with CAP_SYS_ADMIN on the host can list, read or change a `trusted` attribute. */
+export const labelAttribute = "trusted.muster.identity";
+
+export function formatLabel({ identity, keys }: VolumeLabel): string {
+  return [identity, ...keys].join(" ");
+}
+
+export function parseLabel(text: string): VolumeLabel | undefined {
+  const [identity = "", ...keys] = text.split(" ");
+  return dataIdentityPattern.test(identity) ? { identity, keys } : undefined;
+}
