@@ -390,6 +390,32 @@ test("a replaced copy expires only while two other copies are current", async ()
   expect(await sweep()).toEqual([]);
 });
 
+test("a replaced copy does not expire because other data of its name has two copies", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary, third] = rolesOf(fleet);
+  const { world } = fleet;
+  await fleet.request((agent) => agent.moves.begin({ ...key, to: third.name }, {}));
+  await settlesOn(fleet, [third, primary]);
+  await fleet.delete();
+  for (const { agent } of [primary, third])
+    await ask(fleet, () =>
+      defined(agent, "an agent")
+        .volumes.remove(key, "data")
+        .then(() => true),
+    );
+  await fleet.apply({ ...replicatedSpec(), place: { on: [`node!=${secondary.name}`] } });
+  await fleet.hasCurrent(2);
+  for (const _sweep of [1, 2]) {
+    world.killAgent(secondary);
+    await world.startAgent(secondary);
+    await world.run(15_000);
+    world.skip(oldCopyKeptMs);
+    await world.run(15_000);
+    await fleet.hasCurrent(2);
+  }
+  expect(copyKindsOn(secondary)).toEqual(["expiring"]);
+});
+
 test("a known difference outlasts a deletion of the deployment", async () => {
   await using fleet = await OneVolume.start();
   const [primary, secondary] = rolesOf(fleet);

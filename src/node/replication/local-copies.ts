@@ -166,22 +166,22 @@ export class LocalCopies {
     const { disks, clock, logger } = this.#ports;
     const id = copyIdOf(slot);
     const { metadata, beforeResync } = await this.get(id);
-    const { namespace, name, replica, state } = beforeResync ?? metadata;
+    const { namespace, name, replica, state, generation } = beforeResync ?? metadata;
     this.revokeToken(id);
     await disks.stopServing(id);
     if (state === "inconsistent") return disks.remove(id);
     if ((await disks.check(id)) === undefined) await disks.undoResync(id);
     // Repeated faults must not fill the disk. The oldest copy is the most likely to predate a damage.
-    if (expires) for (const old of (await this.expiring(slot)).slice(1)) await this.remove(old);
+    if (expires) for (const old of (await this.expiring(slot, generation)).slice(1)) await this.remove(old);
     const earlier = (await disks.list(`${id}.`)).map(({ setAsideMs = 0 }) => setAsideMs + 1);
     await disks.setAside(id, Math.max(Math.round(clock.wallMs()), ...earlier), { expires });
     logger.info("kept a copy of a replicated volume as an old copy", { namespace, name, replica });
   }
 
-  /** Returns the slot's old copies that expire, oldest first. */
-  async expiring(slot: Slot): Promise<readonly StoredCopy[]> {
+  /** Returns the slot's old copies that expire, oldest first. Those of another lineage may have other data. */
+  async expiring(slot: Slot, { lineage }: CopyMetadata["generation"]): Promise<readonly StoredCopy[]> {
     return (await this.#ports.disks.list(`${copyIdOf(slot)}.`))
-      .filter(({ expires }) => expires === true)
+      .filter(({ expires, metadata }) => expires === true && metadata.generation.lineage === lineage)
       .toSorted((a, b) => (a.setAsideMs ?? 0) - (b.setAsideMs ?? 0));
   }
 

@@ -23,7 +23,7 @@ import { HungDiskError } from "./disk-checks.ts";
 import { Handovers } from "./handover.ts";
 import { checkBorrowed } from "./hidden-data.ts";
 import { IdleMounts } from "./idle-mounts.ts";
-import { discardAfterExport } from "./link.ts";
+import { discardAfterExport, queryTimeoutMs } from "./link.ts";
 import { copyIdOf, LocalCopies, type Slot } from "./local-copies.ts";
 import { plainSinceMs, volumeNamesOf } from "./plain-volumes.ts";
 import { Primary } from "./primary.ts";
@@ -31,6 +31,7 @@ import { Promotion, type PromotionSignals } from "./promotion.ts";
 import type { MountedImage, ReplicationPorts } from "./replication-ports.ts";
 import { abandonedServerMs, Secondary } from "./secondary.ts";
 import type { ResyncProgress } from "../../model/views.ts";
+import { methods } from "../../wire/rpc/methods.ts";
 
 export interface ListedCopy extends StoredCopy {
   /** Undefined if the copy is not in use. */
@@ -291,14 +292,23 @@ export class Replication implements VolumeMounter {
     }
   }
 
-  /** An old copy may be the last intact one, unless the slot has two current copies that are not known to differ. */
-  async #isDispensable({ namespace, deployment, replica }: CopyMetadata): Promise<boolean> {
+  /**
+   * An old copy may be the last intact one, unless the slot has two current copies of the same lineage that are not
+   * known to differ. The slot's name alone may stand for other data by now.
+   */
+  async #isDispensable({ namespace, deployment, replica, generation }: CopyMetadata): Promise<boolean> {
     const listed = await this.#ports.deploymentsOf(namespace).catch(() => []);
     const view = listed.find(({ id }) => id === deployment);
     if (view === undefined || !isKnown(view)) return false;
     const slot = view.copies?.find((one) => one.replica === replica);
     if (slot === undefined) return view.replicas.some((one) => one.replica === replica && one.ready);
-    return slot.isStale !== true && availableCopies(slot).length > 1 && slot.difference === undefined;
+    const [first, second] = availableCopies(slot);
+    if (slot.isStale === true || first === undefined || second === undefined || slot.difference !== undefined)
+      return false;
+    const report = await this.#ports.peers
+      .call(first.node, methods.inspectCopy, { deployment, namespace, replica, volumes: [] }, queryTimeoutMs)
+      .catch(() => undefined);
+    return report?.ok === true && report.value.copy?.generation.lineage === generation.lineage;
   }
 
   /** Ends this node's servers for good, so that their primaries go on without a wait. Never rejects. */

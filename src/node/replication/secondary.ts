@@ -203,7 +203,7 @@ export class Secondary {
   async #makeRoom(call: Request<"openResync">): Promise<void> {
     const { disks } = this.#ports;
     const isTrusted = call.isRepaired !== true && call.hasDifference !== true;
-    const removable = isTrusted ? [...(await this.#copies.expiring(call))] : [];
+    const removable = isTrusted ? [...(await this.#copies.expiring(call, call.generation))] : [];
     for (;;) {
       const capacity = await disks.capacity();
       if ("missing" in capacity || capacity.freeBytes >= call.sizeBytes) return;
