@@ -4,18 +4,18 @@ import { randomBytes } from "node:crypto";
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Program, Restic } from "../../src/addons/backup/restic/process.ts";
+import type { Restic, ResticResult } from "../../src/addons/backup/restic/process.ts";
 import { Repository } from "../../src/addons/backup/restic/repository.ts";
 
-export const run: Program = async (args) => {
-  const child = Bun.spawn([...args], { env: { PATH: process.env["PATH"], TZ: "UTC" }, stderr: "pipe" });
+export async function run(args: readonly string[], cwd = tmpdir()): Promise<ResticResult> {
+  const child = Bun.spawn([...args], { cwd, env: { PATH: process.env["PATH"], TZ: "UTC" }, stderr: "pipe" });
   const [exitCode, stdout, stderr] = await Promise.all([
     child.exited,
     new Response(child.stdout).text(),
     new Response(child.stderr).text(),
   ]);
   return { exitCode, stdout, stderr, idleMs: 0 };
-};
+}
 
 /** Call this at the top of a test file. The result creates a repository with the volume `files`. */
 export function temporaryRepositories() {
@@ -28,7 +28,7 @@ export function temporaryRepositories() {
     mkdirSync(files, { recursive: true });
     writeFileSync(`${root}/password`, "a");
     const command = ["restic", "--no-cache", `--repo=${root}/repository`, `--password-file=${root}/password`];
-    const restic: Restic = (args) => run([...command, ...args]);
+    const restic: Restic = (args) => run([...command, ...args], root);
     const repository = new Repository(restic, `${root}/data`, { signal: new AbortController().signal }, run);
     await restic(["init"], 0);
     let order = 0;

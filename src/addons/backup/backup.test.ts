@@ -91,6 +91,7 @@ test.each([
   ["add backup keys=sesame", "line 1 is not NAME=VALUE"],
   ["add backup keep=0", "from 1 to 999"],
   ["add backup keep-daily=week", "from 0 to 999"],
+  ["add backup check=1000", "such as 10Gi, or off"],
   ["add backup schedule=daily", "schedule:"],
   ["add backup of=bd", "of=bd matches no"],
   ["volume backup", "no backup add-on"],
@@ -104,7 +105,7 @@ test.each([
 });
 
 /** A controller for daily backups of `selection`, with a destination that records its calls. */
-function controlled(selection = "db") {
+function controlled(selection = "db", checked?: BackupStatus["check"][]) {
   const state = {
     nowMs: 12 * hourMs,
     error: "",
@@ -129,6 +130,12 @@ function controlled(selection = "db") {
       removeRequest: async ({ key }) => void (state.keys = state.keys.filter((one) => one !== key)),
       save: async (status) => void (state.stored = status),
       removeLeftovers: async () => {},
+      checks: checked && {
+        async run() {
+          calls.push("check");
+          return { check: checked.shift() };
+        },
+      },
       destination: {
         open: async ({ mayCreate }) => void calls.push(mayCreate ? "create" : "open"),
         async take({ of }, { isAlone }) {
@@ -246,10 +253,14 @@ test("retention waits for a restore without a problem, and runs in the first rou
   expect([await roundAt(14), await roundAt(15)]).toEqual(["expire", ""]);
 });
 
-test("retention removes nothing from a repository with known damage", async () => {
-  const { controller, roundAt } = controlled();
-  controller.status = { ...controller.status, check: { atMs: 12 * hourMs, damage: "a pack is missing" } };
-  expect(await roundAt(12)).toBe("create save");
+test("a check precedes retention, follows a failure too, and has a repaired backup made again", async () => {
+  const found = { atMs: 12 * hourMs, damage: "a pack is missing", damagedBackups: ["1"], isRepaired: true };
+  const results = [found, { atMs: 13 * hourMs }, { atMs: 24 * hourMs }];
+  const { state, roundAt } = controlled("db", results);
+  expect([await roundAt(12), await roundAt(12.01)]).toEqual(["create save check expire", ""]);
+  expect([await roundAt(13), await roundAt(14)]).toEqual(["open save check expire", ""]);
+  state.error = "the index is damaged";
+  expect(await roundAt(24)).toBe("open save check");
 });
 
 test("a last backup that no longer exists is replaced at once, or no longer shown", async () => {

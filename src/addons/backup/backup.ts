@@ -153,6 +153,12 @@ export const backup: Addon = {
       ),
     },
     {
+      name: "check",
+      help: "how much of the repository to read back in a day, or off",
+      default: "1Gi",
+      fault: expecting(/^(off|[1-9]\d{0,5}[MGT]i)$/, "a size in Mi, Gi or Ti, such as 10Gi, or off"),
+    },
+    {
       name: "restic-image",
       help: "an image with sh and restic 0.14 or later, and with ssh for SFTP",
       default: "restic/restic:0.18.1",

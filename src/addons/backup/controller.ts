@@ -5,6 +5,7 @@ import { formatBytes } from "../../format/bytes.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import type { Timetable } from "../../model/jobs/calendar.ts";
 import { formatData, type SnapshotView } from "../../model/storage/snapshot.ts";
+import { isCheckDue, isRedoDue, type Checks } from "./checks.ts";
 import type { Destination, Saved, SavedData } from "./destinations.ts";
 import { RestoreInProgress } from "./downloads.ts";
 import { acceptKey, runKey, runPrefix, type Request } from "./requests.ts";
@@ -20,6 +21,8 @@ export interface ControllerPorts {
   readonly signal: AbortSignal;
   readonly lineage: string;
   readonly destination: Destination;
+  /** Absent if no repository is read back. */
+  readonly checks?: Pick<Checks, "run"> | undefined;
   now(): number;
   log(line: string): void;
   /** Returns the error as a message without secrets. */
@@ -72,12 +75,14 @@ export class Controller {
       if (isNew && starting.includes(formatData(of)) && ports.now() < entry.overdueAtMs) return false;
       if (acceptance !== undefined) this.#triedAcceptances.add(acceptance.version);
       if (changed !== undefined && isAcceptanceNew) return true;
+      if (isRedoDue(this.status, entry, ports.now())) return true;
       return (
         (failure !== undefined && (isFirst || isAcceptanceNew)) || isDue(this.#settings, entry, ports.now())
       );
     });
     if (isFirst || due.length > 0) await ports.removeLeftovers();
     const saved = due.length > 0 ? await this.#backUp(due, acceptanceOf) : [];
+    if (due.length === 0 && isCheckDue(this.status, ports.now())) await this.#check();
     await this.#expire(saved);
     for (const request of requests) if (request.key.startsWith(runPrefix)) await ports.removeRequest(request);
   }
@@ -149,7 +154,14 @@ export class Controller {
       saved.push({ ...result, of: entry.of });
       if (acceptance !== undefined) await this.#ports.removeRequest(acceptance);
     }
+    // Damage can also be the reason why every backup has failed.
+    if (refusal === undefined) await this.#check();
     return saved;
+  }
+
+  async #check(): Promise<void> {
+    const { checks } = this.#ports;
+    if (checks !== undefined) await this.#save(await checks.run(this.status));
   }
 
   /** Returns the snapshots that have succeeded. The largest data starts first, because its pause comes last. */
@@ -188,8 +200,7 @@ export class Controller {
       ...new Map([...this.#unexpired, ...saved].map((one) => [formatData(one.of), one])).values(),
     ];
     this.#unexpired = [];
-    // In a damaged repository, any backup may be the last good one.
-    if (added.length === 0 || this.status.check?.damage !== undefined) return;
+    if (added.length === 0) return;
     const removal = destination.expire(added, usage).catch((error: unknown) => {
       if (!(error instanceof RestoreInProgress)) throw error;
       this.#unexpired = added;

@@ -29,6 +29,7 @@ function setUp(keep = 3) {
     identity: "a",
     commands: new Array<string | undefined>(),
     downloadsAfter: "",
+    intactDays: Infinity,
   };
   const restic: Restic = async ([command, ...args], idleMs) => {
     const flag = (name: string): string =>
@@ -63,6 +64,12 @@ function setUp(keep = 3) {
         snapshots,
         abandonments: async () => state.abandonments,
         isDownloading: async () => state.commands.includes(state.downloadsAfter),
+        checks: {
+          damagedIds: () =>
+            new Set(
+              state.stored.flatMap(({ id, time }) => (Date.parse(time) > state.intactDays * dayMs ? id : [])),
+            ),
+        },
         withRepository: (_options, work) => work(repository),
       },
       { keep },
@@ -108,6 +115,13 @@ test("a repository lists and keeps the last backups, whatever their dates", asyn
     days.unshift(day);
     expect(daysOf(await list())).toEqual(days.slice(0, 3));
   }
+});
+
+test("damaged backups expire, and the last intact one stays", async () => {
+  const { state, backUp, list } = setUp(1);
+  state.intactDays = today;
+  for (const day of [today, today + 1, today + 2]) await backUp(day);
+  expect(daysOf(await list())).toEqual([today + 2, today]);
 });
 
 test("a new backup is newer than a backup of 0.4.0 with a future date", async () => {

@@ -14,6 +14,7 @@ import {
   type SnapshotView,
 } from "../../model/storage/snapshot.ts";
 import type { Instance } from "../addon.ts";
+import { expiredDespiteDamage, type Checks } from "./checks.ts";
 import { changeOf, discontinuityOf, partsOf, type Abandonments, type Acceptance } from "./continuity.ts";
 import { RestoreInProgress } from "./downloads.ts";
 import type { ContainerOptions } from "./restic/container.ts";
@@ -176,6 +177,7 @@ export interface RepositoryPorts {
   readonly live?: LiveUploads;
   readonly abandonments: Abandonments;
   isDownloading(): Promise<boolean>;
+  readonly checks?: Pick<Checks, "damagedIds"> | undefined;
   withRepository<T>(
     options: Pick<ContainerOptions, "node" | "snapshot">,
     work: (repository: Repository) => Promise<T>,
@@ -271,7 +273,7 @@ export function repositoryDestination(ports: RepositoryPorts, policy: Policy): D
 }
 
 async function removeExpired(
-  { self, lineage, isDownloading, withRepository }: RepositoryPorts,
+  { self, lineage, isDownloading, checks, withRepository }: RepositoryPorts,
   policy: Policy,
   saved: readonly SavedData[],
   usage: Usage,
@@ -281,6 +283,7 @@ async function removeExpired(
   }
   // An append-only server refuses every deletion, even that of an incomplete backup.
   if (policy.keep === Infinity) return;
+  const damaged = checks?.damagedIds() ?? new Set();
   await spareDownloads();
   await withRepository({}, async (repository) => {
     // Another lineage may still run, for example while this fleet is a rehearsal of a restore.
@@ -291,7 +294,9 @@ async function removeExpired(
     const added = complete.filter((one) => saved.some(({ id }) => one.id.startsWith(id)));
     const old = [
       ...all.filter((one) => !one.isComplete && added.some(({ of }) => isSame(one.of, of))),
-      ...expiredBackups(complete, (one) => added.includes(one), { policy, usage, nowMs: Date.now() }),
+      ...expiredDespiteDamage(complete, damaged, (backups) =>
+        expiredBackups(backups, (one) => added.includes(one), { policy, usage, nowMs: Date.now() }),
+      ),
     ];
     await repository.remove(old, spareDownloads);
   });

@@ -7,12 +7,13 @@ import { joined } from "../../format/counting.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { formatData } from "../../model/storage/snapshot.ts";
 import type { Instance } from "../addon.ts";
+import { checkFailuresMin } from "./checks.ts";
 import { roomProblems } from "./room.ts";
 import { addBackupCommand } from "../../format/backup-advice.ts";
 
 export function reportOf(
   self: Instance,
-  { data, retentionFailure, check, hasRepository }: BackupStatus,
+  { data, retentionFailure, check, checkFailure, hasRepository }: BackupStatus,
   coverage: Coverage | undefined,
   nowMs: number,
 ): Report {
@@ -40,12 +41,18 @@ export function reportOf(
     problems.unshift({
       id: "damaged",
       message: `the repository is damaged: ${check.damage}`,
-      next: `muster volume backup -n ${self.namespace} saves the present files again; check the storage service's disks`,
+      next: damageAdvice(self, check),
     });
   for (const entry of data) {
     const change = changeProblem(entry, hasRepository);
     if (change !== undefined) problems.push(change);
   }
+  if (checkFailure !== undefined && checkFailure.count >= checkFailuresMin)
+    problems.push({
+      id: "check",
+      message: `the backups cannot be read back: ${checkFailure.message}`,
+      next: "the add-on tries again after each round of backups, and once a day",
+    });
   if (retentionFailure !== undefined)
     problems.push({ id: "retention", message: `old backups were not removed: ${retentionFailure}` });
   for (const name of coverage?.unmatched ?? [])
@@ -93,4 +100,13 @@ export function changeProblem(
 
 export function formatUnmatched({ namespace }: Instance, name: string): string {
   return `of=${name} matches no local or replicated volume in the namespace ${namespace}`;
+}
+
+export function damageAdvice(
+  { namespace }: Instance,
+  { isRepaired }: NonNullable<BackupStatus["check"]>,
+): string {
+  return isRepaired === true
+    ? `check the storage service's disks; the next backup stores the present files again, and muster volume backup -n ${namespace} starts it now`
+    : "new backups reuse the damaged content: repair the repository with restic, or give the add-on a new one with repository=";
 }

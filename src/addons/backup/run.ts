@@ -4,9 +4,11 @@ import { keepReporting } from "../../client/keep-reporting.ts";
 import { withLock, type HeldLock } from "../../client/locks/with-lock.ts";
 import { backupStatusKey, parseBackupStatus } from "../../client/queries/backup-status.ts";
 import { sleep } from "../../client/sleep.ts";
+import { parseSize } from "../../manifest/values/quantity.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { hasCode, ignoreRefusal } from "../../model/problems/problem.ts";
 import type { RunContext } from "../addon.ts";
+import { Checks } from "./checks.ts";
 import { abandonmentsOf } from "./continuity.ts";
 import { Controller } from "./controller.ts";
 import {
@@ -101,15 +103,32 @@ async function controllerOf(running: RunContext, held: HeldLock, omissions: Omis
     await controller.announce(reason).catch(ignoreRefusal);
   };
   const useRepository = repositoryUser(running, { runs: new OwnRuns(self, lineage), onWait });
+  const describe = (error: unknown): string =>
+    withoutSecrets(errorMessage(error), password, keys).slice(0, messageLengthMax).toWellFormed();
+  // `off` is not a size.
+  const daily = parseSize(values["check"] ?? "");
+  const checks =
+    repository === undefined || !daily.ok
+      ? undefined
+      : new Checks({
+          self,
+          signal,
+          log,
+          describe,
+          now: Date.now,
+          dailyBytes: daily.value,
+          mayRepair: policyOf(values).keep !== Infinity,
+          withRepository: (work) => useRepository({}, work),
+        });
   const controller: Controller = new Controller(
     {
       signal,
       log,
       lineage,
       now: Date.now,
-      destination: destinationOf(running, snapshots, lineage, useRepository),
-      describe: (error) =>
-        withoutSecrets(errorMessage(error), password, keys).slice(0, messageLengthMax).toWellFormed(),
+      destination: destinationOf(running, snapshots, lineage, { withRepository: useRepository, checks }),
+      checks,
+      describe,
       async deployments() {
         const listed = await client.deployments(self.namespace);
         await omissions.update(listed);
@@ -133,7 +152,7 @@ async function controllerOf(running: RunContext, held: HeldLock, omissions: Omis
     },
     { of, except, schedule, timeZone: values["time-zone"] },
     stored?.destination === destination
-      ? { ...stored, waiting: undefined }
+      ? { ...stored, waiting: undefined, ...(!checks && { check: undefined, checkFailure: undefined }) }
       : { hasRepository: repository !== undefined, destination, data: [] },
   );
   return controller;
@@ -157,7 +176,7 @@ function destinationOf(
   { client, self, values, signal }: RunContext,
   snapshots: ReturnType<typeof ownSnapshots>,
   lineage: string,
-  useRepository: RepositoryPorts["withRepository"],
+  ports: Pick<RepositoryPorts, "withRepository" | "checks">,
 ): Destination {
   const policy = policyOf(values);
   if (values["repository"] === undefined) return localDestination(snapshots, policy);
@@ -169,7 +188,7 @@ function destinationOf(
       live: liveUploads({ client, self, values, signal }),
       abandonments: (data) => abandonmentsOf({ client, self, signal }, data, lineage),
       isDownloading: () => isDownloading(client, self.namespace, values["repository"]),
-      withRepository: useRepository,
+      ...ports,
     },
     policy,
   );

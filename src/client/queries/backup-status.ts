@@ -10,6 +10,8 @@ import type { MusterClient } from "../muster-client.ts";
 
 export const backupStatusKey = publicStatusKey;
 
+const failureSchema = v.object({ atMs: v.number(), message: v.string(), count: v.number() });
+
 const dataStatusSchema = v.object({
   of: v.object({
     namespace: v.string(),
@@ -39,7 +41,7 @@ const dataStatusSchema = v.object({
   /** These volumes have other data than in the backup `since`, and the user has not confirmed that. */
   changed: v.optional(v.object({ volumes: v.array(v.string()), since: v.string() })),
   /** The last attempt, if it failed. `count` is the number of failures in a row. */
-  failure: v.optional(v.object({ atMs: v.number(), message: v.string(), count: v.number() })),
+  failure: v.optional(failureSchema),
   /** Readers compare this time with their clock, so that a stopped add-on's backups become overdue too. */
   overdueAtMs: v.number(),
 });
@@ -57,7 +59,22 @@ const statusSchema = v.object({
   /** What the current round waits for. */
   waiting: v.optional(v.string()),
   /** When the add-on last read a part of the repository back, and the damage that is still there. */
-  check: v.optional(v.object({ atMs: v.number(), damage: v.optional(v.string()) })),
+  check: v.optional(
+    v.object({
+      atMs: v.number(),
+      damage: v.optional(v.string()),
+      /** The short IDs of the damaged backups that are the newest of their data. */
+      damagedBackups: v.optional(v.array(v.string())),
+      /** The corrupt packs that the repository still has. Only a read of their part would find them again. */
+      packs: v.optional(v.array(v.string())),
+      /** A new backup would not reuse damaged content. */
+      isRepaired: v.optional(v.boolean()),
+    }),
+  ),
+  /** The checks that have failed since the last successful read. */
+  checkFailure: v.optional(failureSchema),
+  /** `turn` selects the next part to read back. `bytes` have been read since `sinceMs`. */
+  reading: v.optional(v.object({ turn: v.number(), sinceMs: v.number(), bytes: v.number() })),
 });
 
 export type DataBackupStatus = v.InferOutput<typeof dataStatusSchema>;

@@ -151,6 +151,8 @@ async function specOf(
       stopSignal: "SIGKILL",
       // Only root can read every file and restore its owner.
       user: "0:0",
+      // A repair writes copies of the damaged packs to its working directory.
+      workingDirectory: "/tmp",
       env: {
         RESTIC_REPOSITORY: values["repository"] ?? "",
         RESTIC_PASSWORD_FILE: "/run/secrets/password",

@@ -78,6 +78,11 @@ const causes: readonly (readonly [RegExp, string])[] = [
     /Save\(.*(no space left|insufficient storage|quota|storage ?full|minimum free|cap exceeded)/i,
     "the repository is full",
   ],
+  [/decrypting blob .* failed/, "a stored object is corrupt"],
+  [
+    /Data seems to be missing/,
+    "restic frees no space until each damaged backup has expired, or is removed with restic forget",
+  ],
   ...sftpCauses,
   [/x509:/, "the repository's certificate is not trusted (ca=@FILE adds a private CA)"],
   [/dial tcp|no such host|connection reset/, "the repository is unreachable"],

@@ -9,7 +9,16 @@ import { sleep } from "../../../client/sleep.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import type { DataIdentities } from "../../../model/storage/data-identity.ts";
 import { formatData, type DataRef } from "../../../model/storage/snapshot.ts";
-import { damagedPathsOf, lacksBlob, matchesOf, missingBlobsOf, type Match } from "./damage.ts";
+import {
+  damagedPathsOf,
+  findingsOf,
+  isUnreadable,
+  lacksBlob,
+  matchesOf,
+  missingBlobsOf,
+  type Findings,
+  type Match,
+} from "./damage.ts";
 import type { OwnRuns } from "./lease.ts";
 import { formatFailure, type Program, type Restic, type ResticResult } from "./process.ts";
 import { lacksOnlyVanishedFiles } from "./vanished-files.ts";
@@ -52,6 +61,8 @@ const minuteMs = 60_000;
 const openMs = 30_000;
 /** Recent versions retry for 15 minutes, even with wrong keys. */
 const openRetriesMax = 3;
+/** A repair would discard the content that it cannot download, so it is killed long before restic gives up. */
+const repairRetriesMax = 3;
 /** Longer than restic's own retries, and enough for one round of pack files on a slow link. */
 const idleMs = 20 * minuteMs;
 /** restic treats a lock as stale after 30 minutes. */
@@ -67,6 +78,8 @@ const lockPattern = /already locked(?:.* by PID \d+ on |)(\S*)/;
 /** The agent accepts a command line of 64 KiB. */
 const argumentBytesMax = 60_000;
 const idsMax = 800;
+/** The size at which restic completes a pack. */
+const packBytes = 16 * 1024 * 1024;
 
 const snapshotSchema = v.object({
   id: v.string(),
@@ -276,6 +289,79 @@ export class Repository {
     const canDiscard = (await this.#minorVersion()) >= 17;
     const args = canDiscard ? ["dump", id, "/", "--target=/dev/null"] : ["stats", id, "--mode=raw-data"];
     outputOf(await this.#restic([...args, "--no-lock"], restoreMs));
+  }
+
+  /** Returns the stored bytes of all snapshots. In a damaged repository, the result is a high estimate. */
+  async size(): Promise<number> {
+    const { stdout } = await this.#restic(["stats", "--json", "--no-lock", "--mode=raw-data"], idleMs);
+    const bytes = /"total_size":(\d+)/.exec(stdout)?.[1];
+    return bytes === undefined ? (await this.#packs()).length * packBytes : Number(bytes);
+  }
+
+  /** Checks the structure, and reads the packs in `subset`. Takes no lock, so a concurrent prune can cause findings. */
+  async check(subset?: string): Promise<Findings> {
+    const flags = subset === undefined ? [] : [`--read-data-subset=${subset}`];
+    return findingsOf(await this.#restic(["check", "--no-lock", ...flags], idleMs));
+  }
+
+  /** Checks only the structure, under an exclusive lock. */
+  async checkLocked(): Promise<Findings> {
+    const findings = findingsOf(await this.#locking(["check"]));
+    return findings.failure === undefined ? findings : fail(findings.failure);
+  }
+
+  /** Returns the full IDs of those of the packs that the server still has. */
+  async existingPacks(ids: readonly string[]): Promise<readonly string[]> {
+    if (ids.length === 0) return [];
+    const wanted = new Set(ids);
+    return (await this.#packs()).filter((id) => wanted.has(id) || wanted.has(id.slice(0, 8)));
+  }
+
+  async #packs(): Promise<readonly string[]> {
+    const output = outputOf(await this.#restic(["list", "packs", "--no-lock"], idleMs));
+    return output.match(/^[\da-f]{64}$/gm) ?? [];
+  }
+
+  /** Makes the index describe the packs that exist, so that the next backup stores missing content again. */
+  async repairIndex(): Promise<void> {
+    const command = (await this.#minorVersion()) >= 16 ? ["repair", "index"] : ["rebuild-index"];
+    outputOf(await this.#locking(command, repairRetriesMax));
+  }
+
+  /** Saves the readable content of the packs again, and deletes them. */
+  async repairPacks(ids: readonly string[]): Promise<void> {
+    if ((await this.#minorVersion()) < 17)
+      fail("restic before 0.17 cannot replace a corrupt object; select a later one with restic-image=");
+    outputOf(await this.#locking(["repair", "packs", ...ids], repairRetriesMax));
+  }
+
+  /** Returns the backups that cannot be restored whole, given the findings of a check and the corrupt packs. */
+  async damagedAmong(
+    backups: readonly Backup[],
+    { isBroken, isIndexDamaged, missingPacks }: Findings,
+    packs: readonly string[],
+  ): Promise<readonly Backup[]> {
+    if (isIndexDamaged) return backups;
+    const users = new Set(
+      (await this.#find(["--pack"], [...packs, ...missingPacks])).map((one) => one.snapshot),
+    );
+    // The backups of one data share their damage, so a search by halves is shortest if they are adjacent.
+    const others = [...Map.groupBy(backups, ({ of }) => formatData(of)).values()]
+      .flat()
+      .flatMap(({ id }) => (users.has(id) ? [] : id));
+    for (const batch of isBroken ? batchesOf(others) : [])
+      for (const id of await this.#incomplete(batch)) users.add(id);
+    return backups.filter(({ id }) => users.has(id));
+  }
+
+  /** Returns the snapshots that need content which the index lacks. `stats` fails if any of its snapshots does. */
+  async #incomplete(ids: readonly string[]): Promise<readonly string[]> {
+    const result = await this.#locking(["stats", "--mode=raw-data", ...ids]);
+    if (result.exitCode === 0) return [];
+    if (!isUnreadable(result.stderr)) fail(formatFailure(result));
+    if (ids.length === 1) return ids;
+    const half = ids.length >> 1;
+    return [...(await this.#incomplete(ids.slice(0, half))), ...(await this.#incomplete(ids.slice(half)))];
   }
 
   /** Returns the files of a snapshot whose content the index lacks, as it does after a repair. */

@@ -28,6 +28,7 @@ import { Progress } from "../../terminal/progress-line.ts";
 import { printNotes, type Invocation } from "../snapshots/progress.ts";
 import type { VolumeCommand } from "../volume-command.ts";
 import { findAddOns, type AddOn } from "./list.ts";
+import { damageAdvice } from "../../../addons/backup/report.ts";
 import { omissionLines } from "../../../addons/backup/omissions.ts";
 
 export function registerBackup(volume: VolumeCommand, context: CliContext): void {
@@ -142,17 +143,18 @@ function failuresOf({ self }: AddOn, wanted: readonly DataRef[], status: BackupS
       new CommandFailure({
         code: "failed",
         message: `the repository is damaged: ${status.check.damage}`,
-        next: `no old backups are removed meanwhile; muster inspect ${deploymentName(self)} shows what to do`,
+        next: damageAdvice(self, status.check),
       }),
     );
   return failures;
 }
 
-function notesOf({ data, hasRepository, retentionFailure }: BackupStatus): readonly string[] {
+function notesOf({ data, hasRepository, retentionFailure, checkFailure }: BackupStatus): readonly string[] {
   return [
     ...data
       .flatMap((entry) => changeProblem(entry, hasRepository) ?? [])
       .map(({ message, next }) => `${message}; ${next}`),
+    ...(checkFailure === undefined ? [] : [`the backups were not read back: ${checkFailure.message}`]),
     ...(retentionFailure === undefined ? [] : [`old backups were not removed: ${retentionFailure}`]),
   ];
 }
