@@ -295,6 +295,62 @@ describe("data stays", () => {
     expect([await claimNames(), await files("native")]).toEqual([[], ["rows"]]);
   });
 
+  always.each(["before", "after"])("if other data takes the name %s the claim is deleted", async (time) => {
+    await using _ = await startFleet();
+    await send(claim(), user("db"));
+    const [{ node }, { spec }] = [await pod("db"), await client.inspect(db)];
+    await (time === "before"
+      ? send("Deployment/db")
+      : send(`${pvc}/data`).then(() => muster("delete db --wait")));
+    await waitFor("the removal", () =>
+      client.removeVolume({ namespace }, "data", { node: node.id }).then(
+        () => true,
+        () => false,
+      ),
+    );
+    const native = { ...spec, name: "native", template: withoutDocument(spec.template) };
+    await client.declare(native, { createOnly: true });
+    await write("native");
+    await muster("delete native --wait");
+    await send(time === "before" ? `${pvc}/data` : object("ConfigMap", "other", ""));
+    expect(await claimNames()).toEqual([]);
+    await send(claim(), user("db"));
+    await client.declare(native, { createOnly: true });
+    expect([await files("db"), await files("native")]).toEqual([[], ["rows"]]);
+  });
+
+  test.each(["Deployment", "StatefulSet"])(
+    "if a %s had abandoned it on a machine that has returned",
+    async (kind) => {
+      await using _ = await startFleet();
+      await send(...(kind === "Deployment" ? [claim(), user("db")] : [set(claim(), 1)]));
+      await write("db");
+      const { node } = await pod("db");
+      await powerOff(node);
+      await client.forgetData(db, node.name);
+      await write("db");
+      await world.startAgent(node);
+      await waitFor("both volumes", async () => (await volumes()).length === 2);
+      await send(`${kind}/db`, `${pvc}/data`, `${pvc}/data-db-0`);
+      const left = (await client.allVolumes()).nodes.filter((one) => one.volumes.length > 0);
+      expect([await claimNames(), left.map(({ nodeName }) => nodeName)]).toEqual([[], [node.name]]);
+    },
+  );
+
+  test("as a snapshot, if a member gets other data between the deletions of its claim and its pod", async () => {
+    await using _ = await startFleet();
+    await send(set(claim(), 2));
+    await write("db", 1);
+    await send(`${pvc}/data-db-0`);
+    await muster("volume snapshot db/1 --name second");
+    await muster("volume clone db/1@second db/0 --replace");
+    expect(await files("db", 0)).toEqual(["rows"]);
+    const count = async () => (await client.snapshots.list({ namespace })).snapshots.length;
+    const before = await count();
+    expect(await deletePod(0)).toBe(true);
+    expect([await files("db", 0), await count()]).toEqual([[], before + 1]);
+  });
+
   test("at the next pod deletion, if the writer died at the end of a reset", async () => {
     await using _ = await startFleet();
     await send(set(claim(), 1));

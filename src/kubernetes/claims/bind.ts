@@ -82,7 +82,7 @@ export class Binder {
             binding = { ...binding, hostVolumes: [...(binding.hostVolumes ?? []), found] };
         }
       }
-      if (isNamed) binding = { ...binding, isUnused: undefined };
+      if (isNamed) binding = { ...binding, isUnused: undefined, identity: undefined };
       else if (current === undefined && !binding.hostVolumes) {
         const hasVolume = users.length > 0 || (await this.#hasVolume(withBinding(object, binding)));
         if (hasVolume || this.#volumes?.unreachable.length) binding = { ...binding, isUnused: true };

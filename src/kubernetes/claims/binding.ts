@@ -36,6 +36,8 @@ const bindingSchema = v.object({
   deletedWith: v.optional(v.string()),
   /** The volume may be older than the claim, and no workload has named the claim yet. */
   isUnused: v.optional(v.literal(true)),
+  /** The only data that a deletion may remove (bound-data.ts). Set when the claim or its workload is deleted. */
+  identity: v.optional(v.string()),
   deletedAt: v.optional(v.string()),
   /** Only `whenScaled` has set `deletedAt`, so scaling up again cancels the deletion. */
   isScaledDown: v.optional(v.literal(true)),
@@ -66,7 +68,12 @@ export function withBinding(object: KubernetesObject, binding: Binding): Kuberne
 }
 
 export function withoutDeletion(claim: KubernetesObject): KubernetesObject {
-  return withBinding(claim, { ...bindingOf(claim), deletedAt: undefined, isScaledDown: undefined });
+  return withBinding(claim, {
+    ...bindingOf(claim),
+    identity: undefined,
+    deletedAt: undefined,
+    isScaledDown: undefined,
+  });
 }
 
 export function storageClassOf(object: unknown): string {

@@ -8,10 +8,10 @@ import { waitForOperation } from "../../client/waiting/snapshot-operation.ts";
 import { defined } from "../../model/assert.ts";
 import { dataVolumesOf } from "../../model/deployment/template.ts";
 import { viewProblem } from "../../model/permissions/confinement.ts";
-import { hasCode, ProblemError } from "../../model/problems/problem.ts";
+import { hasCode, ProblemError, ignoreRefusal } from "../../model/problems/problem.ts";
 import { holderNameOf } from "../../model/storage/guest-volume.ts";
 import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
-import type { DeploymentView, VolumeView } from "../../model/views.ts";
+import type { DeploymentView } from "../../model/views.ts";
 import { formatKey, keyOf, type KubernetesObject } from "../object.ts";
 import type { DeploymentChange } from "../objects/deployment-change.ts";
 import { documentKeyOf, objectInDeployment } from "../objects/records.ts";
@@ -26,11 +26,18 @@ import { bindingOf, heldNameOf, storageClassOf, volumeOf, withBinding, withoutDe
 import { retainsData } from "./retention.ts";
 import { addGeneration, isVolumeOf, mountsClaim, objectsOf, putObject } from "./stored-claims.ts";
 import { claimsOfPod, claimsOfSet, deletesClaims, storeTemplateClaims } from "./template-claims.ts";
+import {
+  currentVolumesOf,
+  identityOf,
+  isBoundTo,
+  workloadsOf,
+  type FoundVolume,
+  type Listing,
+} from "./bound-data.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 
 /** The wait for the replicas of a deleted workload, which outlasts the default grace period. */
 const stopWaitMs = 45_000;
-
-type FoundVolume = VolumeView & { readonly node: string };
 
 export function isDeleted(claim: KubernetesObject): boolean {
   return bindingOf(claim).deletedAt !== undefined;
@@ -52,6 +59,8 @@ export class ClaimDeletion {
   readonly #client: MusterClient;
   readonly #snapshot: NamespaceSnapshot;
   readonly #context: ChangeContext;
+  /** Serves all claims that get their identity in one request. */
+  #listing: Promise<Listing> | undefined;
 
   constructor(client: MusterClient, snapshot: NamespaceSnapshot, context: ChangeContext) {
     this.#client = client;
@@ -66,11 +75,44 @@ export class ClaimDeletion {
 
   async mark(claim: KubernetesObject, isScaledDown?: true): Promise<void> {
     const deletedAt = new Date(this.#context.nowMs).toISOString().replace(/\.\d+/, "");
+    const { identity } = bindingOf(claim);
+    const isFixed =
+      identity !== undefined && (isDeleted(claim) || workloadsOf(claim, this.#snapshot).length === 0);
+    const bound = isFixed ? claim : await this.#withIdentity(claim);
     await putObject(
       this.#client,
       this.#snapshot,
-      withBinding(claim, { deletedAt, ...bindingOf(claim), isScaledDown }),
+      withBinding(bound, { deletedAt, ...bindingOf(bound), isScaledDown }),
     );
+  }
+
+  /** Records which data the claims of a workload have, before that workload is deleted. */
+  async recordData(workload: string): Promise<void> {
+    for (const claim of objectsOf(this.#snapshot))
+      if (!isDeleted(claim) && workloadsOf(claim, this.#snapshot).some(({ name }) => name === workload))
+        await this.#storeIdentity(claim);
+  }
+
+  async #withIdentity(claim: KubernetesObject): Promise<KubernetesObject> {
+    const binding = bindingOf(claim);
+    if (binding.hostVolumes !== undefined) return claim;
+    const listing = await (this.#listing ??= this.#list());
+    return withBinding(claim, { ...binding, identity: identityOf(claim, this.#snapshot, listing) });
+  }
+
+  /** A refusal is no obstacle, because the deletion of a claim without an identity removes no data. */
+  async #storeIdentity(claim: KubernetesObject): Promise<void> {
+    await this.#withIdentity(claim)
+      .then((bound) => putObject(this.#client, this.#snapshot, bound))
+      .catch(ignoreRefusal);
+  }
+
+  async #list(): Promise<Listing> {
+    const { nodes, unreachable } = await this.#client.allVolumes();
+    const all = nodes
+      .flatMap(({ node, volumes }) => volumes.map((one) => ({ ...one, node })))
+      .filter(({ namespace }) => namespace === this.#snapshot.namespace);
+    return { all, down: unreachable };
   }
 
   /** Marks the claims of the set's current templates: those that it owns, or those of a scale-down from `end` to `first`. */
@@ -89,7 +131,11 @@ export class ClaimDeletion {
     const { deployments, unknown } = this.#snapshot;
     const reasons: string[] = [];
     const untilMs = performance.now() + (waitsForPods ? stopWaitMs : 0);
-    for (const claim of objectsOf(this.#snapshot).filter((one) => this.#mayDelete(one))) {
+    const marked = () => objectsOf(this.#snapshot).filter((one) => this.#mayDelete(one));
+    // The data's machine was down at the time of the mark, or 0.4.0 has set the mark.
+    for (const claim of marked())
+      if (bindingOf(claim).identity === undefined) await this.#storeIdentity(claim);
+    for (const claim of marked()) {
       const { member, hostVolumes, isScaledDown, isUnused } = bindingOf(claim);
       const users = [...deployments.values()].filter(({ spec }) => !member && mountsClaim(spec, claim));
       const set = deployments.get(member?.set ?? "");
@@ -154,7 +200,10 @@ export class ClaimDeletion {
     const { member, ...binding } = bindingOf(claim);
     const holder = deployments.get(holderNameOf(heldNameOf(volumeOf(claim.metadata.name, binding))));
     if (member === undefined && holder?.spec.holder !== undefined) await this.#deleteHolder(claim, holder);
-    const { found, all, down } = await this.#findUnused(claim, untilMs);
+    const { found, others, all, down } = await this.#findUnused(claim, untilMs);
+    // An existing StatefulSet does not return to data that it has abandoned.
+    const hasOtherData =
+      (member && set ? currentVolumesOf(claim, this.#snapshot, others) : others).length > 0;
     const isRetained = found.length > 0 && (await retainsData(this.#client, claim, this.#context));
     const isAway = down.length > 0 && found.length < (storageClassOf(claim) === "replicated" ? 2 : 1);
     const members = member ? claimsOfSet(this.#snapshot, member.set) : [];
@@ -162,7 +211,7 @@ export class ClaimDeletion {
     if (
       member &&
       set?.homes?.some(({ replica }) => replica === member.replica) &&
-      (isRetained || isAway) &&
+      (isRetained || isAway || hasOtherData) &&
       set.spec.template.copies === undefined
     ) {
       const own = members.filter(
@@ -173,7 +222,7 @@ export class ClaimDeletion {
     const isRemoved =
       !isRetained &&
       (await this.#removeVolumes(found, all, [claim, ...members.filter((one) => this.#mayDelete(one))]));
-    if (isRemoved && down.length === 0) return;
+    if (isRemoved && !hasOtherData && down.length === 0) return;
     if (member === undefined) return addGeneration(this.#client, keyOf(claim));
     if (set === undefined && members.every(isDeleted)) {
       await addGeneration(this.#client, { kind: "StatefulSet", namespace, name: member.set });
@@ -181,7 +230,11 @@ export class ClaimDeletion {
         await this.#client.forgetData({ namespace, name: member.set }, node).catch((error: unknown) => {
           if (!hasCode(error, "not-found")) throw error;
         });
-    } else if (!isRemoved || isAway)
+    } else if (hasOtherData)
+      throw obstacle(
+        `its volume has other data now; delete all claims of ${member.set}, or use muster volume rm`,
+      );
+    else if (!isRemoved || isAway)
       throw obstacle(
         `its data ${isAway ? `may be on ${down.join(", ")}, which does not respond` : "is retained, or shares a copy with another claim"}; delete all claims of ${member.set}, or use muster volume rm`,
       );
@@ -189,6 +242,9 @@ export class ClaimDeletion {
 
   /** A pod of an earlier version may still mount the volume. Only the agent's removal can check that. */
   async #deleteHolder(claim: KubernetesObject, holder: DeploymentView): Promise<void> {
+    const copies = (await this.#list()).all.filter(({ name }) => name === holder.name);
+    const bound = copies.filter((one) => isBoundTo(claim, one));
+    if (copies.length > 0 && bound.length === 0) return;
     await this.#checkUnchanged(claim);
     const nodes = new Set(holder.replicas.filter(({ phase }) => phase !== "broken").map(({ node }) => node));
     const updating = this.#snapshot.deployments
@@ -197,7 +253,7 @@ export class ClaimDeletion {
         replicas.some((one) => one.templateHash !== templateHash && nodes.has(one.node)),
       );
     if (updating === undefined) await this.#client.delete(holder);
-    else if (await retainsData(this.#client, claim, this.#context))
+    else if (bound.length < copies.length || (await retainsData(this.#client, claim, this.#context)))
       throw obstacle(`a pod of an earlier version of ${updating.name} may still use it`);
     else
       await this.#client.removeReplicatedVolume(
@@ -212,22 +268,20 @@ export class ClaimDeletion {
       throw obstacle("another writer has changed it");
   }
 
-  /** Returns the claim's volumes, once their last user has stopped. */
+  /** Returns the claim's volumes, once their last user has stopped. `others` have only its name. */
   async #findUnused(claim: KubernetesObject, untilMs: number) {
     for (; ; await Bun.sleep(250)) {
-      const { nodes, unreachable } = await this.#client.allVolumes();
-      const all = nodes
-        .flatMap(({ node, volumes }) => volumes.map((one) => ({ ...one, node })))
-        .filter(({ namespace }) => namespace === this.#snapshot.namespace);
+      const { all, down } = await this.#list();
       // An existing deployment's own volume may only happen to have the claim's name.
       const owners = storageClassOf(claim) === "replicated" ? ownersOf(claim, all) : undefined;
-      const found = all.filter((one) => isVolumeOf(withBinding(claim, { ...bindingOf(claim), owners }), one));
+      const named = all.filter((one) => isVolumeOf(withBinding(claim, { ...bindingOf(claim), owners }), one));
+      const found = named.filter((one) => isBoundTo(claim, one));
       if (found.some(({ name = "", isInUse }) => isInUse && !owners?.includes(name))) {
         if (performance.now() < untilMs) continue;
         throw obstacle("a pod still uses it");
       }
       await this.#checkUnchanged(claim);
-      return { found, all, down: unreachable };
+      return { found, others: named.filter((one) => !found.includes(one)), all, down };
     }
   }
 
@@ -247,10 +301,19 @@ export class ClaimDeletion {
               node === one.node && name === one.name && copy?.replica === one.copy?.replica,
           )
         : [one];
-      if (!left.has(one) || !together.every((volume) => certain.some((claim) => isVolumeOf(claim, volume))))
+      if (
+        !left.has(one) ||
+        !together.every((volume) =>
+          certain.some((claim) => isVolumeOf(claim, volume) && isBoundTo(claim, volume)),
+        )
+      )
         continue;
       try {
-        await this.#client.removeVolume(one, together.map(({ volume }) => volume).join(), { node: one.node });
+        await this.#client.removeVolume(one, together.map(({ volume }) => volume).join(), {
+          node: one.node,
+          // The name may have come to mean other data since the listing.
+          ...omitUndefined({ identity: one.copy ? undefined : one.identity }),
+        });
         left.delete(one);
       } catch (error) {
         if (!hasCode(error, "conflict")) throw error;
@@ -270,9 +333,11 @@ export class ClaimDeletion {
       claims.some((claim) => bindingOf(claim).member?.volume === volume),
     );
     if (empty.length === 0) return false;
-    const isRetained = (
-      await Promise.all(claims.map((claim) => retainsData(this.#client, claim, this.#context)))
-    ).includes(true);
+    const { all } = await this.#list();
+    const keepsData = async (claim: KubernetesObject): Promise<boolean> =>
+      !currentVolumesOf(claim, this.#snapshot, all).every((one) => isBoundTo(claim, one)) ||
+      retainsData(this.#client, claim, this.#context);
+    const isRetained = (await Promise.all(claims.map(keepsData))).includes(true);
     const watch = { signal: new AbortController().signal };
     const snapshot = snapshotKeyOf(
       await waitForOperation(client, await client.snapshots.take({ of, empty }), watch),

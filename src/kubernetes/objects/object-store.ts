@@ -315,6 +315,7 @@ class FleetObjectStore implements ObjectStore {
     if (object?.["reclaimPolicy"] === "Retain") await this.#recordRetention(context);
     const { namespace, name } = documentKeyOf(key);
     if (isWorkload(key)) {
+      await claims.recordData(key.name);
       await this.#client.delete({ namespace, name: key.name });
       snapshot.setDeployment(key.name, undefined);
       this.#queueOf(namespace).createdWorkloads.delete(key.name);
