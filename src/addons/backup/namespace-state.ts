@@ -12,7 +12,7 @@ import {
   storedSharedVolumesOf,
   storedUseOf,
 } from "../../model/storage/volumes.ts";
-import type { DeploymentView, VolumeView } from "../../model/views.ts";
+import type { DeploymentView, VolumesView, VolumeView } from "../../model/views.ts";
 import type { Backup } from "./restic/repository.ts";
 import type { Target } from "./restore-plan.ts";
 
@@ -21,10 +21,7 @@ export interface NamespaceState {
   readonly views: readonly DeploymentView[];
   readonly liveNodes: readonly NodeId[];
   /** The volumes of the nodes that respond. */
-  readonly listed: readonly {
-    readonly node: NodeId;
-    readonly volumes: readonly (VolumeView & { readonly identity?: string })[];
-  }[];
+  readonly listed: VolumesView["nodes"];
 }
 
 /** A deployment whose only data is one shared volume stands for that volume. */
@@ -34,7 +31,7 @@ export function canonicalData({ views }: NamespaceState, data: DataRef): DataRef
   return volume === undefined || another !== undefined ? data : { namespace: data.namespace, volume };
 }
 
-/** `absent` data has never been on a node. `lost` data is on nodes that are down, or is unusable. */
+/** `absent` data has never been on a node. `lost` data is on nodes that are down, is unusable, or is missing from its disk. */
 export function conditionOf(
   state: NamespaceState,
   data: DataRef,
@@ -42,7 +39,10 @@ export function conditionOf(
   const { replica = 0 } = data;
   const owners = deploymentsOf(data, state.views, { role: "stores" });
   const places = placesOf(state, data);
-  if (places.length > 0) return places.some(({ isAvailable }) => isAvailable) ? "present" : "lost";
+  if (places.length > 0)
+    return places.some(({ isAvailable }) => isAvailable) && missingVolumesOf(state, data).length === 0
+      ? "present"
+      : "lost";
   return owners.some(({ desired }) => desired === 0 || replica < desired) ? "absent" : "undeclared";
 }
 
@@ -67,36 +67,50 @@ export function placesOf({ views, liveNodes }: NamespaceState, data: DataRef) {
 }
 
 export function targetOf(state: NamespaceState, data: DataRef): Target {
-  const { namespace, name, volume } = data;
-  const spec = state.views.find((view) => view.name === name)?.spec;
-  const uses: readonly { readonly name?: string; readonly volume: string }[] | undefined =
-    volume === undefined ? spec && keptVolumesOf(spec).filter(({ stores }) => stores) : [{ volume }];
-  const identities = (uses ?? []).flatMap((use) => {
-    const identity = identityOf(
-      state,
-      use.name === undefined ? { namespace, volume: use.volume } : data,
-      use.volume,
-    );
-    return identity === undefined ? [] : [[use.volume, identity] as const];
-  });
+  const volumes = volumesOfData(state, data);
+  // A volume that other data has replaced shows that data's identity.
+  const identities = (volumes ?? []).flatMap(({ volume, rows }) =>
+    rows.flatMap(({ identity, missing }) =>
+      identity === undefined || missing === "replaced" ? [] : [[volume, identity] as const],
+    ),
+  );
   return {
     data,
-    volumes: uses && [...new Set(uses.map((use) => use.volume))],
-    sharedVolumes: (uses ?? []).flatMap((use) => (use.name === undefined ? use.volume : [])),
+    volumes: volumes && [...new Set(volumes.map(({ volume }) => volume))],
+    sharedVolumes: (volumes ?? []).flatMap(({ volume, isShared }) => (isShared ? volume : [])),
     identities: Object.fromEntries(identities),
   };
 }
 
+/** Returns the volumes whose recorded data a live node does not find on its disk. */
+export function missingVolumesOf(state: NamespaceState, data: DataRef): readonly string[] {
+  return (volumesOfData(state, data) ?? []).flatMap(({ volume, rows }) =>
+    rows.some(({ missing }) => missing !== undefined) ? volume : [],
+  );
+}
+
+/** Returns the volumes that a snapshot of the data has, with their nodes' entries. Undefined if it is not declared. */
+function volumesOfData(state: NamespaceState, data: DataRef) {
+  const { namespace, name, volume: shared } = data;
+  const spec = state.views.find((view) => view.name === name)?.spec;
+  const uses: readonly { readonly name?: string; readonly volume: string }[] | undefined =
+    shared === undefined ? spec && keptVolumesOf(spec).filter(({ stores }) => stores) : [{ volume: shared }];
+  return uses?.map(({ name: owner, volume }) => ({
+    volume,
+    isShared: owner === undefined,
+    rows: rowsOf(state, owner === undefined ? { namespace, volume } : data, volume),
+  }));
+}
+
 /** A node may also list abandoned data of the same name, so only the recorded nodes count. */
-function identityOf(state: NamespaceState, data: DataRef, volume: string): string | undefined {
+function rowsOf(state: NamespaceState, data: DataRef, volume: string): readonly VolumeView[] {
   return placesOf(state, data)
     .filter(({ isAvailable }) => isAvailable)
     .flatMap(({ view, replica, node }) =>
       (state.listed.find((one) => one.node === node)?.volumes ?? []).filter(
         (listed) => storedUseOf(view.spec, replica, listed)?.volume === volume,
       ),
-    )
-    .find(({ identity }) => identity !== undefined)?.identity;
+    );
 }
 
 /**
@@ -131,7 +145,7 @@ export function isCovered(
     );
 }
 
-/** Returns whether the data is plain and has no add-on, but keeps a deployment with covered data from starting. */
+/** Returns whether the data is plain, on a lost node and not covered, and so keeps covered data from being used. */
 export function blocksCoveredData(
   state: NamespaceState,
   selections: readonly Selection[],
@@ -141,6 +155,7 @@ export function blocksCoveredData(
   const owners = deploymentsOf(data, state.views, { role: "stores" });
   return (
     !isCovered(state, selections, data) &&
+    placesOf(state, data).every(({ isAvailable }) => !isAvailable) &&
     owners.every(({ spec }) => keptVolumesOf(spec).every((use) => !use.stores || use.storage === "plain")) &&
     owners
       .flatMap(({ spec }) => storedSharedVolumesOf(spec))

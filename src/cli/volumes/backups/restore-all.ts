@@ -1,9 +1,10 @@
-/** `muster volume restore --all`. No request has `replace`, so a repetition rolls nothing back. */
+/** `muster volume restore --all`. Only missing volumes are replaced, so a repetition rolls nothing back. */
 import {
   allData,
   blocksCoveredData,
   conditionOf,
   isCovered,
+  missingVolumesOf,
   placesOf,
   targetOf,
   type NamespaceState,
@@ -139,10 +140,13 @@ async function restoreMissing(run: Run, data: DataRef): Promise<Restored | undef
   const { skipDamaged = false, ...consent } = run.consent;
   const { context, flags } = invocation;
   const whole = targetOf(state, data);
-  const present = whole.sharedVolumes.filter(
-    (volume) =>
-      restoredSharedVolumes.has(volume) ||
-      conditionOf(state, { namespace: data.namespace, volume }) === "present",
+  // A live node that lacks some volumes still has the others.
+  const missing = missingVolumesOf(state, data);
+  const present = (whole.volumes ?? []).filter((volume) =>
+    whole.sharedVolumes.includes(volume)
+      ? restoredSharedVolumes.has(volume) ||
+        conditionOf(state, { namespace: data.namespace, volume }) === "present"
+      : missing.length > 0 && !missing.includes(volume),
   );
   const target = { ...whole, volumes: whole.volumes?.filter((volume) => !present.includes(volume)) };
   if (target.volumes?.length === 0) {
@@ -158,7 +162,9 @@ async function restoreMissing(run: Run, data: DataRef): Promise<Restored | undef
     data,
     { catalog, skipDamaged },
     async (request, damagedFiles) => ({
-      ...(await runOperation(invocation, ({ snapshots }) => snapshots.restore({ ...request, ...consent }))),
+      ...(await runOperation(invocation, ({ snapshots }) =>
+        snapshots.restore({ ...request, ...consent, ...(missing.length > 0 && { replace: true }) }),
+      )),
       ...(damagedFiles.length > 0 && { damagedFiles }),
     }),
   ).catch((error: unknown) => {

@@ -3,6 +3,7 @@ import {
   allData,
   canonicalData,
   conditionOf,
+  missingVolumesOf,
   targetOf,
   type NamespaceState,
 } from "../../../addons/backup/namespace-state.ts";
@@ -51,7 +52,8 @@ export async function restoreBackup(
   const state = await readState(client, named.namespace);
   const data = canonicalData(state, named);
   refuseSeveralVolumes(state, data);
-  refuseLost(state, [data], consent);
+  // An unfinished restore in place has deleted the data itself.
+  if (!inPlace || missingVolumesOf(state, data).length === 0) refuseLost(state, [data], consent);
   const catalog = await readCatalog(client, context, addOns);
   const target = targetOf(state, data);
   const backup = await chooseBackup(invocation, catalog, target, id);
@@ -66,7 +68,7 @@ export async function restoreBackup(
     // The latest backup under a former name is not the data's latest.
     const source = { of: data, volumes, shared, identities: id === "latest" ? {} : identities };
     const present = await restoreTarget(client, source, (to) => `muster volume restore ${to} --backup ${id}`);
-    if (present !== data) return restoreBackup(invocation, present, id, { skipDamaged, ...consent });
+    if (present !== data) return restoreBackup(invocation, present, id, { skipDamaged, inPlace, ...consent });
   }
   // The agent knows a shared volume's place without a deployment.
   if (condition === "undeclared" && (data.name !== undefined || !isOwn)) throw undeclared(data, backup);
@@ -87,8 +89,8 @@ export async function restoreBackup(
         "restored",
         async () => {
           isRestored = true;
-          await accept(invocation, addOns, data, identified.identities);
-          if (condition !== "present")
+          await accept(invocation, addOns, data, await resultingIdentities(invocation, target, identified));
+          if (condition !== "present" && missingVolumesOf(state, data).length === 0)
             await printNotes(context, flags, emptyVolumeNotes(catalog, target, backup));
         },
         damagedFiles,
@@ -117,6 +119,23 @@ export function withIdentities(
 ): FoundBackup {
   const inUse = allData(state, []).flatMap((data) => Object.values(targetOf(state, data).identities));
   return { ...backup, identities: restoredIdentities(backups, target, backup, { inUse, newIdentity }) };
+}
+
+/** The node gives a volume a new identity if it has another name than in the backup. */
+async function resultingIdentities(
+  { client }: Invocation,
+  target: Target,
+  backup: FoundBackup,
+): Promise<DataIdentities> {
+  const { data } = target;
+  if (
+    pairsOf(backup, target)
+      .entries()
+      .every(([volume, source]) => volume === source)
+  )
+    return backup.identities ?? {};
+  const state = await readState(client.uninterrupted(), data.namespace).catch(() => undefined);
+  return state === undefined ? {} : targetOf(state, data).identities;
 }
 
 /** Describes the replica's own volumes that a restore into missing data cannot fill. */
