@@ -19,7 +19,14 @@ afterEach(() => fleet[Symbol.asyncDispose]());
 const agent = () => defined(fleet.world.live[0]?.agent, "an agent");
 const api = () => agent().snapshots;
 const waiting = "a restore in place has not finished";
-const request: ImportRequest = { of: key, name: "download", atMs: 1, volumes: ["data"], bytes: 1 };
+const request: ImportRequest = {
+  of: key,
+  name: "download",
+  atMs: 1,
+  volumes: ["data"],
+  bytes: 1,
+  identities: { data: "0123456789abcdef" },
+};
 const upload = (requester = {}) => api().take({ of: key, live: true }, requester);
 
 async function settled<T>(call: Promise<T>): Promise<T> {
@@ -50,6 +57,13 @@ async function restoreInPlace(node: SimulatedNode): Promise<SnapshotOperation> {
   return reach(api().restore({ snapshot, into: key, replace: true, consume: true }, {}));
 }
 
+async function identities(): Promise<Record<string, string | undefined>> {
+  const volumes = await settled(defined(fleet.primary.agent, "an agent").volumes.list());
+  return Object.fromEntries(
+    volumes.map(({ volume, identity }) => [volume, defined(identity, "an identity")]),
+  );
+}
+
 function jobSpec(mounts = [data]): DeploymentSpec {
   const job = { ...jobDefaults, tries: 1 };
   const template = singleContainer({ image: "web", mounts }, { restart: restartOfJob(job) });
@@ -64,7 +78,7 @@ test("an upload needs no room, shows a job the live files read-only, and keeps t
   expect(await refusal(api().take({ of: key }, {}))).toContain("live-upload=true");
   expect(await refusal(upload({ isConfined: true }))).toContain("only an operator");
   const begun = await reach(upload(), "uploading");
-  expect(begun).toMatchObject({ stage: "uploading", volumes: ["data"] });
+  expect(begun).toMatchObject({ stage: "uploading", volumes: ["data"], identities: await identities() });
   const reader = (readOnly: boolean): DeploymentSpec => ({
     ...jobSpec([snapshotMount(begun.id, "/in/data", readOnly)]),
     name: readOnly ? "reader" : "writer",
@@ -96,8 +110,8 @@ test("a replicated volume is neither uploaded live nor restored in place", async
 test("a check, and a backup that does not fit the disk, leave the data and its users alone", async () => {
   fleet = await OneVolume.start(plainSpec());
   const { replica } = fleet;
-  const checked = await reach(api().beginImport({ ...request, inPlace: "check" }, {}));
-  expect(checked).toMatchObject({ stage: "done", volumes: ["data"] });
+  const checked = await reach(api().beginImport({ ...request, inPlace: "check" }, {}), "importing");
+  expect(checked).toMatchObject({ stage: "importing", volumes: ["data"] });
   const tooLarge = await reach(api().beginImport({ ...request, bytes: 2 ** 41, inPlace: "discard" }, {}));
   expect(tooLarge.problem?.message).toContain("nothing was changed");
   expect([fleet.replica?.promise, fleet.files()]).toEqual([replica?.promise, ["first"]]);
@@ -146,7 +160,7 @@ test("after an interrupted restore in place, nothing runs on the volume or copie
   await world.run(3_000);
   expect((await restoreInPlace(primary)).problem).toBeUndefined();
   await fleet.replaced(undefined);
-  expect(fleet.files()).toEqual(["restored"]);
+  expect([fleet.files(), await identities()]).toEqual([["restored"], { ...request.identities }]);
 });
 
 test("adding copies does not import a volume whose restore in place is unfinished", async () => {

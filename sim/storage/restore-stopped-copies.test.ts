@@ -65,6 +65,46 @@ test("a stopped volume is restored and starts while its former primary is down",
   expect(await fleet.failOver()).toEqual(["v2"]);
 });
 
+test.each(["replicated", "shared replicated"] as const)(
+  "a %s volume that was deleted and declared again without a replica is restored",
+  async (kind) => {
+    await using rig = await RestoredFleet.start(layouts[kind]);
+    const { fleet } = rig;
+    const { primary } = fleet;
+    for (const one of layouts[kind].toReversed())
+      await fleet.request((agent, options) => agent.deployments.delete(one, options));
+    await fleet.world.run(15_000);
+    for (const one of layouts[kind]) await fleet.declare({ ...one, replicas: 0 });
+    await fleet.world.run(3_000);
+    expect(await rig.restore("v2", primary)).toMatchObject(done);
+    for (const one of layouts[kind]) await fleet.declare(one);
+    expect([await rig.serves(layouts[kind]), rig.saved()]).toEqual(["v2", ["v1"]]);
+    expect(await fleet.failOver()).toEqual(["v2"]);
+  },
+);
+
+test("a stopped volume that its first start has yet to import is restored", async () => {
+  await using rig = await RestoredFleet.start(layouts.plain);
+  const { primary } = rig.fleet;
+  await rig.fleet.declare({ ...spec, replicas: 0 });
+  await rig.fleet.world.run(5_000);
+  expect(await rig.restore("v2", primary)).toMatchObject(done);
+  await rig.fleet.declare(spec);
+  expect([await rig.serves(specs), rig.saved()]).toEqual(["v2", ["v1"]]);
+});
+
+test("the volume of a replica that has ended on its bad data is restored", async () => {
+  const once = { ...spec, template: { ...spec.template, restart: "never" } } as const;
+  await using rig = await RestoredFleet.start([once]);
+  const { fleet } = rig;
+  const { primary } = fleet;
+  for (const container of primary.machine.all()) primary.machine.end(container.spec.id, 1);
+  await fleet.until("the unmount", () => primary.disks.mounts.size === 0);
+  expect(await rig.restore("v2", primary)).toMatchObject(done);
+  await fleet.request((agent, options) => agent.deployments.restart(spec, options));
+  expect(await rig.serves([once])).toBe("v2");
+});
+
 test("a start during the restore of a stopped volume waits for the restored data", async () => {
   await using rig = await RestoredFleet.start(specs);
   const { primary } = await stop(rig);

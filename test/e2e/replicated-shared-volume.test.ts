@@ -60,6 +60,17 @@ describe.skipIf(!canReplicate("shared replicated volumes", []))("shared replicat
     );
   });
 
+  test("a stopped volume is restored, and starts with the restored files", async () => {
+    await fleet.text("n1", "volume", "snapshot", "volume:uploads", "--name=two");
+    await exec("web", "echo third >/uploads/third");
+    for (const name of ["worker", "web", "volume:uploads"]) await fleet.text("n1", "stop", name);
+    await fleet.text("n1", "volume", "restore", "volume:uploads@two");
+    expect(fleet.containers("web")).toEqual([]);
+    await apply(replicated);
+    await untilCurrent(fleet, holder);
+    expect(await exec("worker", "cat /uploads/second /uploads/third || true")).toBe("second");
+  });
+
   test.skipIf(!isLong)("a drain moves two volumes and their users to the same machines", async () => {
     await apply(replicated, replicated);
     const { primary } = await untilCurrent(fleet, holder);

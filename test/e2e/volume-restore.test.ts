@@ -67,6 +67,9 @@ describe.skipIf(!canRun("volume restores", [...missingTools(), "restic", rclone]
     await spoil();
     await muster(`volume restore records --backup ${id}`);
     expect(await contentOf("records")).toBe(original);
+    await spoil();
+    expect(await muster(`volume restore records --backup ${id} --in-place`)).not.toContain("to undo");
+    expect(await contentOf("records")).toBe(original);
     await muster(`volume clone records yesterday --backup ${id} --path data/table`);
     const read = ["run", "--rm", "--name=yesterday", "-v", "data:/data", fleet.image, "cat", "/data/table"];
     expect(await fleet.text("n1", ...read)).toBe("first\n");

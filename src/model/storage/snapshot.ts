@@ -85,7 +85,7 @@ export interface ImportRequest extends Pick<
   readonly bytes: number;
   /**
    * `discard` first stops the users of the plain volumes, and deletes the present data. The users then wait for a
-   * restore. `check` only tests whether `discard` would be accepted.
+   * restore. `check` makes the same checks, but deletes nothing and reserves no space.
    */
   readonly inPlace?: "check" | "discard";
 }

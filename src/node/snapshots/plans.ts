@@ -171,6 +171,7 @@ export class Plans {
     const replaced = name === undefined ? undefined : await steps.measure(data);
     const isClone = !matchesData(snapshot.of, data.ref);
     const isLocal = snapshot.node === peers.self;
+    const needsCopy = !isLocal || !(consume || (await snapshots.hasReflinks()));
     const noteOmissions = (work: Work): void => {
       const unchanged = [...whole.volumes.keys()]
         .filter((volume) => !mapping.has(volume))
@@ -191,7 +192,7 @@ export class Plans {
       },
       name,
       bytes: snapshot.bytes,
-      neededBytes: extraBytes + (consume && isLocal ? 0 : snapshot.bytes),
+      neededBytes: extraBytes + (needsCopy ? snapshot.bytes : 0),
       ignoresReserve: consume && isLocal && kept.length < data.volumes.size,
       run: async (work) => {
         noteOmissions(work);
@@ -268,13 +269,13 @@ export class Plans {
     return {
       ...plan,
       ...this.#planOf(whole, {}),
+      ...(mode === "check" && hasData && { volumes: [], neededBytes: 0 }),
       ignoresReserve: hasData,
       run: async (work) => {
         if (hasData) await checkFit(this.#ports, data, plan.neededBytes);
         work.describe({ volumes: [...(await liveDirectories(this.#ports, data)).keys()] });
-        if (mode === "check") return false;
         this.#recheck(whole, await findData(this.#ports, whole.ref, record), {});
-        if (hasData) await this.#ports.steps.discard(data, work);
+        if (hasData && mode === "discard") await this.#ports.steps.discard(data, work);
         return plan.run(work);
       },
     };

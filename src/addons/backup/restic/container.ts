@@ -29,8 +29,6 @@ export interface RepositoryAccess {
 
 export interface ContainerOptions extends RepositoryOptions {
   readonly node?: NodeId;
-  /** The container fails rather than run on another node than `node`. A snapshot implies this. */
-  readonly isPinned?: true;
   /** With `liveVolumes`, the ID is that of an upload, which has one mount for each volume. */
   readonly snapshot?: {
     readonly id: string;
@@ -129,7 +127,7 @@ function loginOf({ repository = "", "host-key": hostKey = "" }: Values): SftpLog
 async function specOf(
   client: MusterClient,
   { self, values, files }: RepositoryAccess,
-  { node: wanted, snapshot, runs, isPinned: mustPin }: ContainerOptions,
+  { node: wanted, snapshot, runs }: ContainerOptions,
 ): Promise<DeploymentSpec> {
   const node = wanted ?? (await client.status()).id;
   const {
@@ -140,7 +138,7 @@ async function specOf(
   // A full disk on the controller's node must not stop the backups of other nodes.
   const isHealthy =
     condition === undefined && !warnings.some(({ kind }) => kind === "space" || kind === "inodes");
-  const isPinned = snapshot !== undefined || mustPin === true || (runs !== undefined && isHealthy);
+  const isPinned = snapshot !== undefined || (runs !== undefined && isHealthy);
   const login = loginOf(values);
   const template = singleContainer(
     {

@@ -12,7 +12,7 @@ import { ProblemError } from "../../../model/problems/problem.ts";
 import { formatData, type DataRef, type RestoreRequest } from "../../../model/storage/snapshot.ts";
 import { Progress } from "../../terminal/progress-line.ts";
 import { formatCopied, printNotes, runOperation, type Invocation } from "../snapshots/progress.ts";
-import { awaitDiscard, checkInPlace, inPlacePrefix, unfinishedInPlace } from "./in-place.ts";
+import { awaitImport, checkInPlace, inPlacePrefix, unfinishedInPlace } from "./in-place.ts";
 import { formatTaken, type FoundBackup, type FoundCatalog } from "./list.ts";
 
 export interface DownloadOptions extends RestoreOptions {
@@ -66,7 +66,7 @@ export async function withDownload<T>(
     };
     let damagedFiles: readonly string[];
     try {
-      if (inPlace) await awaitDiscard(invocation, begun);
+      if (inPlace) await awaitImport(invocation, begun);
       damagedFiles = await withRepository(client, backup.access, options, (repository) =>
         repository.restore(backup, restoreOptions),
       );
@@ -92,7 +92,11 @@ export async function withDownload<T>(
       flags,
       damagedFiles.map((file) => `${JSON.stringify(file)} is damaged, and is left out`),
     );
-    return await restore({ snapshot: begun, into: of, consume: true }, damagedFiles);
+    // The waiting instance would show its failed mount until its next attempt.
+    return await restore(
+      { snapshot: begun, into: of, consume: true, ...(inPlace && { newInstance: true }) },
+      damagedFiles,
+    );
   } catch (error) {
     await snapshots.cancel(begun).catch(() => undefined);
     await snapshots.remove(begun).catch(() => undefined);

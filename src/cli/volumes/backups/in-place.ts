@@ -15,7 +15,7 @@ import {
 } from "../../../model/storage/snapshot.ts";
 import { sleep } from "../../../client/sleep.ts";
 import { Progress } from "../../terminal/progress-line.ts";
-import { formatStage, printNotes, runOperation, type Invocation } from "../snapshots/progress.ts";
+import { formatStage, printNotes, type Invocation } from "../snapshots/progress.ts";
 import type { FoundBackup } from "./list.ts";
 
 export const inPlacePrefix = "download-in-place-";
@@ -28,33 +28,54 @@ export async function checkInPlace(
   skipDamaged: boolean,
 ): Promise<void> {
   const { client, context, flags } = invocation;
+  const { snapshots } = client.uninterrupted();
   await removeEarlierAttempts(invocation, request.of);
-  const checked = await runOperation(invocation, ({ snapshots }) =>
-    snapshots.beginImport({ ...request, inPlace: "check" }),
-  );
-  // A repetition has nothing left to lose.
-  if (checked.volumes?.length === 0) return;
-  const name = formatData(checked.of);
+  // The open import keeps retention away from the backup.
+  const begun = await snapshots.beginImport({ ...request, inPlace: "check" });
+  try {
+    const checked = await awaitImport(invocation, begun);
+    // A repetition has nothing left to lose.
+    if (checked.volumes?.length === 0) return;
+    await readBackup(invocation, backup, checked, skipDamaged);
+  } catch (error) {
+    if (!context.console.interrupted.aborted) throw error;
+    throw new CommandFailure({ code: "interrupted", message: "cancelled; the data is unchanged" });
+  } finally {
+    await snapshots.cancel(begun).catch(() => undefined);
+  }
+  const note = `the present data of ${formatData(begun.of)} will now be deleted, and no snapshot keeps it`;
+  await printNotes(context, flags, [note]);
+}
+
+/** Proves that the data's node has restic's image, reaches the repository, and gets every file from it. */
+async function readBackup(
+  invocation: Invocation,
+  backup: FoundBackup,
+  { of, id, node, nodeName }: SnapshotOperation,
+  skipDamaged: boolean,
+): Promise<void> {
+  const { client, context } = invocation;
   const progress = new Progress(invocation);
-  await progress.show(`${name} on ${checked.nodeName}: checking the backup`);
-  const options = { signal: context.console.interrupted, node: checked.node, isPinned: true } as const;
+  const timer = setInterval(
+    () => void progress.show(`${formatData(of)} on ${nodeName}: checking the backup`),
+    500,
+  );
+  const options = { signal: context.console.interrupted, node, snapshot: { id, readOnly: false } };
   try {
     await withRepository(client, backup.access, options, async (repository) => {
       await repository.open({ mayCreate: false });
       if (!skipDamaged) await repository.readAll(backup);
     });
   } catch (error) {
-    if (context.console.interrupted.aborted)
-      throw new CommandFailure({ code: "interrupted", message: "cancelled; the data is unchanged" });
     throw new CommandFailure({
       code: "failed",
-      message: `${checked.nodeName} cannot read the backup ${shortBackupId(backup)}, and nothing was changed: ${errorMessage(error)}`,
+      message: `${nodeName} cannot read the backup ${shortBackupId(backup)}, and nothing was changed: ${errorMessage(error)}`,
       next: "run the command again; if the backup is damaged, name an earlier one, or add --skip-damaged",
     });
   } finally {
+    clearInterval(timer);
     await progress.clear();
   }
-  await printNotes(context, flags, [`the present data of ${name} is now deleted, and no snapshot keeps it`]);
 }
 
 /** The download of a killed command keeps its disk space and the volumes. */
@@ -69,12 +90,16 @@ async function removeEarlierAttempts({ client, context }: Invocation, of: DataRe
   for (const snapshot of snapshots.filter(isEarlier)) await client.snapshots.remove(snapshot);
 }
 
-/** Resolves when the node has deleted the present data, and the import accepts a job. */
-export async function awaitDiscard(invocation: Invocation, begun: SnapshotOperation): Promise<void> {
+/** Resolves when the node has made its checks and deletions, and the import accepts a job. */
+export async function awaitImport(
+  invocation: Invocation,
+  begun: SnapshotOperation,
+): Promise<SnapshotOperation> {
   const { client, context } = invocation;
   const progress = new Progress(invocation);
   try {
-    for (let now = begun; now.stage !== "importing"; now = await client.snapshots.operation(begun)) {
+    for (let now = begun; ; now = await client.snapshots.operation(begun)) {
+      if (now.stage === "importing") return now;
       if (now.problem !== undefined) throw new ProblemError(now.problem);
       await progress.show(`${formatData(now.of)} on ${now.nodeName}: ${formatStage(now)}`);
       await sleep(100, context.console.interrupted);

@@ -51,6 +51,9 @@ export async function outdateOthers(
     const found = await deployments.inspect({ namespace, name });
     if (!found.ok) throw new ProblemError(found.error);
     const slot = found.value.copies?.find((one) => one.replica === replica);
+    // A deployment that was created again has no record until its first start, which waits for this mount.
+    if ((slot?.copies.length ?? 0) === 0 && !found.value.replicas.some((one) => one.replica === replica))
+      return [peers.self];
     if (slot === undefined || slot.isStale === true) throw inTransition(data);
     return slot.copies.flatMap(({ node, state }) => (state === "current" ? node : []));
   };
