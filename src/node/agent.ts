@@ -112,7 +112,7 @@ export class Agent implements NodeApi {
     await modules.loadedImages.record.start();
     this.images.start();
     await modules.network?.start();
-    await modules.identities.start();
+    await modules.registeredVolumes.identities.start();
     await modules.restoreRecovery.start();
     await modules.snapshots.installs.start();
     await modules.volumeMoves.start();
@@ -167,7 +167,6 @@ export class Agent implements NodeApi {
     for (const part of [
       modules.recovery,
       modules.registeredVolumes,
-      modules.identities,
       modules.volumeMoves,
       modules.snapshots,
       modules.endpointsDriver,

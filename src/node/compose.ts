@@ -305,6 +305,18 @@ function openGuard(
   );
 }
 
+function volumesOf({ dataDirectory, selfCommand }: NodeOptions) {
+  const withChild = (name: string) => ({
+    root: join(dataDirectory, "volumes"),
+    command: [...selfCommand, name],
+  });
+  return {
+    ...openVolumes(withChild("internal-move")),
+    swaps: new LocalSwaps(withChild("internal-swap")),
+    labels: new LocalLabels(withChild("internal-label")),
+  };
+}
+
 function compose(options: NodeOptions, parts: Parts): Agent {
   const replicaRange = parseIpv4Range(options.replicaRange ?? "");
   const { clock, logger, store, identity, seeds, processMetrics, cgroupParent, logArchive } = parts;
@@ -338,18 +350,8 @@ function compose(options: NodeOptions, parts: Parts): Agent {
           namespace === undefined ? Promise.reject(error) : connectLoopback(namespace, port).then(adoptTcp),
         ),
       csi: localCsiHost(dataDirectory),
-      ...openVolumes({
-        root: join(dataDirectory, "volumes"),
-        command: [...options.selfCommand, "internal-move"],
-      }),
-      swaps: new LocalSwaps({
-        root: join(dataDirectory, "volumes"),
-        command: [...options.selfCommand, "internal-swap"],
-      }),
-      labels: new LocalLabels({
-        root: join(dataDirectory, "volumes"),
-        command: [...options.selfCommand, "internal-label"],
-      }),
+      ...volumesOf(options),
+      followsEarlierRelease: store.followsEarlierRelease,
       scratch: new LocalScratch(join(dataDirectory, "scratch")),
       remoteVolumes: new KernelRemoteVolumes({
         dataDirectory,

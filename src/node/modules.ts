@@ -40,7 +40,7 @@ import type { AgentPorts } from "./agent-ports.ts";
 import { Network } from "./network/network.ts";
 import { NodeImages } from "./containers/node-images.ts";
 import { openData, type RegisteredVolumes } from "./containers/registered-volumes.ts";
-import type { VolumeIdentities } from "./containers/volume-identities.ts";
+import { MissingData } from "./promises/mounts/missing-data.ts";
 import { BlobSharing } from "./images/blob-sharing.ts";
 import { MetaGossip } from "./fleet/membership/meta-gossip.ts";
 import { Namespaces, namespacesRecord } from "./fleet/namespaces.ts";
@@ -101,7 +101,6 @@ export class Modules {
   readonly reachability: Reachability;
   readonly directory: Directory;
   readonly registeredVolumes: RegisteredVolumes;
-  readonly identities: VolumeIdentities;
   readonly promiseTable: PromiseTableDriver;
   readonly metaGossip: MetaGossip;
   readonly resourceMonitor: ResourceMonitor;
@@ -166,7 +165,6 @@ export class Modules {
     this.loadedImages = this.#createLoadedImages(reads);
     const data = openData({ ...ports, directory, peers, membership: this.membership }, options.id);
     this.registeredVolumes = data.volumes;
-    this.identities = data.identities;
     const cohortRecordOf = async (id: string): Promise<CohortRecord | undefined> =>
       directory.cohortRecordOf(id);
     const recordPorts = { ...ports, cohortMembers, cohortRecordOf, membership, peers, directory };
@@ -174,7 +172,7 @@ export class Modules {
     this.cloneDetector = this.#createCloneDetector();
     this.promiseTable = this.#createTable({ ...data, cohortRecordOf });
     this.restoreRecovery = new RestoreRecovery(ports);
-    for (const one of [this.restoreRecovery, new RemoteMounter(ports)])
+    for (const one of [this.restoreRecovery, new MissingData(data, options), new RemoteMounter(ports)])
       this.promiseTable.mounts.register(one);
     this.metaGossip = this.#createMetaGossip();
     this.resourceMonitor = this.#createResourceMonitor();

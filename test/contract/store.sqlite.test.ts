@@ -109,6 +109,18 @@ describe("sqlite store", () => {
     await SqliteStore.open(directory).close();
   });
 
+  test("a store shows whether an agent of 0.4.0 has opened it last", async () => {
+    const directory = newDirectory();
+    const follows = async (): Promise<boolean> => {
+      const store = SqliteStore.open(directory);
+      await store.close();
+      return store.followsEarlierRelease;
+    };
+    expect([await follows(), await follows()]).toEqual([false, false]);
+    await Bun.write(join(directory, "muster.pid"), "123\n");
+    expect([await follows(), await follows()]).toEqual([true, false]);
+  });
+
   test("a store opens on a full disk while another process takes every freed block", async () => {
     const directory = newDirectory();
     const first = SqliteStore.open(directory);

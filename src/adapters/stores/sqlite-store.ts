@@ -33,6 +33,8 @@ import { wipeWal } from "./wal-wipe.ts";
 export const storeFileName = "muster.db";
 /** Contains the PID of the process that has the database open. Meaningless while the database is closed. */
 const pidFileName = "muster.pid";
+/** Releases up to 0.4.0 end the file with a single newline, which shows that such an agent has run last. */
+const pidEnding = "\n\n";
 /**
  * Delay between a commit and the wiping of the old data from the WAL (wal-wipe.ts). Commits within the delay
  * share one wipe, so a busy node pays a few fsyncs per interval, and an idle node none.
@@ -57,7 +59,16 @@ export class SqliteStore implements Store {
   #isStale = true;
   #wipeTimer: ReturnType<typeof setTimeout> | undefined;
 
-  private constructor(path: string, database: Database, tables: SqliteTables) {
+  /** An agent of 0.4.0 or earlier was the last to open the database. */
+  readonly followsEarlierRelease: boolean;
+
+  private constructor(
+    path: string,
+    database: Database,
+    tables: SqliteTables,
+    followsEarlierRelease: boolean,
+  ) {
+    this.followsEarlierRelease = followsEarlierRelease;
     this.#path = path;
     this.#database = database;
     this.#tables = tables;
@@ -81,9 +92,10 @@ export class SqliteStore implements Store {
       const pidPath = join(directory, pidFileName);
       // The PID file is written only after the directory's fsync. If the PID file exists, the database file's
       // directory entry is therefore already durable.
-      if (!existsSync(pidPath)) syncDirectory(directory);
+      const previous = existsSync(pidPath) ? readFileSync(pidPath, "utf8") : undefined;
+      if (previous === undefined) syncDirectory(directory);
       writePid(pidPath);
-      return new SqliteStore(path, database, tables);
+      return new SqliteStore(path, database, tables, /^\d+\n$/.test(previous ?? ""));
     } catch (error) {
       database?.close();
       if (error instanceof SQLiteError && error.code?.startsWith("SQLITE_BUSY"))
@@ -210,7 +222,7 @@ export class SqliteStore implements Store {
 
 /** Overwrites the file in place, because on a full disk another process could take a freed block. */
 function writePid(path: string): void {
-  const text = `${process.pid}\n`;
+  const text = `${process.pid}${pidEnding}`;
   writeFileSync(path, text, { flag: existsSync(path) ? "r+" : "w" });
   truncateSync(path, text.length);
 }

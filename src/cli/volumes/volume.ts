@@ -180,6 +180,8 @@ function formatUsage(
             : "detached";
     return [one.isInUse ? "now" : ago(one.usedAtMs), `CSI driver ${one.driver}: ${state}`];
   }
+  if ("missing" in one)
+    return ["-", one.missing === "replaced" ? "other data than recorded" : "data missing"];
   if ("isInUse" in one) return one.isInUse ? ["now", "in use"] : [ago(one.usedAtMs), one.note ?? "left over"];
   return [ago(one.atMs), one.movedTo === undefined ? "old copy" : `old copy: moved to ${one.movedTo}`];
 }

@@ -115,6 +115,10 @@ export class RegisteredVolumes implements VolumeStore {
       });
   }
 
+  get identities(): VolumeIdentities {
+    return this.#ports.identities;
+  }
+
   include(copies: RegisteredCopies): void {
     this.#copies = copies;
   }
@@ -122,6 +126,7 @@ export class RegisteredVolumes implements VolumeStore {
   close(): void {
     this.#isClosed = true;
     this.#timer?.();
+    this.identities.close();
   }
 
   async #registerAll(): Promise<void> {

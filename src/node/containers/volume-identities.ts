@@ -4,6 +4,8 @@
  */
 import * as v from "valibot";
 import { volumeKey } from "../../core/moving/move-records.ts";
+import { formatMissing } from "../../format/missing-data.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import { KeyedMutex } from "../../model/keyed-mutex.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -18,10 +20,12 @@ import { PersistedRecord, type PersistedRecordPorts } from "../turn/persisted-re
 export interface VolumeIdentitiesPorts extends PersistedRecordPorts {
   readonly labels: VolumeLabels;
   readonly entropy: Entropy;
+  /** An agent of 0.4.0 has run last, and may have changed the volumes without their record. */
+  readonly followsEarlierRelease?: boolean;
 }
 
 export interface DataState {
-  /** Absent for a cache, and on a file system without labels. Of missing data, the recorded identity. */
+  /** Absent for a cache, and on a file system without labels. Of absent data, the recorded identity. */
   readonly identity?: DataIdentity;
   /** The recorded data is not on the disk. With `replaced`, the directory has other data. */
   readonly missing?: "absent" | "replaced";
@@ -45,6 +49,8 @@ export function identityIn(found: LabelledDirectory | undefined, key: string): D
 }
 
 export class VolumeIdentities {
+  /** This agent has started without a record. */
+  isFirstRun = false;
   readonly #ports: VolumeIdentitiesPorts;
   readonly #record: PersistedRecord<readonly Entry[]>;
   readonly #entries = new Map<string, Entry>();
@@ -65,7 +71,10 @@ export class VolumeIdentities {
 
   /** Must resolve before any other call. */
   async start(): Promise<void> {
-    for (const entry of (await this.#record.read()) ?? []) this.#entries.set(volumeKey(entry), entry);
+    const stored = await this.#record.read();
+    this.isFirstRun = stored === undefined || this.#ports.followsEarlierRelease === true;
+    if (!this.isFirstRun) for (const entry of stored ?? []) this.#entries.set(volumeKey(entry), entry);
+    else if (stored !== undefined) await this.#persist();
   }
 
   close(): void {
@@ -101,11 +110,9 @@ export class VolumeIdentities {
       let identity = identityIn(found, key);
       const missing = entry && missingOf(entry, found, identity);
       if (missing !== undefined || found === undefined)
-        return omitUndefined({ identity: identity ?? entry?.identity, missing });
+        return omitUndefined({ identity: missing === "absent" ? entry?.identity : identity, missing });
       let keys = found.label?.keys;
       if (identity === undefined) {
-        // After a crash, the old record would not match the new label.
-        if (entry?.identity !== undefined) await this.#save(key, { owner, volume });
         const label = { identity: newIdentity(entropy, { isAdopted: found.hasFiles }), keys: [key] };
         // A full disk must not block access to existing data. The next check tries again.
         const isStored = await labels.write(site, new Map([[volume, label]])).catch(() => false);
@@ -130,6 +137,30 @@ export class VolumeIdentities {
       // The periodic check repeats a failed one.
       for (const volume of volumes) await this.check(volume).catch(() => {});
     }
+  }
+
+  /** Rejects with ProblemError if the data of one of the volumes is missing. */
+  async refuseMissing(volumes: Iterable<OwnedVolume>): Promise<void> {
+    for (const volume of volumes) {
+      const { missing } = await this.check(this.resolve(volume));
+      if (missing !== undefined)
+        throw new ProblemError({
+          code: "conflict",
+          message: formatMissing(volume.volume, missing),
+          next: "mount its disk, restore a backup, or abandon the data with muster volume forget",
+        });
+    }
+  }
+
+  /** Drops the record of missing data, so that the volume starts with what its disk has. */
+  async forget(volume: OwnedVolume): Promise<void> {
+    if ((await this.check(volume)).missing !== undefined) await this.changing([volume], async () => {});
+  }
+
+  /** Records a volume that is known to have existed. */
+  assume({ owner, volume }: OwnedVolume): Promise<void> {
+    const key = volumeKey({ owner, volume });
+    return this.#locks.run(key, () => this.#save(key, this.#entries.get(key) ?? { owner, volume }));
   }
 
   /** Called before a mount. A directory does not show whether it is a cache, which may go missing. */
@@ -185,24 +216,28 @@ export class VolumeIdentities {
     return this.#mounted.get(`${image}/${volume}`);
   }
 
-  /** Never rejects, because volumes must start and be removable while the database cannot be written. */
   async #save(key: string, entry: Entry | undefined): Promise<void> {
     if (entry !== undefined) this.#entries.set(key, entry);
     else if (!this.#entries.delete(key)) return;
+    await this.#persist();
+  }
+
+  /** Never rejects, because volumes must start and be removable while the database cannot be written. */
+  async #persist(): Promise<void> {
     const latest = (): readonly Entry[] => [...this.#entries.values()];
     await this.#record.save(latest()).catch(() => this.#record.saveInBackground(latest));
   }
 }
 
-/** Files without an identity are accepted, because a copy of the disk may have dropped the attributes. */
 function missingOf(
   entry: Entry,
   found: LabelledDirectory | undefined,
   identity: DataIdentity | undefined,
 ): DataState["missing"] {
   if (found === undefined) return "absent";
-  if (identity === undefined)
-    return found.hasFiles || (entry.identity ?? entry.next) === undefined ? undefined : "absent";
-  if (identity === (entry.identity ?? identity) || identity === entry.next) return undefined;
+  if (identity !== undefined && identity === entry.next) return undefined;
+  // An empty directory may be the placeholder of a restore that has failed.
+  if (entry.identity === undefined) return entry.next === undefined || found.hasFiles ? undefined : "absent";
+  if (identity === entry.identity) return undefined;
   return found.hasFiles ? "replaced" : "absent";
 }

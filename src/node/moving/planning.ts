@@ -24,6 +24,8 @@ import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { mounts, placesOf, unfinished } from "./fence.ts";
 import { usesCopies } from "../../model/storage/replication.ts";
 import { awaitsUpdate } from "../../model/problems/diagnosis.ts";
+import { volumeKey } from "../../core/moving/move-records.ts";
+import type { VolumeIdentities } from "../containers/volume-identities.ts";
 
 export interface PlanningPorts {
   readonly deployments: Pick<DeploymentsApi, "inspect"> & {
@@ -33,6 +35,7 @@ export interface PlanningPorts {
     listAwaitingLeaders(namespace: string): Promise<readonly ListedDeployment[]>;
   };
   readonly volumes: Pick<VolumeStore, "owners">;
+  readonly identities: Pick<VolumeIdentities, "recorded" | "refuseMissing">;
   readonly volumeLocations: Pick<VolumeLocations, "of">;
   readonly view: FleetView;
   readonly promiseTable: PromiseTableDriver;
@@ -53,11 +56,16 @@ export async function planMove(
 ): Promise<Plan> {
   const { namespace, name } = request;
   const here = nodeNameOf(ports.view, self);
-  const stored = (await ports.volumes.owners()).flatMap(({ owner, volumes }) =>
+  const present = (await ports.volumes.owners()).flatMap(({ owner, volumes }) =>
     volumes.map((volume) => ({ owner, volume })),
   );
+  // A move without a missing volume would start its replica empty on the target.
+  const stored = [
+    ...new Map([...ports.identities.recorded(), ...present].map((one) => [volumeKey(one), one])).values(),
+  ];
   const deployments = await affectedDeployments(ports, request, stored);
   const { volumes, parties: movedDeployments } = moveSetOf(request, { node: self, stored, deployments });
+  await ports.identities.refuseMissing(volumes);
   if (volumes.length === 0)
     throw new ProblemError({
       code: "not-found",

@@ -197,7 +197,10 @@ export class PromiseTableDriver {
     });
     const found = await this.#inventory.first();
     this.outages.detectReboot({ records, ...found });
-    this.mounts.start(live);
+    const running = records.flatMap((one) =>
+      one.kind === "promise" && one.phase === "running" ? one.terms : [],
+    );
+    this.mounts.start(live, running);
     const leasesLeftMs = this.leases.inherit(live);
     this.#lane.feed({ kind: "start", records, ...found, leasesLeftMs, wallMs: clock.wallMs() });
     this.#unwatchHolds = fabric.holds?.watch((endpointId) =>

@@ -75,6 +75,12 @@ export class PlainVolumes {
   async sources(volumes: readonly string[]): Promise<Sources> {
     const { volumeLocations, peers } = this.#ports;
     const own = await this.own(volumes);
+    await this.#ports.identities.refuseMissing(
+      this.#placesOf(
+        volumes,
+        volumes.filter((name) => !own.includes(name)),
+      ),
+    );
     const shared = [];
     // Only the name of a per-replica volume has a dot, and such a volume was never shared.
     for (const volume of volumes.filter((name) => !own.includes(name) && !name.includes("."))) {

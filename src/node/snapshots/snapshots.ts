@@ -119,6 +119,7 @@ export class Snapshots {
       async checkCopy(data) {
         if (data.slot !== undefined) return data;
         await refuseDiscarded(ports.snapshots, data.ref, data.volumes.values());
+        await ports.identities.refuseMissing(data.volumes.values());
         return checkPlain(ports, data);
       },
       copy: (data, work, withinMs) =>

@@ -423,6 +423,11 @@ export const methods = {
     response: v.object({ deployments: v.array(idSchema) }),
   },
   /** Removes the node's copy of a shared replicated volume. */
+  forgetVolume: {
+    name: "node.forget-volume",
+    request: v.object({ namespace: nameSchema, name: v.exactOptional(nameSchema), volume: v.string() }),
+    response: v.object({}),
+  },
   removeVolume: {
     name: "node.remove-volume",
     request: v.object({

@@ -51,10 +51,13 @@ export class MountSteps implements MounterHost {
   }
 
   /** Removes the mounts that belong to none of these promises, in the background. */
-  start(promises: readonly PromiseTerms[]): void {
+  start(promises: readonly PromiseTerms[], running: readonly PromiseTerms[] = []): void {
     const warn = (error: unknown): void =>
       this.#ports.logger.warn("failed to unmount orphaned volumes", { error: errorMessage(error) });
-    for (const mounter of this.#mounters) this.#retained.set(mounter, mounter.retain(promises).catch(warn));
+    for (const mounter of this.#mounters) {
+      const retain = (): Promise<void> => mounter.retain(promises);
+      this.#retained.set(mounter, (mounter.inherit?.(running).then(retain) ?? retain()).catch(warn));
+    }
   }
 
   close(): void {

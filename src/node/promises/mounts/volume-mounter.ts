@@ -33,6 +33,8 @@ export interface VolumeMounter {
    * calls wait for it, so it must not wait for another node or replica.
    */
   retain(promises: readonly PromiseTerms[]): Promise<void>;
+  /** Called before `retain`, with the promises whose replicas were running when the previous agent ended. */
+  inherit?(running: readonly PromiseTerms[]): Promise<void>;
 }
 
 /** A failure of `mount` that another node may not have. After a few, the node gives the promise back. */

@@ -20,6 +20,7 @@ import type { Logger } from "../../../ports/logger.ts";
 import { requestIdLengthMax } from "../../../wire/cohort/log-entries.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
 import { hasDataAmong, hasOnly, lostData, type NamedVolume, type LostData } from "./lost-data.ts";
+import { missingVolumes } from "./missing-volumes.ts";
 import { copyNodeNamed, lostCopies, type LostCopiesPorts } from "./lost-copies.ts";
 import { usesCopies } from "../../../model/storage/replication.ts";
 import type { DeploymentView } from "../../../model/views.ts";
@@ -84,6 +85,11 @@ export class DataAbandonment {
     const spec = record === undefined ? undefined : await this.#ports.specOf(record);
     if (record !== undefined && spec === undefined)
       return refused(unknownProblem(key, "no data was abandoned"));
+    const missing = spec && (await missingVolumes(this.#ports, spec, node));
+    if (missing !== undefined) {
+      await this.#authorize(key, options);
+      return options.isDryRun === true ? ok({ notes: missing.notes }) : missing.forget();
+    }
     const replicated = record && (await this.#replicatedView(record));
     if (record !== undefined && replicated !== undefined) {
       const id = await copyNodeNamed(this.#ports, replicated, node);

@@ -66,6 +66,10 @@ export class NodeVolumes implements VolumesApi {
         return code === "not-found" ? {} : { refusal: [message, next].flat().join("; ") };
       }
     });
+    ports.peers.handle(methods.forgetVolume, async (_from, { volume, ...key }) => {
+      await ports.identities.forget({ owner: { ...key, deployment: ownerOf(key, volume).owner }, volume });
+      return {};
+    });
     ports.peers.handle(methods.keepsVolume, async (_from, { volume }) => ({
       isKept: await this.#keeps(volume),
     }));
@@ -231,11 +235,11 @@ export class NodeVolumes implements VolumesApi {
     for (const volume of volumes) {
       const { owner, of } = ownerOf(key, volume);
       const place = { owner: { ...key, deployment: owner }, volume };
-      const { identity } = await withProblemErrors(this.#ports.identities.check(place));
-      if (identity !== undefined && !expected.includes(identity))
+      const { identity, missing } = await withProblemErrors(this.#ports.identities.check(place));
+      if (identity === undefined ? missing === "replaced" : !expected.includes(identity))
         throw new ProblemError({
           code: "conflict",
-          message: `volume ${volume} ${of} was kept, because it now has other data, with the identity ${identity}`,
+          message: `volume ${volume} ${of} was kept, because it now has other data`,
           ...advise`${{ kind: "list-volumes" }} shows the volume`,
         });
     }

@@ -1,0 +1,22 @@
+/** Describes a plain volume whose recorded data is not on its node's disk. */
+import { commandOf } from "../model/problems/advice-text.ts";
+import { formatData, type DataRef } from "../model/storage/snapshot.ts";
+
+export function formatMissing(volume: string, missing: string): string {
+  return missing === "replaced"
+    ? `volume ${volume} has other data than its node has recorded`
+    : `the data of volume ${volume} is missing`;
+}
+
+/** Returns the fault and its three remedies. */
+export function formatMissingData(fault: {
+  readonly volume: string;
+  readonly missing: string;
+  readonly data: DataRef;
+  readonly deployment: string;
+  readonly nodeName: string;
+}): string {
+  const { volume, missing, data, deployment, nodeName } = fault;
+  const forget = commandOf({ kind: "forget-data", deployment, nodeName });
+  return `${formatMissing(volume, missing)}; mount its disk on ${nodeName}, or run muster volume restore ${formatData(data)} --backup latest, or ${missing === "replaced" ? "accept the other data" : "start empty"} with ${forget}`;
+}
