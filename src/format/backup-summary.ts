@@ -10,19 +10,27 @@ export interface BackupSummary {
   readonly isOffSite?: boolean;
   /** The last backup is of the live files, and so is not from one moment. */
   readonly isLive?: true;
+  /** The volume has other data than in earlier backups, and may have started empty. */
+  readonly hasChanged?: true;
   /** When the add-on last read a part of the repository back. Absent if it never has. */
   readonly checkedAtMs?: number;
 }
 
+const failingStates: readonly BackupSummary["state"][] = ["failed", "overdue", "damaged", "ended"];
+
 /** Returns text such as `3h ago`, `failed, last 2d ago` or `3h ago (local only)`. */
 export function formatBackup(backup: BackupSummary, nowMs: number): string {
-  const { state, atMs, isOffSite, isLive } = backup;
+  const { state, atMs, isOffSite, isLive, hasChanged } = backup;
   const age = atMs === undefined ? undefined : `${formatAge(Math.max(0, nowMs - atMs))} ago`;
-  const text = isBackupFailing(backup)
+  const text = failingStates.includes(state)
     ? `${state}, ${age === undefined ? "none yet" : `last ${age}`}`
     : (age ?? state);
-  if (isLive === true) return `${text} (live files)`;
-  return isOffSite === false ? `${text} (local only)` : text;
+  const remarks = [
+    hasChanged && "data replaced",
+    isLive && "live files",
+    isOffSite === false && "local only",
+  ].filter(Boolean);
+  return remarks.length === 0 ? text : `${text} (${remarks.join(", ")})`;
 }
 
 /** Returns `2d ago` or `never`. Returns undefined without a repository, because only a repository is read back. */
@@ -38,6 +46,6 @@ export function formatCheckedBackup(backup: BackupSummary, nowMs: number): strin
   return check === undefined ? text : `${text}; ${check === "never" ? "never checked" : `checked ${check}`}`;
 }
 
-export function isBackupFailing({ state }: BackupSummary): boolean {
-  return ["failed", "overdue", "damaged", "ended"].includes(state);
+export function isBackupFailing({ state, hasChanged }: BackupSummary): boolean {
+  return failingStates.includes(state) || hasChanged === true;
 }

@@ -55,6 +55,7 @@ test.each([
   ["9d ago (local only)", { data: [{ ...entry, last }], hasRepository: false }],
   ["overdue, last 9d ago", { data: [{ ...entry, last, overdueAtMs: 0 }] }],
   ["damaged, last 9d ago", { data: [{ ...entry, last }], check: { atMs: 1, damage: "a pack is damaged" } }],
+  ["9d ago (data replaced)", { data: [{ ...entry, last, changed: { volumes: ["data"], since: "b" } }] }],
   ["failed, none yet", { data: [{ ...entry, failure: { atMs: 0, message: "", count: 1 } }] }],
 ])("a viewer sees '%s' for the data, and no backup for a cache", async (text, status) => {
   await root.client.stores.put(

@@ -18,7 +18,7 @@ import type { PageAccess } from "./page-access.ts";
 
 const web = { namespace: "shop", name: "web" };
 const synced = { synced: true, unsure: [] };
-const state = (deployment: string, version = "1") => ({ deployment, version, is: { ports: [] } });
+const state = (deployment: string, version = "1") => ({ deployment, version, is: { ports: [], labels: {} } });
 const files = { "/index.html": { type: "text/html", gzip: Bun.gzipSync("<p>page").toBase64() } };
 
 const plainReach = {
@@ -370,7 +370,11 @@ describe("the watch", () => {
     const pages = [open("/watch"), open("/watch")];
     await Promise.all(pages.map(({ next }) => next()));
     expect(agent.asked).toEqual([]);
-    agent.tell({ ...state("shop/web"), is: { ports: [{ published: 80 }] } }, { beat: 1 }, { beat: 2 });
+    agent.tell(
+      { ...state("shop/web"), is: { ports: [{ published: 80 }], labels: {} } },
+      { beat: 1 },
+      { beat: 2 },
+    );
     for (const { next } of pages)
       await waitFor(
         "the network view arrives",

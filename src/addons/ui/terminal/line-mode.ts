@@ -152,7 +152,7 @@ function backupFacts({ backup }: DeploymentRow): readonly string[] {
   const { state, atMs, isOffSite, checkedAtMs } = backup;
   const check = checkedAtMs === undefined ? ", never checked" : `, checked on ${formatDay(checkedAtMs)}`;
   return [
-    `backup ${state}${atMs === undefined ? "" : `, last on ${formatDay(atMs)}`}${isOffSite === false ? ", local only" : ""}${isOffSite === true ? check : ""}`,
+    `backup ${state}${atMs === undefined ? "" : `, last on ${formatDay(atMs)}`}${isOffSite === false ? ", local only" : ""}${backup.isLive ? ", live files" : ""}${backup.hasChanged ? ", data replaced" : ""}${isOffSite === true ? check : ""}`,
   ];
 }
 
