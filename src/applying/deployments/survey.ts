@@ -21,6 +21,7 @@ import { scrapeNotes } from "./notes/scraping.ts";
 import { portsFreedFirst } from "./port-conflicts.ts";
 import { dataFirst, readExistingSpecs, type ExistingSpecs } from "./existing-specs.ts";
 import { withinQuota, type WithinQuota } from "./quota-check.ts";
+import { refuseTakenSharedNames } from "./shared-name-conflicts.ts";
 import { sequenceOf, type Sequence } from "./sequence.ts";
 import { conversionNotes, copiesNotes, nodesForCopies } from "./notes/copies.ts";
 import { networkVolumeNotes } from "./notes/network-volumes.ts";
@@ -77,6 +78,7 @@ export async function survey(
     specs.filter((spec) => spec.holder === undefined && services.includes(deploymentName(spec))),
     there,
   );
+  await refuseTakenSharedNames(client, specs, there);
   const sequence = await sequenceOf(client, specs);
   const views = await currentViews(client, specs);
   const before = (spec: DeploymentSpec): DeploymentSpec | undefined => views.get(deploymentName(spec))?.spec;
