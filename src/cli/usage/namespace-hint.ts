@@ -2,7 +2,11 @@ import { withNext } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { ReportedProblem } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { volumeOf } from "../../model/storage/held-volumes.ts";
+import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
+import { volumeOfHolderName } from "../../model/storage/guest-volume.ts";
+import { isHolder, volumeOf } from "../../model/storage/held-volumes.ts";
+import { volumesOf } from "../../model/storage/volumes.ts";
+import type { DeploymentView } from "../../model/views.ts";
 
 /** Maximum number of deployments that the hint lists. */
 const namedMax = 3;
@@ -17,7 +21,9 @@ export async function withNamespaceHint(
 ): Promise<ReportedProblem> {
   const name = problem.helps?.find((advice) => advice.kind === "find-deployment")?.name;
   if (name === undefined) return problem;
-  const all = await client.deployments(undefined).catch(() => []);
+  const all: readonly ListedDeployment[] = await client.deployments(undefined).catch(() => []);
+  const volume = withVolumeHint(problem, name, all.filter(isKnown));
+  if (volume !== undefined) return volume;
   const found = all.filter((view) => view.name === name).slice(0, namedMax);
   const [first] = found;
   if (first === undefined) {
@@ -31,4 +37,34 @@ export async function withNamespaceHint(
   }
   const next = `did you mean ${found.map(deploymentName).join(", ")}? Use the full name, or add -n ${first.namespace}`;
   return withNext(problem, next);
+}
+
+/** Returns another error if the name is that of a volume, which exists although it is no deployment. */
+function withVolumeHint(
+  problem: ReportedProblem,
+  name: string,
+  all: readonly DeploymentView[],
+): ReportedProblem | undefined {
+  const [, first] = /([^ ]+)\/[^/]+$/.exec(problem.message) ?? [];
+  const volume = volumeOfHolderName(name) ?? name;
+  const mounting = all.filter(
+    (view) =>
+      view.status === "active" &&
+      volumesOf(view.spec).some(
+        (use) =>
+          use.volume === volume && use.mounts && (use.name !== undefined || use.storage !== "replicated"),
+      ),
+  );
+  const users = mounting.filter(({ namespace }) => namespace === first);
+  // `db/data` was read as the deployment `data` in the namespace `db`.
+  const owners = users.length > 0 ? users : mounting.filter((view) => view.name === first);
+  // A deployment of that name in another namespace is the likelier meaning.
+  if (owners.length === 0 || all.some((view) => view.name === name && !isHolder(view))) return undefined;
+  const names = owners.slice(0, namedMax).map(deploymentName).join(", ");
+  const { helps: _helps, ...rest } = problem;
+  return {
+    ...rest,
+    message: `${volume} is a volume of ${names}, and this command takes a deployment`,
+    next: `name ${owners.length > 1 ? "one of those deployments" : names} instead; muster volume --help lists the commands for volumes`,
+  };
 }
