@@ -200,7 +200,7 @@ interface VolumeRoutes {
   "GET /v1/volumes/all": WithQuery<NodeSelection, VolumesView>;
   "DELETE /v1/volumes": WithQuery<VolumeKey & { volume: string; node?: string; force?: boolean }, Empty>;
   "DELETE /v1/volumes/replicated": WithQuery<{ namespace: string; volume: string }, Empty>;
-  "DELETE /v1/volumes/old": WithQuery<VolumeKey & { volume: string }, Empty>;
+  "DELETE /v1/volumes/old": WithQuery<VolumeKey & { volume: string; node?: string }, Empty>;
   "POST /v1/volumes/moves": WithBody<MoveRequest, MoveView>;
   "GET /v1/volumes/moves": WithQuery<{ from?: string }, MovesView>;
   "DELETE /v1/volumes/moves": WithQuery<{ from: string; id: string }, MoveView>;

@@ -20,10 +20,10 @@ export interface VolumesApi {
    */
   remove(key: RemovalKey, volume: string, node?: NodeId, force?: boolean): Promise<void>;
   /**
-   * Deletes the outdated copies of a volume that remained on this node after it was moved. Never deletes the
-   * volume itself.
+   * Deletes the outdated copies of a volume that remained on `node`, by default this one, after it was moved.
+   * Never deletes the volume itself.
    */
-  removeOld(key: VolumeKey, volume: string): Promise<void>;
+  removeOld(key: VolumeKey, volume: string, node?: NodeId): Promise<void>;
   /** Deletes a shared replicated volume with its copies on all nodes. Fails with `conflict` if it has a user. */
   removeReplicated(namespace: string, volume: string, options: WriteOptions): Promise<void>;
 }

@@ -91,10 +91,12 @@ async function withSpecificHint(
   const client = connect(program.opts(), context);
   if (problem.code === "invalid-request" || problem.isUnknownRoute === true)
     return withVersionMismatchHint(problem, client);
-  if (context.remote !== undefined) return withNamespaceHint(problem, client);
+  const line = { args: program.args, namespace: program.opts().namespace };
+  if (context.remote !== undefined) return withNamespaceHint(problem, client, line);
   return withNamespaceHint(
     withOwnSocket(problem, callersSocket(program.opts(), context), context.env),
     client,
+    line,
   );
 }
 

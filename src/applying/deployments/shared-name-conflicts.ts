@@ -35,7 +35,7 @@ export async function refuseTakenSharedNames(
     throw new ProblemError({
       code: "conflict",
       message: `the replicated volume ${volume} in ${namespace} cannot become a plain shared volume, because ${shared.nodeName} has another shared volume of that name`,
-      next: `if nothing needs that other volume, run ${removeVolumeCommand({ namespace }, volume)} --node ${shared.nodeName}, and apply again`,
+      next: `if nothing needs that other volume, run ${removeVolumeCommand({ namespace }, volume, shared.nodeName)}, and apply again`,
     });
   }
 }

@@ -32,14 +32,17 @@ export function prepareRemote(program: Program, context: CliContext): void {
 }
 
 /**
- * Returns the names of the command and its parents, followed by its boolean flags that are set, such as
+ * Returns the names of the command and its parents, followed by `--node` and the boolean flags that are set, as in
  * `["inspect", "--manifest"]`. `@` follows `volume rm` if every argument contains that character.
  */
 function commandPathOf(command: CommandUnknownOpts): readonly string[] {
   const names: string[] = [];
   for (let one = command; one.parent !== null; one = one.parent) names.unshift(one.name());
   if (names.join(" ") === "volume rm" && command.args.every((one) => one.includes("@"))) names.push("@");
-  const flags = command.options.filter((option) => command.getOptionValue(option.attributeName()) === true);
+  const flags = command.options.filter((option) => {
+    const value: unknown = command.getOptionValue(option.attributeName());
+    return value === true || (option.long === "--node" && value !== undefined);
+  });
   return [...names, ...flags.flatMap(({ long }) => long ?? [])];
 }
 

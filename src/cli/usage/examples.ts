@@ -204,7 +204,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster volume rm db@before-upgrade",
     "muster volume move db --to n2",
     "muster volume verify db",
-    "muster volume rm db/data",
+    "muster volume rm db/data --node n2",
     "muster volume forget db n1",
   ],
   delete: [

@@ -5,8 +5,14 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { volumeOfHolderName } from "../../model/storage/guest-volume.ts";
 import { isHolder, volumeOf } from "../../model/storage/held-volumes.ts";
+import { shownName } from "../../format/volume-names.ts";
 import { volumesOf } from "../../model/storage/volumes.ts";
 import type { DeploymentView } from "../../model/views.ts";
+
+interface CommandLine {
+  readonly args: readonly string[];
+  readonly namespace: string;
+}
 
 /** Maximum number of deployments that the hint lists. */
 const namedMax = 3;
@@ -18,11 +24,12 @@ const namedMax = 3;
 export async function withNamespaceHint(
   problem: ReportedProblem,
   client: MusterClient,
+  line: CommandLine,
 ): Promise<ReportedProblem> {
   const name = problem.helps?.find((advice) => advice.kind === "find-deployment")?.name;
   if (name === undefined) return problem;
   const all: readonly ListedDeployment[] = await client.deployments(undefined).catch(() => []);
-  const volume = withVolumeHint(problem, name, all.filter(isKnown));
+  const volume = withVolumeHint(problem, name, all.filter(isKnown), line);
   if (volume !== undefined) return volume;
   const found = all.filter((view) => view.name === name).slice(0, namedMax);
   const [first] = found;
@@ -44,9 +51,11 @@ function withVolumeHint(
   problem: ReportedProblem,
   name: string,
   all: readonly DeploymentView[],
+  { args, namespace: current }: CommandLine,
 ): ReportedProblem | undefined {
-  const [, first] = /([^ ]+)\/[^/]+$/.exec(problem.message) ?? [];
   const volume = volumeOfHolderName(name) ?? name;
+  const paths = args.map((one) => one.split("/"));
+  const [first = current] = paths.find(([, second]) => second === name || second === shownName(name)) ?? [];
   const mounting = all.filter(
     (view) =>
       view.status === "active" &&

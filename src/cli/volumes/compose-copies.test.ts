@@ -36,6 +36,67 @@ test("a replicated service is renamed only by way of a plain volume", async () =
   for (const step of [plain("db"), plain("store"), replicated("store")]) expect(await apply(step)).toBe("");
 });
 
+/** Runs the first command that an error suggests. */
+async function follow(errors: string): Promise<void> {
+  const [, words = ""] = /run muster ([^,;\n]+)/.exec(errors) ?? [];
+  expect(await node.muster(words), errors).toMatchObject({ code: 0 });
+}
+
+async function sharedRows(): Promise<number> {
+  const rows: readonly { name?: string }[] = JSON.parse((await node.muster("volume ls --json")).out);
+  return rows.filter(({ name }) => name === undefined).length;
+}
+
+test.each(["volume:data", "old"])(
+  "a snapshot of %s from before x-muster-copies does not fill a volume that nothing mounts",
+  async (name) => {
+    await apply(plain("old"));
+    await node.muster(`volume snapshot shop/${name} --name one`);
+    for (const step of [plain("db"), replicated("db")]) expect(await apply(step)).toBe("");
+    // A snapshot of 0.4.0 has no identities.
+    for (const { volumes } of node.world.nodes)
+      for (const { record } of volumes.snapshots.values()) Reflect.deleteProperty(record ?? {}, "identities");
+    const { code, errors } = await node.muster(`volume restore shop/${name}@one`);
+    expect(code).toBe(1);
+    expect(errors).toContain(`run muster volume clone shop/${name}@one shop/db --replace`);
+    await follow(errors);
+    expect(await sharedRows()).toBe(0);
+  },
+);
+
+test("a snapshot from before x-muster-copies is restored into the service that has the data now", async () => {
+  await apply(plain("db"));
+  await node.muster("volume snapshot shop/volume:data --name one");
+  await apply(replicated("db"));
+  expect((await node.muster("volume restore shop/volume:data@one")).out).toMatch(
+    /^shop\/db on n\d: restored/,
+  );
+  expect((await node.muster("volume snapshot shop/volume:data --name two")).out).toStartWith("shop/db@two");
+  expect(await sharedRows()).toBe(0);
+});
+
+test("a snapshot of a removed shared volume does not replace a service's other data of that name", async () => {
+  await apply(plain("db"));
+  await node.muster("volume snapshot shop/volume:data --name one");
+  await node.muster("delete shop/db --wait");
+  await follow((await node.muster("volume rm shop/data")).errors);
+  await apply(replicated("db"));
+  expect((await node.muster("volume restore shop/volume:data@one")).errors).toContain("nothing was changed");
+});
+
+test("a left-over shared volume stops the removal of copies before the service stops", async () => {
+  await apply(plain("db"));
+  await node.muster("volume snapshot shop/volume:data --name one");
+  await apply(replicated("db"));
+  await node.muster("volume clone shop/volume:data@one shop/volume:data");
+  const running = node.world.running().map(({ promise }) => promise);
+  const errors = await apply(plain("db"));
+  expect(errors).toContain("has another shared volume of that name");
+  expect(node.world.running().map(({ promise }) => promise)).toEqual(running);
+  await follow(errors);
+  expect(await apply(plain("db"))).toBe("");
+});
+
 test.each([
   ["db", "x-muster-copies: 2, x-muster-failover: MODE", ""],
   ["data", "", "x-muster-copies: 2, x-muster-failover: MODE"],

@@ -21,6 +21,13 @@ async function warnings(command: string, ...manifests: readonly string[]): Promi
   return (out + errors).match(/the job cannot run.*/g) ?? [];
 }
 
+test("a volume command names the owner of a job's volume", async () => {
+  for (const command of ["snapshot", "move", "verify", "rm"])
+    expect((await node.muster(`volume ${command} backup/data`)).errors).toContain(
+      "name that deployment: default/db",
+    );
+});
+
 test.each([
   ["dbb", "data", "default/dbb does not exist"],
   ["db", "date", "default/db has no replicated volume of that name"],

@@ -39,7 +39,7 @@ export function registerForget(volume: VolumeCommand, context: CliContext): void
     .description(
       "abandon the data on a permanently lost machine, so that the replicas waiting for it start elsewhere, from another copy or with an empty volume",
     )
-    .argument("<deployment>", "a deployment, DEPLOYMENT/VOLUME, or a shared volume")
+    .argument("<name>", "a deployment, DEPLOYMENT/VOLUME, or a shared volume")
     .argument("<node>", "the lost machine")
     .option("--yes", "skip the confirmation prompt")
     .option("--dry-run", "only show what would be lost, and from which data each replica would continue")

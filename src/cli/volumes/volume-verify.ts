@@ -33,10 +33,7 @@ export function registerVerify(volume: VolumeCommand, context: CliContext): void
     .description(
       "compare the two copies of replicated volumes while the replicas run, or choose the copy to keep",
     )
-    .argument(
-      "<deployment>",
-      "a deployment, DEPLOYMENT/REPLICA, DEPLOYMENT/VOLUME, or a shared replicated volume",
-    )
+    .argument("<name>", "a deployment, DEPLOYMENT/REPLICA, DEPLOYMENT/VOLUME, or a shared replicated volume")
     .option("--no-wait", "do not wait for the result of the comparison")
     .option(
       "--timeout <duration>",

@@ -32,6 +32,7 @@ const scopes: Readonly<Record<string, CommandScope>> = {
   "volume rm": "named-machine",
   // Snapshots and CSI volumes, whose names contain `@`.
   "volume rm @": "fleet",
+  "volume rm --node": "fleet",
   up: "here",
   install: "here",
   uninstall: "here",

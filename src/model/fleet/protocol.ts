@@ -67,6 +67,9 @@ export const longLeasesSince = 5;
 /** The protocol version that added the log entry `restore-data`. */
 export const snapshotsSince = 5;
 
+/** The protocol version that added the removal of another node's old copies. */
+export const remoteOldCopiesSince = 6;
+
 /** The protocol version that added uploads of live files, and restores in place. */
 export const liveFilesSince = 6;
 

@@ -84,12 +84,14 @@ export function commandOf(advice: Advice): string {
   return advice.kind === "load-image" ? `docker save ${advice.image} | ${command} -` : command;
 }
 
-/** Returns the command that removes a volume on its machine. Without `name` the volume is a shared one. */
+/** Returns the command that removes a volume on its machine, or on `nodeName`. Without `name` the volume is a shared one. */
 export function removeVolumeCommand(
   { namespace, name }: { readonly namespace: string; readonly name?: string },
   volume: string,
+  nodeName?: string,
 ): string {
-  return `${commandName("remove-data")} ${name === undefined ? "" : `${name}/`}${volume} -n ${namespace}`;
+  const node = nodeName === undefined ? "" : ` --node ${nodeName}`;
+  return `${commandName("remove-data")} ${name === undefined ? "" : `${name}/`}${volume} -n ${namespace}${node}`;
 }
 
 /**

@@ -13,7 +13,6 @@ import {
   tagsSchema,
   uploadQuery,
   volumeFields,
-  volumeQuery,
   replicatedVolumeQuery,
   queryFlag,
 } from "../requests/request-schemas.ts";
@@ -208,11 +207,11 @@ export const storageEndpoints = [
     method: "DELETE",
     path: "/v1/volumes/old",
     needs: "change",
-    summary: "Delete the old copies of a volume that moves have left on this node",
-    takes: query(volumeQuery),
+    summary: "Delete the old copies of a volume that moves have left on a node",
+    takes: query(closedObject({ ...volumeFields, node: v.exactOptional(nodeId) })),
     response: json("empty"),
-    async handle({ api, given: { volume, ...key } }) {
-      await api.volumes.removeOld(key, volume);
+    async handle({ api, given: { volume, node, ...key } }) {
+      await api.volumes.removeOld(key, volume, node);
       return {};
     },
   }),

@@ -256,7 +256,6 @@ export const pruneSchema = closedObject({ all: v.optional(flag, false), loaded: 
 export const replicatedVolumeQuery = closedObject({ namespace: nameSchema, volume: nameSchema });
 
 export const volumeFields = { namespace: nameSchema, name: v.exactOptional(nameSchema), volume: text };
-export const volumeQuery = closedObject(volumeFields);
 
 /**
  * If a body has more than this many JSON values, validation stops at the first error. Each value can have a

@@ -438,6 +438,12 @@ export const methods = {
     }),
     response: v.object({ refusal: v.exactOptional(v.string()) }),
   },
+  /** A method of its own, so that an earlier release cannot mistake the call for a removal of the volume itself. */
+  removeOldCopies: {
+    name: "node.remove-old-copies",
+    request: v.object({ namespace: nameSchema, name: v.exactOptional(nameSchema), volume: v.string() }),
+    response: v.object({ refusal: v.exactOptional(v.string()) }),
+  },
   ...movingMethods,
   ...snapshotMethods,
   ...layerMethods,

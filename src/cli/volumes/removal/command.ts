@@ -69,10 +69,14 @@ export function registerRemove(volume: VolumeCommand, context: CliContext): void
       const asks = options.yes !== true && losses.some(({ needsConfirmation }) => needsConfirmation);
       await announceLoss(context.console, flags, notes, asks ? "--yes" : undefined);
       const removed: string[] = [];
-      for (const { key, volume: name, everywhere, node } of targets)
+      for (const { key, volume: name, everywhere, node, identity } of targets)
         await (
           everywhere === undefined
-            ? client.removeVolume(key, name, omitUndefined({ isOld, node: node?.id, force: options.force }))
+            ? client.removeVolume(
+                key,
+                name,
+                omitUndefined({ isOld, node: node?.id, identity, force: options.force }),
+              )
             : client.removeReplicatedVolume(key.namespace, name)
         ).then(
           () => removed.push(formatVolumeName({ ...key, volume: name })),

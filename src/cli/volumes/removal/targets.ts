@@ -17,7 +17,7 @@ import { ignoreRefusal, ProblemError } from "../../../model/problems/problem.ts"
 import { volumeOfHolderName } from "../../../model/storage/guest-volume.ts";
 import { declaredVolumeProblem, replicaOf } from "../../../model/storage/volume-users.ts";
 import { isSharedVolume, standsFor } from "../../../model/storage/volumes.ts";
-import type { VolumesView } from "../../../model/views.ts";
+import type { VolumesView, VolumeView } from "../../../model/views.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { deploymentTarget } from "../../terminal/target.ts";
 import { meaningsOf } from "../data-name.ts";
@@ -44,8 +44,10 @@ export interface RemovalTarget {
   readonly volume: string;
   /** Set for a shared replicated volume that is removed from all nodes: the nodes that list a copy. */
   readonly everywhere?: readonly string[];
-  /** Set for another node than the one that serves the request. */
+  /** Defaults to the node that serves the request. */
   readonly node?: Machine;
+  /** The identities of the data that the user is shown, separated by commas. The node removes no other data. */
+  readonly identity?: string;
   /** The user must confirm this target, and `--yes` is not enough. */
   readonly isInferred?: true;
 }
@@ -59,7 +61,12 @@ export interface RemovalOptions {
 }
 
 export type Named = VolumeKey & { readonly volume: string };
-type Row = Named & { readonly node: Machine; readonly replica: number | undefined; readonly isCopy: boolean };
+type Row = Named &
+  Pick<VolumeView, "identity"> & {
+    readonly node: Machine;
+    readonly replica: number | undefined;
+    readonly isCopy: boolean;
+  };
 
 export function formatVolumeName(named: Named): string {
   return [named.namespace, isSharedVolume(named) ? [] : (named.name ?? []), named.volume].flat().join("/");
@@ -103,13 +110,18 @@ export async function removalTargets(
   const [self, all] = await Promise.all([client.status(), client.allVolumes({}).catch(ignoreRefusal)]);
   const here = options.node === undefined ? self : machineOf(all, options.node);
   const rows = rowsOf(all, options);
-  const local = (targets: readonly RemovalTarget[]): readonly RemovalTarget[] =>
-    targets.map(({ node, ...target }) =>
-      node === undefined || node.id === self.id ? target : { ...target, node },
-    );
+  const pinned = (targets: readonly RemovalTarget[]): readonly RemovalTarget[] =>
+    targets.map((one) => {
+      const { node, ...target } = one;
+      const identities =
+        node === undefined ? [] : rowsFor(one, rows).flatMap(({ identity }) => identity ?? []);
+      // With --node, the requests of one command may reach different agents.
+      const isLocal = node?.id === self.id && options.node === undefined;
+      return { ...(isLocal ? target : one), ...(identities.length > 0 && { identity: identities.join() }) };
+    });
   const isHere = ({ node }: RemovalTarget): boolean => node?.id === here.id;
   const exact = located(first, rows, options);
-  if (exact.some(isHere)) return local(exact.filter(isHere));
+  if (exact.some(isHere)) return pinned(exact.filter(isHere));
   if (all?.nodes.some(({ node }) => node === here.id) !== true) return [unlisted(first, options)];
   const replicated = await withAllCopies(client, first, all, options);
   if (replicated !== undefined) return [replicated];
@@ -117,14 +129,14 @@ export async function removalTargets(
   const found = named === undefined ? exact : await targetsOf(client, named, all, options);
   if (found.length === 0) {
     if (named !== undefined && options.old === undefined) refuseUnlisted(named, all);
-    if (here.id === self.id) return [unlisted(first, options)];
+    if (options.node === undefined) return [unlisted(first, options)];
   }
   const chosen = options.node === undefined ? found : found.filter(isHere);
   const count = chosen.flatMap((one) => rowsFor(one, rows)).length;
-  if (options.node !== undefined && count === 1 && named?.isRenamed !== true) return local(chosen);
+  if (options.node !== undefined && count === 1 && named?.isRenamed !== true) return pinned(chosen);
   if (!options.mayAsk || !areTogether(chosen)) throw notRemoved(text, here, found, options);
   await refuseDeclared(client, chosen, rows, options);
-  return local(chosen).map((one) => ({ ...one, isInferred: true }));
+  return pinned(chosen).map((one) => ({ ...one, isInferred: true }));
 }
 
 /** Volumes of one name on several nodes are different data, or copies of which one may be the last. */

@@ -4,7 +4,6 @@ import { CommandFailure } from "../../../client/failures.ts";
 import { joined } from "../../../format/counting.ts";
 import { formatData, type DataRef, type SnapshotRecord } from "../../../model/storage/snapshot.ts";
 import { deploymentsOf, ownVolumesOf, standsFor } from "../../../model/storage/volumes.ts";
-import type { VolumeView } from "../../../model/views.ts";
 import { declaredIn, findDeployment, keyOf } from "../volume-target.ts";
 
 type Source = Pick<SnapshotRecord, "of" | "volumes" | "shared" | "identities">;
@@ -39,9 +38,7 @@ export async function restoreTarget(
     .filter(({ spec }) => ownVolumesOf(spec).some((use) => unmounted.includes(use.volume)))
     .map(({ name }) => ({ namespace, name }));
   if (owners.length === 0) return of;
-  const rows: readonly (VolumeView & { readonly identity?: string })[] = (
-    await client.allVolumes({})
-  ).nodes.flatMap((node) => node.volumes);
+  const rows = (await client.allVolumes({})).nodes.flatMap((node) => node.volumes);
   const hasData = (name: string): boolean =>
     volumes.every((one) =>
       rows.some(

@@ -1,10 +1,11 @@
 /** API requests and RPCs for this node's volumes. */
 import { volumeKey } from "../../../core/moving/move-records.ts";
 import type { RemovalKey, VolumesApi, VolumeKey } from "../../../api/volumes.ts";
-import { advise, commandName } from "../../../model/problems/advice-text.ts";
+import { advise } from "../../../model/problems/advice-text.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
-import type { DeploymentId, NodeId } from "../../../model/ids.ts";
-import { ProblemError } from "../../../model/problems/problem.ts";
+import { behindProblem, remoteOldCopiesSince } from "../../../model/fleet/protocol.ts";
+import { shortId, type DeploymentId, type NodeId } from "../../../model/ids.ts";
+import { outcomeOf, ProblemError } from "../../../model/problems/problem.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { localVolumeMountsOf, type VolumeMount } from "../../../model/deployment/template.ts";
 import type { VolumesView, VolumeView } from "../../../model/views.ts";
@@ -40,7 +41,7 @@ export interface NodeVolumesPorts extends NodeCopiesPorts, ListingPorts {
   readonly dataAbandonment: Pick<DataAbandonment, "volumeRemoved">;
 }
 
-const findVolumeHint = advise`${{ kind: "list-volumes" }} lists the volumes of all nodes; run ${commandName("remove-data")} on the machine that has the volume`;
+const findVolumeHint = advise`${{ kind: "list-volumes" }} lists the volumes of all nodes`;
 
 export class NodeVolumes implements VolumesApi {
   readonly #ports: NodeVolumesPorts;
@@ -69,6 +70,10 @@ export class NodeVolumes implements VolumesApi {
     ports.peers.handle(methods.forgetVolume, async (_from, { volume, ...key }) => {
       await ports.identities.forget({ owner: { ...key, deployment: ownerOf(key, volume).owner }, volume });
       return {};
+    });
+    ports.peers.handle(methods.removeOldCopies, async (_from, { volume, ...key }) => {
+      const outcome = await outcomeOf(this.removeOld(key, volume));
+      return outcome.ok ? {} : { refusal: outcome.error.message };
     });
     ports.peers.handle(methods.keepsVolume, async (_from, { volume }) => ({
       isKept: await this.#keeps(volume),
@@ -164,7 +169,24 @@ export class NodeVolumes implements VolumesApi {
     return this.#heldRemoval.remove(namespace, volume, options);
   }
 
-  async removeOld(key: VolumeKey, volume: string): Promise<void> {
+  async #removeOldOn(node: NodeId, key: VolumeKey, volume: string): Promise<void> {
+    const { peers, discovery } = this.#ports;
+    const name = discovery.known(node)?.name ?? shortId(node);
+    if (discovery.behind(remoteOldCopiesSince).includes(name)) throw new ProblemError(behindProblem([name]));
+    const { refusal } = await peers
+      .call(node, methods.removeOldCopies, { ...key, volume }, listTimeoutMs)
+      .catch((error: unknown) => {
+        const message = `${name} has not confirmed the removal of the old copies of ${volume}`;
+        throw new ProblemError(
+          { code: "unreachable", message, next: `run the command on ${name}` },
+          { cause: error },
+        );
+      });
+    if (refusal !== undefined) throw new ProblemError({ code: "conflict", message: `${name}: ${refusal}` });
+  }
+
+  async removeOld(key: VolumeKey, volume: string, node?: NodeId): Promise<void> {
+    if (node !== undefined) return this.#removeOldOn(node, key, volume);
     const { owner, of } = ownerOf(key, volume);
     const volumes = volume.split(",");
     let isRemoved = await withProblemErrors(this.#copies.remove(owner, volumes, { isOld: true }));
