@@ -3,7 +3,7 @@ import type { AbandonedView, DeploymentKey } from "../../api/deployments.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { joined } from "../../format/counting.ts";
-import { isHolderName, wordedFor } from "../../format/volume-names.ts";
+import { isHolderName, wordedFor, formatSubject } from "../../format/volume-names.ts";
 import { namePattern } from "../../manifest/values/fields.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -48,9 +48,10 @@ export function registerForget(volume: VolumeCommand, context: CliContext): void
       const client = connect(flags, context);
       const key = await recordingKey(client, name, flags.namespace, node);
       const deployment = deploymentName(key);
+      const quoted = (note: string): string => wordedFor(key.name, note);
       const formatPreview = ({ notes = [] }: AbandonedView): string =>
-        [`This abandons the data of ${deployment} on ${node}:`, ...notes]
-          .map((line) => sanitize(wordedFor(key.name, line)))
+        [`This abandons the data of ${formatSubject(key)} on ${node}:`, ...notes.map(quoted)]
+          .map((line) => sanitize(line))
           .join("\n  ");
       if (options.dryRun === true) {
         const preview = { ...key, node, forgotten: false, ...(await client.previewForgetData(key, node)) };
@@ -67,9 +68,12 @@ export function registerForget(volume: VolumeCommand, context: CliContext): void
         );
       }
       const abandoned = await client.forgetData(key, node);
-      const outcome = abandoned.notes?.map((note) => `\n  ${note}`).join("") ?? ` ${emptyStart}.`;
-      await show(context, flags, { ...key, node, forgotten: true, ...abandoned }, () =>
-        wordedFor(key.name, `${deployment}: the data on ${node} is abandoned.${outcome}\n`),
+      const outcome = abandoned.notes?.map((note) => `\n  ${quoted(note)}`).join("") ?? ` ${emptyStart}.`;
+      await show(
+        context,
+        flags,
+        { ...key, node, forgotten: true, ...abandoned },
+        () => `${formatSubject(key)}: the data on ${node} is abandoned.${outcome}\n`,
       );
     });
 }

@@ -21,7 +21,7 @@ import type { VolumeCommand } from "./volume-command.ts";
 import { candidatesOf, keyOf, refuseOtherKinds, resolveName, withOnlyVolume } from "./volume-target.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { formatData } from "../../model/storage/snapshot.ts";
-import { withVolumeNames, wordedFor } from "../../format/volume-names.ts";
+import { wordedFor, formatReplicaName } from "../../format/volume-names.ts";
 
 type Flags = AgentFlags & { readonly json?: true };
 
@@ -85,8 +85,10 @@ async function verify(
   const print = (replicas: readonly VerifyResult[]): Promise<void> =>
     show(context, flags, { ...key, replicas }, () =>
       replicas
-        .map((one) => `${deploymentName(key)}/${one.replica}: ${sanitize(formatResult(one))}\n`)
-        .map(withVolumeNames)
+        .map(
+          (one) =>
+            `${formatReplicaName(deploymentName(key), one.replica)}: ${sanitize(wordedFor(key.name, formatResult(one)))}\n`,
+        )
         .join(""),
     );
   const started = await client.verifyCopies(key, replica);
@@ -146,9 +148,11 @@ async function keep(
     replica: preview.replica,
     mayLoseWrites: !preview.isCurrent,
   });
-  await show(context, flags, { ...key, ...kept }, () =>
-    withVolumeNames(
-      `${deploymentName(key)}/${kept.replica}: the copy on ${sanitize(kept.nodeName)} is kept\n`,
-    ),
+  await show(
+    context,
+    flags,
+    { ...key, ...kept },
+    () =>
+      `${formatReplicaName(deploymentName(key), kept.replica)}: the copy on ${sanitize(kept.nodeName)} is kept\n`,
   );
 }
