@@ -132,7 +132,7 @@ function controlled(selection = "db", checked?: BackupStatus["check"][]) {
       removeLeftovers: async () => {},
       checks: checked && {
         async run() {
-          calls.push("check");
+          calls.push(state.stored.waiting === "reading the repository back" ? "check" : "silent check");
           return { check: checked.shift() };
         },
       },
@@ -261,6 +261,7 @@ test("a check precedes retention, follows a failure too, and has a repaired back
   expect([await roundAt(13), await roundAt(14)]).toEqual(["open save check expire", ""]);
   state.error = "the index is damaged";
   expect(await roundAt(24)).toBe("open save check");
+  expect(state.stored.waiting).toBeUndefined();
 });
 
 test("a last backup that no longer exists is replaced at once, or no longer shown", async () => {

@@ -17,6 +17,7 @@ import type { Outcome } from "../../model/outcome.ts";
 import { ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
 import { sanitize } from "../../model/sanitize.ts";
 import { expecting, type Addon, type InstallContext, type Values } from "../addon.ts";
+import { dailyBytesOf } from "./checks.ts";
 import { snapshotsOfAddOn } from "./destinations.ts";
 import { omissionLines } from "./omissions.ts";
 import { formatUnmatched } from "./report.ts";
@@ -156,7 +157,10 @@ export const backup: Addon = {
       name: "check",
       help: "how much of the repository to read back in a day, or off",
       default: "1Gi",
-      fault: expecting(/^(off|[1-9]\d{0,5}[MGT]i)$/, "a size in Mi, Gi or Ti, such as 10Gi, or off"),
+      fault: (text) =>
+        text === "off" || dailyBytesOf(text) !== undefined
+          ? undefined
+          : "expected a size in Mi, Gi or Ti, such as 10Gi, or off",
     },
     {
       name: "restic-image",

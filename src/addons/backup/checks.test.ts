@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import type { BackupStatus } from "../../client/queries/backup-status.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { Checks, expiredDespiteDamage, isCheckDue, isRedoDue, nextPart } from "./checks.ts";
+import { Checks, dailyBytesOf, expiredDespiteDamage, isCheckDue, isRedoDue, nextPart } from "./checks.ts";
 import { reportOf } from "./report.ts";
 import type { ResticResult } from "./restic/process.ts";
 import { Repository } from "./restic/repository.ts";
@@ -36,6 +36,10 @@ test.each([
   ["a clock that goes back stops no read", 3 * gib, -24, ["1/4", "2/4"]],
 ])("%s", (_name, bytes, everyHours, subsets) => {
   expect(subsetsOf(bytes, everyHours, subsets.length)).toEqual(subsets);
+});
+
+test("the parameter check is a size with a binary unit", () => {
+  expect(["512Mi", "2Gi", "1Ti", "off"].map(dailyBytesOf)).toEqual([gib / 2, 2 * gib, 1024 * gib, undefined]);
 });
 
 test("without backups, a check is due after 25 hours or after a date in the future", () => {

@@ -40,6 +40,12 @@ export interface CheckPorts {
   withRepository<T>(work: (repository: Repository) => Promise<T>): Promise<T>;
 }
 
+/** Parses the parameter `check`. Returns undefined for `off`, and for invalid text. */
+export function dailyBytesOf(text: string): number | undefined {
+  const [, count, unit = ""] = /^([1-9]\d{0,5})([MGT])i$/.exec(text) ?? [];
+  return count === undefined ? undefined : Number(count) * 1024 ** (2 + "MGT".indexOf(unit));
+}
+
 /** Returns the argument of `--read-data-subset`, or none if the day's allowance is spent, and the state after the read. */
 export function nextPart(
   before: Reading | undefined,

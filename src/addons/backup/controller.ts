@@ -33,6 +33,8 @@ export interface ControllerPorts {
   removeRequest(request: Request): Promise<void>;
   save(status: BackupStatus): Promise<void>;
   removeLeftovers(): Promise<void>;
+  /** Removes the locks that lost runs may have left, once that is safe. */
+  removeLocks?(): Promise<void>;
 }
 
 export class Controller {
@@ -41,6 +43,7 @@ export class Controller {
   readonly #ports: ControllerPorts;
   readonly #settings: Selection & Timetable;
   #saved: BackupStatus | undefined;
+  #step: string | undefined;
   /** The acceptances that have already caused a retry, by version. */
   readonly #triedAcceptances = new Set<number>();
   /** The namespace's deployments at the start of the round. */
@@ -82,14 +85,22 @@ export class Controller {
     });
     if (isFirst || due.length > 0) await ports.removeLeftovers();
     const saved = due.length > 0 ? await this.#backUp(due, acceptanceOf) : [];
+    if (due.length === 0) await ports.removeLocks?.();
     if (due.length === 0 && isCheckDue(this.status, ports.now())) await this.#check();
-    await this.#expire(saved);
+    await this.#during(saved.length > 0 ? "removing old backups" : undefined, () => this.#expire(saved));
     for (const request of requests) if (request.key.startsWith(runPrefix)) await ports.removeRequest(request);
   }
 
   /** Saves what the round waits for, so that `volume backup` can show it. */
   announce(waiting: string | undefined): Promise<void> {
-    return this.#save({ waiting });
+    return this.#save({ waiting: waiting ?? this.#step });
+  }
+
+  /** Announces a step that follows the backups. The announcement also tells the next controller of an interruption. */
+  async #during(step: string | undefined, work: () => Promise<void>): Promise<void> {
+    await this.announce((this.#step = step));
+    await work().finally(() => (this.#step = undefined));
+    await this.announce(undefined);
   }
 
   /** Updates the list of data in the status. Returns the names of the data whose users are starting. */
@@ -161,7 +172,8 @@ export class Controller {
 
   async #check(): Promise<void> {
     const { checks } = this.#ports;
-    if (checks !== undefined) await this.#save(await checks.run(this.status));
+    if (checks === undefined) return;
+    await this.#during("reading the repository back", async () => this.#save(await checks.run(this.status)));
   }
 
   /** Returns the snapshots that have succeeded. The largest data starts first, because its pause comes last. */

@@ -4,11 +4,10 @@ import { keepReporting } from "../../client/keep-reporting.ts";
 import { withLock, type HeldLock } from "../../client/locks/with-lock.ts";
 import { backupStatusKey, parseBackupStatus } from "../../client/queries/backup-status.ts";
 import { sleep } from "../../client/sleep.ts";
-import { parseSize } from "../../manifest/values/quantity.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { hasCode, ignoreRefusal } from "../../model/problems/problem.ts";
 import type { RunContext } from "../addon.ts";
-import { Checks } from "./checks.ts";
+import { Checks, dailyBytesOf } from "./checks.ts";
 import { abandonmentsOf } from "./continuity.ts";
 import { Controller } from "./controller.ts";
 import {
@@ -102,13 +101,15 @@ async function controllerOf(running: RunContext, held: HeldLock, omissions: Omis
     if (reason !== undefined) log(reason);
     await controller.announce(reason).catch(ignoreRefusal);
   };
-  const useRepository = repositoryUser(running, { runs: new OwnRuns(self, lineage), onWait });
+  const runs = new OwnRuns(self, lineage);
+  // An interrupted backup is due again, but an interrupted check or prune is not.
+  runs.mayHaveLeftLock = repository !== undefined && stored?.waiting !== undefined;
+  const useRepository = repositoryUser(running, { runs, onWait });
   const describe = (error: unknown): string =>
     withoutSecrets(errorMessage(error), password, keys).slice(0, messageLengthMax).toWellFormed();
-  // `off` is not a size.
-  const daily = parseSize(values["check"] ?? "");
+  const dailyBytes = dailyBytesOf(values["check"] ?? "");
   const checks =
-    repository === undefined || !daily.ok
+    repository === undefined || dailyBytes === undefined
       ? undefined
       : new Checks({
           self,
@@ -116,7 +117,7 @@ async function controllerOf(running: RunContext, held: HeldLock, omissions: Omis
           log,
           describe,
           now: Date.now,
-          dailyBytes: daily.value,
+          dailyBytes,
           mayRepair: policyOf(values).keep !== Infinity,
           withRepository: (work) => useRepository({}, work),
         });
@@ -142,6 +143,14 @@ async function controllerOf(running: RunContext, held: HeldLock, omissions: Omis
       },
       async save(status) {
         await client.stores.put(self, backupStatusKey, JSON.stringify(status), { ifHeld: held });
+      },
+      async removeLocks() {
+        if (!runs.mayHaveLeftLock || !runs.haveLostRunsEnded()) return;
+        await useRepository({}, (one) => one.unlock()).catch((error: unknown) =>
+          log(`cannot remove the locks of interrupted runs: ${describe(error)}`),
+        );
+        // The next backup tries again.
+        runs.mayHaveLeftLock = false;
       },
       async removeLeftovers() {
         await removeLeftoverRuns(client, self);

@@ -56,7 +56,7 @@ const statusSchema = v.object({
   retentionFailure: v.optional(v.string()),
   /** The identities that two volumes have had at the same time. Retention counts each of these volumes separately. */
   forks: v.optional(v.array(v.string())),
-  /** What the current round waits for. */
+  /** The current step or wait of a round, unless that is a plain backup. */
   waiting: v.optional(v.string()),
   /** When the add-on last read a part of the repository back, and the damage that is still there. */
   check: v.optional(

@@ -27,7 +27,9 @@ test("a run is alone once the leases of the previous controller and of each lost
   expect(runs.isAlone()).toBe(false);
   runs.end({ isLost: false });
   expect(runs.isAlone()).toBe(true);
+  expect(runs.mayHaveLeftLock).toBe(false);
   runs.end({ isLost: true });
+  expect(runs.mayHaveLeftLock).toBe(true);
   runs.begin();
   expect([isAloneAfter(endedAfterMs - 1), isAloneAfter(1)]).toEqual([false, true]);
 });
@@ -39,6 +41,7 @@ test.concurrent.each(shells.map((shell) => [shell]))(
   async (shell) => {
     const child = Bun.spawn([...shell, "-c", leaseScript, "1"], { stdin: "pipe", stdout: "ignore" });
     const heartbeats = setInterval(() => void child.stdin.write("\n"), 50);
+    // The script must survive more than one lease of a second.
     const early = await Promise.race([child.exited, Bun.sleep(1_500)]);
     clearInterval(heartbeats);
     expect(early).toBeUndefined();

@@ -24,6 +24,8 @@ export const leaseScript =
 /** The containers of one controller, which holds the add-on's lock. */
 export class OwnRuns {
   readonly hostname: string;
+  /** A lost run may have left a lock, which would also stop the other users of the repository. */
+  mayHaveLeftLock = false;
   readonly #now: () => number;
   #active = 0;
   /** When the last run was lost. The previous controller may have lost one just before this one began. */
@@ -44,11 +46,17 @@ export class OwnRuns {
   /** Call this after the last heartbeat. A run is lost unless each of its commands has reported an exit code. */
   end({ isLost }: { readonly isLost: boolean }): void {
     this.#active--;
-    if (isLost) this.#lostAtMs = this.#now();
+    if (!isLost) return;
+    this.#lostAtMs = this.#now();
+    this.mayHaveLeftLock = true;
+  }
+
+  haveLostRunsEnded(): boolean {
+    return this.#now() - this.#lostAtMs >= endedAfterMs;
   }
 
   /** Returns true if no container of the add-on, except the caller's, can still be running restic. */
   isAlone(): boolean {
-    return this.#active === 1 && this.#now() - this.#lostAtMs >= endedAfterMs;
+    return this.#active === 1 && this.haveLostRunsEnded();
   }
 }

@@ -422,7 +422,10 @@ export class Repository {
 
   /** Removes the locks of processes that have ended. Does nothing while a lost run of the add-on may still write. */
   async unlock(): Promise<void> {
-    if (this.#options.runs?.isAlone() !== false) outputOf(await this.#restic(["unlock"], 4 * openMs));
+    const { runs } = this.#options;
+    if (runs?.isAlone() === false) return;
+    outputOf(await this.#restic(["unlock"], 4 * openMs));
+    if (runs) runs.mayHaveLeftLock = false;
   }
 }
 
