@@ -237,8 +237,12 @@ describe.skipIf(missingTools().length > 0 || !canRun("volume backups", [...s3Pro
 
     test("a volume that has started empty after a loss gets a backup only by force", async () => {
       expect((await attempt("volume backup queue")).errors).toContain("lost data was abandoned");
+      const ids = async () => (await backups()).flatMap(({ of, id }) => (of.name === "queue" ? id : []));
+      const lost = await ids();
       await muster("volume backup queue --force");
       await muster("volume backup");
+      // The new data has filled keep=2, and has displaced no backup of the lost data.
+      expect((await ids()).slice(0, -2)).toEqual(lost);
     });
   },
 );
