@@ -49,7 +49,7 @@ export async function withDownload<T>(
     return snapshots.beginImport(request);
   });
   const progress = new Progress(invocation);
-  const step = `${formatData(backup.of)} on ${begun.nodeName}: downloading the backup`;
+  const step = `${begun.nodeName}: downloading the backup of ${formatData(backup.of)}`;
   // The node ends an import that fills its disk, but cannot stop restic.
   const ended = new AbortController();
   let latest = begun;
