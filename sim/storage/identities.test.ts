@@ -1,6 +1,6 @@
 /** The identity of a volume's data, and the replica that waits for missing data. */
 import { expect, test } from "bun:test";
-import { memoryLabels } from "../../src/adapters/volumes/labels/memory-directory.ts";
+import { memoryLabels } from "../../src/model/storage/testing/memory-directory.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { isFinished, type DataRef, type SnapshotOperation } from "../../src/model/storage/snapshot.ts";

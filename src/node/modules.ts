@@ -40,7 +40,7 @@ import type { AgentPorts } from "./agent-ports.ts";
 import { Network } from "./network/network.ts";
 import { NodeImages } from "./containers/node-images.ts";
 import { openData, type RegisteredVolumes } from "./containers/registered-volumes.ts";
-import { MissingData } from "./promises/mounts/missing-data.ts";
+import { MissingData } from "./containers/missing-data.ts";
 import { BlobSharing } from "./images/blob-sharing.ts";
 import { MetaGossip } from "./fleet/membership/meta-gossip.ts";
 import { Namespaces, namespacesRecord } from "./fleet/namespaces.ts";

@@ -7,6 +7,9 @@
 import type { DeploymentId } from "../model/ids.ts";
 import type { DataIdentity } from "../model/storage/data-identity.ts";
 
+/** Only a process with CAP_SYS_ADMIN on the host can list, read or change a `trusted` attribute. */
+export const labelAttribute = "trusted.muster.identity";
+
 export interface VolumeLabel {
   readonly identity: DataIdentity;
   /** The `DEPLOYMENT/VOLUME` keys under which the label is valid, because a clone by 0.4.0 copies it too. */

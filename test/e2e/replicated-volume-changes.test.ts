@@ -28,7 +28,12 @@ async function expectAllRows(machine = "n1"): Promise<void> {
   expect(await writers.problems(machine)).toEqual([]);
 }
 
+async function identities(): Promise<readonly string[]> {
+  return (await fleet.text("n1", "volume", "ls", "--json")).match(/(?<="identity": ?")[0-9a-f]{16}/g) ?? [];
+}
+
 describe.skipIf(!isPossible)("in a fleet of three", () => {
+  let identity: readonly string[] = [];
   beforeAll(() => startLab(3));
   afterEach(() => expectAllRows());
   afterAll(async () => fleet?.down());
@@ -36,8 +41,11 @@ describe.skipIf(!isPossible)("in a fleet of three", () => {
   test("adding copies keeps the data of a plain volume", async () => {
     await writers.apply("n1", {});
     const [home] = writers.machines;
+    identity = await identities();
+    expect(identity).toHaveLength(1);
     await writers.apply("n1", replicated);
     expect(await untilCurrent(fleet)).toMatchObject({ primary: home });
+    expect(await identities()).toEqual(identity);
   });
 
   test("a move to the secondary swaps the roles and kills a one-off run, whose file a job then reads", async () => {
@@ -157,6 +165,7 @@ describe.skipIf(!isPossible)("in a fleet of three", () => {
   test("removing copies keeps the data in a plain volume, also after a power loss", async () => {
     await writers.apply("n1", {});
     expect((await fleet.inspect("n1", "db")).copies).toBeUndefined();
+    expect(await identities()).toEqual(identity);
     const home = defined(writers.machines[0], "the database's machine");
     await fleet.lab("kill", home);
     await fleet.lab("start", home);

@@ -25,7 +25,7 @@ import type { MemoryCopy, MemoryDiskHost } from "./memory-disk-host.ts";
 import { diskError, fileSystemErrors, MemoryImage, superblock } from "./memory-image.ts";
 import { MemoryLink, type MemoryServer } from "./memory-link.ts";
 import { MemoryMount } from "./memory-mount.ts";
-import { directoryOf, entriesOf } from "../volumes/labels/memory-directory.ts";
+import { directoryOf, entriesOf } from "../../model/storage/testing/memory-directory.ts";
 
 export interface MemoryDisksPorts {
   readonly host: MemoryDiskHost;

@@ -1,7 +1,7 @@
 /** A fake disk image with a write cache. Each file is one block, whose name is `VOLUME/FILE`. */
 import type { Rng } from "../../core/rng.ts";
 import { VolumeError } from "../../ports/volume-store.ts";
-import { directoryOf } from "../volumes/labels/memory-directory.ts";
+import { directoryOf } from "../../model/storage/testing/memory-directory.ts";
 
 /** The block that only an image with a file system has. Each mount and unmount writes it. */
 export const superblock = "superblock";

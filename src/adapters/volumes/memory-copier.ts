@@ -15,7 +15,7 @@ import * as v from "valibot";
 import { jsonLine, JsonLines } from "./json-lines.ts";
 import type { MemoryFiles, MemoryVolumes } from "./memory-volumes.ts";
 import { checkVolumePath, volumeFailure } from "./volume-name.ts";
-import { memoryLabels } from "./labels/memory-directory.ts";
+import { memoryLabels } from "../../model/storage/testing/memory-directory.ts";
 
 const passSchema = v.object({
   written: v.array(v.tuple([v.string(), v.string()])),

@@ -5,6 +5,7 @@
 import * as v from "valibot";
 import { volumeKey } from "../../core/moving/move-records.ts";
 import { formatMissing } from "../../format/missing-data.ts";
+import { commandName } from "../../model/problems/advice-text.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import { KeyedMutex } from "../../model/keyed-mutex.ts";
@@ -147,7 +148,7 @@ export class VolumeIdentities {
         throw new ProblemError({
           code: "conflict",
           message: formatMissing(volume.volume, missing),
-          next: "mount its disk, restore a backup, or abandon the data with muster volume forget",
+          next: `mount its disk, restore a backup, or abandon the data with ${commandName("forget-data")}`,
         });
     }
   }

@@ -2,9 +2,6 @@
 import { dataIdentityPattern } from "../../../model/storage/data-identity.ts";
 import type { VolumeLabel } from "../../../ports/volume-labels.ts";
 
-/** Only a process with CAP_SYS_ADMIN on the host can list, read or change a `trusted` attribute. */
-export const labelAttribute = "trusted.muster.identity";
-
 export function formatLabel({ identity, keys }: VolumeLabel): string {
   return [identity, ...keys].join(" ");
 }

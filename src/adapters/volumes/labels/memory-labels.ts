@@ -9,7 +9,7 @@ import type { MemoryFiles, MemoryVolumes } from "../memory-volumes.ts";
 import type { MemoryMounts, Mount } from "../restore/memory-swaps.ts";
 import { volumeFailure } from "../volume-name.ts";
 import { formatLabel, parseLabel } from "./label-text.ts";
-import { labelEntry, memoryLabels } from "./memory-directory.ts";
+import { labelEntry, memoryLabels } from "../../../model/storage/testing/memory-directory.ts";
 
 export class MemoryLabels implements VolumeLabels {
   readonly #volumes: MemoryVolumes;

@@ -5,7 +5,7 @@
 import { ftruncateSync, writeSync } from "node:fs";
 import { constants } from "node:os";
 import { hasErrno } from "../../../linux/libc.ts";
-import { labelAttribute } from "../labels/label-text.ts";
+import { labelAttribute } from "../../../ports/volume-labels.ts";
 import { removeTree } from "../../../linux/remove-tree.ts";
 import { nodeTypes, openFlags, type FileSyscalls } from "../../../linux/file-syscalls.ts";
 import { failureAt } from "./failure-at.ts";

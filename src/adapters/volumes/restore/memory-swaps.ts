@@ -9,7 +9,7 @@ import { bytesOf, sentBytesPerMs, stepMs } from "../memory-copier.ts";
 import type { MemoryFiles, MemorySnapshot, MemoryVolumes } from "../memory-volumes.ts";
 import { recordSchema } from "../snapshots/layout.ts";
 import { volumeFailure } from "../volume-name.ts";
-import { directoryOf, entriesOf } from "../labels/memory-directory.ts";
+import { directoryOf, entriesOf } from "../../../model/storage/testing/memory-directory.ts";
 
 /** The part of `MemoryMount` that swaps need. Each file is a block, and an empty block is no file. */
 export interface Mount {

@@ -14,7 +14,7 @@ import {
 } from "../memory-volumes.ts";
 import { acknowledge } from "../passes/move-process.ts";
 import { volumeFailure, wrapErrors } from "../volume-name.ts";
-import { directoryOf, entriesOf } from "../labels/memory-directory.ts";
+import { directoryOf, entriesOf } from "../../../model/storage/testing/memory-directory.ts";
 
 const filesSchema = v.array(v.tuple([v.string(), v.string()]));
 

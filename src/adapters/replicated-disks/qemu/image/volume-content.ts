@@ -7,7 +7,8 @@ import { errorMessage } from "../../../../model/error-message.ts";
 import { UnfinishedRestoreError, type VolumeDirectories } from "../../../../ports/replicated-disks.ts";
 import { removeMountPoint, runTool, toolCommand, waitForRelease } from "../tools.ts";
 import { imageName, mebibytes } from "./image-file.ts";
-import { removeLabel } from "../../../volumes/labels/attribute.ts";
+import { removeAttribute } from "../../../../linux/directory-attribute.ts";
+import { labelAttribute } from "../../../../ports/volume-labels.ts";
 
 /** The mount point in a copy's directory. A killed agent can leave it mounted. */
 export const contentMountName = "content";
@@ -44,7 +45,7 @@ export async function exportVolumes(copy: string, into: VolumeDirectories): Prom
       const target = await realpath(directory);
       await runTool("find", target, "-xdev", "-mindepth", "1", "-delete");
       // The label of the empty directory must not pass to data that has none.
-      await removeLabel(target);
+      await removeAttribute(target, labelAttribute);
       if (found)
         await copyTree(
           source,

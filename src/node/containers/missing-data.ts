@@ -1,16 +1,16 @@
 /** The `VolumeMounter` that makes a replica wait while the recorded data of a plain volume is missing. */
-import { formatMissingData } from "../../../format/missing-data.ts";
-import type { PromiseTerms } from "../../../model/cohort/promise.ts";
-import { deploymentName } from "../../../model/deployment/spec.ts";
-import { localVolumeMountsOf, needsMounter, type VolumeMount } from "../../../model/deployment/template.ts";
-import type { NodeId } from "../../../model/ids.ts";
-import type { OwnedVolume } from "../../../ports/volume-copier.ts";
-import type { VolumeStore } from "../../../ports/volume-store.ts";
-import type { VolumeIdentities } from "../../containers/volume-identities.ts";
-import type { DataLocations } from "../../fleet/directory/data-locations.ts";
-import type { VolumeLocations } from "../../fleet/directory/volume-locations.ts";
-import { dataHolderOf, placeOfVolume } from "../spec/volume-locations.ts";
-import type { VolumeMounter } from "./volume-mounter.ts";
+import { formatMissingData } from "../../format/missing-data.ts";
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { localVolumeMountsOf, needsMounter, type VolumeMount } from "../../model/deployment/template.ts";
+import type { NodeId } from "../../model/ids.ts";
+import type { OwnedVolume } from "../../ports/volume-copier.ts";
+import type { VolumeStore } from "../../ports/volume-store.ts";
+import type { VolumeIdentities } from "./volume-identities.ts";
+import type { DataLocations } from "../fleet/directory/data-locations.ts";
+import type { VolumeLocations } from "../fleet/directory/volume-locations.ts";
+import { dataHolderOf, placeOfVolume } from "../promises/spec/volume-locations.ts";
+import type { VolumeMounter } from "../promises/mounts/volume-mounter.ts";
 
 export interface MissingDataPorts {
   readonly identities: VolumeIdentities;

@@ -1,5 +1,6 @@
 /** The label of a fake directory, which is no file of it, but follows its copies. */
-import type { MemoryFiles } from "../memory-volumes.ts";
+
+type MemoryFiles = Map<string, string>;
 
 /** The name under which a copy or an image carries the label. */
 export const labelEntry = ":label";
