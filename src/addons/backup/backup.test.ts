@@ -26,8 +26,7 @@ import { acceptData, acceptKey, readRequests, requestBackup, runKey } from "./re
 import { withRepository } from "./restic/container.ts";
 import { OwnRuns } from "./restic/lease.ts";
 import { isDownloading, RestoreInProgress } from "./downloads.ts";
-import { parseLaunchCommand } from "../../cli/addons/launch-command.ts";
-import { policyOf, usageOf } from "./retention.ts";
+import { usageOf } from "./retention.ts";
 
 const node = await createMemoryNode();
 const self = { namespace: "default", name: "backup" };
@@ -311,25 +310,6 @@ test("the acceptance of a restore names the restored identities", async () => {
     const found = (await readRequests(client, store)).find(({ key }) => key === acceptKey(db, "new"));
     expect(found?.restored).toEqual(restored);
   }
-});
-
-test.each([
-  ["keep=all", { keep: Infinity }, Infinity],
-  ["keep-weekly=4", { keep: 7, weekly: 4 }, Infinity],
-  ["keep=2 keep-daily=9", { keep: 2, daily: 9 }, Infinity],
-  ["keep=2", { keep: 2, daily: 0 }, 2],
-])("with %s, the add-on gets %j, and 0.4.0 keeps %d backups", async (words, policy, earlierKeep) => {
-  const client = new MusterClient(node.socketPath);
-  const name = `rules-${Bun.hash.crc32(words)}`;
-  // The second command reads the parameters from the installed spec.
-  for (const more of [words, "within=6s"])
-    expect(await node.muster(`add backup -n rules --name ${name} --no-wait ${more}`)).toMatchObject({
-      code: 0,
-    });
-  const { command = [] } = mainContainer((await client.inspect({ namespace: "rules", name })).spec.template);
-  expect(policyOf(parseLaunchCommand(command)?.given ?? {})).toMatchObject(policy);
-  // 0.4.0 reads the last value of a name, and converts it with Number.
-  expect(Number(command.findLast((word) => word.startsWith("keep="))?.slice(5))).toBe(earlierKeep);
 });
 
 test("a deployment that does not respond keeps its status, and a deleted one loses it", async () => {

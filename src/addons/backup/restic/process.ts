@@ -86,6 +86,10 @@ const causes: readonly (readonly [RegExp, string])[] = [
   ...sftpCauses,
   [/x509:/, "the repository's certificate is not trusted (ca=@FILE adds a private CA)"],
   [/dial tcp|no such host|connection reset/, "the repository is unreachable"],
+  [
+    /blob not removed.*403/,
+    "the repository refuses to delete backups (keep=all suits an append-only server)",
+  ],
   [/access ?denied|access key|signature|unauthorized|forbidden/i, "the storage service refuses the keys"],
   [/Save\(/, "the repository refuses writes, and may be full"],
   [/retrying after/, "requests to the repository fail"],
