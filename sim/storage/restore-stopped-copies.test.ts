@@ -1,5 +1,6 @@
 /** Restores of replicated volumes whose replica does not run. */
 import { expect, test } from "bun:test";
+import { waitingProgram } from "../../src/adapters/runtimes/memory-machine.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { isLong } from "../../test/rounds.ts";
 import { layouts, RestoredFleet } from "./restore-harness.ts";
@@ -103,6 +104,16 @@ test("the volume of a replica that has ended on its bad data is restored", async
   expect(await rig.restore("v2", primary)).toMatchObject(done);
   await fleet.request((agent, options) => agent.deployments.restart(spec, options));
   expect(await rig.serves([once])).toBe("v2");
+});
+
+test("a restore right after a stop waits until the replica has unmounted", async () => {
+  const programOf = () => ({ ...waitingProgram, ignoresSignals: true });
+  await using rig = await RestoredFleet.start(specs, { programOf });
+  const { primary } = rig.fleet;
+  await rig.fleet.declare({ ...spec, replicas: 0 });
+  expect(await rig.restore("v2", primary)).toMatchObject(done);
+  await rig.fleet.declare(spec);
+  expect([await rig.serves(specs), rig.saved()]).toEqual(["v2", ["v1"]]);
 });
 
 test("a start during the restore of a stopped volume waits for the restored data", async () => {

@@ -42,7 +42,9 @@ describe.skipIf(!canRun("damaged backups", ["restic"]))("a damaged repository", 
     mkdirSync(`${files}/ab`);
     writeFileSync(`${files}/a*/table`, "rows");
     const backup = await save();
+    await repository.readAll(backup);
     corrupt(objects("data")[0]);
+    await expect(repository.readAll(backup)).rejects.toThrow();
     const restore = (options: object) => {
       rmSync(files, { recursive: true, force: true });
       return repository.restore(backup, options).catch((error: unknown) => error);

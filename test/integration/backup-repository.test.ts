@@ -131,6 +131,15 @@ describe.skipIf(!canRun("the backup repository", ["restic", "setpriv", "unshare"
       expect([await backUp()]).toEqual(await listed());
     });
 
+    test("an upload of live files is marked, and is complete only if its node confirms it", async () => {
+      const { repository, save } = await temporaryRepository();
+      const live = { ...(await save()), isLive: true };
+      const interrupted = repository.save({ ...live, atMs: 1_000 }, () => Promise.reject(new Error("moved")));
+      await expect(interrupted).rejects.toThrow("moved");
+      expect((await repository.list("shop")).filter(({ isComplete }) => isComplete)).toHaveLength(1);
+      expect(await repository.save({ ...live, atMs: 2_000 }, async () => {})).toMatchObject({ isLive: true });
+    });
+
     test("the lock of a lost run is removed only after its lease, and no lock of another host", async () => {
       const { root, command, save, objects } = await temporaryRepository();
       const backup = await save();

@@ -48,6 +48,10 @@ const startMs = 600_000;
 export const launchScript =
   'if [ -f "$0" ]; then while IFS= read -r line || [ -n "$line" ]; do export "$line"; done < "$0"; fi; exec restic "$@"';
 
+/** Before 0.17, `dump` can write only to its standard output. */
+const scriptFor = ([name]: readonly string[]): string =>
+  name === "dump" ? `${launchScript} >/dev/null` : launchScript;
+
 /** Starts a container for `work`, and removes it afterwards. */
 export async function withRepository<T>(
   client: MusterClient,
@@ -90,7 +94,7 @@ export async function withRepository<T>(
       return result;
     };
     const restic: Restic = (command, ...limits) =>
-      exec(["sh", "-c", launchScript, "/run/secrets/keys", ...command, ...flags], ...limits);
+      exec(["sh", "-c", scriptFor(command), "/run/secrets/keys", ...command, ...flags], ...limits);
     return await work(new Repository(restic, dataDirectory, options, (args) => exec(args, startMs)));
   } finally {
     signal.removeEventListener("abort", kill);

@@ -284,11 +284,9 @@ export class Repository {
     return names(skipped);
   }
 
-  /** Downloads a backup without storing it. Before 0.17, only checks that the index lists all of its content. */
+  /** Downloads a backup without storing it. The container discards the output of `dump`. */
   async readAll({ id }: Pick<Backup, "id">): Promise<void> {
-    const canDiscard = (await this.#minorVersion()) >= 17;
-    const args = canDiscard ? ["dump", id, "/", "--target=/dev/null"] : ["stats", id, "--mode=raw-data"];
-    outputOf(await this.#restic([...args, "--no-lock"], restoreMs));
+    outputOf(await this.#restic(["dump", id, "/", "--no-lock"], restoreMs));
   }
 
   /** Returns the stored bytes of all snapshots. In a damaged repository, the result is a high estimate. */

@@ -20,7 +20,7 @@ export interface StoppedCopiesPorts
 }
 
 const pollMs = 200;
-/** How long a replica may take to finish its start or its stop. */
+/** How long a replica may take to finish its start or its stop, on top of its stop timeout. */
 const waitMs = 30_000;
 
 /** Returns the mount of the running replica, or else a new mount, which the caller must dispose of. */
@@ -30,12 +30,19 @@ export async function awaitImage(
   { signal }: Work,
 ): Promise<MountedImage | IdleMount> {
   const slot = defined(data.slot, "the slot");
-  for (const until = clock.now() + waitMs; clock.now() < until; await pause(clock, pollMs, signal)) {
+  const { desired, spec } = ownerOf(data);
+  // The mount of a replica that is being stopped would end during the restore.
+  const isStopping = slot.replica >= desired;
+  const limitMs = waitMs + spec.template.stopTimeoutMs;
+  for (const until = clock.now() + limitMs; clock.now() < until; await pause(clock, pollMs, signal)) {
     signal.throwIfAborted();
-    const image = replication?.mountedImage(slot) ?? (await replication?.idleMounts.open(slot));
+    const running = isStopping ? undefined : replication?.mountedImage(slot);
+    const image = running ?? (await replication?.idleMounts.open(slot));
     if (image !== undefined) return image;
   }
-  throw inTransition(data);
+  const late = replication?.mountedImage(slot);
+  if (late === undefined) throw inTransition(data);
+  return late;
 }
 
 /** Leaves the mounted copy as the only current one, first in the log and then on disk. */
