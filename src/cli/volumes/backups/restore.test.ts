@@ -253,3 +253,14 @@ test("latest follows a volume that has become shared", async () => {
   expect(await contentOf(undefined)).toBe(id);
   expect(await run("volume restore --all --backup latest")).toContain("no data is missing");
 });
+
+test("a backup of a shared volume reaches the deployment that has replicated it since", async () => {
+  const { run, apply, backUp } = await setUp("taken", [service("db", shared("data"))]);
+  const id = await backUp({ volume: "data" });
+  await apply(service("db", "'data:/data'", "copies: 2, storage: 64Mi"));
+  expect(await run("volume restore volume:data --backup latest", 1)).toContain(
+    "run muster volume restore taken/db --backup latest",
+  );
+  expect(await run(`volume restore volume:data --backup ${id}`)).toContain("taken/db on n1: restored");
+  expect(await run("volume ls")).not.toContain("left over");
+});
