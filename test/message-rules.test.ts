@@ -70,6 +70,7 @@ test("only the parser of causes matches the text of Muster's messages", () => {
     "adapters/runtimes/wasm/runner/failure.ts",
     "adapters/transports/tls/websocket/connect-error.ts",
     "addons/backup/restic/damage.ts",
+    "addons/backup/restic/vanished-files.ts",
     "addons/gitops/checkout.ts",
     "addons/ingress/haproxy/master.ts",
     "applying/prune-guard.ts",

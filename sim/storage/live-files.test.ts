@@ -75,7 +75,9 @@ test("an upload needs no room, shows a job the live files read-only, and keeps t
   const { primary } = fleet;
   const snapshot = await reach(api().take({ of: key }, {}));
   primary.volumes.capacityBytes = -1;
-  expect(await refusal(api().take({ of: key }, {}))).toContain("live-upload=true");
+  expect(await settled(outcomeOf(api().take({ of: key }, {})))).toMatchObject({
+    error: { lacksRoom: true, next: expect.stringContaining("live-upload=true") },
+  });
   expect(await refusal(upload({ isConfined: true }))).toContain("only an operator");
   const begun = await reach(upload(), "uploading");
   expect(begun).toMatchObject({ stage: "uploading", volumes: ["data"], identities: await identities() });

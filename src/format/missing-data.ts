@@ -20,3 +20,8 @@ export function formatMissingData(fault: {
   const forget = commandOf({ kind: "forget-data", deployment, nodeName });
   return `${formatMissing(volume, missing)}; mount its disk on ${nodeName}, or run muster volume restore ${formatData(data)} --backup latest, or ${missing === "replaced" ? "accept the other data" : "start empty"} with ${forget}`;
 }
+
+/** Describes a volume whose files a restore in place has deleted. */
+export function formatDiscarded(volume: string, data: DataRef): string {
+  return `the volume ${volume} has no data, because a restore in place has not finished; if that restore has ended, repeat muster volume restore ${formatData(data)} --backup ID --in-place; to start empty instead, stop the volume's users and remove it with muster volume rm`;
+}

@@ -11,7 +11,6 @@ import { hasCode, ignoreRefusal, ProblemError } from "../../model/problems/probl
 import {
   formatData,
   isFinished,
-  lacksRoom,
   type DataRef,
   type SnapshotOperation,
   type SnapshotsView,
@@ -92,7 +91,7 @@ export function liveUploads({
   }
   return {
     async insteadOfSnapshot(of, error) {
-      if (!(error instanceof ProblemError && lacksRoom(error.problem))) throw error;
+      if (!(error instanceof ProblemError && error.problem.lacksRoom === true)) throw error;
       if (values["live-upload"] !== "true")
         throw new Error(
           `${error.message}; enlarge the disk, or upload a plain volume without a snapshot: ${addBackupCommand(self, ["live-upload=true"])}`,

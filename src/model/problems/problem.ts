@@ -44,6 +44,8 @@ export interface Problem {
   readonly helps?: readonly Advice[];
   /** The request's route does not exist, because the agent and the caller are from different releases. */
   readonly isUnknownRoute?: true;
+  /** A snapshot or a restore was refused or stopped for lack of disk space. */
+  readonly lacksRoom?: true;
 }
 
 /** Returns the problem with its hint replaced by `next`. */

@@ -164,11 +164,6 @@ export interface SnapshotsView {
   readonly roomBytes?: number;
 }
 
-/** Returns whether an operation was refused or stopped for lack of disk space. Nodes of 0.4.0 use the same words. */
-export function lacksRoom({ message }: Pick<Problem, "message">): boolean {
-  return /beyond its reserve for live volumes|need the remaining disk space/.test(message);
-}
-
 export function isFinished({ stage }: Pick<SnapshotOperation, "stage">): boolean {
   return stage === "done" || stage === "failed";
 }

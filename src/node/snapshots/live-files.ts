@@ -1,5 +1,6 @@
 /** The steps for plain volumes whose disk has no room for a second copy: uploads, and restores in place (B6). */
 import { formatMemory } from "../../format/bytes.ts";
+import { formatDiscarded } from "../../format/missing-data.ts";
 import { causeText } from "../../model/causes/cause.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { formatData, matchesData, type DataRef } from "../../model/storage/snapshot.ts";
@@ -38,7 +39,7 @@ export async function refuseDiscarded(
     if ((await snapshots.findVolume(place))?.isDiscarded === true)
       throw new ProblemError({
         code: "not-found",
-        message: `the volume ${place.volume} has no data, because a restore in place has not finished; if that restore has ended, repeat muster volume restore ${formatData(ref)} --backup ID --in-place; to start empty instead, stop the volume's users and remove it with muster volume rm`,
+        message: formatDiscarded(place.volume, ref),
       });
 }
 

@@ -59,7 +59,7 @@ const finishedMax = 100;
 const activeMax = 8;
 const withoutCopy: Readonly<Record<string, string>> = {
   snapshot: "; with live-upload=true, the backup add-on uploads a plain volume without a snapshot",
-  import: "; muster volume restore --in-place deletes a plain volume's data first, and needs no second copy",
+  import: "; a restore with --in-place deletes a plain volume's data first, and needs no second copy",
 };
 
 export class Operations {
@@ -140,7 +140,7 @@ export class Operations {
       throw new ProblemError({
         code: "conflict",
         message: `${describe(plan)} needs ${formatMemory(plan.neededBytes)} of disk space, but node ${nodeName} has ${formatMemory(Math.max(0, room))} beyond its reserve for live volumes`,
-        next: roomAdvice(plan),
+        ...roomAdvice(plan),
       });
     const { kind, of, name, bytes, method } = plan;
     const id = entropy.bytes(8).toHex();
@@ -222,7 +222,7 @@ export class Operations {
     while (!stop.signal.aborted) {
       // A disk that fails this call also fails the copy.
       if ((await snapshots.room().catch(() => 0)) < 0)
-        stop.abort(new ProblemError({ code: "conflict", message, next: roomAdvice(plan) }));
+        stop.abort(new ProblemError({ code: "conflict", message, ...roomAdvice(plan) }));
       await pause(clock, roomPollMs, stop.signal);
     }
   }
@@ -256,8 +256,11 @@ export class Operations {
   }
 }
 
-function roomAdvice({ kind }: Plan): string {
-  return `remove snapshots on that node, or enlarge its disk${withoutCopy[kind] ?? ""}`;
+function roomAdvice({ kind }: Plan): Pick<Problem, "next" | "lacksRoom"> {
+  return {
+    next: `remove snapshots on that node, or enlarge its disk${withoutCopy[kind] ?? ""}`,
+    lacksRoom: true,
+  };
 }
 
 function describe({ kind, of }: Plan): string {

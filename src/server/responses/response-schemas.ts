@@ -105,6 +105,7 @@ const problem: Checked<Problem> = strictObject({
   next: exactOptional(string()),
   helps: exactOptional(helps),
   isUnknownRoute: exactOptional(described(literal(true), "The request's path is not a known route.")),
+  lacksRoom: exactOptional(described(literal(true), "A snapshot or a restore lacks disk space.")),
 });
 
 const empty = strictObject({});

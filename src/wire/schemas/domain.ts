@@ -364,4 +364,5 @@ export const problemSchema = v.object({
   ),
   next: v.exactOptional(textSchema),
   helps: v.exactOptional(helpsSchema),
+  lacksRoom: v.exactOptional(v.literal(true)),
 });

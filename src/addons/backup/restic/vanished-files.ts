@@ -1,6 +1,5 @@
 /** Tells files that the application deleted during an upload from files that restic could not read. */
 import * as v from "valibot";
-import { parseJson } from "../../../wire/encoding/json.ts";
 import { stderrLengthMax, type ResticResult } from "./process.ts";
 
 /** Early versions print the fields of Go's error instead of a message, and no field at all for some errors. */
@@ -8,6 +7,7 @@ const errorSchema = v.object({
   during: v.string(),
   error: v.object({ message: v.optional(v.string(), ""), Err: v.optional(v.unknown()) }),
 });
+const lineSchema = v.pipe(v.string(), v.parseJson(), errorSchema);
 const enoent = 2;
 
 /** Returns whether `restic backup --json` has failed only because files were deleted or replaced meanwhile. */
@@ -16,7 +16,8 @@ export function lacksOnlyVanishedFiles({ exitCode, stderr }: ResticResult): bool
   const errors = stderr
     .split("\n")
     .filter((line) => line.includes('"message_type":"error"'))
-    .map((line) => parseJson(errorSchema, line));
+    .map((line) => v.safeParse(lineSchema, line))
+    .map((read) => (read.success ? read.output : undefined));
   // The scan only estimates the size.
   const isHarmless = (one: v.InferOutput<typeof errorSchema> | undefined): boolean =>
     one !== undefined &&

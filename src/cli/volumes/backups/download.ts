@@ -75,6 +75,7 @@ export async function withDownload<T>(
         throw new CommandFailure({ code: "interrupted", message: "cancelled; the data is unchanged" });
       const problem = await problemOf();
       if (problem !== undefined) throw new ProblemError(problem);
+      if (inPlace) throw error;
       if (error instanceof DamagedBackup) throw damageFailure(catalog, backup, error);
       if (error instanceof CommandFailure && error.problem.code === "not-found") throw error;
       throw new CommandFailure({

@@ -1,6 +1,6 @@
 /** `muster volume restore --in-place`: the checks before the present data is deleted, and the advice after a failure. */
 import { withRepository } from "../../../addons/backup/restic/container.ts";
-import { shortBackupId } from "../../../addons/backup/restic/repository.ts";
+import { DamagedBackup, shortBackupId } from "../../../addons/backup/restic/repository.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import { waitForOperation } from "../../../client/waiting/snapshot-operation.ts";
 import { errorMessage } from "../../../model/error-message.ts";
@@ -118,12 +118,10 @@ export function unfinishedInPlace(
   error: unknown,
 ): CommandFailure {
   const isInterrupted = context.console.interrupted.aborted;
-  const cause = isInterrupted
-    ? "cancelled"
-    : errorMessage(error).replace(/; the data is unchanged|, and nothing was changed/, "");
+  const cause = isInterrupted ? "cancelled" : errorMessage(error);
   return new CommandFailure({
     code: isInterrupted ? "interrupted" : "failed",
     message: `the restore in place of ${formatData(of)} has not finished: ${cause}`,
-    next: `if the data is already deleted, its users stay stopped, as muster ps shows; to finish, run: muster volume restore ${formatData(of)} --backup ${shortBackupId(backup)} --in-place${/damaged/.test(cause) ? " --skip-damaged, or name an earlier backup" : ""}`,
+    next: `if the data is already deleted, its users stay stopped, as muster ps shows; to finish, run: muster volume restore ${formatData(of)} --backup ${shortBackupId(backup)} --in-place${error instanceof DamagedBackup ? " --skip-damaged, or name an earlier backup" : ""}`,
   });
 }
