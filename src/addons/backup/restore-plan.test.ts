@@ -55,6 +55,7 @@ test.each([
   ["unchanged data", "db data=A", "db data=A; db data=A; web data=W", "2 data"],
   ["data without backups", "db data=A", "web data=W", "none"],
   ["a new volume without a backup", "db data=B", "db data=A confirmed", "other-data 1"],
+  ["a new volume on a new fleet", "db data=B", "db data=A from=x; db data=A from=x", "2 data"],
   ["a new volume with a backup", "db data=B", "db data=A; db data=A; db data=B", "other-data 3,2"],
   ["a new volume that is lost", "db data", "db data=A confirmed; db data=B", "other-data 2,1"],
   ["a new volume that is deleted", "db", "db data=A confirmed; db data=B", "other-data 2,1"],
