@@ -3,12 +3,11 @@
  * volume. Run as root: `bun bench/snapshots.ts [--megabytes 2000]`. A tenth of that size is the baseline for memory.
  */
 import { parseArgs } from "node:util";
-import { allPids, parentOf } from "../src/lab/processes.ts";
 import { defined } from "../src/model/assert.ts";
 import { Fleet } from "../test/e2e/fleet.ts";
 import { untilCurrent } from "../test/e2e/replicated-lab.ts";
 import { WrittenDatabase } from "../test/e2e/written-database.ts";
-import { memoryUsageOf } from "./node/measure.ts";
+import { memoryUsageOf, withDescendants } from "./node/measure.ts";
 import { verdict } from "./replicated-volumes/postgres.ts";
 
 interface Measurement {
@@ -93,12 +92,4 @@ async function measure(
     `  ${args.join(" ")}: ${seconds(tookMs)}, longest pause ${seconds(pauseMs)}, memory from ${samples[0]?.toFixed(0)} to ${peakMiB.toFixed(0)} MiB`,
   );
   return { tookMs, pauseMs, peakMiB };
-}
-
-/** Containers are not included, because conmon detaches from the agent. */
-function withDescendants(roots: readonly number[]): readonly number[] {
-  const children = Map.groupBy(allPids(), parentOf);
-  const found = new Set(roots);
-  for (const pid of found) for (const child of children.get(pid) ?? []) found.add(child);
-  return [...found];
 }

@@ -2,6 +2,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
+import { allPids, parentOf } from "../../src/lab/processes.ts";
 
 export function median(values: readonly number[]): number {
   return values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)] ?? NaN;
@@ -18,10 +19,6 @@ function read(path: string): string {
 
 function argumentsOf(pid: number): readonly string[] {
   return read(`/proc/${pid}/cmdline`).split("\0").slice(0, -1);
-}
-
-function allPids(): readonly number[] {
-  return readdirSync("/proc").map(Number).filter(Number.isInteger);
 }
 
 /** Returns the processes whose command line contains `text`, except this process and its parent. */
@@ -159,4 +156,12 @@ export async function until(what: string, timeoutMs: number, holds: () => Promis
 
 export function volumeOf(volume: string | undefined): readonly string[] {
   return volume === undefined ? [] : ["-v", volume];
+}
+
+/** Containers are not included, because conmon detaches from the agent. */
+export function withDescendants(roots: readonly number[]): readonly number[] {
+  const children = Map.groupBy(allPids(), parentOf);
+  const found = new Set(roots);
+  for (const pid of found) for (const child of children.get(pid) ?? []) found.add(child);
+  return [...found];
 }
