@@ -165,6 +165,26 @@ test("after an interrupted restore in place, nothing runs on the volume or copie
   expect([fleet.files(), await identities()]).toEqual([["restored"], { ...request.identities }]);
 });
 
+test("a snapshot is restored over the open import of a killed command", async () => {
+  fleet = await OneVolume.start(plainSpec());
+  const snapshot = await reach(api().take({ of: key }, {}));
+  await discard();
+  expect((await reach(api().restore({ snapshot, into: key, replace: true }, {}))).problem).toBeUndefined();
+  await fleet.replaced(undefined);
+  expect(fleet.files()).toEqual(["first"]);
+});
+
+test("removing the volume ends the wait for an unfinished restore in place", async () => {
+  fleet = await OneVolume.start(plainSpec());
+  const { volumes } = defined(fleet.primary.agent, "an agent");
+  await discard();
+  await fleet.declare({ ...plainSpec(), replicas: 0 });
+  await fleet.world.run(3_000);
+  expect(await refusal(volumes.remove(key, "data", undefined, true))).toBe("accepted");
+  await fleet.apply(plainSpec());
+  expect(fleet.files()).toEqual([]);
+});
+
 test("adding copies does not import a volume whose restore in place is unfinished", async () => {
   fleet = await OneVolume.start(plainSpec());
   await reach(api().cancel(await discard(), {}));

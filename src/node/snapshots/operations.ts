@@ -49,6 +49,7 @@ interface Entry {
   readonly plan: Plan;
   readonly stop: AbortController;
   view: SnapshotOperation;
+  hasReleased?: true;
 }
 
 export class Cancellation extends ProblemError {}
@@ -103,7 +104,9 @@ export class Operations {
 
   /** Throws ProblemError if an operation uses the volume. */
   refuseBusy(volumeKey: string): void {
-    const busy = this.#active().find(({ plan }) => plan.volumes.includes(volumeKey));
+    const busy = this.#active().find(
+      ({ plan, hasReleased }) => !hasReleased && plan.volumes.includes(volumeKey),
+    );
     if (busy !== undefined)
       throw new ProblemError({
         code: "conflict",
@@ -180,6 +183,7 @@ export class Operations {
         enter: (stage) => update({ stage, copiedBytes: 0 }),
         paused: (durationMs) => update({ pauseMs: Math.round(durationMs) }),
         describe: update,
+        releaseVolumes: () => (entry.hasReleased = true),
         note: (text) => update({ notes: [...(entry.view.notes ?? []), text] }),
       });
     } catch (error) {

@@ -276,6 +276,8 @@ export class Plans {
         work.describe({ volumes: [...(await liveDirectories(this.#ports, data)).keys()] });
         this.#recheck(whole, await findData(this.#ports, whole.ref, record), {});
         if (hasData && mode === "discard") await this.#ports.steps.discard(data, work);
+        // The import outlasts a killed command, and must not block the removal or another restore of the volumes.
+        work.releaseVolumes();
         return plan.run(work);
       },
     };

@@ -51,6 +51,8 @@ export interface Work extends CopyControl {
   readonly enter: (stage: SnapshotStage) => void;
   readonly paused: (durationMs: number) => void;
   readonly describe: (content: Pick<SnapshotOperation, "bytes" | "volumes" | "identities">) => void;
+  /** Lets other operations use the volumes, although this one continues. */
+  readonly releaseVolumes: () => void;
   readonly note: (text: string) => void;
 }
 
