@@ -1,5 +1,5 @@
 /** Process measurements for benchmarks: start time, memory and CPU usage. */
-import { readdirSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { allPids, parentOf } from "../../src/lab/processes.ts";

@@ -1,4 +1,4 @@
-/** What the users of a shop do in one day. A refusal is a valid result, as long as the data is safe. */
+/** The actions of users between two nights. A refusal is a valid result, as long as the data is safe. */
 import { MemoryVolumes } from "../../src/adapters/volumes/memory-volumes.ts";
 import type { Rng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";

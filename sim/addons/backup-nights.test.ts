@@ -3,12 +3,12 @@ import { expect, test } from "bun:test";
 import { createRng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
 import { seeds } from "../../test/rounds.ts";
-import { habits, upgrade } from "./habits.ts";
-import { InProcess } from "./in-process.ts";
-import { contentOf, Ledger } from "./ledger.ts";
-import { MemoryRestic } from "./memory-restic.ts";
-import { Shop } from "./shop.ts";
-import { Site } from "./site.ts";
+import { habits, upgrade } from "../backups/habits.ts";
+import { InProcess } from "../backups/in-process.ts";
+import { contentOf, Ledger } from "../backups/ledger.ts";
+import { MemoryRestic } from "../backups/memory-restic.ts";
+import { Shop } from "../backups/shop.ts";
+import { Site } from "../backups/site.ts";
 
 const nightsMax = 90;
 const dayMs = 86_400_000;
