@@ -13,6 +13,7 @@ import {
 } from "../../client/queries/backup-status.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { errorMessage } from "../../model/error-message.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import { snapshotMount } from "../../model/storage/snapshot-mount.ts";
 import { mainContainer, singleContainer } from "../../model/deployment/template.ts";
 import { formatData, type SnapshotOperation, type SnapshotView } from "../../model/storage/snapshot.ts";
@@ -398,6 +399,28 @@ test("local snapshots report changed data until it is accepted or restored, and 
   operations = [{ kind: "restore", stage: "copying" } as never];
   expect(await backUp(6, "b").catch((error: unknown) => error)).toBeInstanceOf(RestoreInProgress);
   expect(taken).toHaveLength(3);
+});
+
+test("a local snapshot that is in use does not keep the other old snapshots", async () => {
+  let taken = [1, 2, 3, 4].map((atMs): SnapshotView => {
+    const names = { id: String(atMs), name: String(atMs), node: "n1", nodeName: "n1" };
+    return { ...names, of: db, atMs, volumes: ["data"], identities: { data: "a" }, bytes: 1 };
+  });
+  const local = localDestination(
+    {
+      take: () => Promise.reject(new Error("unused")),
+      list: async () => taken,
+      async remove({ id }) {
+        if (id === "3") throw new ProblemError({ code: "conflict", message: "a job reads the snapshot" });
+        taken = taken.filter((one) => one.id !== id);
+      },
+      overview: async () => ({ snapshots: taken, operations: [], unreachable: [] }),
+    },
+    { keep: 1 },
+  );
+  const removal = local.expire([{ id: "4", of: db, atMs: 4, bytes: 1 }], usage);
+  expect(await removal.catch((error: unknown) => error)).toBeInstanceOf(RestoreInProgress);
+  expect(taken.map(({ id }) => id)).toEqual(["3", "4"]);
 });
 
 async function saveDb(destination: Destination) {

@@ -152,16 +152,18 @@ export function localDestination(snapshots: ReturnType<typeof ownSnapshots>, pol
     },
     async expire(saved, usage) {
       const isNew = (one: SnapshotView) => saved.some(({ of, id }) => one.name === id && isSame(one.of, of));
+      let isAnyInUse = false;
       for (const old of expiredBackups(await backups(), isNew, { policy, usage, nowMs: Date.now() })) {
         const { operations } = await snapshots.overview();
         if (operations.some((one) => one.kind === "restore" && !isFinished(one)))
           throw new RestoreInProgress();
         // The node refuses while a clone into another namespace, or a job, reads the snapshot.
         await snapshots.remove(old).catch((error: unknown) => {
-          if (!hasCode(error, "not-found"))
-            throw hasCode(error, "conflict") ? new RestoreInProgress() : error;
+          if (hasCode(error, "conflict")) isAnyInUse = true;
+          else if (!hasCode(error, "not-found")) throw error;
         });
       }
+      if (isAnyInUse) throw new RestoreInProgress();
     },
     async inventory() {
       const { snapshots: all, unreachable } = await snapshots.overview();
