@@ -104,8 +104,8 @@ function scripted(errors: Record<string, string>, { minor = 18, mayRepair = true
     describe: errorMessage,
     withRepository: (work) => work(new Repository(restic, "/data", { signal })),
   });
-  const night = async (): Promise<BackupStatus> => {
-    nowMs += 24 * hourMs;
+  const night = async (hours = 24): Promise<BackupStatus> => {
+    nowMs += hours * hourMs;
     return (status = { ...status, ...(await checks.run(status)) });
   };
   const started = (start: string) => commands.filter((command) => command.startsWith(start));
@@ -124,6 +124,11 @@ test.each([
   expect([await problems(), await problems(), await problems()]).toEqual([[], ["check"], []]);
   expect(started("check").map((command) => command.slice(-3))).toEqual(["1/2", "1/2", "2/2"]);
   expect(started("repair")).toEqual([]);
+});
+
+test("a check that reads no data leaves the time of the last check, also after a failed read", async () => {
+  const { night } = scripted({ "check --no-lock --read-data-subset=2/2": "dial tcp: connection refused" });
+  for (const hours of [24, 1, 23, 1]) expect((await night(hours)).check).toEqual({ atMs: 24 * hourMs });
 });
 
 test("a pack that is missing only during another namespace's prune is no damage", async () => {

@@ -127,7 +127,10 @@ export class Checks {
         if (findings.failure !== undefined && !isDamageNew) throw new Error(findings.failure);
       });
       if (check?.damage !== undefined) log(`the repository is damaged: ${check.damage}`);
-      // A check of the structure alone does not show that the failed read would now succeed.
+      // A check of the structure alone reads nothing back. The time of damage counts, because it delays the next backup.
+      if (!hasRead && check?.damage === undefined)
+        check = status.check && { ...check, atMs: Math.min(status.check.atMs, now()) };
+      // Such a check also does not show that the failed read would now succeed.
       const failure = hasRead || !status.checkFailure ? undefined : { ...status.checkFailure, atMs: now() };
       return { check, reading, checkFailure: failure };
     } catch (error) {
