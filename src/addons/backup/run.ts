@@ -2,7 +2,11 @@
 import { createHash } from "node:crypto";
 import { keepReporting } from "../../client/keep-reporting.ts";
 import { withLock, type HeldLock } from "../../client/locks/with-lock.ts";
-import { backupStatusKey, parseBackupStatus } from "../../client/queries/backup-status.ts";
+import {
+  backupStatusKey,
+  parseBackupStatus,
+  serializeBackupStatus,
+} from "../../client/queries/backup-status.ts";
 import { sleep } from "../../client/sleep.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { hasCode, ignoreRefusal } from "../../model/problems/problem.ts";
@@ -142,7 +146,7 @@ async function controllerOf(running: RunContext, held: HeldLock, omissions: Omis
         });
       },
       async save(status) {
-        await client.stores.put(self, backupStatusKey, JSON.stringify(status), { ifHeld: held });
+        await client.stores.put(self, backupStatusKey, serializeBackupStatus(status), { ifHeld: held });
       },
       async removeLocks() {
         if (!runs.mayHaveLeftLock || !runs.haveLostRunsEnded()) return;
@@ -161,7 +165,11 @@ async function controllerOf(running: RunContext, held: HeldLock, omissions: Omis
     },
     { of, except, schedule, timeZone: values["time-zone"] },
     stored?.destination === destination
-      ? { ...stored, waiting: undefined, ...(!checks && { check: undefined, checkFailure: undefined }) }
+      ? {
+          ...stored,
+          waiting: undefined,
+          ...(!checks && { check: undefined, checkFailure: undefined, reading: undefined }),
+        }
       : { hasRepository: repository !== undefined, destination, data: [] },
   );
   return controller;

@@ -12,7 +12,7 @@ import { listStores } from "../../client/queries/store-quorum.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { missingBackupLines, reportedBackupLines } from "./backups/warnings.ts";
 
-interface VolumeRow extends Pick<VolumeView, "namespace" | "name" | "volume"> {
+interface VolumeRow extends Pick<VolumeView, "namespace" | "name" | "volume" | "identity"> {
   readonly node: string;
   readonly copy?: { readonly replica: number };
 }
@@ -53,7 +53,9 @@ export async function withBackups<Row extends VolumeRow>(
   const volumes = rows.map((row) => {
     const data = dataOf(row, deployments);
     const backup: BackupSummary =
-      data === undefined ? backupOfLeftover(ofEnded, row) : backupOfData(installed, data, Date.now());
+      data === undefined
+        ? backupOfLeftover(ofEnded, row)
+        : backupOfData(installed, { ...data, identity: row.identity }, Date.now());
     const isUnknown = backup.state === "none" && incomplete.includes(row.namespace);
     return { ...row, backup: isUnknown ? { state: "unknown" as const } : backup };
   });

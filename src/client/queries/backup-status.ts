@@ -4,7 +4,7 @@ import { isKnown, type ListedDeployment } from "../../model/deployment/listed-de
 import { isFuture } from "../../model/future-time.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import type { DataRef } from "../../model/storage/snapshot.ts";
-import { publicStatusKey, storeName, type StoreKey } from "../../model/storage/store.ts";
+import { publicStatusKey, storeName, valueBytesMax, type StoreKey } from "../../model/storage/store.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../muster-client.ts";
 
@@ -101,6 +101,20 @@ export function isBackupAddOn({ status, spec: { template } }: DeploymentView): b
 export function parseBackupStatus(bytes: Uint8Array | undefined): BackupStatus | undefined {
   const read = v.safeParse(v.pipe(v.string(), v.parseJson(), statusSchema), new TextDecoder().decode(bytes));
   return read.success ? read.output : undefined;
+}
+
+/** Shortens the errors if the status would not fit one value, because a status that cannot be saved stops all backups. */
+export function serializeBackupStatus(status: BackupStatus): string {
+  let text = JSON.stringify(status);
+  for (const length of [120, 40]) {
+    if (Buffer.byteLength(text) <= valueBytesMax) break;
+    const data = status.data.map(({ failure, ...entry }) => ({
+      ...entry,
+      failure: failure && { ...failure, message: failure.message.slice(0, length).toWellFormed() },
+    }));
+    text = JSON.stringify({ ...status, data });
+  }
+  return text;
 }
 
 export async function readBackupStatus(
