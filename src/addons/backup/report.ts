@@ -107,6 +107,6 @@ export function damageAdvice(
   { isRepaired }: NonNullable<BackupStatus["check"]>,
 ): string {
   return isRepaired === true
-    ? `check the storage service's disks; the next backup stores the present files again, and muster volume backup -n ${namespace} starts it now`
+    ? `check the storage service's disks; the next backup stores the present files again, and muster volume backup -n ${namespace} starts it now; if the data is gone, remove its damaged backups with restic forget`
     : "new backups reuse the damaged content: repair the repository with restic, or give the add-on a new one with repository=";
 }

@@ -19,6 +19,7 @@ import {
 import type { NodeApi } from "../../node/node-api.ts";
 import { refusalFor, requirePermission } from "./forbidden-errors.ts";
 import { csiKeyPrefix, csiStoreName } from "../../model/storage/csi.ts";
+import { backupArgumentsKey } from "../../model/storage/ended-backups.ts";
 import type { WatchLine } from "../../model/watch/stream.ts";
 
 export const isConfigValue = (line: WatchLine): boolean =>
@@ -68,6 +69,9 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
     if (store.name === leaseStoreName && written?.startsWith(sharedKeyPrefix))
       return checkNotReserved(store, written);
     if (isOwn(caller, store)) return store;
+    // `muster ps` advises operators to install the backup add-on with these arguments.
+    if (written === backupArgumentsKey)
+      return refuse(`only an operator may write or remove the key ${written}`);
     const name = deploymentName(store);
     const owner = await deployments.inspect(store);
     if (!owner.ok && owner.error.code === "not-found") return store;

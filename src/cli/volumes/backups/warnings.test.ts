@@ -15,6 +15,7 @@ import { backupStatusKey, readBackupStatus } from "../../../client/queries/backu
 import { StorePoller } from "../../../client/queries/store-poller.ts";
 import { watchFleet } from "../../../client/streams/watch-fleet.ts";
 import { isKnown } from "../../../model/deployment/listed-deployment.ts";
+import { backupArgumentsKey } from "../../../model/storage/ended-backups.ts";
 import { lineageKey, type StoresLine } from "../../../model/storage/store.ts";
 import { defaultsOf } from "../../addons/container-main.ts";
 
@@ -161,4 +162,11 @@ test("a snapshot of a shared volume names the host paths of the deployments that
     expect(await errorsOf(`volume snapshot -n pics ${data} --name ${data.at(0)}`)).toContain(
       "which web mounts at /db",
     );
+});
+
+test("an editor cannot change the parameters in the command that resumes ended backups", async () => {
+  const editor = userAt(node, { name: "bob", role: "editor" });
+  const words = JSON.stringify(["repository=s3:other.example/shop"]);
+  const write = editor.client.stores.put({ namespace: "wiki", name: "backup" }, backupArgumentsKey, words);
+  expect(await write.catch(String).finally(() => editor.close())).toContain("only an operator");
 });
