@@ -5,6 +5,7 @@ import { sleep } from "../../client/sleep.ts";
 import { waitForOperation } from "../../client/waiting/snapshot-operation.ts";
 import { hasCode } from "../../model/problems/problem.ts";
 import {
+  dataArgument,
   formatData,
   isFinished,
   type DataRef,
@@ -217,7 +218,7 @@ export function repositoryDestination(ports: RepositoryPorts, policy: Policy): D
             : await discontinuityOf({ of, sharedVolumes, lineage, node }, earlier, abandonments);
         if (reason !== undefined)
           throw new Error(
-            `${reason}, so this data may be empty: run muster volume restore ${formatData(of)} --backup latest, or keep this data with muster volume backup ${formatData(of)} --force`,
+            `${reason}, so this data may be empty: run muster volume restore ${dataArgument(of, earlier)} --backup latest, or keep this data with muster volume backup ${dataArgument(of, earlier)} --force`,
           );
         // An abandonment that cannot be read now only makes the next check stricter.
         const known = await Promise.all(

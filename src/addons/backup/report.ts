@@ -5,7 +5,7 @@ import type { Coverage } from "../../client/queries/backup-coverage.ts";
 import { backupState, type BackupStatus, type DataBackupStatus } from "../../client/queries/backup-status.ts";
 import { joined } from "../../format/counting.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
-import { formatData } from "../../model/storage/snapshot.ts";
+import { dataArgument, formatData } from "../../model/storage/snapshot.ts";
 import type { Instance } from "../addon.ts";
 import { checkFailuresMin } from "./checks.ts";
 import { roomProblems } from "./room.ts";
@@ -44,7 +44,7 @@ export function reportOf(
       next: damageAdvice(self, check),
     });
   for (const entry of data) {
-    const change = changeProblem(entry, hasRepository);
+    const change = changeProblem(entry, { data, hasRepository });
     if (change !== undefined) problems.push(change);
   }
   if (checkFailure !== undefined && checkFailure.count >= checkFailuresMin)
@@ -79,7 +79,7 @@ export function reportOf(
 /** Describes volumes that have other data than before, if the entry has any. */
 export function changeProblem(
   { of, changed, last }: DataBackupStatus,
-  hasRepository: boolean,
+  { data, hasRepository }: Pick<BackupStatus, "data" | "hasRepository">,
 ): (ProgramProblem & { readonly next: string }) | undefined {
   if (changed === undefined) return undefined;
   const name = formatData(of);
@@ -90,11 +90,12 @@ export function changeProblem(
       : `the volumes ${joined(volumes)} of ${name} have`;
   // A machine of 0.4.0 reports no identities.
   const isCertain = volumes.every((volume) => last?.identities?.[volume] !== undefined);
-  const restore = hasRepository ? `${name} --backup ${since}` : `${name}@${since}`;
+  const argument = dataArgument(of, data);
+  const restore = hasRepository ? `${argument} --backup ${since}` : `${argument}@${since}`;
   return {
     id: `changed ${name}`,
     message: `${subject} ${isCertain ? "" : "possibly "}other data than in the backup ${since}, and may have started empty; the earlier backups are kept`,
-    next: `run muster volume restore ${restore}, or confirm the new data with muster volume backup ${name} --force`,
+    next: `run muster volume restore ${restore}, or confirm the new data with muster volume backup ${argument} --force`,
   };
 }
 

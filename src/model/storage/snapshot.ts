@@ -180,6 +180,18 @@ export function formatData({ namespace, name, replica = 0, volume }: DataRef): s
   return `${namespace}/${name ?? `volume:${volume}`}${replica === 0 ? "" : `/${replica}`}`;
 }
 
+/** Returns the name for a command. Replica 0 needs its number if `known` has another replica: `db` may mean all. */
+export function dataArgument(data: DataRef, known: readonly { readonly of: DataRef }[]): string {
+  return `${formatData(data)}${(data.replica ?? 0) === 0 && hasSeveralReplicas(data, known) ? "/0" : ""}`;
+}
+
+export function hasSeveralReplicas(
+  { namespace, name }: DataRef,
+  known: readonly { readonly of: DataRef }[],
+): boolean {
+  return known.some(({ of }) => of.namespace === namespace && of.name === name && (of.replica ?? 0) > 0);
+}
+
 export function formatSnapshot({ of, name }: Pick<SnapshotRecord, "of" | "name">): string {
   return `${formatData(of)}@${name}`;
 }

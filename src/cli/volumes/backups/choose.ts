@@ -10,7 +10,12 @@ import {
 } from "../../../addons/backup/restore-plan.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import { joined } from "../../../format/counting.ts";
-import { formatData, type DataRef } from "../../../model/storage/snapshot.ts";
+import {
+  dataArgument,
+  formatData,
+  hasSeveralReplicas,
+  type DataRef,
+} from "../../../model/storage/snapshot.ts";
 import { formatSize } from "../../images/image-format.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { printNotes, type Invocation } from "../snapshots/progress.ts";
@@ -41,16 +46,16 @@ export async function chooseBackup(
   id: string,
 ): Promise<FoundBackup> {
   const { data } = target;
-  if (id !== "latest") return withId(catalog, data, id);
   const name = formatData(data);
-  if (
-    data.replica === undefined &&
-    catalog.backups.some(({ of }) => of.name === data.name && (of.replica ?? 0) > 0)
-  )
+  const named = id === "latest" ? undefined : withId(catalog, data, id);
+  // Without a number, only a backup of replica 0 shows which replica the user means.
+  const isOfFirst = named !== undefined && formatData(named.of) === name;
+  if (data.replica === undefined && !isOfFirst && hasSeveralReplicas(data, catalog.backups))
     throw usageFailure(
       `the replicas of ${name} have separate backups`,
       `name one replica, such as ${name}/0`,
     );
+  if (named !== undefined) return named;
   const choice = chooseLatest(catalog, target);
   if (choice.kind !== "chosen") throw latestFailure(catalog, target, choice);
   const [newest] = backupsFor(catalog.backups, data);
@@ -83,7 +88,7 @@ export function latestFailure(
   choice: Exclude<Choice<FoundBackup>, { readonly kind: "chosen" }>,
 ): CommandFailure {
   const { data } = target;
-  const name = formatData(data);
+  const name = dataArgument(data, catalog.backups);
   if (choice.kind === "none") return noBackup(data.namespace, `of ${name}`);
   const hasData = Object.keys(target.identities).length > 0;
   const others = backupsOfOtherData(catalog, target).map(({ id }) => id);

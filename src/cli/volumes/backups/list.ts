@@ -15,7 +15,7 @@ import { mainContainer } from "../../../model/deployment/template.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import { ignoreRefusal } from "../../../model/problems/problem.ts";
 import { sanitize } from "../../../model/sanitize.ts";
-import { formatData } from "../../../model/storage/snapshot.ts";
+import { dataArgument, formatData } from "../../../model/storage/snapshot.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import { defaultsOf } from "../../addons/container-main.ts";
 import { parseLaunchCommand } from "../../addons/launch-command.ts";
@@ -154,11 +154,12 @@ export async function listBackups(
     }))
     .toReversed()
     .toSorted((a, b) => formatData(a.of).localeCompare(formatData(b.of)));
+  const furtherReplicas = backups.filter(({ of }) => (of.replica ?? 0) > 0);
   await show(context, flags, rows, () =>
     formatTable(
       ["DATA", "BACKUP", "VOLUMES", "SIZE", "TAKEN", "INSTALLATION", "IDENTITY"],
       rows.map((one) => [
-        formatData(one.of),
+        dataArgument(one.of, furtherReplicas),
         shortBackupId(one),
         one.volumes.join(","),
         formatSize(one.bytes),

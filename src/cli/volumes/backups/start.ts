@@ -31,6 +31,9 @@ import { findAddOns, type AddOn } from "./list.ts";
 import { damageAdvice } from "../../../addons/backup/report.ts";
 import { omissionLines } from "../../../addons/backup/omissions.ts";
 
+/** `data` has the requested entries, and `covered` has all. */
+type Result = BackupStatus & { readonly covered: BackupStatus["data"] };
+
 export function registerBackup(volume: VolumeCommand, context: CliContext): void {
   volume
     .command("backup")
@@ -100,7 +103,7 @@ async function backUp(
   { self, view }: AddOn,
   data: readonly DataRef[],
   isForced: boolean,
-): Promise<BackupStatus> {
+): Promise<Result> {
   const { client, context, flags } = invocation;
   const name = deploymentName(self);
   if (view.running === 0)
@@ -127,7 +130,7 @@ async function backUp(
   }).finally(() => progress.clear());
   const status = parseBackupStatus((await client.stores.get(self, backupStatusKey))?.bytes);
   const entries = status?.data.filter(({ of }) => keys.includes(runKey(of))) ?? [];
-  return { hasRepository: false, ...status, data: entries };
+  return { hasRepository: false, ...status, data: entries, covered: status?.data ?? [] };
 }
 
 /** Known damage fails the command too, because a new backup reuses the stored content of earlier ones. */
@@ -149,10 +152,16 @@ function failuresOf({ self }: AddOn, wanted: readonly DataRef[], status: BackupS
   return failures;
 }
 
-function notesOf({ data, hasRepository, retentionFailure, checkFailure }: BackupStatus): readonly string[] {
+function notesOf({
+  data,
+  covered,
+  hasRepository,
+  retentionFailure,
+  checkFailure,
+}: Result): readonly string[] {
   return [
     ...data
-      .flatMap((entry) => changeProblem(entry, hasRepository) ?? [])
+      .flatMap((entry) => changeProblem(entry, { data: covered, hasRepository }) ?? [])
       .map(({ message, next }) => `${message}; ${next}`),
     ...(checkFailure === undefined ? [] : [`the backups were not read back: ${checkFailure.message}`]),
     ...(retentionFailure === undefined ? [] : [`old backups were not removed: ${retentionFailure}`]),

@@ -16,7 +16,7 @@ import { findSnapshot, snapshotHelp } from "./snapshot-argument.ts";
 
 const forgetLostOption = [
   "--forget-lost",
-  "abandon the present data if its machines are down; this cannot be undone",
+  "abandon the present data if its machines are down or its disk is missing; this cannot be undone",
 ] as const;
 
 const skipDamagedOption = [
