@@ -1,5 +1,7 @@
 /** The identity of a volume's data, and the replica that waits for missing data. */
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
+import { MemoryLabels } from "../../src/adapters/volumes/labels/memory-labels.ts";
+import { MemorySwaps } from "../../src/adapters/volumes/restore/memory-swaps.ts";
 import { memoryLabels } from "../../src/model/storage/testing/memory-directory.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
@@ -245,4 +247,62 @@ test("a replicated volume whose images are both missing does not start empty", a
   await fleet.shows("the copy is missing");
   await fleet.world.run(30_000);
   expect(fleet.replica).toBeUndefined();
+});
+
+test("a failed restore leaves a volume without a recorded identity missing", async () => {
+  await using fleet = await OneVolume.start(plainSpec());
+  const snapshot = await take(fleet);
+  const store = defined(fleet.primary.store, "the store");
+  await fleet.world.settle(store.commit([{ kind: "delete", table: "node", key: "volumes" }]), 1_000);
+  await loseDisk(fleet);
+  {
+    using _full = spyOn(MemorySwaps.prototype, "stage").mockRejectedValue(new Error("the disk is full"));
+    expect(await restore(fleet, snapshot).catch(String)).toContain("the disk is full");
+  }
+  await fleet.world.run(60_000);
+  expect(fleet.replica?.promise).toBeUndefined();
+  await restore(fleet, snapshot);
+  await runs(fleet);
+  expect(fleet.files()).toEqual(["first"]);
+});
+
+test("a volume whose label cannot be read does not hide its node's volumes", async () => {
+  await using fleet = await OneVolume.start(plainSpec());
+  using _broken = spyOn(MemoryLabels.prototype, "read").mockRejectedValue(new Error("Input/output error"));
+  expect(await rows(fleet)).toMatchObject([{ volume: "data" }]);
+});
+
+test("missing data can be restored onto a disk without labels", async () => {
+  await using fleet = await OneVolume.start(plainSpec());
+  const snapshot = await take(fleet);
+  const { node } = await loseDisk(fleet);
+  node.volumes.storesLabels = false;
+  memoryLabels.delete(defined(node.volumes.snapshots.get(snapshot.key.id)?.volumes.get("data"), "the files"));
+  await restore(fleet, snapshot);
+  await runs(fleet);
+  expect(fleet.files()).toEqual(["first"]);
+});
+
+test("a restore through a deployment's former own name keeps its shared volume usable", async () => {
+  await using fleet = await OneVolume.start(plainSpec());
+  await fleet.apply(sharedSpec);
+  await restore(fleet, await take(fleet));
+  await fleet.apply(plainSpec());
+  expect(fleet.files()).toEqual(["first"]);
+  const identity = await identityOf(fleet);
+  const snapshot = await take(fleet);
+  await restore(fleet, snapshot);
+  expect(await rows(fleet)).toMatchObject([{ identity }]);
+  expect(snapshot.identity).toBe(identity);
+});
+
+test("a missing volume cannot become shared, which would start it empty", async () => {
+  await using fleet = await OneVolume.start(plainSpec());
+  const { mount } = await loseDisk(fleet);
+  expect(await fleet.declare(sharedSpec).catch(String)).toContain("the data of volume data is missing");
+  await fleet.delete();
+  expect(await fleet.declare(sharedSpec).catch(String)).toContain("the data of volume data is missing");
+  mount();
+  await fleet.apply(sharedSpec);
+  expect(fleet.files()).toEqual(["first"]);
 });

@@ -9,12 +9,14 @@ import { labelAttribute } from "../../src/ports/volume-labels.ts";
 import { LocalLabels } from "../../src/adapters/volumes/labels/local-labels.ts";
 import { MemoryLabels } from "../../src/adapters/volumes/labels/memory-labels.ts";
 import { MemoryVolumes } from "../../src/adapters/volumes/memory-volumes.ts";
+import { openVolumes } from "../../src/adapters/volumes/local-copier.ts";
 import { programOutput } from "../../src/linux/run-program.ts";
 import { assert } from "../../src/model/assert.ts";
 import { canRun } from "../integration/machine-needs.ts";
 import { localMachine } from "./local-copier-machine.ts";
 import { memoryMachine } from "./memory-copier-machine.ts";
-import { control } from "./snapshot-store-suite.ts";
+import { control, data } from "./snapshot-store-suite.ts";
+import { connect } from "./volume-copier-suite.ts";
 import { label, runVolumeLabelsSuite } from "./volume-labels-suite.ts";
 
 const command = [process.execPath, join(import.meta.dir, "label-child-main.ts")];
@@ -54,3 +56,26 @@ test.skipIf(!isRoot)(
     }
   },
 );
+
+test.skipIf(!isRoot)("a machine without the right to set labels receives a labelled volume", async () => {
+  const top = mkdtempSync(join(tmpdir(), "muster-labels-"));
+  const source = localMachine(top);
+  try {
+    await source.write(data, { file: "x" });
+    const labels = new LocalLabels({ root: join(top, "volumes"), command });
+    await labels.write(data.owner, new Map([[data.volume, label]]));
+    const child = [process.execPath, join(import.meta.dir, "move-child-main.ts")];
+    const { copier } = openVolumes({
+      root: join(top, "target"),
+      command: ["setpriv", "--bounding-set=-sys_admin", "--inh-caps=-sys_admin", ...child],
+    });
+    const { sender, received } = connect(source.copier, copier, { ...data, move: "m" });
+    await sender.pass({ isLast: true });
+    sender.close();
+    expect(await received).toBe(true);
+    expect(await copier.incoming()).toMatchObject([{ isWhole: true }]);
+    await copier.removeLeftovers();
+  } finally {
+    await source.dispose();
+  }
+});

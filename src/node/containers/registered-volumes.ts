@@ -130,7 +130,7 @@ export class RegisteredVolumes implements VolumeStore {
   }
 
   async #registerAll(): Promise<void> {
-    // An unreadable volume fails when it is used or listed.
+    // An unreadable volume fails when it is used.
     for (const { owner, volumes } of await this.#store.owners())
       for (const volume of volumes) await this.#ports.identities.check({ owner, volume }).catch(() => {});
     for (const { owner, uses, volumes } of await this.#store.owners())
@@ -152,10 +152,15 @@ export class RegisteredVolumes implements VolumeStore {
       if (!(await this.#has(owner.deployment)))
         await this.#locations.beforeCreate(`${owner.namespace}/${volume}`);
     }
+    const { identities } = this.#ports;
+    await identities.keepMissing({ owner, volume });
     const place = await this.#store.directory(owner, volume, user);
     // A new volume must get its identity while it is empty.
-    await this.#ports.identities.check({ owner, volume });
+    await identities.check({ owner, volume });
     if (owner.name === undefined) return place;
+    // A full disk must not block access to existing data.
+    if (!place.path.endsWith(`/${volumeKey({ owner, volume })}`))
+      await identities.link({ owner, volume }).catch(() => {});
     const location = { node: this.#self, replica: user.replica, atMs: place.sinceMs };
     // After a restart of the same promise, another node may have newer data.
     if (place.sinceMs === user.atMs) void this.#places.registerNewest(owner.deployment, location);
@@ -179,19 +184,23 @@ export class RegisteredVolumes implements VolumeStore {
     return this.#store.directoryKeys();
   }
 
+  /** Rejects with MissingDataError if the deployment's data is missing. */
   async share(deployment: DeploymentId, volume: string, owner: VolumeOwner): Promise<boolean> {
     const own = (await this.#store.owners()).find((one) => one.owner.deployment === deployment);
     const shared = `${owner.namespace}/${volume}`;
+    const { identities } = this.#ports;
+    // After the answer false, the deployment would create an empty shared volume.
+    await identities.refuseMissing(
+      identities.recorded().filter((one) => volumeKey(one) === `${deployment}/${volume}`),
+    );
     if (
       own?.volumes.includes(volume) !== true ||
       (await this.#locations.claim([shared], deployment)) !== undefined
     )
       return false;
     await this.#locations.beforeCreate(shared);
-    const { identities } = this.#ports;
     const source = { owner: own.owner, volume };
-    if ((await identities.check(source)).missing ?? (await identities.check({ owner, volume })).missing)
-      return false;
+    if ((await identities.check({ owner, volume })).missing !== undefined) return false;
     await identities.convert(source, owner.deployment);
     return this.#unregisterIfEmptyAfter(deployment, () =>
       identities.changing([source, { owner, volume }], () => this.#store.share(deployment, volume, owner)),

@@ -44,10 +44,15 @@ const entrySchema = v.object({
 });
 type Entry = v.InferOutput<typeof entrySchema>;
 
+/** Stands in `next` until a restore has chosen the identity. No label has this value. */
+const unknownIdentity = "unknown";
+
 /** Returns the identity that a directory has under this key. */
 export function identityIn(found: LabelledDirectory | undefined, key: string): DataIdentity | undefined {
   return found?.label?.keys.includes(key) === true ? found.label.identity : undefined;
 }
+
+export class MissingDataError extends ProblemError {}
 
 export class VolumeIdentities {
   /** This agent has started without a record. */
@@ -140,12 +145,12 @@ export class VolumeIdentities {
     }
   }
 
-  /** Rejects with ProblemError if the data of one of the volumes is missing. */
+  /** Rejects with MissingDataError if the data of one of the volumes is missing. */
   async refuseMissing(volumes: Iterable<OwnedVolume>): Promise<void> {
     for (const volume of volumes) {
       const { missing } = await this.check(this.resolve(volume));
       if (missing !== undefined)
-        throw new ProblemError({
+        throw new MissingDataError({
           code: "conflict",
           message: formatMissing(volume.volume, missing),
           next: `mount its disk, restore a backup, or abandon the data with ${commandName("forget-data")}`,
@@ -182,11 +187,26 @@ export class VolumeIdentities {
     });
   }
 
+  /** Called before a directory is created, which must not count as the missing data while it is empty. */
+  async keepMissing(volume: OwnedVolume): Promise<void> {
+    const { identity, missing } = await this.check(volume);
+    if (missing === undefined || identity !== undefined) return;
+    if (this.#entries.get(volumeKey(volume))?.next === undefined) await this.expect(volume, unknownIdentity);
+  }
+
+  /** Called when a deployment's own name has led to a shared volume, whose label may lack that name. */
+  async link(own: OwnedVolume): Promise<void> {
+    if (this.resolve(own) !== own) return;
+    const shared = { ...own, owner: sharedOwner(own.owner.namespace, own.volume) };
+    await this.convert(shared, own.owner.deployment);
+    await this.check(shared);
+  }
+
   /** Keeps a plain volume's identity valid under the owner that a conversion will give it. */
   async convert(source: OwnedVolume, to: DeploymentId): Promise<void> {
     const { owner, volume } = source;
-    const { identity } = await this.check(source);
-    if (identity === undefined) return;
+    const { identity, missing } = await this.check(source);
+    if (identity === undefined || missing !== undefined) return;
     const label = { identity, keys: [volumeKey(source), `${to}/${volume}`] };
     await this.#ports.labels.write({ deployment: owner.deployment }, new Map([[volume, label]]));
   }

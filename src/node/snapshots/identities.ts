@@ -123,7 +123,8 @@ export async function confirmRestored(
             places.map(({ volume }) => volume),
           ),
         ]
-      : places.map((place) => identities.check(identities.resolve(place))),
+      : // On a disk without labels, the restored data does not match the record.
+        places.map((place) => identities.forget(identities.resolve(place))),
   );
 }
 

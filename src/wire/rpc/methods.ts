@@ -287,7 +287,7 @@ const keepsVolumeResponseSchema = v.object({ isKept: v.boolean() });
 
 /** Converts a deployment's private volume into the shared volume of that name. */
 const shareVolumeRequestSchema = v.object({ deployment: idSchema, volume: sharedVolumeSchema });
-const shareVolumeResponseSchema = v.object({ isShared: v.boolean() });
+const shareVolumeResponseSchema = v.object({ isShared: v.boolean(), refusal: v.exactOptional(v.string()) });
 
 /** A response that carries a view as JSON text, such as the node's own promises. */
 const jsonResponseSchema = v.object({ json: v.string() });
@@ -422,12 +422,13 @@ export const methods = {
     request: v.object({ volume: sharedVolumeSchema }),
     response: v.object({ deployments: v.array(idSchema) }),
   },
-  /** Removes the node's copy of a shared replicated volume. */
+  /** Drops the node's record of missing data. */
   forgetVolume: {
     name: "node.forget-volume",
     request: v.object({ namespace: nameSchema, name: v.exactOptional(nameSchema), volume: v.string() }),
     response: v.object({}),
   },
+  /** Removes the node's copy of a shared replicated volume. */
   removeVolume: {
     name: "node.remove-volume",
     request: v.object({

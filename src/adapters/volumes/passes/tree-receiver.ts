@@ -143,8 +143,9 @@ export class TreeReceiver {
       try {
         tree.setAttribute(directory, name, { name: key, value: Buffer.from(value, "latin1") });
       } catch (error) {
-        // A volume works without its label on a file system that has no attributes.
-        if (key !== labelAttribute || !hasErrno(error, constants.errno.EOPNOTSUPP)) throw error;
+        // A volume works without its label if the file system or this process cannot set one.
+        const { EOPNOTSUPP, EPERM } = constants.errno;
+        if (key !== labelAttribute || !hasErrno(error, EOPNOTSUPP, EPERM)) throw error;
       }
     if (this.#typeOf(name) !== nodeTypes.symlink) tree.changeMode(directory, name, traits.mode);
     tree.setTimes(directory, name, BigInt(traits.modifiedNs), BigInt(traits.accessedNs));

@@ -15,6 +15,7 @@ import type { Logger } from "../../../ports/logger.ts";
 import { VolumeError, type StoredVolume, type VolumeStore } from "../../../ports/volume-store.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import { deploymentIdOf, volumeIdOf } from "../../../wire/encoding/digest.ts";
+import { MissingDataError, type DataState } from "../../containers/volume-identities.ts";
 import type { DataAbandonment } from "./abandon-data.ts";
 import { placeOfVolume, sharedOwner } from "../../promises/spec/volume-locations.ts";
 import { listTimeoutMs } from "../../containers/volumes-on.ts";
@@ -78,9 +79,14 @@ export class NodeVolumes implements VolumesApi {
     ports.peers.handle(methods.keepsVolume, async (_from, { volume }) => ({
       isKept: await this.#keeps(volume),
     }));
-    ports.peers.handle(methods.shareVolume, async (_from, { deployment, volume }) => ({
-      isShared: await this.#share(deployment, volume),
-    }));
+    ports.peers.handle(methods.shareVolume, async (_from, { deployment, volume }) => {
+      try {
+        return { isShared: await this.#share(deployment, volume) };
+      } catch (error) {
+        if (!(error instanceof MissingDataError)) throw error;
+        return { isShared: false, refusal: error.message };
+      }
+    });
   }
 
   /** `check` throws ProblemError to refuse the removal of a volume, or its conversion into a shared one. */
@@ -128,7 +134,8 @@ export class NodeVolumes implements VolumesApi {
         bytes,
         usedAtMs,
       } = one;
-      const { identity, missing } = await withProblemErrors(identities.check(one));
+      // An unreadable volume fails when it is used, and must not hide the others.
+      const { identity, missing } = await identities.check(one).catch((): DataState => ({}));
       if (missing === undefined && !keys.has(volumeKey(one))) continue;
       const isInUse = this.#userOf(deployment, volume) !== undefined;
       plain.push({

@@ -4,6 +4,7 @@
  */
 import type { DeploymentId } from "../../../model/ids.ts";
 import { awayDataAdvice } from "../../../model/scheduling/unschedulable.ts";
+import { commandName } from "../../../model/problems/advice-text.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec, type ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { localVolumeMountsOf, sharedVolumesOf } from "../../../model/deployment/template.ts";
@@ -25,7 +26,7 @@ const shareTimeoutMs = 1_000;
 
 /**
  * Converts the private volumes that `spec` declares as shared. `before` is the current template, if the
- * deployment exists. A failed conversion returns an error only for an existing deployment.
+ * deployment exists. Missing data is always refused, and a failed request only for an existing deployment.
  */
 export async function shareData(
   { peers, dataPlaces, volumeLocations, view }: SharedDataPorts,
@@ -52,12 +53,23 @@ export async function shareData(
     if (nodes.size === 0 || (await volumeLocations.of(volume)) !== undefined) continue;
     for (const node of nodes) {
       deadline.beginWrite();
+      const [name, where] = [deploymentName(spec), view.member(node)?.name ?? node];
       try {
-        if ((await peers.call(node, methods.shareVolume, { deployment, volume }, shareTimeoutMs)).isShared)
-          break;
+        const { isShared, refusal } = await peers.call(
+          node,
+          methods.shareVolume,
+          { deployment, volume },
+          shareTimeoutMs,
+        );
+        if (isShared) break;
+        if (refusal !== undefined)
+          return {
+            code: "conflict",
+            message: `${name} cannot share ${volume}: on ${where}, ${refusal}`,
+            next: `mount its disk, restore a backup, or abandon the data with ${commandName(before === undefined ? "remove-data" : "forget-data")}`,
+          };
       } catch (error) {
         if (before === undefined) continue;
-        const [name, where] = [deploymentName(spec), view.member(node)?.name ?? node];
         return {
           code: "unreachable",
           message: `${name} cannot share ${volume}: the request to ${where}, which has the volume's data, failed: ${String(error)}`,
