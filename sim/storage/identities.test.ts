@@ -5,6 +5,7 @@ import { MemorySwaps } from "../../src/adapters/volumes/restore/memory-swaps.ts"
 import { memoryLabels } from "../../src/model/storage/testing/memory-directory.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
 import { isFinished, type DataRef, type SnapshotOperation } from "../../src/model/storage/snapshot.ts";
 import type { VolumeView } from "../../src/model/views.ts";
 import type { Agent } from "../../src/node/agent.ts";
@@ -305,4 +306,27 @@ test("a missing volume cannot become shared, which would start it empty", async 
   mount();
   await fleet.apply(sharedSpec);
   expect(fleet.files()).toEqual(["first"]);
+});
+
+test("volume forget starts a replica whose copies wait to import a missing shared volume", async () => {
+  await using fleet = await OneVolume.start(sharedSpec);
+  const { node } = await loseDisk(fleet);
+  await fleet.declare(replicatedSpec());
+  await fleet.world.run(20_000);
+  expect(fleet.replica?.promise).toBeUndefined();
+  await fleet.request((agent, options) => agent.deployments.forgetData(key, node.name, options));
+  await runs(fleet);
+});
+
+test("an editor cannot abandon the missing shared volume of a workload with host access", async () => {
+  const mounts = [{ ...data, shared: true } as const];
+  const template = { ...singleContainer({ image: "web", mounts, privileged: true }), document: "{}" };
+  await using fleet = await OneVolume.start({ ...sharedSpec, template });
+  const reader = { ...plainSpec([{ ...data, shared: true, readOnly: true }]), name: "reader" };
+  await fleet.declare(reader);
+  const { node } = await loseDisk(fleet);
+  const options = { requestId: "forget", isConfined: true } as const;
+  const forgotten = ask(fleet, (agent) => agent.deployments.forgetData(reader, node.name, options));
+  expect(await forgotten.then(JSON.stringify, String)).toContain("privileged");
+  expect(await rows(fleet)).toMatchObject([{ missing: "absent" }]);
 });

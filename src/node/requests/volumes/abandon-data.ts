@@ -76,6 +76,21 @@ export class DataAbandonment {
     if (problem !== undefined) throw new ProblemError(problem);
   }
 
+  /** An editor may mount the volume of an operator-only workload read-only, but must not make it start empty. */
+  async #authorizeSharers(
+    namespace: string,
+    shared: readonly string[],
+    options: WriteOptions,
+  ): Promise<void> {
+    if (options.isConfined !== true || shared.length === 0) return;
+    for (const record of await this.#ports.records(namespace)) {
+      const spec = (await this.#ports.specOf(record)) ?? record.declaration?.spec;
+      const isProtected =
+        spec?.template.document !== undefined && sharedVolumesOf(spec).some((one) => shared.includes(one));
+      if (spec === undefined || isProtected) await this.#authorize(record, options);
+    }
+  }
+
   async #forgetLocalData(
     key: DeploymentKey,
     node: string,
@@ -85,12 +100,15 @@ export class DataAbandonment {
     const spec = record === undefined ? undefined : await this.#ports.specOf(record);
     if (record !== undefined && spec === undefined)
       return refused(unknownProblem(key, "no data was abandoned"));
-    const missing = spec && (await missingVolumes(this.#ports, spec, node));
+    const replicated = record && (await this.#replicatedView(record));
+    const hasCopies = replicated?.copies?.some(({ copies }) => copies.length > 0) === true;
+    const awaitsImport = spec?.template.copies !== undefined && !hasCopies;
+    const missing = spec && (await missingVolumes(this.#ports, spec, node, { awaitsImport }));
     if (missing !== undefined) {
       await this.#authorize(key, options);
+      await this.#authorizeSharers(key.namespace, missing.shared, options);
       return options.isDryRun === true ? ok({ notes: missing.notes }) : missing.forget();
     }
-    const replicated = record && (await this.#replicatedView(record));
     if (record !== undefined && replicated !== undefined) {
       const id = await copyNodeNamed(this.#ports, replicated, node);
       const notes =

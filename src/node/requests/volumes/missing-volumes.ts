@@ -1,6 +1,7 @@
 /** The part of `volume forget` for a machine that is up, but lacks the data that it has recorded. */
 import type { AbandonedView } from "../../../api/deployments.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { localVolumeMountsOf } from "../../../model/deployment/template.ts";
 import { isSameName, isUp } from "../../../model/fleet/member.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
@@ -13,6 +14,8 @@ import { hasDataAmong, type LostDataPorts } from "./lost-data.ts";
 
 export interface MissingVolumes {
   readonly notes: readonly string[];
+  /** The shared volumes among them, as `NAMESPACE/NAME`. */
+  readonly shared: readonly string[];
   /** Drops the node's records. Deletes no file, and the replicas stay on the node. */
   readonly forget: () => Promise<Outcome<AbandonedView, Problem>>;
 }
@@ -22,17 +25,22 @@ export async function missingVolumes(
   { discovery, peers }: Pick<LostDataPorts, "discovery" | "peers">,
   spec: DeploymentSpec,
   node: string,
+  { awaitsImport }: { readonly awaitsImport: boolean },
 ): Promise<MissingVolumes | undefined> {
   const member = (await membersNamed(discovery, node)).rows.find(
     (one) => isUp(one) && (isSameName(one.name, node) || (node.length >= 8 && one.id.startsWith(node))),
   );
   if (member === undefined) return undefined;
-  // A holder imports the shared volume of its name.
-  const held = volumeOfHolderName(spec.name);
+  // An image imports the shared volumes with the names of its volumes.
+  const imported = [
+    volumeOfHolderName(spec.name),
+    ...(awaitsImport ? localVolumeMountsOf(spec.template).map((one) => one.volume) : []),
+  ];
   const volumes = (await volumesOn(peers, member.id).catch(() => [])).filter(
     (one) =>
       one.missing !== undefined &&
-      (hasDataAmong(spec, [one]) || (one.namespace === spec.namespace && !one.name && one.volume === held)),
+      (hasDataAmong(spec, [one]) ||
+        (one.namespace === spec.namespace && !one.name && imported.includes(one.volume))),
   );
   if (volumes.length === 0) return undefined;
   const notes = volumes.map(
@@ -54,5 +62,8 @@ export async function missingVolumes(
       return refused({ code: "unreachable", message, next: "try again" });
     }
   };
-  return { notes, forget };
+  const shared = volumes.flatMap(({ namespace, name, volume }) =>
+    name === undefined ? `${namespace}/${volume}` : [],
+  );
+  return { notes, shared, forget };
 }
