@@ -159,7 +159,7 @@ export class RegisteredVolumes implements VolumeStore {
     await identities.check({ owner, volume });
     if (owner.name === undefined) return place;
     // A full disk must not block access to existing data.
-    if (!place.path.endsWith(`/${volumeKey({ owner, volume })}`))
+    if (place.path.split("/").at(-2) !== owner.deployment)
       await identities.link({ owner, volume }).catch(() => {});
     const location = { node: this.#self, replica: user.replica, atMs: place.sinceMs };
     // After a restart of the same promise, another node may have newer data.
