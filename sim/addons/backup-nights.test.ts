@@ -84,6 +84,7 @@ for (const seed of seeds(1, 8))
     }
 
     // Retention still deletes, and all data gets backups again.
+    await main.apply();
     for (const name of [main.release.service, main.app]) await main.force(name);
     const since = ledger.saved.length;
     for (let count = 0; count < 4; count++) await night();

@@ -1,5 +1,6 @@
 /** The regressions of all subjects. */
 import { adoption } from "./adoption.ts";
+import { backups } from "./backups.ts";
 import { copyClocks } from "./copy-clocks.ts";
 import { copySync } from "./copy-sync.ts";
 import { creation } from "./creation.ts";
@@ -22,6 +23,7 @@ import { wallClocks } from "./wall-clocks.ts";
 
 export const regressions: readonly Regression[] = [
   ...adoption,
+  ...backups,
   ...copyClocks,
   ...copySync,
   ...creation,
