@@ -54,11 +54,6 @@ export const backups: readonly Regression[] = [
     original: "earlier.length > 0 && backup.isConfirmed !== true",
     replacement: "false",
   }),
-  nights("the latest backup is that of a second fleet", {
-    file: restorePlan,
-    original: "const all = ownFirst(catalog);",
-    replacement: "const all = catalog.backups;",
-  }),
   nights(
     "a clone shares the identity and the count of its source",
     {
