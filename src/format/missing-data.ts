@@ -24,7 +24,7 @@ export function formatMissingData(fault: {
 }): string {
   const { volume, missing, data, deployment, nodeName } = fault;
   const forget = commandOf({ kind: "forget-data", deployment, nodeName });
-  return `${formatMissing(volume, missing)}; mount its disk on ${nodeName}, or run muster volume restore ${argumentOf(volume, data)} --backup latest, or ${missing === "replaced" ? "accept the other data" : "start empty"} with ${forget}`;
+  return `${formatMissing(volume, missing)}; mount its disk on ${nodeName}, or run muster volume restore ${argumentOf(volume, data)} --backup latest --forget-lost, or ${missing === "replaced" ? "accept the other data" : "start empty"} with ${forget}`;
 }
 
 /** Describes a volume whose files a restore in place has deleted. */

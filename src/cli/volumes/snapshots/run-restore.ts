@@ -21,10 +21,12 @@ export async function runRestore(
   const done = await runOperation(invocation, ({ snapshots }) => snapshots.restore(request));
   await onRestored?.();
   const replaced = done.name === undefined ? undefined : (await resultOf(client, done)).argument;
-  const undo =
-    replaced === undefined
-      ? ""
+  // A restore of lost data replaces only what the disk had instead, which is usually nothing.
+  const advice =
+    request.forgetLost === true
+      ? `the snapshot ${replaced} has the files that were on the disk, and no lost data\n`
       : `the replaced data is the snapshot ${replaced}\nto undo this, run: muster volume restore ${replaced}\n`;
+  const undo = replaced === undefined ? "" : advice;
   await show(
     context,
     flags,
