@@ -63,8 +63,8 @@ export class VolumeIdentities {
   readonly #locks = new KeyedMutex();
   /** The volumes that are being removed or replaced. */
   readonly #changes = new Set<readonly string[]>();
-  /** The identities in mounted images, by key. */
-  readonly #mounted = new Map<string, DataIdentity>();
+  /** The identities of the volumes in each mounted image, by the signal of its mount. */
+  readonly #mounted = new WeakMap<AbortSignal, ReadonlyMap<string, DataIdentity>>();
 
   constructor(ports: VolumeIdentitiesPorts) {
     this.#ports = ports;
@@ -228,13 +228,13 @@ export class VolumeIdentities {
       if (known === undefined) added.set(volume, { identity, keys: [key] });
     }
     if (added.size > 0 && !(await labels.write(site, added))) return new Map();
-    for (const [volume, identity] of identities) this.#mounted.set(`${site.image}/${volume}`, identity);
+    this.#mounted.set(site.signal, new Map([...(this.#mounted.get(site.signal) ?? []), ...identities]));
     return identities;
   }
 
   /** Returns the result of the latest `checkImage`. Makes no system call. */
-  inImage(image: string, volume: string): DataIdentity | undefined {
-    return this.#mounted.get(`${image}/${volume}`);
+  inImage({ signal }: Required<SwapSite>, volume: string): DataIdentity | undefined {
+    return this.#mounted.get(signal)?.get(volume);
   }
 
   async #save(key: string, entry: Entry | undefined): Promise<void> {

@@ -55,7 +55,7 @@ export class NodeCopies {
         isInUse,
         usedAtMs,
         copy: viewOf(copy),
-        ...omitUndefined({ identity: mount && this.#ports.identities.inImage(mount.image, volume) }),
+        ...omitUndefined({ identity: mount && this.#ports.identities.inImage(mount, volume) }),
       }));
     });
   }
