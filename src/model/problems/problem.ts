@@ -46,6 +46,18 @@ export interface Problem {
   readonly isUnknownRoute?: true;
   /** A snapshot or a restore was refused or stopped for lack of disk space. */
   readonly lacksRoom?: true;
+  /** The change may have taken effect, or may still do so. After any other error of a write, it never will. */
+  readonly isOutcomeUnknown?: true;
+}
+
+/**
+ * Marks a problem whose change may have taken effect, and says so in its message. The problem's own text must
+ * neither claim that nothing changed, nor advise a repeat that is not safe.
+ */
+export function withUnknownOutcome(problem: Problem): Problem {
+  if (problem.isOutcomeUnknown === true) return problem;
+  const message = `${problem.message}; the change may have been applied, or may still take effect`;
+  return { ...problem, message, isOutcomeUnknown: true };
 }
 
 /** Returns the problem with its hint replaced by `next`. */

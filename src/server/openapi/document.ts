@@ -113,7 +113,7 @@ function operation(
       ...success(response.doc, schemas),
       default: {
         description:
-          "The error, its location, and a suggested next step. Nothing was changed, unless the message says that the change may still take effect.",
+          "The error, its location, and a suggested next step. Nothing was changed, unless `isOutcomeUnknown` is set.",
         content: { "application/json": { schema: schemas.of(responses.problem) } },
       },
     },

@@ -106,6 +106,9 @@ const problem: Checked<Problem> = strictObject({
   helps: exactOptional(helps),
   isUnknownRoute: exactOptional(described(literal(true), "The request's path is not a known route.")),
   lacksRoom: exactOptional(described(literal(true), "A snapshot or a restore lacks disk space.")),
+  isOutcomeUnknown: exactOptional(
+    described(literal(true), "The change may have been applied, or may still take effect."),
+  ),
 });
 
 const empty = strictObject({});

@@ -365,4 +365,5 @@ export const problemSchema = v.object({
   next: v.exactOptional(textSchema),
   helps: v.exactOptional(helpsSchema),
   lacksRoom: v.exactOptional(v.literal(true)),
+  isOutcomeUnknown: v.exactOptional(v.literal(true)),
 });
