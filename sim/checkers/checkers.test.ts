@@ -80,7 +80,7 @@ test("a healthy fleet has no violations", async () => {
     const quiet = new QuietChecker(world);
     await world.run(10_000);
     safety.check();
-    ledger.checkFinal(["web"]);
+    await ledger.checkFinal(["web"]);
     expect(changes(before, activity(world))).toBe("");
     expect([...safety.violations, ...ledger.violations, ...quiet.violations(), ...world.failures]).toEqual(
       [],
@@ -140,7 +140,7 @@ test("X1 detects disks that lose acknowledged log entries", async () => {
     for (const node of world.nodes) world.powerOff(node);
     for (const node of world.nodes) await world.startAgent(node);
     await world.until(() => ledger.activeCohort("web") !== undefined, 10_000);
-    ledger.checkFinal(["web"]);
+    await ledger.checkFinal(["web"]);
     expect(ledger.violations.join()).toContain("X1");
   });
 });
@@ -152,7 +152,7 @@ test("X1 detects an acknowledged write that is in no log, or at another index", 
     ledger.acknowledged("r2", { index: 9, epoch: 1 });
     await scaled(rig, "r3", 4);
     ledger.acknowledged("r3", { index: 999, epoch: 1 });
-    ledger.checkFinal(["web"]);
+    await ledger.checkFinal(["web"]);
     expect(ledger.violations.join()).toContain("r2 (scale 9)");
     expect(ledger.violations.join()).toContain("r3 (scale 4)");
   });
@@ -165,7 +165,7 @@ test("X2 detects writes that are logged in a different order than their users ob
     await world.run(100);
     ledger.sent("r1", "web", "declare 3 v0");
     ledger.acknowledged("r1", { index: 1, epoch: 1 });
-    ledger.checkFinal(["web"]);
+    await ledger.checkFinal(["web"]);
     expect(ledger.violations.join()).toContain("X2");
   });
 });
@@ -213,7 +213,7 @@ test("X5 detects a leader whose read misses an acknowledged write", async () => 
     await scaled(rig, "r2", 4);
     const group = ledger.activeCohort("web")?.group ?? "";
     ledger.read({ group, epoch: 1, index: 1, requestedAt: world.clock.now() });
-    ledger.checkFinal(["web"]);
+    await ledger.checkFinal(["web"]);
     expect(ledger.violations.join()).toContain("X5: r2");
   });
 });
@@ -232,7 +232,7 @@ test("X1 detects a deployment that disappears without a delete request", async (
   await withFleet({}, async ({ world, ledger }) => {
     await world.run(1_000);
     for (const node of world.nodes) world.powerOff(node);
-    ledger.checkFinal(["web"]);
+    await ledger.checkFinal(["web"]);
     expect(ledger.violations.join()).toContain("without a delete request");
   });
 });

@@ -1,6 +1,7 @@
 /** Checks that the fleet keeps every write that it acknowledged. */
 import { recordWithDeclaration } from "../../src/core/cohort/cohort-record.ts";
 import type { CohortState } from "../../src/core/cohort/state.ts";
+import { groupsBefore } from "../../src/model/cohort/ancestry.ts";
 import {
   compareCohortRecords,
   creationEpochOf,
@@ -8,10 +9,12 @@ import {
   type CohortRecord,
 } from "../../src/model/cohort/cohort-record.ts";
 import type { GroupId } from "../../src/model/ids.ts";
-import { deploymentName } from "../../src/model/deployment/spec.ts";
 import type { CohortMember } from "../../src/node/cohorts/cohort-member.ts";
 import { CohortCreations } from "./cohort-creations.ts";
-import type { SimulatedNode, World } from "../world/world.ts";
+import { ContentChecker } from "./contents.ts";
+import { FailedWriteChecker } from "./failed-writes.ts";
+import { LogReader } from "./logs.ts";
+import type { World } from "../world/world.ts";
 
 /** A request as its user saw it. */
 interface Write {
@@ -19,6 +22,9 @@ interface Write {
   readonly name: string;
   readonly what: string;
   readonly sentAt: number;
+  readonly marker: string | undefined;
+  /** The response said that the deployment already was as requested. */
+  isRedundant?: boolean;
   respondedAt?: number;
   /** For an acknowledged write: its position in the log. */
   index?: number;
@@ -40,10 +46,6 @@ interface Seen {
   state: CohortState;
   /** The log index of each successful request, by request ID. */
   readonly requests: Map<string, number>;
-  /** The spec version after each request, if the state was observed at exactly that index. */
-  readonly versions: Map<string, number>;
-  /** The latest spec version that each node was seen with. */
-  readonly stored: Map<SimulatedNode, number>;
 }
 
 /**
@@ -57,9 +59,8 @@ interface Seen {
  *   it was created.
  * - X5: a read from the leader includes every write acknowledged before the read. This is checked only
  *   without partitions and pauses, during which a leader may not know that it was replaced.
- * - X6: a cohort that succeeds other lineages, by recovery after quorum loss or by a merge, knows all their
- *   declarations. A deleted cohort is exempt, because it accepts no more declarations. So is a declaration
- *   if every node that stored it is gone.
+ *
+ * `contents.ts` checks X6, and `failed-writes.ts` checks X7 and X8.
  */
 export class WriteLedger {
   readonly #world: World;
@@ -69,6 +70,10 @@ export class WriteLedger {
   #members: readonly CohortMember[] = [];
   readonly #reads: Read[] = [];
   readonly #beginnings: CohortCreations;
+  readonly #excused = new Set<string>();
+  readonly logs: LogReader;
+  readonly contents: ContentChecker;
+  readonly failedWrites: FailedWriteChecker;
   readonly violations: string[] = [];
   /**
    * Set once a directory node may have been partitioned or slow, so that a deployment could be created twice.
@@ -78,24 +83,42 @@ export class WriteLedger {
   constructor(world: World) {
     this.#world = world;
     this.#beginnings = new CohortCreations(world);
+    this.logs = new LogReader(world);
+    this.contents = new ContentChecker(world, this.logs);
+    this.failedWrites = new FailedWriteChecker(world, this.logs);
   }
 
-  sent(requestId: string, name: string, what: string): void {
+  /** `marker` is the field `application` of a declaration, which must be unique. */
+  sent(requestId: string, name: string, what: string, marker?: string): void {
     this.#writes.set(requestId, {
       requestId,
       name,
       what,
+      marker,
       sentAt: this.#world.clock.now(),
     });
   }
 
-  acknowledged(requestId: string, response: { readonly index: number; readonly epoch: number }): void {
+  acknowledged(
+    requestId: string,
+    response: { readonly index: number; readonly epoch: number; readonly changed?: boolean },
+  ): void {
     const write = this.#writes.get(requestId);
     if (write === undefined) return;
     write.respondedAt = this.#world.clock.now();
     write.index = response.index;
     write.epoch = response.epoch;
+    write.isRedundant = response.changed === false && write.marker === undefined;
     this.observe();
+  }
+
+  /** Exempts one write to a deployment or a document from X1 to X6, because no intact disk has it. */
+  excuse(requestId: string): void {
+    this.#excused.add(requestId);
+  }
+
+  isExcused(requestId: string): boolean {
+    return this.#excused.has(requestId);
   }
 
   read(read: Read): void {
@@ -135,8 +158,6 @@ export class WriteLedger {
         record,
         state,
         requests: new Map(),
-        versions: new Map(),
-        stored: new Map(),
       };
       this.#seen.set(record.group, seen);
       if (seen.state.index >= state.index && seen.requests.size > 0) continue;
@@ -145,15 +166,11 @@ export class WriteLedger {
       for (const [id, response] of state.requests) {
         if (!response.ok) continue;
         const known = seen.requests.get(id);
-        if (known !== undefined && known !== response.value.index)
+        if (known !== undefined && known !== response.value.index && !this.isExcused(id))
           this.violations.push(`X1: ${id} moved from ${known} to ${response.value.index} in ${record.group}`);
         seen.requests.set(id, response.value.index);
-        if (response.value.index === state.index) seen.versions.set(id, state.specVersion);
       }
     }
-    for (const node of this.#world.live)
-      for (const { id, state } of node.agent?.cohorts() ?? [])
-        if (state !== undefined) this.#seen.get(id)?.stored.set(node, state.specVersion);
   }
 
   /** Returns whether a write that was acknowledged after `since` is in no observed log. */
@@ -186,14 +203,16 @@ export class WriteLedger {
   }
 
   /** Checks the invariants. Call it after convergence. */
-  checkFinal(names: readonly string[]): void {
+  async checkFinal(names: readonly string[]): Promise<void> {
+    for (const name of names) await this.contents.readEvents(name);
     this.observe();
     for (const name of names) this.#checkFinal(name);
+    this.violations.push(...this.failedWrites.violations);
   }
 
   #checkFinal(name: string): void {
     const acknowledged = [...this.#writes.values()].filter(
-      (write) => write.name === name && write.respondedAt !== undefined,
+      (write) => write.name === name && write.respondedAt !== undefined && !this.isExcused(write.requestId),
     );
     for (const write of acknowledged) this.#locate(write);
     const activeCohort = this.activeCohort(name);
@@ -201,6 +220,8 @@ export class WriteLedger {
     for (const write of acknowledged) {
       this.#checkWrite(write, activeCohort);
       if (last !== undefined) this.#checkSuccession(write, last);
+      const loss = write.isRedundant === true ? undefined : this.contents.check(write, activeCohort);
+      if (loss !== undefined) this.violations.push(loss);
     }
     this.#checkOrder(acknowledged);
     this.#checkReads(acknowledged);
@@ -239,17 +260,8 @@ export class WriteLedger {
   #checkSuccession({ requestId, what, name, group, epoch = 0 }: Write, last: CohortState): void {
     if (group === undefined || last.group === group) return;
     const matching = `${requestId} (${what}) was acknowledged by ${group} and`;
-    const known = this.#knownOf(last, group);
-    if (known !== undefined) {
-      const version = this.#seen.get(group)?.versions.get(requestId) ?? 0;
-      const stored = [...(this.#seen.get(group)?.stored ?? [])];
-      const isLost = stored.every(([{ isGone }, latest]) => isGone || latest < version);
-      if (version > known && !isLost && !this.#isVoidedByDeletion(group, last))
-        this.violations.push(
-          `X6: ${matching} lost to ${last.group}, which knows ${known} of ${version} versions`,
-        );
-      return;
-    }
+    // After a recovery or a merge, only the content counts (X6).
+    if (this.#hasAbsorbed(last, group)) return;
     if (last.epoch > epoch && !this.#wereCreatedInSameEpoch(group, last)) {
       if (!this.#mayBeDeleted(name, group))
         this.violations.push(`X3: ${matching} lost to ${last.group} without a deletion`);
@@ -269,27 +281,12 @@ export class WriteLedger {
     return firstOf(a).group !== firstOf(b).group && creationEpochOf(a) === creationEpochOf(b);
   }
 
-  /**
-   * Returns whether a deletion explains the lost write: the winning cohort `last` is deleted, and either the
-   * losing cohort `group` is deleted too or an agent warned that the change was lost.
-   */
-  #isVoidedByDeletion(group: GroupId, last: CohortState): boolean {
-    if (last.status === "active") return false;
-    const isDeletedToo = this.#seen.get(group)?.state.status !== "active";
-    const warnings = this.#world.logged("discarded-by-deletion");
-    return isDeletedToo || warnings.some(({ deployment }) => deployment === deploymentName(last.spec));
-  }
-
-  /**
-   * Returns the latest spec version of lineage `group` that the cohort `last` knows, directly or through the
-   * lineages that were merged into it.
-   */
-  #knownOf(last: CohortState, group: GroupId): number | undefined {
+  /** Returns whether the cohort `last` was recovered from `group` or has merged it, directly or not. */
+  #hasAbsorbed(last: CohortState, group: GroupId): boolean {
     const states = new Set([last]);
     for (const { relations } of states)
       for (const one of relations?.met ?? []) states.add(this.#seen.get(one.group)?.state ?? last);
-    const known = [...states].flatMap((state) => knownOf(state, group) ?? []);
-    return known.length === 0 ? undefined : Math.max(...known);
+    return states.values().some(({ relations }) => groupsBefore(relations).includes(group));
   }
 
   #checkOrder(acknowledged: readonly Write[]): void {
@@ -352,18 +349,6 @@ export class WriteLedger {
     const wasRequested = [...this.#writes.values()].some((one) => one.name === name && one.what === "delete");
     return this.canTie && wasRequested;
   }
-}
-
-/**
- * Returns the latest spec version of lineage `group` that the given cohort state knows, or undefined if it
- * knows none.
- */
-function knownOf({ relations }: CohortState, group: GroupId): number | undefined {
-  const all = [...(relations?.line ?? []), ...(relations?.met ?? [])];
-  // A `specVersion` of 0 means that the cohort has seen running replicas of that lineage, but none of the
-  // lineage's specs.
-  const known = all.filter((one) => one.group === group && one.specVersion > 0);
-  return known.length === 0 ? undefined : Math.max(...known.map(({ specVersion }) => specVersion));
 }
 
 function indexIn(state: CohortState, requestId: string): number | undefined {

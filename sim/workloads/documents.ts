@@ -1,61 +1,118 @@
-/** A fault-injection workload for documents, with partitions that last long enough for recovery on each side. */
+/** Users who write documents and a config, and a storm with partitions that last long enough for recovery on each side. */
 import { createRng, type Rng } from "../../src/core/rng.ts";
-import { ProblemError } from "../../src/model/problems/problem.ts";
+import type { Outcome } from "../../src/model/outcome.ts";
+import { ProblemError, type Problem } from "../../src/model/problems/problem.ts";
+import { storedDocumentOf } from "../../src/model/storage/document-cohort.ts";
 import type { Agent } from "../../src/node/agent.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { documentCohortName } from "../../src/wire/encoding/digest.ts";
-import { lanLink, World } from "../world/world.ts";
+import type { AcknowledgedWrite } from "../checkers/contents.ts";
+import { checkDeadline } from "../checkers/deadline.ts";
+import { HistoryChecker } from "../checkers/history.ts";
+import { awaitVoters } from "../checkers/voters.ts";
+import { WriteLedger } from "../checkers/writes.ts";
+import { pick, randomStream } from "../world/random-stream.ts";
+import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 import { injectFault } from "./exclusive.ts";
 import { repairAll } from "./stores.ts";
-import { awaitVoters } from "../checkers/voters.ts";
-import { HistoryChecker } from "../checkers/history.ts";
-import { checkDeadline } from "../checkers/deadline.ts";
 
 const namespace = "default";
+const names = ["small", "large", "mixed", "deleted"] as const;
 /** Too large for a cohort record. */
 const padding = " ".repeat(130 * 1024);
 const absent = "not-found";
 
-/** The writer of one document, which sends one request at a time. */
-class Writer {
-  readonly name: string;
-  acknowledged = absent;
-  /** The writes without an acknowledgement, which may take effect at any time. */
-  readonly unconfirmed = new Set<string>();
-  #count = 0;
-  #busyAgent: Agent | undefined;
+/** Writes each document from any node, also concurrently. The content of a write is its request ID. */
+export class DocumentUsers {
+  readonly #world: World;
+  readonly #ledger: WriteLedger;
+  readonly #rng: Rng;
+  #requests = 0;
+  /** The acknowledged writes that changed a document. */
+  readonly acknowledged: (AcknowledgedWrite & { readonly name: string })[] = [];
+  /** Number of requests without a response so far. */
+  pending = 0;
 
-  constructor(name: string) {
-    this.name = name;
+  constructor(world: World, ledger: WriteLedger) {
+    this.#world = world;
+    this.#ledger = ledger;
+    this.#rng = randomStream(world.options.seed, "documents");
   }
 
-  async write(world: World, rng: Rng): Promise<void> {
-    const receiver = world.live[rng.int(Math.max(1, world.live.length))];
-    if (receiver?.agent === undefined || world.live.some((node) => node.agent === this.#busyAgent)) return;
-    const { agent } = receiver;
-    const key = { namespace, name: this.name };
-    const requestId = `${this.name}${++this.#count}`;
-    const text = this.name === "deleted" && rng.int(3) === 0 ? absent : requestId;
-    const isLarge = this.name === "large" || (this.name === "mixed" && rng.int(2) === 0);
-    const wasUnconfirmed = this.unconfirmed.has(text);
-    this.unconfirmed.add(text);
-    this.#busyAgent = agent;
+  /** Writes each document, and the config, with the probability `rate`. */
+  act(rate: number): void {
+    for (const name of [...names, "config"]) {
+      const node = pick(this.#rng, this.#world.live);
+      if (this.#rng.next() >= rate || node?.agent === undefined) continue;
+      const requestId = `${name}${++this.#requests}`;
+      if (name === "config") void this.#setConfig(node, node.agent, requestId);
+      else void this.#write(node, node.agent, name, requestId);
+    }
+  }
+
+  /** Returns the violations of X6, and each disagreement between nodes. Call it once the fleet has converged. */
+  async checkFinal(): Promise<readonly string[]> {
+    const problems: string[] = [];
+    for (const name of names) {
+      const texts = await readEverywhere(this.#world, name);
+      const final = this.#ledger.activeCohort(documentCohortName(name));
+      const stored = (final && storedDocumentOf(final.spec)?.content.trim()) ?? absent;
+      if (texts.some((text) => text !== stored))
+        problems.push(
+          `the leader has ${stored} in the document ${name}, but reads return ${texts.join(", ")}`,
+        );
+      for (const write of this.acknowledged)
+        if (write.name === name && !this.#ledger.isExcused(write.requestId))
+          problems.push(this.#ledger.contents.check(write, final) ?? "");
+    }
+    return problems.filter((problem) => problem !== "");
+  }
+
+  async #write(node: SimulatedNode, { documents }: Agent, name: string, requestId: string): Promise<void> {
+    const key = { namespace, name };
+    const isDeletion = name === "deleted" && this.#rng.int(3) === 0;
+    const isLarge = name === "large" || (name === "mixed" && this.#rng.int(2) === 0);
+    const sentAt = this.#world.clock.now();
+    const response: Promise<Outcome<{ readonly changed: boolean }, Problem>> = isDeletion
+      ? documents.delete(key, { requestId })
+      : documents.put({ ...key, content: isLarge ? requestId + padding : requestId }, { requestId });
+    const what = isDeletion ? "delete" : "put";
+    this.pending += 1;
+    void checkDeadline(this.#world, node, requestId, response).then(() => (this.pending -= 1));
+    const written = await this.#follow(node, requestId, what, response);
+    if (written === undefined || (isDeletion && !written.changed)) return;
+    this.acknowledged.push({ requestId, name, what, sentAt, marker: isDeletion ? undefined : requestId });
+  }
+
+  /** A config is a value in a store, which never merges, so only its errors are checked. */
+  async #setConfig(node: SimulatedNode, { configs }: Agent, requestId: string): Promise<void> {
+    const key = { kind: "config", namespace, name: "settings" } as const;
+    await this.#follow(
+      node,
+      requestId,
+      "set",
+      configs.set(key, { content: requestId, again: false }, { requestId }),
+    );
+  }
+
+  /** Returns the response if the write is acknowledged. */
+  async #follow<T>(
+    node: SimulatedNode,
+    requestId: string,
+    what: string,
+    response: Promise<Outcome<T, Problem>>,
+  ): Promise<T | undefined> {
+    const world = this.#world;
+    const { life } = node;
+    world.trace(`request ${requestId} ${node.name} ${what}`);
+    this.#ledger.failedWrites.follow(node, requestId, response);
     try {
-      const response =
-        text === absent
-          ? agent.documents.delete(key, { requestId })
-          : agent.documents.put({ ...key, content: isLarge ? text + padding : text }, { requestId });
-      void checkDeadline(world, receiver, requestId, response);
-      const written = await response;
-      world.trace(`write ${requestId} ${text} ${JSON.stringify(written)}`);
-      if (!written.ok || !written.value.changed || this.#busyAgent !== agent) return;
-      this.acknowledged = text;
-      if (!wasUnconfirmed) this.unconfirmed.delete(text);
+      const outcome = await response;
+      world.trace(`answer ${requestId} ${JSON.stringify(outcome)}`);
+      return outcome.ok && !life.isOver ? outcome.value : undefined;
     } catch (error) {
-      const isAlive = world.live.some((node) => node.agent === agent);
-      if (isAlive && !(error instanceof ProblemError)) world.failures.push(String(error));
-    } finally {
-      if (this.#busyAgent === agent) this.#busyAgent = undefined;
+      if (!life.isOver && !(error instanceof ProblemError)) world.failures.push(String(error));
+      return undefined;
     }
   }
 }
@@ -72,10 +129,7 @@ async function readEverywhere(world: World, name: string): Promise<readonly stri
   return [...results];
 }
 
-/**
- * Runs one simulation and returns its problems. In the end, all nodes must agree on each document, and must
- * have the last acknowledged write unless an agent has logged that a change was discarded.
- */
+/** Runs one simulation and returns its problems. */
 export async function documentStorm(seed: number, log: string[] = []): Promise<readonly string[]> {
   const rng = createRng(seed * 7_907);
   const world = new World({
@@ -87,28 +141,24 @@ export async function documentStorm(seed: number, log: string[] = []): Promise<r
     recoverAfterMs: 3_000,
     trace: (line) => log.push(line),
   });
-  const writers = ["small", "large", "mixed", "deleted"].map((name) => new Writer(name));
+  const ledger = new WriteLedger(world);
+  const users = new DocumentUsers(world, ledger);
   try {
     await world.boot();
     for (let round = 0; round < 12; round++) {
       if (round % 2 === 1) await injectFault(world, rng);
-      for (const writer of writers) if (rng.int(2) === 0) void writer.write(world, rng);
+      users.act(0.5);
       await world.run(rng.int(2) === 0 ? rng.int(20) : rng.int(10_000));
     }
     await repairAll(world);
     await world.run(90_000);
-    const problems = [...(await awaitVoters(world))];
-    const discarded = [...world.logged("discarded-by-conflict"), ...world.logged("discarded-by-deletion")];
-    for (const { name, acknowledged, unconfirmed } of writers) {
-      const [text = "", ...others] = await readEverywhere(world, name);
-      const cohort = documentCohortName(name);
-      const isReported = discarded.some(({ deployment }) => deployment === `${namespace}/${cohort}`);
-      if (others.length > 0) problems.push(`the nodes disagree on ${name}: ${text}, ${others.join(", ")}`);
-      else if (text !== absent && !text.startsWith(name)) problems.push(`${name} is unreadable: ${text}`);
-      else if (text !== acknowledged && !unconfirmed.has(text) && !isReported)
-        problems.push(`${name} is ${text}, but ${acknowledged} was acknowledged`);
-    }
-    return [...problems, ...new HistoryChecker(world).finish(), ...world.failures];
+    return [
+      ...(await awaitVoters(world)),
+      ...(await users.checkFinal()),
+      ...ledger.failedWrites.violations,
+      ...new HistoryChecker(world).finish(),
+      ...world.failures,
+    ];
   } finally {
     await world.close();
   }

@@ -229,7 +229,7 @@ class Storm {
       await watch?.checkFinal(this.#faults.hasForgotten);
       await this.#checkIdle(problems);
     }
-    this.#ledger.checkFinal(this.#deployments);
+    await this.#ledger.checkFinal(this.#deployments);
     const isKept = (violation: string): boolean =>
       !this.#faults.hasForgotten || !voidedByDataLoss.test(violation);
     problems.push(

@@ -94,7 +94,7 @@ export class Users {
             : `declare ${replicas} v${version}`;
     const mayFail = this.#profile.features.has("failing version") && name !== "job";
     const isBad = mayFail && this.#failingVersions.next() < failingVersionRate;
-    this.#ledger.sent(requestId, name, what);
+    this.#ledger.sent(requestId, name, what, what.startsWith("declare") ? requestId : undefined);
     this.#world.trace(`request ${requestId} ${node.name} ${name} ${what}`);
     if (isBad && what.startsWith("declare")) this.#world.trace(`failing version in ${requestId}`);
     if (this.#requests % requestsPerNamespaceToggle === 0)
@@ -129,7 +129,7 @@ export class Users {
     if (node?.agent === undefined) return;
     for (const [name, replicas] of this.failing) {
       const requestId = `r${++this.#requests}`;
-      this.#ledger.sent(requestId, name, "declare");
+      this.#ledger.sent(requestId, name, "declare", requestId);
       const request = {
         name,
         what: "declare",
@@ -183,6 +183,8 @@ export class Users {
     const mode = maySleep ? [...sleepModes, ...sleepModes, undefined][this.#requests % 5] : undefined;
     const spec: DeploymentSpec = {
       ...key,
+      // Unique content lets the checker follow this write, and this field replaces no replica.
+      application: requestId,
       replicas,
       template: isBad ? failingTemplate() : templateOf(name, version),
       ...reach,
@@ -207,6 +209,7 @@ export class Users {
     response: Promise<Outcome<WriteResponse, Problem>>,
   ): Promise<void> {
     this.pending += 1;
+    this.#ledger.failedWrites.follow(node, requestId, response);
     void checkDeadline(this.#world, node, requestId, response).then(() => (this.pending -= 1));
     try {
       const outcome = await response;
@@ -215,7 +218,7 @@ export class Users {
       if (outcome.ok && !staleReadFaults.some((fault) => this.#profile.features.has(fault)))
         this.#pollReads(name);
     } catch (error) {
-      // A node with a failing disk reports an error, and the outcome of the write is unknown.
+      // A node with a failing disk throws its error.
       if (error instanceof ProblemError) this.refused += 1;
       else this.#world.failures.push(`request ${requestId} threw: ${String(error)}`);
     }

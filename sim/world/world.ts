@@ -245,6 +245,10 @@ export class World {
   runtimeFailures: number;
   /** Called after every event. */
   afterEvent: () => void = () => {};
+  /** Called after each sync of a node's database. */
+  readonly syncListeners: ((node: SimulatedNode) => void)[] = [];
+  /** Called for each line with a `logCode`. */
+  readonly logListeners: ((node: SimulatedNode, fields: LogFields) => void)[] = [];
 
   constructor(options: WorldOptions) {
     this.options = options;
@@ -317,7 +321,10 @@ export class World {
       {
         schedule: (flush) => {
           const [least, most] = node.syncMs;
-          clock.at(clock.now() + least + this.rng.next() * (most - least), flush);
+          clock.at(clock.now() + least + this.rng.next() * (most - least), () => {
+            flush();
+            for (const listener of this.syncListeners) listener(node);
+          });
         },
       },
     );
@@ -742,7 +749,9 @@ export class World {
     const write = (level: string, message: string, fields: LogFields = {}): void => {
       if (life.isOver) return;
       this.trace(`${node.name} ${level} ${message} ${JSON.stringify(fields)}`);
-      if (fields.logCode !== undefined) this.#coded.push(fields);
+      if (fields.logCode === undefined) return;
+      this.#coded.push(fields);
+      for (const listener of this.logListeners) listener(node, fields);
       if (fields.logCode === "internal-error")
         this.failures.push(`${node.name}: ${message}: ${JSON.stringify(fields)}`);
     };

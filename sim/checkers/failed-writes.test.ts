@@ -1,0 +1,65 @@
+/** Tests that X7 and X8 fail if an error misreports a write of any kind, and only then. */
+import { afterEach, expect, test } from "bun:test";
+import { refused, type Outcome } from "../../src/model/outcome.ts";
+import { withUnknownOutcome, type Problem } from "../../src/model/problems/problem.ts";
+import { agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
+import { templateOf } from "../workloads/profile.ts";
+import { WriteLedger } from "./writes.ts";
+
+type Response = Promise<Outcome<unknown, Problem>>;
+
+const key = { namespace: "default", name: "web" };
+const problem: Problem = { code: "no-steward", message: "no leader" };
+
+function declare(requestId: string, createOnly = false): Response {
+  const spec = { ...key, application: requestId, replicas: 1, template: templateOf("web", 0) };
+  return agentOf(world.node(1)).deployments.declare(spec, { requestId, createOnly });
+}
+
+const writes: Readonly<Record<string, (requestId: string) => Response>> = {
+  deployment: declare,
+  document: (requestId) =>
+    agentOf(world.node(1)).documents.put({ ...key, content: requestId }, { requestId }),
+  store: (requestId) => {
+    const value = { key: requestId, bytes: Buffer.from("1"), secret: false };
+    return agentOf(world.node(1)).stores.put(key, value, {}, { requestId });
+  },
+  config: (content) =>
+    agentOf(world.node(1)).configs.set(
+      { ...key, kind: "config" },
+      { content, again: false },
+      { requestId: `set-${content}` },
+    ),
+};
+
+afterEach(closeWorld);
+
+test.each(Object.entries(writes))("X7 and X8 detect a wrong error about a %s", async (_kind, write) => {
+  await bootWorld({ seed: 7, nodes: 3 });
+  const { failedWrites } = new WriteLedger(world);
+  const fail = async (id: string, error: Problem, delayMs: number): Promise<void> => {
+    failedWrites.follow(world.node(1), id, Promise.resolve(refused(error)));
+    await world.run(delayMs);
+    expect(await world.settle(write(id), 10_000)).toMatchObject({ ok: true });
+    await world.run(1_000);
+  };
+  await fail("created", problem, 0);
+  await fail("changed", problem, 0);
+  await fail("unknown", withUnknownOutcome(problem), 0);
+  await fail("late", withUnknownOutcome(problem), 7_000);
+  expect(failedWrites.violations.map((violation) => violation.split(" ", 2).join(" "))).toEqual([
+    "X7: created",
+    "X7: changed",
+    "X8: late",
+  ]);
+});
+
+test("X7 accepts a write that the log itself refuses", async () => {
+  await bootWorld({ seed: 7, nodes: 3 });
+  const { failedWrites } = new WriteLedger(world);
+  await world.settle(declare("r1"), 10_000);
+  const response = declare("r2", true);
+  failedWrites.follow(world.node(1), "r2", response);
+  expect(await world.settle(response, 10_000)).toMatchObject({ error: { code: "already-exists" } });
+  expect(failedWrites.violations).toEqual([]);
+});
