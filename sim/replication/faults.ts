@@ -117,11 +117,20 @@ export const faults = {
   "container crash": (_fleet, { machine }) => machine.all().forEach(({ spec }) => machine.end(spec.id, 1)),
 } satisfies Record<string, Fault>;
 
-/** Faults of a machine whose agent keeps running. Each returns the function that ends it. */
+/** Faults of a machine that keeps its power. Each returns the function that ends it. */
 const diskFaults = {
-  "hung disk": (_fleet, { disks }) => {
+  "hung disk": ({ rng, world }, { disks, agent, life, name }) => {
     disks.isDiskHung = true;
-    return () => (disks.isDiskHung = false);
+    // The agent's database is usually on the same disk, and a commit blocks the whole agent.
+    const pausesAgent = rng.int(2) === 0 && agent !== undefined;
+    if (pausesAgent) {
+      world.trace(`the agent of ${name} hangs with its disk`);
+      life.stop();
+    }
+    return () => {
+      disks.isDiskHung = false;
+      if (pausesAgent) life.resume();
+    };
   },
   "hung daemon": (_fleet, { disks }) => {
     const mounts = [...disks.mounts.values()];

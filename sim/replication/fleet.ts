@@ -85,9 +85,11 @@ export class Fleet implements AsyncDisposable {
     this.world.clock.at(this.world.clock.now() + delayMs, act);
   }
 
-  /** The deployment's state according to a leader, if there is one. */
+  /** The deployment's state according to a leader, if there is one. A paused leader may have been replaced. */
   get state(): CohortState | undefined {
-    const members = this.world.nodes.flatMap(({ agent }) => agent?.cohorts() ?? []);
+    const members = this.world.nodes.flatMap(({ agent, life }) =>
+      life.isStopped ? [] : (agent?.cohorts() ?? []),
+    );
     return members.find(({ isLeader, state }) => isLeader && state?.status === "active")?.state;
   }
 
