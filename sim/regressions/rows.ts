@@ -4,6 +4,7 @@ import { backups } from "./backups.ts";
 import { copyClocks } from "./copy-clocks.ts";
 import { copySync } from "./copy-sync.ts";
 import { creation } from "./creation.ts";
+import { dataWaits } from "./data-waits.ts";
 import { fleetState } from "./fleet-state.ts";
 import { growth } from "./growth.ts";
 import { merges } from "./merges.ts";
@@ -27,6 +28,7 @@ export const regressions: readonly Regression[] = [
   ...copyClocks,
   ...copySync,
   ...creation,
+  ...dataWaits,
   ...fleetState,
   ...growth,
   ...merges,

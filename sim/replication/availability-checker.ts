@@ -12,11 +12,8 @@ import type { SimulatedNode } from "../world/world.ts";
 import { checkToCommitMs, type ImageDamage } from "./damage.ts";
 import type { ObservedFleet } from "./observed-fleet.ts";
 
-/**
- * Covers the detection of a hang, the end of a lease, and the backoff of a few failed starts. Also covers a
- * node that refuses a failed replica for 60 s, and then the leader's backoff of 30 s, on a slow clock.
- */
-const outageMsMax = 100_000;
+/** Covers the detection of a hang (22 s), the pause between two handovers (30 s) and a start (10 s), on a slow clock. */
+const outageMsMax = 70_000;
 /** A comparison may report damage that later writes have just overwritten. */
 const lateResultMs = 15_000;
 const fastFailover = causeText("fast-failover");

@@ -32,7 +32,7 @@ export interface CohortOptions {
   readonly backoffMaxMs: number;
   /** Minimum time between rounds of offers that are triggered only by changes in gossiped capacity. */
   readonly hintPauseMs: number;
-  /** A replica's node that is unknown to the membership protocol counts as dead after this time. */
+  /** A replica's node that is unknown to the membership protocol counts as dead after at most this time. */
   readonly unknownGraceMs: number;
   /**
    * Grace period before a replica is moved off a node whose gossiped labels no longer match its placement

@@ -54,7 +54,10 @@ export interface PlacementRequest extends PortNeeds {
   readonly place?: Place;
   /** Set for a replica with replicated volumes. */
   readonly storage?: StorageNeed;
-  /** The replica's volumes already take up space on the node, so the node skips its check of available space. */
+  /**
+   * The replica's volumes are on the node. The node skips its check of available space, and soon tries again to run
+   * a replica that it has given up.
+   */
   readonly hasData?: true;
 }
 

@@ -85,7 +85,7 @@ export class PromiseTableDriver {
   readonly #guardedStops: GuardedStops;
   #unwatch: (() => void) | undefined;
   #unwatchHolds: (() => void) | undefined;
-  readonly #failed = new FailedDeployments();
+  readonly failed = new FailedDeployments();
   readonly #reservations: Reservations;
   readonly #reportListeners: ((report: InstanceReport, cohort: CohortRef) => void)[] = [];
   #network: ReplicaNetwork | undefined;
@@ -255,7 +255,7 @@ export class PromiseTableDriver {
       isClosed: this.#ports.isClosed(),
       hasDisk: this.#ports.store.hasFreeSpace(),
       isUnreliable: this.outages.isUnreliable,
-      unable: this.#failed.reasons(this.#ports.clock.now()),
+      unable: this.failed.reasons(this.#ports.clock.now()),
       isStopping: this.#isStopping,
       released: this.#machine.released(),
     };
@@ -491,7 +491,7 @@ export class PromiseTableDriver {
       if (view !== undefined) this.#guardedStops.adopt(view);
     }
     if (event.name === "gave-up")
-      this.#failed.add(event.deployment, event.template, event.reason, clock.now());
+      this.failed.add({ ...event, isJob: this.get(event.promise)?.terms.run !== undefined }, clock.now());
     if (event.name === "forgotten") {
       this.leases.forget(event.promise, event.endpointId);
       this.#sleepSteps.forget(event.endpointId);

@@ -2,9 +2,11 @@
  * Tracks voters, replica nodes and data nodes that are unknown to the membership protocol. They will never be declared
  * dead, so they count as lost after a grace period.
  */
+import { expiryWaitMs } from "../../../model/cohort/lease.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import { isUnknown } from "../fleet.ts";
+import { followedPrimary } from "../shared-volumes/volume-nodes.ts";
 import { isOccupying } from "../state.ts";
 import { earlier, type LeaderStep } from "./leader-step.ts";
 
@@ -25,7 +27,8 @@ export class UnknownNodes {
     return this.#deadline;
   }
 
-  advance({ state, fleet, config, options, now }: LeaderStep): void {
+  advance(step: LeaderStep): void {
+    const { state, fleet, config, now } = step;
     const relevant = new Set(config?.voters);
     for (const promise of state.promises.values()) if (isOccupying(promise)) relevant.add(promise.node);
     // After a restore, no member may remember a node with data. The slot must still report why it waits.
@@ -37,10 +40,22 @@ export class UnknownNodes {
     this.#deadline = undefined;
     for (const node of relevant) {
       if (node === this.#self || !isUnknown(fleet, node)) continue;
-      const graceMs = isRestored && dataOnly.has(node) ? 0 : options.unknownGraceMs;
-      const lostAt = this.#lostAt.get(node) ?? now + graceMs;
+      const graceMs = isRestored && dataOnly.has(node) ? 0 : graceOf(step, node);
+      const lostAt = Math.min(this.#lostAt.get(node) ?? Infinity, now + graceMs);
       this.#lostAt.set(node, lostAt);
       if (lostAt > now) this.#deadline = earlier(this.#deadline, lostAt);
     }
   }
+}
+
+/**
+ * Returns how long an unknown node may take to boot. A replica with replicated volumes is down meanwhile, so it
+ * waits only for its lease, which `Leases` enforces in any case. A shared volume's user follows that volume.
+ */
+function graceOf(step: LeaderStep, node: NodeId): number {
+  const { state, options } = step;
+  const held = [...state.promises.values()].filter((one) => one.node === node && isOccupying(one));
+  if (held.length > 0 && state.spec.holder === undefined && followedPrimary(step) !== undefined) return 0;
+  const primaries = held.filter(({ replica }) => state.copies.has(replica));
+  return Math.min(options.unknownGraceMs, ...primaries.map((one) => expiryWaitMs(one.leaseDuration?.ms)));
 }

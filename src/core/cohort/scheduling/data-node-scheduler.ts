@@ -12,6 +12,7 @@ import type { CohortOptions } from "../options.ts";
 import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { waitingReasons, type BoundSlot } from "./data-nodes.ts";
 import { joined, refusedData, type Reasons } from "./reasons.ts";
+import { pollMs } from "./slot-offers.ts";
 import { dataNodesOf, outdatedReasons } from "../storage/copy-choice.ts";
 import { backoffMs } from "../../../model/backoff.ts";
 import { forgetUnknownNodes } from "../fleet.ts";
@@ -45,9 +46,13 @@ export class DataNodeScheduler {
   }
 
   awardRefused(node: NodeId, refusal: Refusal, now: Instant): void {
+    this.#backOff(node, refusal, now, this.#options.backoffMaxMs);
+  }
+
+  /** Only a refused award adds to the log, so a refused poll is repeated sooner. */
+  #backOff(node: NodeId, refusal: Refusal, now: Instant, limitMs: number): void {
     const attempt = (this.#refused.get(node)?.attempt ?? -1) + 1;
-    const { backoffMinMs, backoffMaxMs } = this.#options;
-    const dueAt = now + backoffMs(backoffMinMs, backoffMaxMs, attempt);
+    const dueAt = now + backoffMs(this.#options.backoffMinMs, limitMs, attempt);
     this.#refused.set(node, { refusal, attempt, dueAt });
   }
 
@@ -55,7 +60,7 @@ export class DataNodeScheduler {
     const before = this.#refused.get(node);
     if (before?.callId !== callId) return;
     if (response.kind === "refusal" && refusesAward(response.refusal, before.refusal))
-      this.awardRefused(node, response.refusal, now);
+      this.#backOff(node, response.refusal, now, pollMs);
     else this.#refused.set(node, { ...before, dueAt: now });
   }
 

@@ -42,7 +42,7 @@ import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { callNeedsOf } from "../../../model/deployment/template.ts";
 import { snapshotMountsOf } from "../../../model/storage/snapshot-mount.ts";
 import { isGuest } from "../../../model/storage/guest.ts";
-import { matchSlots, pauseLimitMs, withSlots, withData, countOf, leftOf } from "./slot-offers.ts";
+import { matchSlots, pauseLimitMs, withSlots, countOf, leftOf } from "./slot-offers.ts";
 import { isPackedSuccessor, withPackedNodes } from "./packing.ts";
 import { isViewTooSmall, mayTakeTime, withinHolderLimit } from "./fleet-search.ts";
 import { backoffMs } from "../../../model/backoff.ts";
@@ -203,7 +203,7 @@ export class Scheduler {
       uncleared: nodesToClear(step.state),
       call: (to, count) => {
         const callId = this.#nextCallId++;
-        step.emit({ kind: "call", callId, to, request: withData(requestFor(step.state, count)) });
+        step.emit({ kind: "call", callId, to, request: { ...requestFor(step.state, count), hasData: true } });
         return callId;
       },
     });
@@ -365,7 +365,8 @@ export class Scheduler {
     const refusals = [...round.refusals()];
     const isSilence = attempt === 0 && refusals.some(({ reason }) => reason === "unreachable");
     const pauseMs = isSilence ? this.#options.silenceRetryMs : this.#pauseMs(attempt);
-    this.#retry = { at: step.now + Math.min(pauseMs, pauseLimitMs(round.request)), attempt };
+    const limitMs = pauseLimitMs(round.request, followedPrimary(step) !== undefined);
+    this.#retry = { at: step.now + Math.min(pauseMs, limitMs), attempt };
     if (isSilence) return;
     for (const [node, backoff] of this.#backoffs) {
       if (backoff.until <= step.now) continue;

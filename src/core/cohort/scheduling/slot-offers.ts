@@ -4,9 +4,12 @@ import type { NodeId } from "../../../model/ids.ts";
 import type { Offer, PlacementRequest } from "../../../model/scheduling/offers.ts";
 import type { BoundSlot } from "./data-nodes.ts";
 
-/** Returns the longest pause between rounds. No gossip announces a ready CSI driver or a repaired network. */
-export function pauseLimitMs({ csi, mustServe }: PlacementRequest): number {
-  return (csi ?? mustServe) === undefined ? Infinity : 5_000;
+/** The longest pause while a slot waits for a change that no gossip announces. */
+export const pollMs = 5_000;
+
+/** Returns the longest pause between rounds. A slot may wait for a CSI driver, a network, or its volume's node. */
+export function pauseLimitMs({ csi, mustServe }: PlacementRequest, followsVolume: boolean): number {
+  return (csi ?? mustServe) !== undefined || followsVolume ? pollMs : Infinity;
 }
 
 export function withSlots(request: PlacementRequest, replicas: readonly number[]): PlacementRequest {
@@ -38,11 +41,6 @@ export function matchSlots(
     );
   }
   return awards;
-}
-
-/** Returns the request for the node that already has the replicas' volume data. */
-export function withData(request: PlacementRequest): PlacementRequest {
-  return request.resources.diskBytes === undefined ? request : { ...request, hasData: true };
 }
 
 /** Returns the number of replicas that all nodes have taken. */

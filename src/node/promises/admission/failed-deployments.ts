@@ -9,17 +9,33 @@ import { needsOf } from "../../../model/deployment/template.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 
 const backoffMs = 60_000;
+/** Leaves the leader time to try the node of another current copy. */
+const dataBackoffMs = 5_000;
+
+interface GivenUp {
+  readonly deployment: DeploymentId;
+  readonly template: ReplicaTemplate;
+  readonly reason: Cause;
+  readonly isJob: boolean;
+}
 
 export class FailedDeployments {
-  readonly #failures = new Map<DeploymentId, RunFailure & { readonly until: number }>();
+  readonly #failures = new Map<DeploymentId, RunFailure & { readonly at: number; readonly isJob: boolean }>();
 
-  add(deployment: DeploymentId, template: ReplicaTemplate, reason: Cause, now: number): void {
-    this.#failures.set(deployment, { until: now + backoffMs, reason, images: needsOf(template).images });
+  add({ deployment, template, reason, isJob }: GivenUp, now: number): void {
+    this.#failures.set(deployment, { at: now, isJob, reason, images: needsOf(template).images });
+  }
+
+  /** Ends the backoff early for a replica that cannot run elsewhere. A job would only use up its tries. */
+  retryForData(deployment: DeploymentId, now: number): void {
+    const failure = this.#failures.get(deployment);
+    if (failure?.isJob === false && now >= failure.at + dataBackoffMs) this.#failures.delete(deployment);
   }
 
   /** Returns the reason for each deployment whose backoff has not expired. */
   reasons(now: number): ReadonlyMap<DeploymentId, RunFailure> {
-    for (const [deployment, { until }] of this.#failures) if (until <= now) this.#failures.delete(deployment);
+    for (const [deployment, { at }] of this.#failures)
+      if (now >= at + backoffMs) this.#failures.delete(deployment);
     return new Map(this.#failures);
   }
 }

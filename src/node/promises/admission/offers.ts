@@ -51,11 +51,13 @@ import type { Store } from "../../../ports/store.ts";
 import type { Place } from "../../../model/scheduling/place.ts";
 import type { PromiseTableDriverPorts } from "../promise-table-ports.ts";
 import { ExportGate } from "./export-gate.ts";
+import type { FailedDeployments } from "./failed-deployments.ts";
 import { isCause } from "../../../model/causes/parse.ts";
 
 export interface OffersPorts extends PreparationsPorts {
   readonly promiseTable: {
     readonly awards: { portsOfOthers(deployment: string, ports: readonly PortSpec[]): readonly TakenPort[] };
+    readonly failed: Pick<FailedDeployments, "retryForData">;
     summary(takenPorts?: readonly TakenPort[]): PromiseTableSummary;
     entries(): readonly PromiseEntryView[];
     get(promise: PromiseId): { readonly terms: PromiseTerms } | undefined;
@@ -88,7 +90,9 @@ export class Offers {
   }
 
   async quote(request: PlacementRequest): Promise<OfferResponse> {
-    const { images, floatingIps } = this.#ports;
+    const { images, floatingIps, promiseTable, clock } = this.#ports;
+    if (request.hasData === true || request.guestVolumes !== undefined)
+      promiseTable.failed.retryForData(request.deployment, clock.now());
     const unfit = this.#missingSubnet(request) ?? (await this.#missingMount(request));
     if (awaitsExport(unfit)) this.#exports.prepared(request.deployment);
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
