@@ -199,7 +199,7 @@ test("a new secret reaches a deployment that was rolled back to a removed secret
     await declare(container);
     await builds();
   }
-  await accepted(agent().configs.remove({ ...key, kind: "secret" }));
+  await accepted(agent().configs.remove({ ...key, kind: "secret" }, write()));
   await undo();
   await builds();
   const [before] = world.running();

@@ -13,6 +13,7 @@ import { nodeStartup } from "./node-startup.ts";
 import { recovery } from "./recovery.ts";
 import type { Regression } from "./regression.ts";
 import { replicatedVolumes } from "./replicated-volumes.ts";
+import { retries } from "./retries.ts";
 import { returningNodes } from "./returning-nodes.ts";
 import { reusedNames } from "./reused-names.ts";
 import { staleState } from "./stale-state.ts";
@@ -36,6 +37,7 @@ export const regressions: readonly Regression[] = [
   ...nodeStartup,
   ...recovery,
   ...replicatedVolumes,
+  ...retries,
   ...returningNodes,
   ...reusedNames,
   ...staleState,

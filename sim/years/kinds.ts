@@ -118,7 +118,7 @@ export const secret: Kind = {
   noun: "secret",
   write: (key, content) => (agent, options) =>
     agent.configs.set({ ...key, kind: "secret" }, { content, again: false }, { ...options, by: content }),
-  remove: (key) => (agent) => agent.configs.remove({ ...key, kind: "secret" }),
+  remove: (key) => (agent, options) => agent.configs.remove({ ...key, kind: "secret" }, options),
   read: (key) => (agent) =>
     mapped(
       agent.configs.history({ ...key, kind: "secret" }),

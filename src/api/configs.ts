@@ -3,7 +3,6 @@ import type { ConfigWriteResponse, ConfigKind, ConfigVersion, ConfigView } from 
 import type { FileContent } from "../model/container/file-content.ts";
 import type { Outcome } from "../model/outcome.ts";
 import type { Problem } from "../model/problems/problem.ts";
-import type { Confinement } from "../model/permissions/confinement.ts";
 import type { WriteOptions } from "./writes.ts";
 import type { DiscardOption } from "../model/storage/volume-move.ts";
 
@@ -39,7 +38,7 @@ export interface ConfigsApi {
     to: number | undefined,
     options: ConfigWriteOptions,
   ): ConfigResult<ConfigWriteResponse>;
-  remove(key: KindedKey, confinement?: Confinement): ConfigResult<undefined>;
+  remove(key: KindedKey, options: WriteOptions): ConfigResult<undefined>;
 }
 
 export interface ConfigKey {

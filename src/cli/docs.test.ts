@@ -3,6 +3,7 @@ import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { historyMax, requestsMax } from "../core/cohort/state.ts";
+import { tombstoneRequestsMax } from "../model/cohort/cohort-record.ts";
 import { waitingRequestsMax } from "../core/cohort/machine.ts";
 import { versionLengthMax, versionsMax } from "../core/cohort/versions/versions.ts";
 import { promisesMax } from "../core/placement/promise-table.ts";
@@ -127,6 +128,8 @@ test("the limits reference matches the constants in the code", () => {
     "Burst of writes to a store": stores.writeBurstMax,
     "Size of a JSON request body": bodyBytesMax,
     "Idempotency keys retained per deployment": requestsMax,
+    "Idempotency keys retained for a namespace's configs and secrets": requestsMax,
+    "Idempotency keys retained after a deletion": tombstoneRequestsMax,
   };
   const units = new Map(
     Object.entries({ KiB: 2 ** 10, MiB: 2 ** 20, hour: 3_600_000, day: 86_400_000, days: 86_400_000 }),

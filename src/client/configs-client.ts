@@ -5,9 +5,15 @@ import type { ConfigKind } from "../model/storage/config.ts";
 import { contentOfBytes } from "../model/container/file-content.ts";
 import { omitUndefined } from "../model/omit-undefined.ts";
 import type { ResponseOf, RequestOf } from "./http/calls.ts";
+import type { CallOptions } from "./http/send.ts";
+import { writeHeaders } from "./http/write-headers.ts";
 import type { DiscardOption } from "../model/storage/volume-move.ts";
 
-type JsonRequest = <const R extends Route>(route: R, sent: RequestOf<R>) => Promise<ResponseOf<R>>;
+type JsonRequest = <const R extends Route>(
+  route: R,
+  sent: RequestOf<R>,
+  options?: CallOptions,
+) => Promise<ResponseOf<R>>;
 
 export class ConfigsClient {
   readonly #json: JsonRequest;
@@ -42,7 +48,11 @@ export class ConfigsClient {
   ) {
     const given = typeof content === "string" ? { content } : contentOfBytes(content);
     const body = { name, ...given, again, ...(discardUnnamed === true ? { discardUnnamed } : {}) };
-    return this.#json(`PUT /v1/${kind}s/:namespace`, { key: { namespace }, body });
+    return this.#json(
+      `PUT /v1/${kind}s/:namespace`,
+      { key: { namespace }, body },
+      { headers: writeHeaders() },
+    );
   }
 
   undo(
@@ -56,10 +66,18 @@ export class ConfigsClient {
       ...omitUndefined({ to }),
       ...(discardUnnamed === true ? { discardUnnamed } : {}),
     };
-    return this.#json(`POST /v1/${kind}s/:namespace/undo`, { key: { namespace }, body });
+    return this.#json(
+      `POST /v1/${kind}s/:namespace/undo`,
+      { key: { namespace }, body },
+      { headers: writeHeaders() },
+    );
   }
 
   remove(kind: ConfigKind, { namespace, name }: DeploymentKey) {
-    return this.#json(`DELETE /v1/${kind}s/:namespace`, { key: { namespace }, query: { name } });
+    return this.#json(
+      `DELETE /v1/${kind}s/:namespace`,
+      { key: { namespace }, query: { name } },
+      { headers: writeHeaders() },
+    );
   }
 }

@@ -57,7 +57,7 @@ export class MusterClient {
     lines: (route, sent, signal) => this.#values(route, sent, signal),
     buffered: (route, sent) => this.#buffered(route, sent),
   });
-  readonly configs = new ConfigsClient((route, sent) => this.#json(route, sent));
+  readonly configs = new ConfigsClient((route, sent, options) => this.#json(route, sent, options));
   readonly documents = new DocumentsClient((route, sent, options) => this.#json(route, sent, options));
   readonly snapshots = new SnapshotsClient((route, sent) => this.#json(route, sent));
   readonly #listings = listingsOf((route, sent) => this.#json(route, sent));

@@ -9,6 +9,8 @@ export interface Succession {
   readonly series?: readonly GroupId[] | "new" | undefined;
   /** The `longestLeaseMs` of the predecessor's tombstone. */
   readonly priorLeaseMs?: number | undefined;
+  /** The `requests` of the predecessor's tombstone. */
+  readonly priorRequests?: readonly string[] | undefined;
 }
 
 /** Without a tombstone, the new epoch exceeds `evictedEpoch`, so fencing tokens and versions never fall. */
@@ -18,6 +20,7 @@ export function successionAfter(tombstone: CohortRecord | undefined, evictedEpoc
       epoch: tombstone.epoch + 1,
       series: seriesAfter(tombstone),
       priorLeaseMs: tombstone.longestLeaseMs,
+      priorRequests: tombstone.requests,
     };
   return evictedEpoch === 0 ? { epoch: 1 } : { epoch: evictedEpoch + 1, series: "new" };
 }

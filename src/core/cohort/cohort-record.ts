@@ -4,6 +4,7 @@ import type { CohortRecord, RecordDeclaration, Fallback } from "../../model/coho
 import { pinsField } from "../../model/images/pin.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { type CohortState, longestLeaseMs } from "./state.ts";
+import { requestsToInherit } from "./lineages/inherited-requests.ts";
 import { isReturn, lastThatRan } from "./versions/versions.ts";
 import { documentNameField } from "../../model/storage/document-cohort.ts";
 
@@ -33,6 +34,7 @@ export function recordWithDeclaration(state: CohortState): CohortRecord {
     version: versionWithDeclaration(state),
     ...(relations === undefined ? {} : { ancestry: first === undefined ? { line } : { first, line } }),
     ...omitUndefined({ declaration, longestLeaseMs: record.deleted ? longestLeaseMs(state) : undefined }),
+    ...(record.deleted && { requests: requestsToInherit(state) }),
     ...(programNames.length === 0 ? {} : { programNames }),
   };
 }

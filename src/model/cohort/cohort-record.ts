@@ -12,6 +12,9 @@ const lineageLength = 8;
 /** Maximum number of groups in `CohortRecord.series`. */
 export const seriesMax = 9;
 
+/** Maximum number of IDs in `CohortRecord.requests`. */
+export const tombstoneRequestsMax = 16;
+
 export interface CohortRecord {
   readonly deployment: DeploymentId;
   readonly namespace: string;
@@ -32,6 +35,8 @@ export interface CohortRecord {
   readonly deleted: boolean;
   /** In a tombstone: the longest lease under which a replica may still run, if that is longer than `leaseMs`. */
   readonly longestLeaseMs?: number;
+  /** In a tombstone: the IDs of the newest applied requests. 0.4.0 drops the field. */
+  readonly requests?: readonly string[];
   /**
    * The deployments of this name that were each created on the tombstone of the one before, by their first groups:
    * the one that began the series, and then this deployment's latest predecessors. Absent in epoch 1, and in the

@@ -7,6 +7,7 @@ import type { Succession } from "../../core/bootstrap/succession.ts";
 import { recoveredState } from "../../core/cohort/lineages/recovered-state.ts";
 import { initialCohortState } from "../../core/cohort/bootstrap.ts";
 import { dataNodesAmong, type DataNodes } from "../../core/cohort/scheduling/data-nodes.ts";
+import { withInheritedRequests } from "../../core/cohort/lineages/inherited-requests.ts";
 import { encodeState } from "../../core/cohort/state-codec.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import { bootstrapState } from "../../core/consensus/bootstrap.ts";
@@ -189,6 +190,7 @@ export function initialState(
     store,
     left,
     priorLeaseMs,
+    priorRequests,
   }: InitialSpec & Succession,
   { places, homes: dataNodes, hadCopies }: InitialPlacement,
   { lead, atMs }: { readonly lead: NodeId; readonly atMs: number },
@@ -224,7 +226,11 @@ export function initialState(
           sharedVersion: left.sharedVersion,
         });
   const state = chained(
-    { ...base, ...(hadCopies && { hadCopies }), ...omitUndefined({ priorLeaseMs, series: record.series }) },
+    {
+      ...withInheritedRequests(base, priorRequests),
+      ...(hadCopies && { hadCopies }),
+      ...omitUndefined({ priorLeaseMs, series: record.series }),
+    },
     omitUndefined({ left, hasBegun }),
   );
   const { snapshot } = bootstrapState(voters, encode(encodeState(state)).slice());

@@ -74,7 +74,7 @@ export class ConfigDelivery {
     const { template } = view.spec;
     const before = embeddedConfigOf(template.configs, config.name);
     if (before === undefined || workloadOf(view.spec).kind === "one-off") return undefined;
-    const requestId = sha256Hex(`configs ${config.name} ${config.setMs} ${freshness.index}`);
+    const requestId = sha256Hex(`configs ${config.name} ${config.setMs} ${view.epoch} ${freshness.index}`);
     const response = await this.#ports.deployments.change(
       view,
       { requestId, ...byField(by) },

@@ -76,13 +76,13 @@ export class ConfigPoller {
   /** Polls the store once and proposes any newer versions. Returns an error message on failure. */
   async #poll(member: CohortMember): Promise<string | undefined> {
     if (member.state === undefined) return undefined;
-    const { spec, index } = member.state;
+    const { spec, epoch, index } = member.state;
     const names = (spec.template.configs ?? []).map(({ name }) => name);
     const newest = await this.#ports.repository.newest(spec.namespace, names, false);
     if (!newest.ok) return newest.error.message;
     const configs = newerConfigsFor(spec.template, newest.value.map(embeddedConfigFrom));
     if (configs.length === 0) return undefined;
-    const requestId = sha256Hex(`look ${index} ${configs.map(({ setMs }) => setMs).join()}`);
+    const requestId = sha256Hex(`look ${epoch} ${index} ${configs.map(({ setMs }) => setMs).join()}`);
     const response = await member.change(requestId, { kind: "configs", copies: configs }, undefined);
     return response.ok ? undefined : response.error.message;
   }

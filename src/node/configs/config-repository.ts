@@ -4,7 +4,7 @@
  * A version is created by a single put-if-absent, so two writers cannot create the same version.
  */
 import * as v from "valibot";
-import type { ConfigKey } from "../../api/configs.ts";
+import type { ConfigKey, KindedKey } from "../../api/configs.ts";
 import {
   configNamePattern,
   configStoreName,
@@ -13,10 +13,12 @@ import {
 } from "../../model/storage/config.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
+import type { ValueView } from "../../model/storage/store.ts";
 import { countSchema, millisSchema } from "../../wire/schemas/scalars.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import type { ConfigValues } from "./config-values.ts";
 import type { EmbeddedConfig } from "../../model/storage/sources.ts";
+import { KeyedRequest, type Operation } from "./keyed-request.ts";
 import type { SecretKeys } from "../fleet/trust/secret-keys.ts";
 
 type AsyncOutcome<T> = Promise<Outcome<T, Problem>>;
@@ -88,13 +90,18 @@ export class ConfigRepository {
     return found(wanted.map(([name, all]) => this.#read({ namespace, name }, Math.max(...all), stale)));
   }
 
+  request(key: KindedKey, requestId: string, operation: Operation): KeyedRequest {
+    return new KeyedRequest(this.#values, key, requestId, operation);
+  }
+
   /** Returns false if another writer has already created this version. */
   async add(
     namespace: string,
     { name, version, content, ...head }: StoredConfigVersion,
+    requestId: string,
   ): AsyncOutcome<boolean> {
     const bytes = Buffer.from(`${JSON.stringify(head)}\n${content}`);
-    const added = await this.#values.add(namespace, `${name}@${version}`, bytes);
+    const added = await this.#values.add(namespace, `${name}@${version}`, bytes, requestId);
     // Remove versions beyond `configVersionsMax`. If the removal fails, the next write repeats it.
     if (added.ok && added.value && version > configVersionsMax)
       await this.remove({ namespace, name }, version - configVersionsMax);
@@ -103,16 +110,33 @@ export class ConfigRepository {
 
   /**
    * Removes all versions up to `upTo`, oldest first, so that an interrupted removal cannot make an old
-   * version current.
+   * version current. The removal of the version `upTo` decides `request`.
    */
-  async remove({ namespace, name }: ConfigKey, upTo: number): AsyncOutcome<undefined> {
-    const numbers = await this.numbers(namespace, { name, stale: false });
-    if (!numbers.ok) return numbers;
-    for (const version of (numbers.value.get(name) ?? []).filter((one) => one <= upTo)) {
-      const removed = await this.#values.remove(namespace, `${name}@${version}`);
+  async remove(
+    { namespace, name }: ConfigKey,
+    upTo: number,
+    request?: KeyedRequest,
+  ): AsyncOutcome<undefined> {
+    const listed = await this.#values.list(namespace, `${name}@`);
+    if (!listed.ok) return listed;
+    const earlier = (await request?.earlier()) ?? ok(undefined);
+    if (!earlier.ok) return earlier;
+    if (earlier.value !== undefined) return ok(undefined);
+    const numberOf = ({ key }: ValueView): number => Number(key.slice(name.length + 1));
+    const values = listed.value.filter((value) => numberOf(value) <= upTo);
+    for (const value of values.toSorted((a, b) => numberOf(a) - numberOf(b))) {
+      const isLast = numberOf(value) === upTo;
+      const removed = await this.#values.remove(
+        namespace,
+        value,
+        isLast ? request?.idOf(upTo, 1) : undefined,
+      );
       if (!removed.ok) return removed;
+      if (removed.value && isLast) return ok(undefined);
     }
-    return ok(undefined);
+    // Another request has removed the last version.
+    const recorded = await request?.recordUnchanged(upTo);
+    return recorded?.ok === false ? recorded : ok(undefined);
   }
 
   /** Encrypts a secret. A content that a stored version has keeps its ciphertext, because ciphertexts are compared. */

@@ -34,7 +34,6 @@ import {
 import { byField } from "../../model/cohort/event.ts";
 import { ok, refused } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
-import type { Confinement } from "../../model/permissions/confinement.ts";
 import { isKnown, unknownProblem, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { replacementProblem, type PromisesOn } from "./data-loss-check.ts";
@@ -43,6 +42,7 @@ import type { DeploymentRequests } from "../requests/deployments/deployment-requ
 import type { ConfigDelivery } from "./config-delivery.ts";
 import { embeddedConfigFrom, type ConfigRepository, type StoredConfigVersion } from "./config-repository.ts";
 import { embeddedConfigsProblem } from "./initial-configs.ts";
+import type { EarlierResponse, KeyedRequest } from "./keyed-request.ts";
 import { reservedProblem } from "./reserved-configs.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 
@@ -114,12 +114,12 @@ export class ConfigRequests implements ConfigsApi {
     const bytes = bytesOfContent(newContent);
     const sealed = key.kind === "secret" ? await this.#ports.repository.sealed(key, bytes) : undefined;
     if (sealed?.ok === false) return sealed;
-    return this.#write(
-      key,
-      { ...contentOfBytes(bytes), ...(sealed && { content: sealed.value }) },
-      again,
-      options,
-    );
+    const stored = { ...contentOfBytes(bytes), ...(sealed && { content: sealed.value }) };
+    const request = this.#ports.repository.request(key, options.requestId, {
+      kind: "set",
+      given: [stored, again],
+    });
+    return this.#write(key, stored, again, { ...options, request });
   }
 
   async undo(
@@ -127,6 +127,10 @@ export class ConfigRequests implements ConfigsApi {
     to: number | undefined,
     options: ConfigWriteOptions,
   ): ConfigResult<ConfigWriteResponse> {
+    const request = this.#ports.repository.request(key, options.requestId, { kind: "undo", given: to });
+    const earlier = await request.earlier();
+    if (!earlier.ok) return earlier;
+    if (earlier.value !== undefined) return this.#repeat(key, earlier.value, options);
     const versions = await this.#versions(key, false);
     if (!versions.ok) return versions;
     const views = to === undefined ? await this.#ports.deployments.listAwaitingLeaders(key.namespace) : [];
@@ -138,10 +142,14 @@ export class ConfigRequests implements ConfigsApi {
         ? versionToUndoTo(versions.value, views)
         : versions.value.find(({ version }) => version === to);
     if (found === undefined) return refused(noVersionProblem(key, versions.value, to));
-    return this.#write(key, { ...contentIn(found), restores: found.version }, false, options);
+    return this.#write(key, { ...contentIn(found), restores: found.version }, false, { ...options, request });
   }
 
-  async remove(key: KindedKey, { isConfined }: Confinement = {}): ConfigResult<undefined> {
+  async remove(key: KindedKey, { requestId, isConfined }: WriteOptions): ConfigResult<undefined> {
+    const request = this.#ports.repository.request(key, requestId, { kind: "remove" });
+    const earlier = await request.earlier();
+    if (!earlier.ok) return earlier;
+    if (earlier.value !== undefined) return ok(undefined);
     const versions = await this.#versions(key, false);
     if (!versions.ok) return versions;
     const views = await this.#ports.deployments.listAwaitingLeaders(key.namespace);
@@ -157,7 +165,7 @@ export class ConfigRequests implements ConfigsApi {
       });
     const unknown = unknownUserProblem(views, key);
     return unknown === undefined
-      ? this.#ports.repository.remove(key, versions.value[0]?.version ?? 0)
+      ? this.#ports.repository.remove(key, versions.value[0]?.version ?? 0, request)
       : refused(unknown);
   }
 
@@ -180,7 +188,7 @@ export class ConfigRequests implements ConfigsApi {
     key: KindedKey,
     newContent: Content,
     again: boolean,
-    options: ConfigWriteOptions,
+    { request, ...options }: ConfigWriteOptions & { readonly request: KeyedRequest },
   ): ConfigResult<ConfigWriteResponse> {
     const { repository, clock, deployments, delivery } = this.#ports;
     const deliver = (version: StoredConfigVersion) =>
@@ -189,6 +197,9 @@ export class ConfigRequests implements ConfigsApi {
     for (let attempt = 1; attempt <= attemptsMax; attempt++) {
       const versions = await repository.versions(key, 1, false);
       if (!versions.ok) return versions;
+      const earlier = await request.earlier();
+      if (!earlier.ok) return earlier;
+      if (earlier.value !== undefined) return this.#repeat(key, earlier.value, options);
       const [before] = versions.value;
       if (before !== undefined && kindOf(before) !== key.kind) return refused(otherKindProblem(key, before));
       const next: StoredConfigVersion = {
@@ -204,14 +215,17 @@ export class ConfigRequests implements ConfigsApi {
       };
       const problem = usersProblem(views, key, next, options);
       if (problem !== undefined) return refused(problem);
-      if (before !== undefined && isSameContent(before, newContent) && !again)
+      if (before !== undefined && isSameContent(before, newContent) && !again) {
+        const recorded = await request.recordUnchanged(before.version);
+        if (!recorded.ok) return recorded;
         return ok({ version: before.version, changed: false, users: await deliver(before) });
+      }
       const loss =
         options.discardUnnamed === true
           ? undefined
           : await replacementProblem(this.#ports.promisesOn, views, next, formatKey(key));
       if (loss !== undefined) return refused(loss);
-      const added = await repository.add(key.namespace, next);
+      const added = await repository.add(key.namespace, next, request.idOf(next.version, attempt));
       if (!added.ok) return added;
       if (added.value) return ok({ version: next.version, changed: true, users: await deliver(next) });
     }
@@ -219,6 +233,23 @@ export class ConfigRequests implements ConfigsApi {
       code: "conflict",
       message: `the ${formatKey(key)} keeps being changed by other requests`,
       next: "try again",
+    });
+  }
+
+  /** Responds to a repeated request. Delivers its version if that is still current, because the first request may have died. */
+  async #repeat(
+    key: KindedKey,
+    earlier: EarlierResponse,
+    { by }: WriteOptions,
+  ): ConfigResult<ConfigWriteResponse> {
+    const { repository, delivery } = this.#ports;
+    const versions = await repository.versions(key, 1, false);
+    const newest = versions.ok ? versions.value[0] : undefined;
+    if (newest?.version !== earlier.version || kindOf(newest) !== key.kind)
+      return ok({ ...earlier, users: [] });
+    return ok({
+      ...earlier,
+      users: await delivery.deliver(key.namespace, { copy: embeddedConfigFrom(newest), by }),
     });
   }
 }

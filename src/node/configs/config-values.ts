@@ -2,8 +2,9 @@
  * Key-value access to the store that holds a namespace's configs. A store that does not exist yet reads as
  * empty. With `stale`, a read works without quorum and may return outdated values.
  */
-import type { StoresApi } from "../../api/stores.ts";
-import type { WriteOptions } from "../../api/writes.ts";
+import type { AppliedRequest } from "../cohorts/routing/applied-requests.ts";
+import type { Stores } from "../stores/stores.ts";
+import type { ValueView } from "../../model/storage/store.ts";
 import { configStoreName as name } from "../../model/storage/config.ts";
 import { ok, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
@@ -12,10 +13,10 @@ import type { Entropy } from "../../ports/entropy.ts";
 type AsyncOutcome<T> = Promise<Outcome<T, Problem>>;
 
 export class ConfigValues {
-  readonly #stores: StoresApi;
+  readonly #stores: Stores;
   readonly #entropy: Entropy;
 
-  constructor(stores: StoresApi, entropy: Entropy) {
+  constructor(stores: Stores, entropy: Entropy) {
     this.#stores = stores;
     this.#entropy = entropy;
   }
@@ -36,18 +37,43 @@ export class ConfigValues {
    * Creates a value, or returns false if the key exists. The caller seals secrets itself, because the store
    * would decrypt a value marked `secret` for any reader.
    */
-  async add(namespace: string, key: string, bytes: Uint8Array): AsyncOutcome<boolean> {
+  async add(namespace: string, key: string, bytes: Uint8Array, requestId: string): AsyncOutcome<boolean> {
     const value = { key, bytes, secret: false };
-    const put = await this.#stores.put({ namespace, name }, value, { ifAbsent: true }, this.#request());
+    const put = await this.#stores.put({ namespace, name }, value, { ifAbsent: true }, { requestId });
     if (put.ok) return ok(true);
     return put.error.code === "changed" ? ok(false) : put;
   }
 
-  remove(namespace: string, key: string): AsyncOutcome<unknown> {
-    return this.#stores.remove({ namespace, name }, key, {}, this.#request());
+  /** Returns the current keys that start with `prefix`, with the store's version of each value. */
+  async list(namespace: string, prefix: string): AsyncOutcome<readonly ValueView[]> {
+    const found = await this.#stores.values({ namespace, name }, { prefix });
+    if (found.ok) return ok(found.value.values);
+    return found.error.code === "not-found" ? ok([]) : found;
   }
 
-  #request(): WriteOptions {
-    return { requestId: Buffer.from(this.#entropy.bytes(16)).toString("hex") };
+  /** Removes a listed value, or returns false if it has been removed or replaced since. */
+  async remove(
+    namespace: string,
+    { key, version }: ValueView,
+    requestId = this.#entropy.bytes(16).toHex(),
+  ): AsyncOutcome<boolean> {
+    const removed = await this.#stores.remove(
+      { namespace, name },
+      key,
+      { ifVersion: version },
+      { requestId },
+    );
+    if (removed.ok) return ok(true);
+    return removed.error.code === "changed" ? ok(false) : removed;
+  }
+
+  /** Adds the ID to the store's table of requests, by removing a key that no config has. */
+  writeNothing(namespace: string, requestId: string): AsyncOutcome<unknown> {
+    return this.#stores.remove({ namespace, name }, "none@0", {}, { requestId });
+  }
+
+  async applied(namespace: string, prefix: string): AsyncOutcome<readonly AppliedRequest[]> {
+    const found = await this.#stores.route.applied({ namespace, name }, prefix);
+    return !found.ok && found.error.code === "not-found" ? ok([]) : found;
   }
 }

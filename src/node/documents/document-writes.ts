@@ -2,6 +2,7 @@
 import type { DocumentsApi, DocumentWriteOptions } from "../../api/documents.ts";
 import type { WriteResponse } from "../../api/writes.ts";
 import type { UserChange } from "../../core/cohort/log/commands.ts";
+import { isRepeatAfterDeletion, refusalOfRepeat } from "../../core/cohort/lineages/inherited-requests.ts";
 import { defined } from "../../model/assert.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { byField } from "../../model/cohort/event.ts";
@@ -73,6 +74,8 @@ export class DocumentWrites {
       ifPresent: (record) => this.#change(stored, record, change, timed),
       ifAbsent: async (lookedUp) => {
         if (ifMatch !== undefined) return refused(documentChanged(stored));
+        const repeat = refusalOfRepeat(lookedUp.record, options.requestId);
+        if (repeat !== undefined) return repeat;
         if (await this.#isFull(stored.namespace)) return refused(tooManyDocuments(stored));
         return this.#create(stored, spec, await successionOf(this.#ports, spec, lookedUp), timed);
       },
@@ -93,11 +96,17 @@ export class DocumentWrites {
         if (options.ifMatch === undefined && (await this.#isLost(record))) {
           await timed.deadline.checkCaller();
           timed.deadline.beginWrite();
-          await this.#ports.directory.publish({ ...record, version: record.version + 1, deleted: true });
+          await this.#ports.directory.publish({
+            ...record,
+            version: record.version + 1,
+            deleted: true,
+            requests: [options.requestId],
+          });
           return ok({ changed: true });
         }
         const written = await this.#change(key, record, change, timed);
-        return written.ok ? ok({ changed: written.value.changed }) : written;
+        if (written.ok) return ok({ changed: written.value.changed });
+        return isRepeatAfterDeletion(written.error) ? absent : written;
       },
     }));
   }
@@ -180,7 +189,7 @@ export class DocumentWrites {
     );
     if (!response.ok) return refused(unconfirmedWrite(key, await voterNamesOf(this.#ports, record)));
     const written = response.value;
-    if (written.ok) return written;
+    if (written.ok || isRepeatAfterDeletion(written.error)) return written;
     const { code } = written.error;
     if (code === "changed") return refused(documentChanged(key));
     // The cohort is deleted. The next attempt finds its tombstone, or a new document of the same name.

@@ -5,6 +5,7 @@
 import type { WriteOptions } from "../../api/writes.ts";
 import { recordWithDeclaration } from "../../core/cohort/cohort-record.ts";
 import type { StoreChange, StoreState } from "../../core/cohort/store/state.ts";
+import { isRepeatAfterDeletion, refusalOfRepeat } from "../../core/cohort/lineages/inherited-requests.ts";
 import { changeStore } from "../../core/cohort/store/change.ts";
 import { emptyStore } from "../../core/cohort/store/state.ts";
 import { compareCohortRecords, type CohortRecord } from "../../model/cohort/cohort-record.ts";
@@ -26,6 +27,7 @@ import {
 import { singleContainer } from "../../model/deployment/template.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { deploymentIdOf, templateHashOf } from "../../wire/encoding/digest.ts";
+import { appliedOnLeader, type AppliedRequest } from "../cohorts/routing/applied-requests.ts";
 import { failedCall } from "../cohorts/routing/change-request.ts";
 import { callLeader, callLeaderForUser, type LeaderResponse } from "../cohorts/routing/leader-route.ts";
 import { mayRespond, nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
@@ -148,36 +150,43 @@ export class StoreRoute {
       return first.value.changed ? undefined : ok({ version: 0, changed: false });
     };
     return this.#ports.writes.run(`the store ${storeName(store)}`, options, (timed) =>
-      this.#withStore(
-        store,
-        timed.deadline,
-        (record) => this.#sendWrite(record, change, timed),
-        withoutStore,
-      ),
+      this.#withStore(store, timed, (record) => this.#sendWrite(record, change, timed), withoutStore),
+    );
+  }
+
+  /** Returns the store's applied writes whose request IDs start with `prefix`. */
+  async applied(store: StoreKey, prefix: string): Promise<Outcome<readonly AppliedRequest[], Problem>> {
+    const record = await this.cohortRecordOf(store);
+    if (!record.ok) return record;
+    const found = await appliedOnLeader(this.#ports, record.value, prefix);
+    if (found.ok) return found;
+    return refused(
+      noResponseProblem(record.value, await locatedView(this.#ports, record.value.voters), "read"),
     );
   }
 
   /** Returns the store's cohort record, after creating the store if it does not exist. */
   getOrCreate(store: StoreKey): Promise<Outcome<CohortRecord, Problem>> {
     return this.#ports.writes.run(`the store ${storeName(store)}`, {}, ({ deadline }) =>
-      this.#withStore(store, deadline, async (record) => ok(record)),
+      this.#withStore(store, { deadline }, async (record) => ok(record)),
     );
   }
 
   /** Calls `use` with the store's record. Creates a missing store first, unless `withoutStore` has a result. */
   #withStore<T>(
     store: StoreKey,
-    deadline: WriteDeadline,
+    request: { readonly deadline: WriteDeadline; readonly requestId?: string },
     use: (record: CohortRecord) => Promise<Outcome<T, Problem>>,
     withoutStore?: () => Outcome<T, Problem> | undefined,
   ): Promise<Outcome<T, Problem>> {
     const createAndUse = async (): Promise<Outcome<T, Problem>> => {
-      const created = await this.create(store, { deadline });
+      const created = await this.create(store, request);
+      if (!created.ok && isRepeatAfterDeletion(created.error)) return created;
       const found = created.ok ? await this.cohortRecordOf(store) : created;
       if (found.ok) return use(found.value);
       return found.error.code === "not-found" ? refused(movedStore(store)) : found;
     };
-    return writeToCohort(this.#ports.clock, deadline, {
+    return writeToCohort(this.#ports.clock, request.deadline, {
       lookUp: async () => {
         const found = await this.cohortRecordOf(store);
         if (!found.ok && found.error.code !== "not-found") return found;
@@ -198,9 +207,12 @@ export class StoreRoute {
     {
       saved,
       deadline,
+      requestId,
     }: {
       readonly saved?: { readonly epoch: number; readonly state: StoreState };
       readonly deadline?: WriteDeadline;
+      /** The ID of the write that needs the store. */
+      readonly requestId?: string;
     },
   ): Promise<Outcome<boolean, Problem>> {
     const deployment = storeIdOf(store);
@@ -210,6 +222,8 @@ export class StoreRoute {
       const { record } = lookedUp;
       const exists = saved === undefined ? record?.deleted === false : (record?.epoch ?? 0) > saved.epoch;
       if (exists) return ok(false);
+      const repeat = refusalOfRepeat(record, requestId);
+      if (repeat !== undefined) return repeat;
       if (saved === undefined && (await this.#ports.directory.storesOf(store.namespace)).length >= storesMax)
         return refused(tooManyStores(store));
       const spec = specOf(store);

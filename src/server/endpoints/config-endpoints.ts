@@ -8,7 +8,7 @@ import { configNameSchema } from "../../wire/schemas/template.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { integerInRange } from "../requests/body-values.ts";
 import { body, endpoint, json, noInput, query } from "../http/endpoint.ts";
-import { writeOptions } from "../requests/idempotency-key.ts";
+import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
 import { valueOf } from "../http/requests.ts";
 
 const named = { name: configNameSchema };
@@ -51,6 +51,7 @@ function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
       needs: "change",
       summary: `Create a new version of a ${kind} and roll it out to the deployments that use it`,
       takes: body(setBody),
+      headers: [idempotent],
       response: json("configWrite"),
       async handle({
         api,
@@ -76,9 +77,12 @@ function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
       needs: "change",
       summary: `Delete an unused ${kind} with all its versions`,
       takes: query(closedObject(named)),
+      headers: [idempotent],
       response: json("empty"),
-      async handle({ api, namespace, given: { name } }) {
-        valueOf(await api.configs.remove({ kind, namespace, name }));
+      async handle({ api, namespace, given: { name }, caller, headers, isGivenUp }) {
+        valueOf(
+          await api.configs.remove({ kind, namespace, name }, writeOptions({ caller, headers, isGivenUp })),
+        );
         return {};
       },
     }),
@@ -98,6 +102,7 @@ function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
       needs: "change",
       summary: `Create a new version of a ${kind} with the content of an earlier version`,
       takes: body(undoBody),
+      headers: [idempotent],
       response: json("configWrite"),
       handle: async ({ api, namespace, given: { name, to, ...discard }, caller, headers, isGivenUp }) =>
         valueOf(

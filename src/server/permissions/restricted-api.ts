@@ -389,7 +389,7 @@ function configsFor(api: NodeApi["configs"], caller: Caller): NodeApi["configs"]
     content: (key, version) => withCallerErrors(caller, api.content(key, version)),
     set: (key, given, options) => withCallerErrors(caller, api.set(key, given, { ...options, ...confined })),
     undo: (key, to, options) => withCallerErrors(caller, api.undo(key, to, { ...options, ...confined })),
-    remove: (key) => withCallerErrors(caller, api.remove(key, confined)),
+    remove: (key, options) => withCallerErrors(caller, api.remove(key, { ...options, ...confined })),
   };
 }
 

@@ -31,6 +31,7 @@ import {
   textSchema,
   openEnumSchema,
   causeSchema,
+  requestIdSchema,
 } from "../schemas/scalars.ts";
 import { embeddedConfigsSchema, portsSchema, templateSchema } from "../schemas/template.ts";
 import { peerViewRules } from "../views/deployments.ts";
@@ -50,8 +51,6 @@ import { warningsSchema } from "../schemas/warnings.ts";
 import { stopReservations } from "../../model/deployment/disruption.ts";
 import { byKind } from "../schemas/by-kind.ts";
 
-export const requestIdLengthMax = 64;
-export const requestIdSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(requestIdLengthMax));
 const promiseIdsSchema = v.array(promiseIdSchema);
 const slotsSchema = v.array(countSchema);
 

@@ -11,13 +11,7 @@ import {
   taintsSchema,
 } from "../membership/messages.ts";
 import { expiringInviteSchema } from "../membership/invites.ts";
-import {
-  heldSchema,
-  receiptSchema,
-  requestIdSchema,
-  bySchema,
-  userChangeSchema,
-} from "../cohort/log-entries.ts";
+import { heldSchema, receiptSchema, bySchema, userChangeSchema } from "../cohort/log-entries.ts";
 import { wireguardEndpoints } from "./wireguard.ts";
 import { snapshotSchema } from "../cohort/consensus.ts";
 import {
@@ -55,6 +49,7 @@ import {
   textSchema,
   causeSchema,
   nameSchema,
+  requestIdSchema,
 } from "../schemas/scalars.ts";
 import {
   embeddedConfigsSchema,
@@ -360,6 +355,19 @@ export const methods = {
   cohortOf: { name: "fleet.cohort-of", request: cohortOfRequestSchema, response: cohortOfResponseSchema },
   acknowledge: { name: "promise.acknowledge", request: acknowledgeRequestSchema, response: emptySchema },
   change: { name: "cohort.change", request: changeRequestSchema, response: changeResponseSchema },
+  appliedRequests: {
+    name: "cohort.applied-requests",
+    /** With `isStale`, any member responds from its own state. */
+    request: v.object({ group: groupIdSchema, prefix: requestIdSchema, isStale: v.boolean() }),
+    response: v.variant("kind", [
+      v.object({
+        kind: v.literal("applied"),
+        requests: v.array(v.object({ requestId: requestIdSchema, receipt: receiptSchema })),
+      }),
+      v.object({ kind: v.literal("not-steward"), steward: v.exactOptional(idSchema) }),
+      v.object({ kind: v.literal("unknown-group") }),
+    ]),
+  },
   found: { name: "cohort.found", request: foundRequestSchema, response: emptySchema },
   abandon: { name: "cohort.abandon", request: groupRequestSchema, response: emptySchema },
   remains: { name: "cohort.remains", request: remainsRequestSchema, response: remainsResponseSchema },

@@ -6,7 +6,7 @@ import { leaseMsSchema } from "./leases.ts";
 import { programNamesSchema, programsSchema } from "./programs.ts";
 import * as v from "valibot";
 import { addressFamilies } from "../../model/network/endpoints.ts";
-import { seriesMax } from "../../model/cohort/cohort-record.ts";
+import { seriesMax, tombstoneRequestsMax } from "../../model/cohort/cohort-record.ts";
 import { pinOrigins } from "../../model/images/pin.ts";
 import { refusalReasons } from "../../model/scheduling/offers.ts";
 import { problemCodes } from "../../model/problems/problem.ts";
@@ -29,6 +29,7 @@ import {
   textSchema,
   reachEntries,
   causeSchema,
+  requestIdSchema,
 } from "./scalars.ts";
 import { portsSchema, resourcesSchema, templateSchema, type FieldsOf } from "./template.ts";
 import { sleepModes, sleepStatuses } from "../../model/deployment/sleep.ts";
@@ -319,6 +320,7 @@ export const cohortRecordSchema = v.object({
   founder: idSchema,
   voters: v.pipe(v.array(idSchema), v.maxLength(64)),
   deleted: v.boolean(),
+  requests: v.exactOptional(v.pipe(v.array(requestIdSchema), v.maxLength(tombstoneRequestsMax))),
   series: v.exactOptional(seriesSchema),
   ancestry: v.exactOptional(
     v.object({

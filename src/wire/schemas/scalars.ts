@@ -115,3 +115,6 @@ export function enumWithFallbackSchema<const Values extends readonly string[]>(
     v.transform((word): Values[number] => values.find((known) => known === word) ?? other),
   );
 }
+
+export const requestIdLengthMax = 64;
+export const requestIdSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(requestIdLengthMax));

@@ -1,8 +1,7 @@
 /** Schemas of the RPCs to the members of a store's cohort. */
 import * as v from "valibot";
-import { requestIdSchema } from "../cohort/log-entries.ts";
 import { problemSchema } from "../schemas/domain.ts";
-import { countSchema, groupIdSchema, idSchema } from "../schemas/scalars.ts";
+import { countSchema, groupIdSchema, idSchema, requestIdSchema } from "../schemas/scalars.ts";
 import { storeChangeSchema, storeStateSchema, valueKeySchema } from "./values.ts";
 
 export const redirectResponses = [

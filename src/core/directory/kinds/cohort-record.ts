@@ -13,7 +13,8 @@ export const cohortRecord: Kind<CohortRecord> = {
       compareCohortRecords(a, b) ||
       compareText(text(a), text(b)) ||
       Number(a.declaration !== undefined) - Number(b.declaration !== undefined) ||
-      Number(a.series !== undefined) - Number(b.series !== undefined);
+      Number(a.series !== undefined) - Number(b.series !== undefined) ||
+      Number(a.requests !== undefined) - Number(b.requests !== undefined);
     return order >= 0 ? a : b;
   },
   text,
@@ -37,6 +38,7 @@ function text({
   programNames: _programNames,
   longestLeaseMs: _longestLeaseMs,
   series: _series,
+  requests: _requests,
   ...rest
 }: CohortRecord): string {
   return JSON.stringify(Object.entries(rest).sort(([a], [b]) => compareText(a, b)));

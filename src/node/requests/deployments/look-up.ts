@@ -4,6 +4,7 @@
  * when it is certain.
  */
 import type { DeploymentKey } from "../../../api/deployments.ts";
+import { requestsToInherit } from "../../../core/cohort/lineages/inherited-requests.ts";
 import { nearestIds } from "../../../core/directory/nearest-nodes.ts";
 import { directoryDefaults } from "../../../core/directory/protocol.ts";
 import { advise, brieflyForEach } from "../../../model/problems/advice-text.ts";
@@ -45,7 +46,8 @@ export async function lookUp(ports: LookUpPorts, deployment: DeploymentId): Prom
   if (own?.state === undefined) return published;
   if (record !== undefined && compareCohortRecords(own.record, record) <= 0) return published;
   if (isLiving(own)) return { ...published, record: own.record };
-  return { ...published, record: { ...own.record, deleted: true }, isOwnTombstone: record === undefined };
+  const tombstone = { ...own.record, deleted: true, requests: requestsToInherit(own.state) };
+  return { ...published, record: tombstone, isOwnTombstone: record === undefined };
 }
 
 function isLiving({ record, state }: CohortMember): boolean {

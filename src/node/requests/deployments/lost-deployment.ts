@@ -39,13 +39,13 @@ export async function isLost(ports: LostDeploymentPorts, record: CohortRecord): 
 export async function deleteLost(
   { directory, discovery }: LostDeploymentPorts,
   record: CohortRecord,
-  { isConfined, deadline }: WithDeadline,
+  { isConfined, deadline, requestId }: WithDeadline,
 ): Promise<Outcome<WriteResponse, Problem>> {
   if (isConfined === true) return refused(unknownReachProblem(deploymentName(record)));
   const { deployment, epoch, version } = record;
   deadline.beginWrite();
   if (discovery.isPartial) await removeFromIndexes(directory, record);
   deadline.throwIfCancelled();
-  await directory.publish({ ...record, version: version + 1, deleted: true });
+  await directory.publish({ ...record, version: version + 1, deleted: true, requests: [requestId] });
   return ok({ deployment, templateHash: "", desired: 0, changed: true, epoch, index: 0, notes: [] });
 }

@@ -37,6 +37,7 @@ import type { Reporter } from "../../promises/reporter.ts";
 import type { Turn } from "../../turn/turn.ts";
 import { cohortView, deploymentView, type FleetView } from "../../cohorts/views/deployment-views.ts";
 import { serveStorageRequest } from "../../cohorts/leader/storage-requests.ts";
+import { serveAppliedRequests } from "../../cohorts/routing/applied-requests.ts";
 import { localCopies } from "../../cohorts/copy-survey.ts";
 import { storedHistoryOf } from "../../../core/cohort/log/history-chain.ts";
 
@@ -61,6 +62,7 @@ export function installHandlers(ports: HandlerPorts): void {
   installTableHandlers(ports);
   installCohortHandlers(ports);
   installViewHandlers(ports);
+  serveAppliedRequests(ports);
 }
 
 function installTableHandlers(ports: HandlerPorts): void {

@@ -17,7 +17,7 @@ import { keepsData, sharedVolumesOf } from "../../../model/deployment/template.t
 import { unknownProblem } from "../../../model/deployment/listed-deployment.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
-import { requestIdLengthMax } from "../../../wire/cohort/log-entries.ts";
+import { requestIdLengthMax } from "../../../wire/schemas/scalars.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
 import { hasDataAmong, hasOnly, lostData, type NamedVolume, type LostData } from "./lost-data.ts";
 import { missingVolumes } from "./missing-volumes.ts";

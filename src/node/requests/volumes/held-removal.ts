@@ -1,6 +1,7 @@
 /** Removes a shared replicated volume from the fleet: first its holder, and then each copy. */
 import { type Clock, pause } from "../../../ports/clock.ts";
 import type { DeploymentKey, DeploymentsApi } from "../../../api/deployments.ts";
+import { isRepeatAfterDeletion } from "../../../core/cohort/lineages/inherited-requests.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { type Problem, ProblemError } from "../../../model/problems/problem.ts";
@@ -71,7 +72,9 @@ export class HeldRemoval {
       (await this.#changingUserProblem(`${namespace}/${volume}`, all, logged));
     if (problem !== undefined) throw new ProblemError(problem);
     const deleted = await deployments.delete(key, options);
-    if (!deleted.ok && deleted.error.code !== "not-found") throw new ProblemError(deleted.error);
+    // The copies of a volume that was created again after the first request must stay.
+    if (!deleted.ok && (deleted.error.code !== "not-found" || isRepeatAfterDeletion(deleted.error)))
+      throw new ProblemError(deleted.error);
     const targets = new Map([...withCopy, ...logged].map(({ node, nodeName }) => [node, nodeName]));
     await this.#removeCopies(`${namespace}/${volume}`, targets);
   }

@@ -1,0 +1,73 @@
+/** Repeated requests for deployments, stores and documents that the leader's table alone does not recognize. */
+import { expect, test } from "bun:test";
+import { singleContainer } from "../../src/model/deployment/template.ts";
+import { key } from "../storage/one-volume.ts";
+import { ApiFleet, call, declare, specOf } from "./harness.ts";
+
+const kinds = {
+  deployment: {
+    put: (text: string) => declare(specOf(`web:${text}`)),
+    remove: call("DELETE /v1/deployments/:namespace/:name", { key }),
+  },
+  store: {
+    put: (text: string) =>
+      call("PUT /v1/stores/:namespace/:name/values/:key", {
+        key: { ...key, key: "a" },
+        query: {},
+        content: Buffer.from(text),
+      }),
+    remove: call("DELETE /v1/stores/:namespace/:name", { key }),
+  },
+  document: {
+    put: (text: string) =>
+      call("PUT /v1/documents/:namespace/:name", { key, query: {}, content: Buffer.from(text) }),
+    remove: call("DELETE /v1/documents/:namespace/:name", { key }),
+  },
+};
+
+test.each(
+  Object.entries(kinds).flatMap(([kind, calls]) => [1, 5].map((nodes) => [kind, nodes, calls] as const)),
+)(
+  "a repeat neither recreates a deleted %s nor changes its successors in a fleet of %d",
+  async (_kind, nodes, { put, remove }) => {
+    await using fleet = await ApiFleet.start({ nodes });
+    await fleet.accepted(put("a"), { id: "put" });
+    await fleet.accepted(remove, { id: "remove" });
+    const isHarmless = async (): Promise<void> => {
+      const before = await fleet.state();
+      for (const node of fleet.world.live) {
+        const { problem } = (await fleet.send(put("a"), { id: "put", node })).body;
+        expect(problem).toMatchObject({
+          code: "not-found",
+          message: expect.stringContaining("Idempotency-Key"),
+        });
+        await fleet.send(remove, { id: "remove", node });
+      }
+      expect(await fleet.state()).toBe(before);
+    };
+    await isHarmless();
+    for (const change of [put("b"), remove, put("c")]) {
+      await fleet.accepted(change);
+      await isHarmless();
+    }
+  },
+);
+
+test("a repeat that a quota or a missing secret would now refuse gets its first response", async () => {
+  await using fleet = await ApiFleet.start();
+  const scale = (replicas: number) =>
+    call("PUT /v1/deployments/:namespace/:name/scale", { key, body: { replicas } });
+  await fleet.accepted(call("PUT /v1/secrets/:namespace", { key, body: { name: "word", content: "a" } }));
+  const user = declare(
+    specOf("web", { template: singleContainer({ image: "web", env: { WORD: { from: "word" } } }) }),
+  );
+  const declared = await fleet.accepted(user, { id: "declare" });
+  const scaled = await fleet.accepted(scale(3), { id: "scale" });
+  await fleet.accepted(declare(specOf("web")));
+  await fleet.accepted(call("DELETE /v1/secrets/:namespace", { key, query: { name: "word" } }));
+  await fleet.accepted(call("PUT /v1/namespaces", { body: { name: key.namespace, quota: { replicas: 2 } } }));
+  await fleet.state();
+  expect((await fleet.send(scale(3))).body.problem?.code).toBe("over-quota");
+  expect(await fleet.send(scale(3), { id: "scale" })).toEqual(scaled);
+  expect(await fleet.send(user, { id: "declare" })).toEqual(declared);
+});
