@@ -10,6 +10,7 @@ import { growth } from "./growth.ts";
 import { merges } from "./merges.ts";
 import { namespaces } from "./namespaces.ts";
 import { nodeStartup } from "./node-startup.ts";
+import { overwrittenBlocks } from "./overwritten-blocks.ts";
 import { recovery } from "./recovery.ts";
 import type { Regression } from "./regression.ts";
 import { replicatedVolumes } from "./replicated-volumes.ts";
@@ -35,6 +36,7 @@ export const regressions: readonly Regression[] = [
   ...merges,
   ...namespaces,
   ...nodeStartup,
+  ...overwrittenBlocks,
   ...recovery,
   ...replicatedVolumes,
   ...retries,

@@ -76,7 +76,7 @@ export class ImageDamage {
         if (node.isPowered) world.powerOff(node);
         fleet.restarts.set(node, world.clock.now() + forMs);
         node.disks.copies.set(id, { ...snapshot, image });
-        image.undoLog = snapshot.image.undoLog;
+        image.resyncLog = snapshot.image.resyncLog;
       }
       image.overwrite(snapshot.image);
     } else if (kind === "deleted image") image.file = "deleted";

@@ -272,7 +272,7 @@ export class DataChecker {
 
 /** Reads a block as it would be after a power cut and `undoResync`. */
 function readRestored(image: MemoryImage, block: string): string {
-  return image.undoLog?.get(block) ?? image.readDurable(block);
+  return image.resyncLog?.get(block) ?? image.readDurable(block);
 }
 
 function generationOf({ node, copy }: Writer): Generation | undefined {

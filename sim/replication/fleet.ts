@@ -25,6 +25,7 @@ export interface FleetOptions {
 const polled: ReadonlySet<string> = new Set([
   "status",
   "list",
+  "listOverwritten",
   "capacity",
   "usage",
   "isServing",

@@ -6,7 +6,12 @@ export type LogFields = Readonly<Record<string, string | number | boolean | unde
 };
 
 /** Identifies a line that programs look for, so that its message can be reworded. */
-export type LogCode = "internal-error" | "discarded-by-conflict" | "discarded-by-deletion" | "copy-resynced";
+export type LogCode =
+  | "internal-error"
+  | "discarded-by-conflict"
+  | "discarded-by-deletion"
+  | "copy-resynced"
+  | "overwritten-removed";
 
 /**
  * The levels are:

@@ -27,6 +27,14 @@ export interface StoredCopy {
   readonly expires?: true;
 }
 
+/** The earlier content of the blocks that the patches of one finished resync have overwritten. */
+export interface OverwrittenBlocks {
+  readonly copy: CopyId;
+  /** The end of the resync. Rises with each resync of the copy. */
+  readonly atMs: number;
+  readonly bytes: number;
+}
+
 /** The check before a mount has found errors in the image's file system. */
 export class DamagedFileSystemError extends VolumeError {}
 
@@ -104,6 +112,7 @@ export interface CopyFiles {
   /**
    * Returns the space for new copies, or what this machine lacks to keep any. `unusable` names programs that are
    * too old or broken. The machine then accepts no new copy, but still tries to mount those that it has.
+   * The space of `OverwrittenBlocks` counts as free, because a copy or a resync that needs it removes them.
    */
   capacity(): Promise<
     { readonly freeBytes: number; readonly unusable?: string } | { readonly missing: string }
@@ -127,7 +136,8 @@ export interface CopyFiles {
   /**
    * Syncs the image file, and then replaces the metadata atomically and durably. Needs no free space, and rejects
    * if the image is lost or replaced. From a change to `inconsistent` until the change back, each block is saved
-   * before a patch or a link overwrites it. A write whose block cannot be saved fails.
+   * before a patch or a link overwrites it. A write whose block cannot be saved fails. After the change back, the
+   * blocks that patches have overwritten stay with the copy.
    */
   writeMetadata(id: CopyId, metadata: CopyMetadata): Promise<void>;
   /** Returns a copy that is not in use to its state before an unfinished resync, if it had one. */
@@ -147,6 +157,12 @@ export interface CopyFiles {
   /** Keeps a copy that is not in use under a new ID. A copy whose image is missing or empty is removed. */
   setAside(id: CopyId, atMs: number, options?: { readonly expires: boolean }): Promise<void>;
   remove(id: CopyId): Promise<void>;
+  /**
+   * Makes the overwritten blocks of all copies readable for a user, and lists them, oldest first. If that fails for
+   * one resync, removes its blocks and rejects. Delays no other method, and must not be called concurrently.
+   */
+  listOverwritten(): Promise<readonly OverwrittenBlocks[]>;
+  removeOverwritten(blocks: OverwrittenBlocks): Promise<void>;
 }
 
 export interface PrimaryDisks {

@@ -22,7 +22,8 @@ import { attachLoopDevice, detachLoopDevice } from "../../src/linux/loop-device.
 import { withQmp } from "../../src/linux/qmp.ts";
 import { programOutput, runProgram } from "../../src/linux/run-program.ts";
 import { assert } from "../../src/model/assert.ts";
-import type { ReplicatedDisks } from "../../src/ports/replicated-disks.ts";
+import type { OverwrittenBlocks, ReplicatedDisks } from "../../src/ports/replicated-disks.ts";
+import { readOverwrittenFile } from "./overwritten-file.ts";
 import { type DiskMachine, DiskPair, type Files, id, sizeBytes } from "./replicated-disks-suite.ts";
 
 export const diskPrograms = ["qemu-storage-daemon", "nbdfuse", "socat", "mkfs.ext4", "losetup"];
@@ -176,6 +177,10 @@ export class QemuMachine implements DiskMachine {
       ? (await withQmp(this.primary.path, blockNodes)).keys()
       : [];
     return [...readdirSync(this.root), ...nodes].filter((name) => /snapshot|filter|saved/.test(name));
+  }
+
+  readOverwritten({ copy, atMs }: OverwrittenBlocks): Promise<string> {
+    return readOverwrittenFile(join(this.root, copy), String(atMs), "data/early");
   }
 
   async imageDigest(): Promise<string> {

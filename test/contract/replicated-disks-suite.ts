@@ -1,11 +1,14 @@
 /** The contract of `ReplicatedDisks`, on two machines. */
 import { describe, expect, test } from "bun:test";
+import { defined } from "../../src/model/assert.ts";
 import type { CopyMetadata } from "../../src/model/storage/replication.ts";
 import {
+  blockBytes,
   comparisonBytesMax,
   DamagedFileSystemError,
   pageBytes,
   type LinkTarget,
+  type OverwrittenBlocks,
   type ReplicatedDisks,
 } from "../../src/ports/replicated-disks.ts";
 import { VolumeError } from "../../src/ports/volume-store.ts";
@@ -37,6 +40,8 @@ export interface DiskMachine extends AsyncDisposable {
   damage(kind: "deleted" | "truncated" | "superblock" | "inode" | "content"): Promise<void>;
   /** Returns a function that overwrites the image with its present content. */
   backUpImage(): Promise<() => Promise<unknown>>;
+  /** Returns the file `data/early` of an idle copy as a user reads it from the overwritten blocks. */
+  readOverwritten(blocks: OverwrittenBlocks): Promise<string | undefined>;
   /** Returns a text that is the same for equal images. */
   imageDigest(): Promise<string>;
 }
@@ -114,6 +119,29 @@ export class DiskPair<Machine extends DiskMachine = DiskMachine> {
     const target = await this.link();
     await this.a.disks.resync(id, "first");
     return target;
+  }
+
+  /** Compares the images as a resync of an intact copy does, and leaves a link. */
+  async resyncInFull(): Promise<void> {
+    await this.a.disks.unlink(id);
+    await this.b.disks.stopServing(id);
+    await this.b.disks.writeMetadata(id, { ...metadata, state: "inconsistent" });
+    await this.compare();
+    await this.link();
+    await this.b.disks.writeMetadata(id, metadata);
+  }
+
+  /** Lets a resync copy a damaged `data/early` to `b`, and returns the blocks that `b` keeps. */
+  async copyDamage(): Promise<OverwrittenBlocks> {
+    await this.start();
+    await this.write("early");
+    await this.a.settle(this.data);
+    await this.a.damage("content");
+    await this.resyncInFull();
+    this.b.restartAgent();
+    const listed = await this.b.disks.listOverwritten();
+    expect(listed).toMatchObject([{ copy: id, atMs: metadata.writtenMs }]);
+    return defined(listed[0], "the overwritten blocks");
   }
 
   async write(name: string, text = name): Promise<void> {
@@ -448,6 +476,43 @@ export function runReplicatedDisksSuite(name: string, setup: () => Promise<DiskP
         await b.disks.undoResync(id);
         expect(await b.imageDigest()).toBe(before);
         expect((await b.disks.list())[0]?.metadata).toEqual(metadata);
+        expect(await b.disks.listOverwritten()).toEqual([]);
+      },
+    );
+
+    scenario(
+      "overwritten blocks outlast later writes and resyncs, and end with their copy",
+      async (pair, a, b) => {
+        const first = await pair.copyDamage();
+        await a.disks.unlink(id);
+        await pair.write("later", "z".repeat(4e5));
+        await a.settle(pair.data);
+        await pair.resyncInFull();
+        await a.disks.resync(id, "first");
+        await pair.expectEqualAfterUnmount();
+        await b.cyclePower();
+        const [, second] = await b.disks.listOverwritten();
+        expect(second?.atMs).toBe(first.atMs + 1);
+        await b.disks.removeOverwritten(defined(second, "the second resync's blocks"));
+        expect(await b.readOverwritten(first)).toBe("early");
+        await b.disks.setAside(id, 5);
+        expect(await b.disks.listOverwritten()).toEqual([{ ...first, copy: `${id}.old-5` }]);
+        await b.disks.remove(`${id}.old-5`);
+        expect(await b.disks.listOverwritten()).toEqual([]);
+      },
+    );
+
+    scenario(
+      "overwritten blocks count as free space, and give way to a copy that fits",
+      async (pair, _, b) => {
+        const blocks = await pair.copyDamage();
+        await b.disks.stopServing(id);
+        const capacity = await b.disks.capacity();
+        const limitBytes = sizeBytes + ("missing" in capacity ? 0 : capacity.freeBytes);
+        await rejection(b.disks.reserve(id, 2 * limitBytes));
+        expect(await b.disks.listOverwritten()).toEqual([blocks]);
+        await b.disks.reserve(id, limitBytes - blockBytes / 2);
+        expect(await b.disks.listOverwritten()).toEqual([]);
       },
     );
 

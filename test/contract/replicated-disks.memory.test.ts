@@ -61,6 +61,7 @@ function machineOn(network: MemoryLinkNetwork, name: string): DiskMachine {
     },
     killDaemon: async () => host.killDaemons(),
     failDisk: async () => host.failDisk(),
+    readOverwritten: async ({ atMs }) => image().keptLogs.get(atMs)?.get("data/early"),
     imageDigest: async () =>
       String(Bun.hash([...(host.copies.get(id)?.image.blocks ?? [])].map(String).toSorted().join())),
     [Symbol.asyncDispose]: async () => host.losePower(),

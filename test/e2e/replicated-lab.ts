@@ -110,7 +110,7 @@ export function receivedBytes(fleet: Fleet, machine: string): number {
 }
 
 /** Returns the directory of the only copy on a machine. */
-function copyDirectory(fleet: Fleet, machine: string): string {
+export function copyDirectory(fleet: Fleet, machine: string): string {
   const directory = labOf(fleet).pathOf(machine, join(fleet.dataDirectory(machine), "copies"));
   const [id] = readdirSync(directory).filter((one) => existsSync(join(directory, one, "copy.json")));
   return join(directory, defined(id, `a copy on ${machine}`));

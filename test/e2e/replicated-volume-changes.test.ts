@@ -4,13 +4,23 @@
  * flushes are dropped.
  */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
-import { readFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
 import { defined } from "../../src/model/assert.ts";
+import { readOverwrittenFile } from "../contract/overwritten-file.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { DatabaseWriters } from "./database-writers.ts";
 import { Fleet } from "./fleet.ts";
-import { canReplicate, damageText, labOf, machinesWithText, untilCurrent } from "./replicated-lab.ts";
+import {
+  canReplicate,
+  continuesWithout,
+  copyDirectory,
+  damageText,
+  labOf,
+  machinesWithText,
+  untilCurrent,
+} from "./replicated-lab.ts";
 
 const isPossible = canReplicate("changes of replicated volumes");
 const replicated = { copies: 2, storage: "64Mi" };
@@ -95,6 +105,30 @@ describe.skipIf(!isPossible)("in a fleet of three", () => {
     await untilCurrent(fleet);
     expect(await fleet.text("n1", "volume", "verify", "db")).toContain("the copies are equal");
     await fleet.text(secondary, "volume", "rm", "--old", "db/sqlite");
+  });
+
+  test("a file that was damaged on the secondary can be read intact after a failover and a resync", async () => {
+    const lab = labOf(fleet);
+    const script = "{ seq 30000; echo precious-text; seq 30000; } >/data/scan; sync -f /data; cat /data/scan";
+    const intact = await fleet.text("n1", "exec", "db", "--", "sh", "-ec", script);
+    const { primary, secondary } = await untilCurrent(fleet);
+    await damageText(fleet, secondary, "precious-text", sizeBytes);
+    await lab.kill(primary);
+    expect(await continuesWithout(fleet, primary)).toBe(true);
+    await writers.untilWritten();
+    await lab.start(primary);
+    await untilCurrent(fleet);
+    expect(await fleet.text("n1", "volume", "verify", "db")).toContain("the copies are equal");
+    expect(await fleet.text("n1", "exec", "db", "--", "cat", "/data/scan")).toContain("?recious-text");
+    const copy = copyDirectory(fleet, primary);
+    const time = await waitFor("the overwritten blocks are readable", () => {
+      const newest = readdirSync(join(copy, "overwritten")).toSorted().at(-1) ?? "";
+      return existsSync(join(copy, "overwritten", newest, "extents")) ? newest : undefined;
+    });
+    await fleet.text("n1", "stop", "db", "--wait", "--timeout=5m");
+    const found = await readOverwrittenFile(copy, time, "sqlite/scan");
+    await fleet.text("n1", "scale", "db", "1", "--wait", "--timeout=5m");
+    expect(found.trim()).toBe(intact.trim());
   });
 
   test("without its agent, a replica stops gracefully, and its last unsynced file reaches the second copy", async () => {

@@ -345,6 +345,25 @@ if (canRun("replicated disks", [...diskPrograms, "python3"])) {
     expect(await disks.list()).toEqual([]);
   });
 
+  test("a resync on a nearly full disk removes the blocks of an earlier one, and does not keep its own", async () => {
+    await using pair = await qemuPair();
+    const { a, b } = pair;
+    await pair.start();
+    const overwrite = async (): Promise<void> => {
+      await a.disks.unlink(id);
+      await shell(pair.data, "dd if=/dev/urandom of=large bs=1000000 count=8 conv=notrunc,fsync");
+    };
+    await pair.write("large", "x".repeat(8e6));
+    await overwrite();
+    await pair.resyncInFull();
+    expect((await b.disks.listOverwritten())[0]?.bytes).toBeGreaterThan(8e6);
+    await overwrite();
+    await shell(b.disk, `fallocate -l ${statfsSync(b.disk).bavail * 4_096 - 28 * 2 ** 20} filler`);
+    await pair.resyncInFull();
+    expect(await rejection(b.disks.listOverwritten())).toContain("too little free space");
+    expect(await b.disks.listOverwritten()).toEqual([]);
+  });
+
   test("an undo log that outgrows its space ends the link, leaves space free, and is still undone", async () => {
     await using pair = await qemuPair();
     const { a, b } = pair;

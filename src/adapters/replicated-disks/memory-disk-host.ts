@@ -2,7 +2,12 @@
  * The copies, mounts and servers of a simulated machine, and their faults. This state outlives the agent: each
  * agent run opens a new `MemoryDisks` on it.
  */
-import type { CopyId, StoredCopy } from "../../ports/replicated-disks.ts";
+import {
+  blockBytes,
+  type CopyId,
+  type OverwrittenBlocks,
+  type StoredCopy,
+} from "../../ports/replicated-disks.ts";
 import type { MemoryImage } from "./memory-image.ts";
 import type { LinkEnd, MemoryLinkNetwork, MemoryServer } from "./memory-link.ts";
 import type { MemoryMount } from "./memory-mount.ts";
@@ -45,6 +50,26 @@ export class MemoryDiskHost implements LinkEnd {
   get freeBytes(): number {
     const usedBytes = [...this.copies.values()].reduce((sum, copy) => sum + copy.sizeBytes, 0);
     return Math.max(0, this.capacityBytes - usedBytes);
+  }
+
+  /** Oldest first. `freeBytes` includes their space. */
+  get overwrittenBlocks(): readonly OverwrittenBlocks[] {
+    return [...this.copies.values()]
+      .flatMap(({ id, image }) =>
+        [...image.keptLogs].map(([atMs, { size }]) => ({ copy: id, atMs, bytes: size * blockBytes })),
+      )
+      .toSorted((a, b) => a.atMs - b.atMs);
+  }
+
+  removeOverwritten({ copy, atMs }: OverwrittenBlocks): void {
+    this.copies.get(copy)?.image.keptLogs.delete(atMs);
+  }
+
+  /** Removes the oldest overwritten blocks, as far as a copy needs their space. */
+  makeRoom(neededBytes: number): void {
+    let leftBytes = this.freeBytes - neededBytes;
+    for (const blocks of this.overwrittenBlocks.toReversed())
+      if ((leftBytes -= blocks.bytes) < 0) this.removeOverwritten(blocks);
   }
 
   /** True while the disk or a daemon has a fault. */

@@ -15,6 +15,7 @@ import {
   type LinkTarget,
   type MountMode,
   type MountStatus,
+  type OverwrittenBlocks,
   type ReplicatedDisks,
   type SnapshotControl,
   type StoredCopy,
@@ -87,7 +88,7 @@ export class MemoryDisks implements ReplicatedDisks {
       const { beforeResync, ...copy } = this.#copy(id);
       if (this.#faultOf(id) === undefined) return;
       if (copy.image.file === "deleted") throw diskError(id, "the image is missing");
-      Object.assign(copy.image, { file: "present", undoLog: undefined, revision: copy.revision });
+      Object.assign(copy.image, { file: "present", resyncLog: undefined, revision: copy.revision });
       this.#host.copies.set(id, { ...copy, metadata: beforeResync ?? copy.metadata });
     });
   }
@@ -196,6 +197,14 @@ export class MemoryDisks implements ReplicatedDisks {
   async remove(id: CopyId): Promise<void> {
     const { copies } = this.#host;
     await this.#slowly(() => copies.has(id) && copies.delete(this.#unusedCopy(id).id));
+  }
+
+  async listOverwritten(): Promise<readonly OverwrittenBlocks[]> {
+    return this.#host.overwrittenBlocks;
+  }
+
+  async removeOverwritten(blocks: OverwrittenBlocks): Promise<void> {
+    return this.#slowly(() => this.#host.removeOverwritten(blocks));
   }
 
   async mount(
@@ -370,7 +379,7 @@ export class MemoryDisks implements ReplicatedDisks {
   }
 
   async patch(id: CopyId, patch: Uint8Array): Promise<void> {
-    return this.#slowly(() => this.#resyncTarget(id).write(...(decode(patch) as Block)));
+    return this.#slowly(() => this.#resyncTarget(id).patch(...(decode(patch) as Block)));
   }
 
   async serve(id: CopyId, { writeThrough, ...listener }: Omit<LinkTarget, "port">): Promise<LinkTarget> {
@@ -423,6 +432,7 @@ export class MemoryDisks implements ReplicatedDisks {
   #checkDisk(id: CopyId, neededBytes = 0): void {
     if (this.#host.isDiskFailing) throw diskError(id, "Input/output error");
     if (neededBytes > 0 && neededBytes > this.#host.freeBytes) throw diskError(id, "No space left on device");
+    if (neededBytes > 0) this.#host.makeRoom(neededBytes);
   }
 
   #copy(id: CopyId): MemoryCopy {
@@ -463,7 +473,8 @@ export class MemoryDisks implements ReplicatedDisks {
     const { image } = copy;
     const last = copy.metadata.state === "inconsistent" ? earlier : copy.metadata;
     const beforeResync = metadata.state === "inconsistent" ? last : undefined;
-    image.undoLog = beforeResync && (image.undoLog ?? new Map());
+    if (beforeResync === undefined) image.endResync(metadata.writtenMs);
+    else image.resyncLog ??= new Map();
     this.#host.copies.set(id, {
       ...copy,
       metadata,
@@ -474,7 +485,7 @@ export class MemoryDisks implements ReplicatedDisks {
 
   #resyncTarget(id: CopyId): MemoryImage {
     const { image } = this.#unusedCopy(id);
-    if (image.undoLog !== undefined && this.#host.freeBytes <= 0)
+    if (image.resyncLog !== undefined && this.#host.freeBytes <= 0)
       throw diskError(id, "the disk has too little free space to keep the copy's earlier state");
     return image;
   }

@@ -19,7 +19,11 @@ export class MemoryImage {
   /** A deleted image works until its mount or server ends. */
   file: "present" | "deleted" | "truncated" = "present";
   /** During a resync, the earlier content of each overwritten block. */
-  undoLog: Map<string, string> | undefined;
+  resyncLog: Map<string, string> | undefined;
+  /** The part of `resyncLog` that patches have overwritten. */
+  patchLog = new Map<string, string>();
+  /** The `patchLog` of each finished resync, by the time of its end, oldest first. */
+  keptLogs = new Map<number, ReadonlyMap<string, string>>();
   readonly #durable = new Map<string, string>();
   #unflushed: (readonly [block: string, content: string])[] = [];
   #visible = new Map<string, string>();
@@ -27,6 +31,12 @@ export class MemoryImage {
   /** The blocks that are not all zeros, including unflushed writes. */
   get blocks(): ReadonlyMap<string, string> {
     return this.#visible;
+  }
+
+  /** The earliest content, other than zeros, that a running or a finished resync has saved of each block. */
+  get undoLog(): ReadonlyMap<string, string> {
+    const saved = [...this.keptLogs.values(), this.resyncLog ?? []].flatMap((log) => [...log]);
+    return new Map(saved.filter(([, content]) => content !== "").toReversed());
   }
 
   get hasUnflushed(): boolean {
@@ -43,9 +53,23 @@ export class MemoryImage {
   }
 
   write(block: string, content: string): void {
-    if (this.undoLog?.has(block) === false) this.undoLog.set(block, this.read(block));
+    if (this.resyncLog?.has(block) === false) this.resyncLog.set(block, this.read(block));
     this.#unflushed.push([block, content]);
     store(this.#visible, block, content);
+  }
+
+  patch(block: string, content: string): void {
+    this.write(block, content);
+    const earlier = this.resyncLog?.get(block);
+    if (earlier !== undefined) this.patchLog.set(block, earlier);
+  }
+
+  /** Ends the log of a resync, and keeps its patches. */
+  endResync(wallMs: number): void {
+    const atMs = Math.max(wallMs, ...this.keptLogs.keys().map((earlier) => earlier + 1));
+    if (this.patchLog.size > 0) this.keptLogs.set(atMs, this.patchLog);
+    this.patchLog = new Map();
+    this.resyncLog = undefined;
   }
 
   flush(): void {
@@ -75,15 +99,18 @@ export class MemoryImage {
     image.flush();
     image.revision = this.revision;
     image.file = this.file;
-    image.undoLog = this.undoLog && new Map(this.undoLog);
+    image.resyncLog = this.resyncLog && new Map(this.resyncLog);
+    image.patchLog = new Map(this.patchLog);
+    image.keptLogs = new Map(this.keptLogs);
     return image;
   }
 
   /** Restores the blocks in the undo log, and ends the log. */
   rollBack(): void {
-    const { undoLog = [] } = this;
-    this.undoLog = undefined;
-    for (const [block, content] of undoLog) this.write(block, content);
+    const { resyncLog = [] } = this;
+    this.resyncLog = undefined;
+    this.patchLog.clear();
+    for (const [block, content] of resyncLog) this.write(block, content);
     this.flush();
   }
 

@@ -120,7 +120,7 @@ export class MemoryLink {
     if (request.response !== undefined) this.#requests.shift()?.resolve(request.response);
     else if (state === "exited") return this.reset();
     else if (host.isDiskHung) return this.#transmitAfter(retransmitMsMax);
-    else if (state === "failing" || (image.undoLog !== undefined && host.freeBytes <= 0))
+    else if (state === "failing" || (image.resyncLog !== undefined && host.freeBytes <= 0))
       this.#server.state = "exited";
     else {
       request.apply(image);

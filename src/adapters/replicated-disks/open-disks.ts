@@ -16,7 +16,7 @@ export function openDisks(root: string): ReplicatedDisks {
         }),
     ));
   return {
-    capacity: () => capacityAt(existsSync(root) ? root : dirname(root)),
+    capacity: async () => (existsSync(root) ? (await load()).capacity() : capacityAt(dirname(root))),
     list: async (prefix) => (existsSync(root) ? (await load()).list(prefix) : []),
     check: async (...args) => (await load()).check(...args),
     probe: async (...args) => (await load()).probe(...args),
@@ -30,6 +30,8 @@ export function openDisks(root: string): ReplicatedDisks {
     snapshot: async (...args) => (await load()).snapshot(...args),
     setAside: async (...args) => (await load()).setAside(...args),
     remove: async (...args) => (await load()).remove(...args),
+    listOverwritten: async () => (existsSync(root) ? (await load()).listOverwritten() : []),
+    removeOverwritten: async (...args) => (await load()).removeOverwritten(...args),
     mount: async (...args) => (await load()).mount(...args),
     directory: async (...args) => (await load()).directory(...args),
     status: async (...args) => (await load()).status(...args),

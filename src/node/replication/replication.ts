@@ -25,6 +25,7 @@ import { checkBorrowed } from "./hidden-data.ts";
 import { IdleMounts } from "./idle-mounts.ts";
 import { discardAfterExport, queryTimeoutMs } from "./link.ts";
 import { copyIdOf, LocalCopies, type Slot } from "./local-copies.ts";
+import { OverwrittenRetention } from "./overwritten-blocks.ts";
 import { plainSinceMs, volumeNamesOf } from "./plain-volumes.ts";
 import { Primary } from "./primary.ts";
 import { Promotion, type PromotionSignals } from "./promotion.ts";
@@ -47,6 +48,7 @@ export class Replication implements VolumeMounter {
   readonly #secondary: Secondary;
   readonly #handovers: Handovers;
   readonly #ages: Ages;
+  readonly #overwritten: OverwrittenRetention;
   /** The copies whose mount or unmount still waits for a hung disk. */
   readonly #hung = new Set<CopyId>();
   readonly #primaries = new Map<CopyId, Primary>();
@@ -61,7 +63,8 @@ export class Replication implements VolumeMounter {
     this.#ports = ports;
     this.#copies = new LocalCopies(ports);
     this.idleMounts = new IdleMounts(ports, this.#copies);
-    this.#secondary = new Secondary(ports, this.#copies);
+    this.#overwritten = new OverwrittenRetention(ports);
+    this.#secondary = new Secondary(ports, this.#copies, () => this.#overwritten.wake());
     this.#handovers = new Handovers(ports);
     this.#ages = new Ages(ports, "old-copies");
   }
@@ -70,6 +73,7 @@ export class Replication implements VolumeMounter {
   close(): void {
     this.#isClosed = true;
     this.idleMounts.close();
+    this.#overwritten.close();
     for (const primary of this.#primaries.values()) primary.stop();
   }
 
@@ -267,6 +271,7 @@ export class Replication implements VolumeMounter {
   /** Registers the copies in the directory, ends abandoned servers, and removes expired old copies. */
   async sweep(): Promise<void> {
     const { disks } = this.#ports;
+    this.#overwritten.wake();
     const copies = await disks.list();
     const old = copies.flatMap((copy) =>
       copy.setAsideMs === undefined ? [] : { copy, atMs: copy.setAsideMs },

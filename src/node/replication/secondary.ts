@@ -36,7 +36,7 @@ export class Secondary {
   readonly #calledAt = new Map<CopyId, number>();
   readonly #startedAt: number;
 
-  constructor(ports: ReplicationPorts, copies: LocalCopies) {
+  constructor(ports: ReplicationPorts, copies: LocalCopies, resynced: () => void) {
     this.#ports = ports;
     this.#copies = copies;
     this.#startedAt = ports.clock.now();
@@ -58,7 +58,7 @@ export class Secondary {
       this.#inSession(call, async (id, session) => (session.target ??= await this.#serve(id, call))),
     );
     peers.handle(methods.finishResync, (_from, call) =>
-      this.#inSession(call, (id) => this.#finish(id, call)),
+      this.#inSession(call, (id) => this.#finish(id, call).finally(resynced)),
     );
     // Without the lock, so that a long sync does not look like a dead node.
     peers.handle(methods.copyHeartbeat, (from, call) => outcomeOf(this.#heartbeat(from, call)));

@@ -16,6 +16,7 @@ import {
   type LinkTarget,
   type MountMode,
   type MountStatus,
+  type OverwrittenBlocks,
   type ReplicatedDisks,
   type SnapshotControl,
   type StoredCopy,
@@ -32,6 +33,7 @@ import { checkListener } from "./daemon-start.ts";
 import { PrimaryMount } from "./primary/primary-mount.ts";
 import { capacityAt } from "./requirements.ts";
 import { RunDirectory } from "./run-directory.ts";
+import { OverwrittenFiles } from "./secondary/overwritten-files.ts";
 import { startServer, stopSavingBlocks, stopServer } from "./secondary/server.ts";
 import { UndoLog } from "./secondary/undo-log.ts";
 import { ImageSnapshots, InterruptedError, snapshotPrefix } from "./snapshot/image-snapshots.ts";
@@ -56,6 +58,7 @@ const copyName = /^([0-9a-f]{32}-\d+)(?:\.old-\d+)?$/;
 export class QemuDisks implements ReplicatedDisks {
   readonly #root: string;
   readonly #mode: CacheMode;
+  readonly #overwritten: OverwrittenFiles;
   readonly #copies = new Map<CopyId, Copy>();
   /** Orders the changes of a copy's files and role. Never held while waiting for a link. */
   readonly #locks = new KeyedMutex();
@@ -64,10 +67,11 @@ export class QemuDisks implements ReplicatedDisks {
     mkdirSync(root, { recursive: true, mode: 0o700 });
     this.#root = realpathSync(root);
     this.#mode = mode;
+    this.#overwritten = new OverwrittenFiles(this.#root, copyName);
   }
 
-  capacity(): ReturnType<ReplicatedDisks["capacity"]> {
-    return capacityAt(this.#root);
+  async capacity(): ReturnType<ReplicatedDisks["capacity"]> {
+    return capacityAt(this.#root, await this.#overwritten.totalBytes().catch(() => 0));
   }
 
   /** Rejects if a record is unreadable, because the caller could replace a missing copy with an empty one. */
@@ -125,12 +129,15 @@ export class QemuDisks implements ReplicatedDisks {
         await files.setAsideUnknown({ metadata, sizeBytes });
       }
       if (existsSync(files.path)) throw new Error("the copy already exists");
+      await this.#overwritten.makeRoom(sizeBytes);
       await files.create({ metadata, sizeBytes }, content);
     });
   }
 
   writeMetadata(id: CopyId, metadata: CopyMetadata): Promise<void> {
-    return this.#change("write the metadata of", id, (copy) => updateMetadata(copy, metadata));
+    return this.#change("write the metadata of", id, (copy) =>
+      updateMetadata(copy, metadata, metadata.writtenMs),
+    );
   }
 
   undoResync(id: CopyId): Promise<void> {
@@ -144,12 +151,15 @@ export class QemuDisks implements ReplicatedDisks {
       // A copy that is rolled back in part has not reached any checkpoint.
       await copy.files.update(metadata);
       await copy.undo.rollBack();
-      await updateMetadata(copy, beforeResync);
+      await updateMetadata(copy, beforeResync, undefined);
     });
   }
 
   reserve(id: CopyId, sizeBytes: number): Promise<void> {
-    return this.#change("reserve space for", id, ({ files }) => files.reserve(sizeBytes));
+    return this.#change("reserve space for", id, async ({ files }) => {
+      await this.#overwritten.makeRoom(sizeBytes - (await files.read()).sizeBytes);
+      await files.reserve(sizeBytes);
+    });
   }
 
   extract(id: CopyId, into: VolumeDirectories): Promise<void> {
@@ -194,6 +204,18 @@ export class QemuDisks implements ReplicatedDisks {
       await ensureUnused(copy);
       await copy.files.remove();
       this.#copies.delete(id);
+    });
+  }
+
+  listOverwritten(): Promise<readonly OverwrittenBlocks[]> {
+    return this.#overwritten.list().catch((error: unknown) => {
+      throw copyError("list the overwritten blocks of", "directories", error);
+    });
+  }
+
+  removeOverwritten(blocks: OverwrittenBlocks): Promise<void> {
+    return this.#overwritten.remove(blocks).catch((error: unknown) => {
+      throw copyError("remove the overwritten blocks of", blocks.copy, error);
     });
   }
 
@@ -362,7 +384,8 @@ export class QemuDisks implements ReplicatedDisks {
     const primary = new PrimaryMount(join(files.path, "primary"));
     const secondary = new RunDirectory(join(files.path, "secondary"));
     const snapshots = new ImageSnapshots(files, primary, this.#mode);
-    const copy = { files, primary, secondary, snapshots, undo: new UndoLog(files, secondary, this.#mode) };
+    const undo = new UndoLog(files, secondary, this.#mode, this.#overwritten);
+    const copy = { files, primary, secondary, snapshots, undo };
     this.#copies.set(id, copy);
     return copy;
   }
@@ -390,15 +413,22 @@ export class QemuDisks implements ReplicatedDisks {
   }
 }
 
-/** The record says whether the undo log is valid, so the log is emptied before a resync and removed after it. */
-async function updateMetadata({ files, secondary, undo }: Copy, metadata: CopyMetadata): Promise<void> {
+/**
+ * The record says whether the undo log is valid, so the log is emptied before a resync and ended after it.
+ * `finishedMs` is undefined if the resync was undone.
+ */
+async function updateMetadata(
+  { files, secondary, undo }: Copy,
+  metadata: CopyMetadata,
+  finishedMs: number | undefined,
+): Promise<void> {
   const wasResyncing = (await files.read()).metadata.state === "inconsistent";
   const isResyncing = metadata.state === "inconsistent";
-  if (!wasResyncing) await undo.discard();
+  if (!wasResyncing) await undo.end(finishedMs);
   await files.update(metadata);
   if (!wasResyncing || isResyncing) return;
   await stopSavingBlocks(secondary);
-  await undo.discard();
+  await undo.end(finishedMs);
 }
 
 /** Returns the undo log if the copy has an earlier state to keep. No server may run. */

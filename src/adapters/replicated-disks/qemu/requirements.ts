@@ -65,19 +65,20 @@ export async function unusableForCopies(searchPath = process.env["PATH"] ?? ""):
   return (await Promise.all(problems)).flat();
 }
 
-export async function capacityAt(directory: string): ReturnType<CopyFiles["capacity"]> {
+export async function capacityAt(directory: string, removableBytes = 0): ReturnType<CopyFiles["capacity"]> {
   if (process.getuid?.() !== 0) return { missing: "root privileges" };
   const missing = missingForCopies().map(({ what }) => what);
   if (missing.length > 0) return { missing: missing.join(", ") };
   const unusable = (await unusableForCopies()).join(", ");
-  return freeBytesAt(directory).then(
+  return freeBytesAt(directory, removableBytes).then(
     (freeBytes) => ({ freeBytes, ...(unusable === "" ? {} : { unusable }) }),
     () => ({ missing: `a working disk at ${directory}` }),
   );
 }
 
 /** Returns the space that copies may take. The rest is for the agent's database, images and logs. */
-export async function freeBytesAt(directory: string): Promise<number> {
+export async function freeBytesAt(directory: string, removableBytes = 0): Promise<number> {
   const { bavail, blocks, bsize } = await statfs(directory);
-  return Math.max(0, bavail * bsize - Math.min(Math.floor(blocks * headroomShare) * bsize, headroomBytesMax));
+  const headroomBytes = Math.min(Math.floor(blocks * headroomShare) * bsize, headroomBytesMax);
+  return Math.max(0, bavail * bsize + removableBytes - headroomBytes);
 }

@@ -109,9 +109,14 @@ export async function applyPatch(image: OpenImage, patch: Uint8Array): Promise<v
   }
 }
 
+/** Returns the content of each block by its index. */
+export function blocksOfPatch(patch: Uint8Array, end = unbounded): Map<number, Buffer> {
+  return parseEntries("patch", Buffer.from(patch), patchEntryBytes, 0, end);
+}
+
 async function parsePatch({ file, stampOffset }: OpenImage, patch: Uint8Array): Promise<Map<number, Buffer>> {
   const end = Math.floor((await file.stat()).size / blockBytes);
-  const blocks = parseEntries("patch", Buffer.from(patch), patchEntryBytes, 0, end);
+  const blocks = blocksOfPatch(patch, end);
   blocks.delete(stampOffset / blockBytes);
   return blocks;
 }
@@ -178,7 +183,7 @@ function nextData(file: FileHandle, index: number, unitBytes: number): number {
   return libc.errno() === constants.errno.ENXIO ? unbounded : index;
 }
 
-function isZeros(content: Buffer): boolean {
+export function isZeros(content: Buffer): boolean {
   return content.compare(zeros, 0, content.length) === 0;
 }
 

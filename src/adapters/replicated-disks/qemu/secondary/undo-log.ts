@@ -5,6 +5,7 @@
  * blocks that a link has overwritten, and is always the newest file: it is rolled back before the next attempt,
  * which sends those blocks again. Every rollback can be repeated after a power cut.
  */
+import { existsSync } from "node:fs";
 import { mkdir, open, readdir, readFile, rm, stat, statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { renameDurably, syncDirectory, writeDurably } from "../../../../linux/durable-file.ts";
@@ -18,6 +19,7 @@ import { firstPatch, linkLog, markedFiles, setMarker, undoDirectory } from "../i
 import { startDaemon } from "../daemon-start.ts";
 import { freeBytesAt } from "../requirements.ts";
 import type { RunDirectory } from "../run-directory.ts";
+import type { OverwrittenFiles } from "./overwritten-files.ts";
 
 /** In the server's run directory. */
 export const undoSocket = "undo/nbd";
@@ -31,12 +33,14 @@ export class UndoLog {
   readonly #files: CopyDirectory;
   readonly #run: RunDirectory;
   readonly #mode: CacheMode;
+  readonly #overwritten: OverwrittenFiles;
   readonly #path: string;
   #patches: { count: number; bytes: number } | undefined;
   /** The size that the last link's file has reached, and which the next attempt therefore needs. */
   #linkBytes = 0;
 
-  constructor(files: CopyDirectory, run: RunDirectory, mode: CacheMode) {
+  constructor(files: CopyDirectory, run: RunDirectory, mode: CacheMode, overwritten: OverwrittenFiles) {
+    this.#overwritten = overwritten;
     this.#files = files;
     this.#run = run;
     this.#mode = mode;
@@ -118,11 +122,18 @@ export class UndoLog {
       await applyPatch(image, await Bun.zstdDecompress(await readFile(join(this.#path, String(count)))));
   }
 
-  /** The removal is durable with the next write of the copy's record, which is in the same directory. */
-  async discard(): Promise<void> {
+  /**
+   * Ends the log. With `finishedMs`, its patches are kept if the disk allows it. The removal is durable with the next
+   * write of the copy's record, which is in the same directory.
+   */
+  async end(finishedMs: number | undefined): Promise<void> {
     this.#patches = undefined;
     this.#linkBytes = 0;
     for (const name of markedFiles) await setMarker(this.#files.path, name, false);
+    if (finishedMs !== undefined && existsSync(join(this.#path, firstPatch))) {
+      for (const name of [linkLog, "new"]) await rm(join(this.#path, name), { force: true });
+      await this.#overwritten.keep(this.#files.path, this.#path, finishedMs).catch(() => undefined);
+    }
     await rm(this.#path, { recursive: true, force: true });
   }
 
@@ -132,7 +143,10 @@ export class UndoLog {
     const { bavail, bsize } = await statfs(path);
     const halfBytes = Math.floor((bavail * bsize - (await this.#countPatches()).bytes) / 2);
     const limitBytes = Math.max(await freeBytesAt(path), halfBytes);
-    if (neededBytes + marginBytes > limitBytes) throw new Error(noSpace);
+    if (neededBytes + marginBytes > limitBytes) {
+      if (await this.#overwritten.removeOldest()) return this.#prepare(neededBytes);
+      throw new Error(noSpace);
+    }
     if ((await mkdir(this.#path, { recursive: true, mode: 0o700 })) !== undefined) await syncDirectory(path);
     return limitBytes;
   }
