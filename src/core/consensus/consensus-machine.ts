@@ -50,6 +50,8 @@ export interface ConsensusOptions {
    * snapshot.
    */
   readonly tailEntries: number;
+  /** See `RaftOptions.termRng`. */
+  readonly termRng?: Rng;
 }
 
 /**

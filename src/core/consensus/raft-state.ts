@@ -53,7 +53,15 @@ export interface RaftOptions {
    */
   readonly yieldsToBetter: boolean;
   readonly rng: Rng;
+  /**
+   * Draws the step by which a candidate raises its term (invariant C16 in
+   * docs/internals/protocols/consensus.md). Its seed must not come from the disk. Without it, the step is 1.
+   */
+  readonly termRng?: Rng;
 }
+
+/** Terms stay below 2^53 for at least 2^33 elections. */
+export const termStepMax = 2 ** 20;
 
 /**
  * The state of one Raft member and its role transitions. The message handlers for each role (follower.ts,
@@ -206,7 +214,7 @@ export class RaftState {
 
   becomeCandidate(): void {
     assert(this.role !== "leader", "a leader does not campaign");
-    this.#reset(this.term + 1);
+    this.#reset(this.term + 1 + (this.options.termRng?.int(termStepMax) ?? 0));
     this.role = "candidate";
     this.vote = this.id;
   }

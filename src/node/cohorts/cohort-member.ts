@@ -130,6 +130,7 @@ export class CohortMember {
         tailEntries: options.log.tailEntries,
         votersLearnFirst: true,
         isResumed: this.#isResumed,
+        termRng: createRng(~options.seed),
       },
       stored,
       createRng(options.seed),
