@@ -68,7 +68,7 @@ test.each(seeds(1, 6))(
 );
 
 test.each(seeds(1, 4))(
-  "seed %d: after the only voter loses entries, the other node follows it again",
+  "seed %d: after the only voter loses entries, both nodes continue in a new epoch",
   async (seed) => {
     const output: string[] = [];
     const log = seed % 2 === 0 ? logDefaults : { entriesPerSnapshot: 4, tailEntries: 1 };
@@ -100,7 +100,7 @@ test.each(seeds(1, 4))(
       // Log indexes were reused, so subscribers need a new epoch to tell the new entries from the lost ones.
       for (const state of states) expect(state?.epoch).toBeGreaterThan(1);
       expect(states[0]?.history).toEqual(defined(states[1], "the learner's state").history);
-      expect(output.some((line) => line.includes("changes accepted after that point are lost"))).toBe(true);
+      expect(output.some((line) => line.includes("has lost log entries that it had"))).toBe(true);
       expect(world.failures).toEqual([]);
     } finally {
       await world.close();

@@ -285,6 +285,8 @@ export class Modules {
       pendingCall: (member, call) => void runPendingCall(callPorts, member, call),
       confirm: async (member) => recovery.confirm(member),
       overruled: (known) => recovery.overruled(known),
+      discarded: (state) => recovery.discarded(state),
+      forgotten: (record) => recovery.forgotten(record),
     });
     for (const listener of [this.#subscriptions, endpointsDriver, this.configs.poller, this.watchService])
       cohortMembers.onStep((member) => listener.stepped(member));
@@ -399,6 +401,7 @@ export class Modules {
       cohortChanged: (cohort) => this.promiseTable.cohortChanged(cohort),
       releaseGroup: (group, reason) => this.promiseTable.releaseGroup(group, reason),
       deposed: (group, holding) => this.recovery.deposed(group, holding),
+      forgotten: (record) => this.recovery.forgotten(record),
     });
   }
 

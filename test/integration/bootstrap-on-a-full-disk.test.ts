@@ -46,7 +46,14 @@ test("a create that fails on a full disk leaves nothing behind once space is ava
     },
     { self, log: logDefaults },
   );
-  groups.register({ send: () => {}, pendingCall: () => {}, overruled: () => {}, confirm: async () => true });
+  groups.register({
+    send: () => {},
+    pendingCall: () => {},
+    overruled: () => {},
+    forgotten: () => {},
+    discarded: () => {},
+    confirm: async () => true,
+  });
   disk.isFull = true;
   const snapshot = defined(bootstrapState([self], new Uint8Array()).snapshot, "a snapshot");
   const outcome = groups.bootstrap(record, snapshot, self).then(

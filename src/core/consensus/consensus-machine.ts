@@ -71,6 +71,9 @@ export const defaultConsensusOptions: Omit<ConsensusOptions, "id"> = {
   tailEntries: 256,
 };
 
+/** Keeps the additional write out of a burst of changes. */
+const commitSaveDelayMs = 500;
+
 /**
  * One member of a Raft group, as a timer-driven state machine. This class applies committed configuration
  * changes itself, and emits storage effects without blocking on them. The leader of a single-member group
@@ -93,6 +96,8 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
    */
   #confs: { index: number; conf: ConfState }[];
   #isSnapshotRequested = false;
+  /** The time at which the commit index is written by itself. See the input "save-commit". */
+  #savesCommitAt: Instant | undefined;
 
   constructor(options: ConsensusOptions, stored: StoredState, rng: Rng, now: Instant) {
     assert(
@@ -111,8 +116,9 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
 
   step(input: ConsensusInput, now: Instant): readonly ConsensusEffect[] {
     this.#advanceClock(now, input.kind === "timeout");
-    this.#handleInput(input);
+    this.#handleInput(input, now);
     this.#drain();
+    if (now >= (this.#savesCommitAt ?? Infinity)) this.#write({ entries: [] });
     this.#dropBacklog(now);
     const effects = this.#effects;
     this.#effects = [];
@@ -121,7 +127,8 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
 
   deadline(): Instant | undefined {
     const ticks = this.#raw.ticksUntilDue;
-    return ticks === undefined ? undefined : this.#clock.after(ticks);
+    if (ticks === undefined) return this.#savesCommitAt;
+    return Math.min(this.#clock.after(ticks), this.#savesCommitAt ?? Infinity);
   }
 
   /** Whether the group is quiesced: it is idle, sends no messages, and keeps its current leader. */
@@ -177,7 +184,7 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
     if (this.#raw.ticksUntilDue !== 1) this.#clock.take(this.#clock.pending(now));
   }
 
-  #handleInput(input: ConsensusInput): void {
+  #handleInput(input: ConsensusInput, now: Instant): void {
     const raw = this.#raw;
     switch (input.kind) {
       case "timeout":
@@ -221,6 +228,11 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
       }
       case "snapshot-taken":
         this.#saveSnapshot(input.index, input.data, input.tailEntries);
+        return;
+      case "save-commit":
+        // A sole voter is never outvoted.
+        if (raw.confState.voters.some((voter) => voter !== this.#options.id))
+          this.#savesCommitAt = now + commitSaveDelayMs;
         return;
       case "unreachable":
         raw.reportUnreachable(input.peer);
@@ -281,6 +293,12 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
   #persist(ready: Ready): boolean {
     const { entries, snapshot } = ready;
     if (!ready.mustSync && entries.length === 0 && snapshot === undefined) return false;
+    this.#write({ entries, snapshot });
+    return true;
+  }
+
+  #write({ entries, snapshot }: Pick<Ready, "entries"> & Partial<Pick<Ready, "snapshot">>): void {
+    this.#savesCommitAt = undefined;
     this.#effects.push({
       kind: "persist",
       sequence: ++this.#sequence,
@@ -290,7 +308,6 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
       truncateFrom: snapshot === undefined ? entries[0]?.index : snapshot.index + 1,
       entries,
     });
-    return true;
   }
 
   #apply(ready: Ready): void {

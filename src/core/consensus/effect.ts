@@ -56,6 +56,11 @@ export type ConsensusInput =
       /** Overrides the option of the same name. */
       readonly tailEntries?: number | undefined;
     }
+  /**
+   * Stores the commit index soon, unless another write stores it first. After a restart, the member can then prove
+   * that a rolled-back voter lacks the last entry.
+   */
+  | { readonly kind: "save-commit" }
   /** The transport failed to deliver a message to `peer`. */
   | { readonly kind: "unreachable"; readonly peer: MemberId }
   /**

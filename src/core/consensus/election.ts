@@ -161,6 +161,31 @@ export function learnCommit(raft: RaftState, response: VoteResponse): void {
   if (isCandidate && isConfChanged) raft.becomeFollower(raft.term, undefined);
 }
 
+/**
+ * Ends the campaign if the rejection names a committed entry beyond this member's log. Such a candidate can win
+ * only with the votes of rolled-back disks (invariant C17 in docs/internals/protocols/consensus.md).
+ */
+export function withdrawIfOutdated(raft: RaftState, { commit, commitTerm }: VoteResponse): void {
+  const { lastIndex, lastTerm } = raft.log;
+  const isOutdated = commitTerm > lastTerm || (commitTerm === lastTerm && commit > lastIndex);
+  const isCandidate = raft.role === "candidate" || raft.role === "pre-candidate";
+  if (!raft.options.yieldsToBetter || !isCandidate || !isOutdated) return;
+  raft.becomeFollower(raft.term, undefined);
+  // The voter with the entry times out first.
+  raft.electionTimeout += raft.options.electionTicks;
+}
+
+/**
+ * Rejects a candidate that lacks committed entries, although this member has just restarted and ignores other
+ * candidates (invariant C17).
+ */
+export function rejectIfOutdated(raft: RaftState, { kind, from, lastIndex, lastTerm }: VoteRequest): void {
+  const { log } = raft;
+  const commitTerm = log.term(log.committed) ?? 0;
+  const isOutdated = commitTerm > lastTerm || (commitTerm === lastTerm && log.committed > lastIndex);
+  if (raft.voteDelayTicks > 0 && isOutdated) raft.respondToVote(`${kind}-response`, from, undefined);
+}
+
 function handleVoteResponse(raft: RaftState, response: VoteResponse): void {
   const awaited = raft.role === "pre-candidate" ? "pre-vote-response" : "vote-response";
   if (response.kind !== awaited) return;

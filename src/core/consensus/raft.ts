@@ -8,7 +8,14 @@
  * numbered invariants are in docs/internals/protocols/consensus.md.
  */
 import { validateMessage, conflictsWithSecondLeader, acksBeyondLog } from "./message-check.ts";
-import { handleVoteRequest, campaign, learnCommit, stepCandidate } from "./election.ts";
+import {
+  handleVoteRequest,
+  campaign,
+  learnCommit,
+  rejectIfOutdated,
+  stepCandidate,
+  withdrawIfOutdated,
+} from "./election.ts";
 import { followSender, handleAppend, handleHeartbeat, handleSnapshot } from "./follower.ts";
 import { stepLeader, tickLeader } from "./leader.ts";
 import type { Message, VoteRequest } from "./message.ts";
@@ -59,7 +66,10 @@ export function receive(raft: RaftState, message: Message): void {
     return;
   }
   wakeOnMessage(raft, message);
-  if (message.kind === "vote-response" || message.kind === "pre-vote-response") learnCommit(raft, message);
+  if (message.kind === "vote-response" || message.kind === "pre-vote-response") {
+    learnCommit(raft, message);
+    withdrawIfOutdated(raft, message);
+  }
   if (message.term > raft.term && !handleHigherTerm(raft, message)) return;
   if (message.term < raft.term) {
     handleLowerTerm(raft, message);
@@ -90,6 +100,7 @@ function handleHigherTerm(raft: RaftState, message: Message): boolean {
     case "pre-vote":
       if (raft.isLeaseHeld && !overridesLease(raft, message)) {
         raft.events.push({ kind: "vote-ignored", candidate: message.from, term: message.term });
+        rejectIfOutdated(raft, message);
         return false;
       }
       if (message.kind === "vote") raft.becomeFollower(message.term, undefined);

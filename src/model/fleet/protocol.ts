@@ -49,6 +49,9 @@ export const copyChecksSince = 5;
 /** The protocol version that added `fencesByEpoch` in a `locks` entry. */
 export const epochFencesSince = 6;
 
+/** The protocol version that records a conflict for the changes that a disk rollback has discarded. */
+export const discardedChangesSince = 6;
+
 /** The protocol version whose backup add-on has `keep=all`, and the daily, weekly and monthly rules. */
 export const retentionRulesSince = 6;
 

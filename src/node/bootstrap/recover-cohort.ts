@@ -7,7 +7,8 @@ import type { WriteResponse } from "../../api/writes.ts";
 import { applyCommand } from "../../core/cohort/log/apply.ts";
 import { recordWithDeclaration } from "../../core/cohort/cohort-record.ts";
 import { declaredState, restoreChangeOf } from "../../core/cohort/lineages/declared-state.ts";
-import type { CohortState } from "../../core/cohort/state.ts";
+import { withoutLeases } from "../../core/cohort/lineages/recovered-state.ts";
+import { longestLeaseMs, type CohortState } from "../../core/cohort/state.ts";
 import type {
   RecoveryResponse,
   SurvivingState,
@@ -79,12 +80,13 @@ export function readNewest({
 }: Extract<RecoveryRequest, { readonly kind: "read" }>): RecoveryResponse {
   const state = stateIn(newest.state);
   const isExclusive = usesLeases(withDeclared(state, record, newest.node));
-  return { kind: "read", known: recordWithDeclaration(state), isExclusive };
+  return { kind: "read", known: recordWithDeclaration(state), isExclusive, leaseMs: longestLeaseMs(state) };
 }
 
 export async function recoverCohort(
   ports: RecoverCohortPorts,
   left: SurvivingState,
+  isAutomatic: boolean,
 ): Promise<Outcome<WriteResponse, Problem>> {
   const { record, newest, remains } = left;
   const known =
@@ -95,9 +97,11 @@ export async function recoverCohort(
     ...ports,
     view: await locatedView(ports, [...left.voters, ...remains.map(({ node }) => node)]),
   };
-  const volumes = await recoverVolumes(named, withAdoptedReplicas(known, remains), left);
+  const volumes = await recoverVolumes(named, withAdoptedReplicas(known, remains), left, isAutomatic);
   if (!volumes.ok) return volumes;
-  const { state, notes } = volumes.value;
+  const { state: kept, notes } = volumes.value;
+  const stamp = { atMs: Math.round(ports.clock.wallMs()), actor: ports.peers.self };
+  const state = isAutomatic && usesLeases(kept) ? withoutLeases(kept, stamp) : kept;
   const { spec, templateHash, epoch, deployment } = state;
   const cause = recoveryCause(named, left);
   const outcome = await bootstrapCohort(ports, {

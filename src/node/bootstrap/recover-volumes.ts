@@ -4,7 +4,7 @@ import type { CohortState } from "../../core/cohort/state.ts";
 import { hasCopies } from "../../core/cohort/storage/records.ts";
 import { recoverCopies, type SlotRecovery } from "../../core/cohort/storage/recover-copies.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
-import { ok, type Outcome } from "../../model/outcome.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { commandOf } from "../../model/problems/advice-text.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -25,6 +25,7 @@ export async function recoverVolumes(
   },
   known: CohortState,
   { remains, newest }: SurvivingState,
+  isAutomatic: boolean,
 ): Promise<Outcome<{ readonly state: CohortState; readonly notes: readonly string[] }, Problem>> {
   if (!hasCopies(known)) return ok({ state: known, notes: [] });
   // In a large fleet, only some of the live nodes were asked for their logs.
@@ -47,6 +48,12 @@ export async function recoverVolumes(
     { found: found.value, places, survivors, hasLog: newest !== undefined },
     { atMs: Math.round(ports.clock.wallMs()), actor: ports.peers.self },
   );
+  if (isAutomatic && slots.some(({ kind }) => kind === "forced"))
+    return refused({
+      code: "conflict",
+      message: "an unreachable machine may have the latest copy of a replicated volume",
+      next: "start that machine, or run muster recover to continue from the surviving copy",
+    });
   return ok({ state, notes: slots.map((slot) => formatSlot(ports, known, slot)) });
 }
 

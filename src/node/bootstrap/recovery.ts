@@ -6,6 +6,7 @@
  */
 import type { WriteResponse } from "../../api/writes.ts";
 import type { Members } from "../../core/cohort/messages.ts";
+import type { CohortState } from "../../core/cohort/state.ts";
 import { RecoveryMachine } from "../../core/bootstrap/recovery/machine.ts";
 import type {
   RecoveryResponse,
@@ -23,6 +24,7 @@ import type { CohortRef } from "../../model/cohort/promise.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { CohortMember } from "../cohorts/cohort-member.ts";
 import { serveWitnesses } from "./witnesses.ts";
+import { reportDiscarded } from "./discarded-changes.ts";
 import { recoverCohort } from "./recover-cohort.ts";
 import { fleetInputOf, localStateOf, surveyOf, type HoldingsPorts } from "./recovery-inputs.ts";
 import { repairHidden, type ForeignTombstonePorts } from "./foreign-tombstones.ts";
@@ -85,6 +87,14 @@ export class Recovery {
     epoch,
   }: Pick<CohortRecord, "deployment" | "group" | "voters" | "epoch">): void {
     this.#feed({ kind: "overruled", cohort: { deployment, group, voters }, epoch });
+  }
+
+  forgotten({ deployment, group }: CohortRecord): void {
+    this.#feed({ kind: "forgotten", deployment, group });
+  }
+
+  discarded(state: CohortState): void {
+    void reportDiscarded(this.#ports, state);
   }
 
   outranked(leader: NodeId, cohort: CohortRef): void {
@@ -185,7 +195,7 @@ export class Recovery {
 
   async #runQuery(group: GroupId, request: RecoveryRequest): Promise<RecoveryResponse> {
     if (request.kind !== "found-anew") return runRecoveryQuery(this.#ports, group, request);
-    const recovered = recoverCohort(this.#ports, request.left);
+    const recovered = recoverCohort(this.#ports, request.left, request.request === undefined);
     if (request.request !== undefined) reply(this.#userRequests, request.request, recovered);
     const outcome = await recovered;
     return { kind: "found-anew", refusal: outcome.ok ? undefined : outcome.error.message };

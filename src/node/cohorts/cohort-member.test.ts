@@ -91,6 +91,8 @@ function started(
       retire: () => {},
       stepped: () => {},
       resetMember: () => {},
+      discarded: () => {},
+      fleet: () => ({ alive: [], suspect: [], dead: [] }),
       confirm,
     },
     {
@@ -255,6 +257,8 @@ describe("data written by a newer release", () => {
       send: () => {},
       pendingCall: () => {},
       overruled: () => {},
+      forgotten: () => {},
+      discarded: () => {},
       confirm: async () => true,
     });
     await cohortMembers.load();

@@ -10,6 +10,7 @@
 import { errorMessage } from "../../model/error-message.ts";
 import { LockClaims } from "./leader/lock-claims.ts";
 import { CohortMachine } from "../../core/cohort/machine.ts";
+import { changesIn, lacksAny } from "../../core/cohort/lineages/discarded-changes.ts";
 import type { UserChange } from "../../core/cohort/log/commands.ts";
 import type { CohortEffect, CohortInput, Members } from "../../core/cohort/messages.ts";
 import { defaultCohortOptions } from "../../core/cohort/options.ts";
@@ -19,7 +20,7 @@ import { ConsensusMachine, defaultConsensusOptions } from "../../core/consensus/
 import type { ConsensusEffect, ConsensusInput } from "../../core/consensus/effect.ts";
 import type { ConsensusEvent } from "../../core/consensus/event.ts";
 import type { StoredState } from "../../core/consensus/entry-log.ts";
-import type { ConfState, Entry } from "../../core/consensus/entry.ts";
+import type { ConfState, Entry, Snapshot } from "../../core/consensus/entry.ts";
 import { isFromLeader, type Message } from "../../core/consensus/message.ts";
 import { firstStanding, standingAfter } from "../../core/bootstrap/standing.ts";
 import type { Standing, StandingEvent } from "../../core/bootstrap/standing.ts";
@@ -63,6 +64,13 @@ export type PendingCall = Extract<CohortEffect, { readonly to: NodeId }>;
 
 export type SearchEffect = Extract<CohortEffect, { readonly kind: "search" | "end-search" }>;
 
+/**
+ * - `forgot`: the member has lost entries that its leader has.
+ * - `sole-voter`: the member was the only voter, and has lost entries that another member has.
+ * - `overruled`: most other voters have lost entries that the member has.
+ */
+export type ResetReason = "forgot" | "sole-voter" | "overruled";
+
 export interface CohortMemberPorts {
   readonly search?: (member: CohortMember, effect: SearchEffect) => void;
   readonly reserveStop?: (record: CohortRecord, promise: string) => void;
@@ -78,9 +86,11 @@ export interface CohortMemberPorts {
   readonly stepped: (member: CohortMember) => void;
   /**
    * Called when the local member has lost log entries that it had acknowledged, and must rejoin as a learner.
-   * If `isOverruled` is true, the opposite happened: most other voters lost entries that this member has.
    */
-  readonly resetMember: (member: CohortMember, isOverruled: boolean) => void;
+  readonly resetMember: (member: CohortMember, reason: ResetReason) => void;
+  /** Called with a state of this member that is replaced, and may have changes that the cohort has lost. */
+  readonly discarded: (state: CohortState) => void;
+  readonly fleet: () => Members;
   /**
    * Asks the directory nodes whether a member that was elected before the bootstrap was confirmed may lead.
    * Never rejects.
@@ -139,7 +149,7 @@ export class CohortMember {
     this.#role = new MemberRole({
       consensus: this.#consensus,
       member: this,
-      confirm: () => ports.confirm(this),
+      confirm: () => this.#confirm(),
     });
     this.peers = new GroupPeers({ ...ports, consensus: this.#consensus, lane: () => this.#consensusLane });
     this.#consensusLane = new MachineLane(ports, {
@@ -281,18 +291,27 @@ export class CohortMember {
     const lastIndex = this.#consensus.dumpLog().index;
     const outdated = (acknowledged: number): void => {
       // The group may have gained voters since the check began.
-      if (this.#isSoleVoter && this.#soleVoterCheck !== undefined && !this.isClosed)
-        this.#handleEvent({ kind: "self-forgot", acknowledged, lastIndex });
+      if (!this.#isSoleVoter || this.#soleVoterCheck === undefined || this.isClosed) return;
+      const event = { kind: "self-forgot", acknowledged, lastIndex } as const;
+      logConsensus(this.#ports.logger, this.#cohortRecord, event, true);
+      this.#ports.resetMember(this, "sole-voter");
     };
     return new SoleVoterCheck(
       {
         ...this.#ports,
         outdated,
         newestState: () => this.remains()?.state,
-        isElected: () => this.status().leader === this.#options.self,
+        isElected: () => !this.isClosed && this.status().leader === this.#options.self,
       },
       { self: this.#options.self, group: this.id, lastIndex },
     );
+  }
+
+  async #confirm(): Promise<boolean> {
+    const mayLead = await this.#ports.confirm(this);
+    if (mayLead && this.#isSoleVoter)
+      await this.#soleVoterCheck?.compareWith(this.#ports.fleet().alive.map(({ id }) => id));
+    return mayLead;
   }
 
   #mayExchangeWith(node: NodeId): boolean {
@@ -433,10 +452,7 @@ export class CohortMember {
         this.#snapshots.applied(effect.entries);
         return;
       case "restore":
-        this.feed({ kind: "restored", state: stateOf(effect.snapshot) });
-        this.#snapshots.restored(effect.snapshot);
-        this.#configChanged(effect.snapshot.conf);
-        return;
+        return this.#restore(effect.snapshot);
       case "soft-state":
         this.#role.onSoftState(effect);
         return;
@@ -457,18 +473,28 @@ export class CohortMember {
     }
   }
 
+  #restore(snapshot: Snapshot): void {
+    const state = stateOf(snapshot);
+    // Raft cannot compare a snapshot with the shorter log that it replaces.
+    if (this.state !== undefined && lacksAny(changesIn(this.state), state)) this.#ports.discarded(this.state);
+    this.feed({ kind: "restored", state });
+    this.#snapshots.restored(snapshot);
+    this.#configChanged(snapshot.conf);
+  }
+
   #handleEvent(event: ConsensusEvent): void {
     logConsensus(this.#ports.logger, this.#cohortRecord, event, this.#isResumed);
     if (event.kind === "conf-changed") this.#configChanged(event.conf);
     else if (event.kind === "voter-forgot") this.feed({ kind: "peer-forgot", node: event.member });
     else if (event.kind === "self-forgot" || event.kind === "self-overruled")
-      this.#ports.resetMember(this, event.kind === "self-overruled");
+      this.#ports.resetMember(this, event.kind === "self-overruled" ? "overruled" : "forgot");
   }
 
   #apply(entry: Entry): void {
     const command = commandOf(entry);
-    if (command !== undefined)
-      this.feed({ kind: "committed", index: entry.index, term: entry.term, command });
+    if (command === undefined) return;
+    this.feed({ kind: "committed", index: entry.index, term: entry.term, command });
+    if (command.actor === "user") this.#consensusLane.feed({ kind: "save-commit" });
   }
 
   #configChanged(conf: ConfState): void {

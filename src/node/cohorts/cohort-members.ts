@@ -1,5 +1,4 @@
 /** The registry that creates, loads, finds and drops this node's cohort members. */
-import type { Members } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import * as v from "valibot";
 import { assert, defined } from "../../model/assert.ts";
@@ -18,7 +17,7 @@ import { entrySchema, hardStateSchema, snapshotSchema } from "../../wire/cohort/
 import { cohortRecordSchema } from "../../wire/schemas/domain.ts";
 import { ByDeployment } from "./by-deployment.ts";
 import { FleetUpdates } from "./fleet-updates.ts";
-import { CohortMember, type CohortMemberPorts } from "./cohort-member.ts";
+import { CohortMember, type CohortMemberPorts, type ResetReason } from "./cohort-member.ts";
 import { Joining } from "./joining.ts";
 import type { LogOptions } from "../log-options.ts";
 import { RunAges } from "./run-ages.ts";
@@ -29,13 +28,17 @@ export interface CohortMembersPorts extends Omit<
 > {
   readonly store: Store;
   readonly entropy: Entropy;
-  readonly fleet: () => Members;
 }
 
 /** The functions that cohort members need from the modules that are built on them. */
-export interface MemberHandlers extends Pick<CohortMemberPorts, "send" | "pendingCall" | "confirm"> {
+export interface MemberHandlers extends Pick<
+  CohortMemberPorts,
+  "send" | "pendingCall" | "confirm" | "discarded"
+> {
   /** Called when a majority of the cohort's voters have lost state that this node had. */
   readonly overruled: (known: CohortState) => void;
+  /** Called when this node has lost the state of a cohort whose only voter it is. */
+  readonly forgotten: (record: CohortRecord) => void;
 }
 
 const storedCohortRecordSchema = v.object({ charter: cohortRecordSchema });
@@ -207,10 +210,10 @@ export class CohortMembers {
    * old state is deleted and the learner is written in one commit, because a crash between the two could make
    * the node look like a voter again.
    */
-  #resetMember({ id, record, state }: CohortMember, isOverruled: boolean): void {
+  #resetMember({ id, record, state }: CohortMember, reason: ResetReason): void {
     const member = this.#members.get(id);
     if (member === undefined) return;
-    if (isOverruled && state !== undefined) this.#handlers?.overruled(state);
+    if (reason === "overruled" && state !== undefined) this.#handlers?.overruled(state);
     member.close();
     this.#members.delete(id);
     const value = encode({ charter: record });
@@ -218,6 +221,8 @@ export class CohortMembers {
     this.#join(record, writes, joiningState(), false)?.created.catch((error: unknown) =>
       this.#ports.logger.debug("failed to reset the local group member", { group: id, error: String(error) }),
     );
+    if (reason !== "forgot" && state !== undefined) this.#handlers?.discarded(state);
+    if (reason === "sole-voter") this.#handlers?.forgotten(record);
   }
 
   /**

@@ -77,6 +77,7 @@ class Rig {
       logger,
       cohortRecordOf: async () => this.record,
       cohortChanged: (changed) => this.changed.push(changed),
+      forgotten: () => {},
       deposed: (id, { epoch }) => this.released.push(`${id} to epoch ${epoch}`),
       releaseGroup: (id, reason) => this.released.push(`${id} ${reason}`),
     });

@@ -24,6 +24,8 @@ export interface ReporterPorts {
    * transfer to the new lineage.
    */
   readonly deposed: (group: GroupId, holding: CohortRecord) => void;
+  /** Called when at least half of the voters in the cohort record do not know their cohort. */
+  readonly forgotten: (record: CohortRecord) => void;
   /** Called when the deployment has been deleted. Releases all promises of the Raft group. */
   readonly releaseGroup: (group: GroupId, reason: Cause) => void;
 }
@@ -110,7 +112,7 @@ export class Reporter {
     }
     this.#leaders.delete(group);
     if (unknownCount > 0)
-      await this.#lookUp(cohort).catch((error: unknown) =>
+      await this.#lookUp(cohort, unknownCount >= voters.length / 2).catch((error: unknown) =>
         this.#ports.logger.debug("failed to look up the cohort record", { group, error: String(error) }),
       );
     return false;
@@ -118,13 +120,14 @@ export class Reporter {
 
   /**
    * Looks up the cohort record. Called after a voter responded that it does not know the cohort, which
-   * suggests that the cohort has new voters or was deleted.
+   * suggests that the cohort has new voters or was deleted, or that disks were rolled back.
    */
-  async #lookUp(cohort: CohortRef): Promise<void> {
+  async #lookUp(cohort: CohortRef, isForgotten: boolean): Promise<void> {
     const record = await this.#ports.cohortRecordOf(cohort.deployment);
     if (record === undefined) return;
     if (!isOtherThan(record, cohort)) {
-      if (record.voters.join() === cohort.voters.join()) return;
+      if (record.voters.join() === cohort.voters.join())
+        return isForgotten ? this.#ports.forgotten(record) : undefined;
       // The known voters led to no leader, so the directory's voters must replace them. Drop `asOf`, which
       // says how recent the known voters are and could make them take precedence.
       const { asOf: _asOf, ...known } = cohort;

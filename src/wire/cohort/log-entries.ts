@@ -199,7 +199,11 @@ const reserveStopChange = {
   promises: v.array(promiseIdSchema),
   stop,
 };
-const holdChange = { kind: v.literal("hold"), epoch: countSchema };
+const holdChange = {
+  kind: v.literal("hold"),
+  epoch: countSchema,
+  discarded: v.exactOptional(v.object({ node: idSchema, requests: v.array(v.string()) })),
+};
 
 /** A user's change to an existing deployment, forwarded to the cohort's leader. */
 export const userChangeSchema = v.variant("kind", [

@@ -58,6 +58,8 @@ export class RecoveryMachine implements Machine<RecoveryInput, RecoveryEffect> {
         return this.#quorumRecovery.fleetChanged(input);
       case "recover":
         return this.#quorumRecovery.recoverManually(input);
+      case "forgotten":
+        return this.#quorumRecovery.recoverIfForgotten(input);
       case "deposed":
         return this.#merger.merge(input.group, input.holding);
       case "elected":

@@ -162,8 +162,13 @@ export type RecoveryResponse =
       readonly silent: readonly NodeId[];
       readonly suspect: readonly NodeId[];
     }
-  /** `known` is the cohort record derived from the log alone. */
-  | { readonly kind: "read"; readonly known: CohortRecord; readonly isExclusive: boolean }
+  /** `known` is the cohort record derived from the log alone. `leaseMs` is as in `longestLeaseMs`. */
+  | {
+      readonly kind: "read";
+      readonly known: CohortRecord;
+      readonly isExclusive: boolean;
+      readonly leaseMs?: number | undefined;
+    }
   /** `refusal` is the reason if no cohort was created. */
   | { readonly kind: "found-anew"; readonly refusal: string | undefined };
 
@@ -208,6 +213,8 @@ export type RecoveryInput =
    * or most voters' disks were rolled back.
    */
   | { readonly kind: "outranked"; readonly leader: NodeId; readonly cohort: CohortRef }
+  /** The cohort's voters seem to have lost its state (rule A9). */
+  | { readonly kind: "forgotten"; readonly deployment: DeploymentId; readonly group: GroupId }
   /** A user ran `muster recover`. The response is `refuse`, or the outcome of `found-anew`. */
   | {
       readonly kind: "recover";

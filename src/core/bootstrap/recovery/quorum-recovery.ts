@@ -12,9 +12,17 @@
  * - A9: If the cohort has no leader, voters that have lost its state count as dead.
  * - A10: If the cohort has no leader during a voter change, losing the majority of either the old or the new
  *   voters counts as quorum loss.
+ * - A11: If all voters respond and at least half of them have no state, the cohort can never lead again. It is
+ *   recovered even if it is exclusive, once its leases have expired, and even if automatic recovery is off.
  */
-import { compareCohortRecords, type CohortRecord } from "../../../model/cohort/cohort-record.ts";
+import {
+  compareCohortRecords,
+  isDescendant,
+  type CohortRecord,
+} from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
+import { expiryWaitMs } from "../../../model/cohort/lease.ts";
+import { isStore } from "../../../model/storage/store.ts";
 import type { Instant } from "../../machine.ts";
 import type { SendRequest, RecoveryContext } from "./context.ts";
 import { lostVoters } from "./lost-voters.ts";
@@ -25,6 +33,7 @@ import type {
   SurvivingState,
   RecoveryInput,
   RecoveryRefusal,
+  VoterResponse,
 } from "./protocol.ts";
 import { anyHasLeader } from "./voter-responses.ts";
 
@@ -34,6 +43,8 @@ interface Attempt extends Target {
   readonly send: SendRequest;
   /** A9: true if the cohort has no leader although most voters may be alive. */
   readonly isForgotten: boolean;
+  /** A11: true once the cohort's last leases have expired. */
+  readonly hasWaited?: true;
   readonly end: () => void;
 }
 
@@ -42,6 +53,7 @@ type Gathered =
   | {
       readonly left: SurvivingState;
       readonly isExclusive: boolean;
+      readonly leaseMs?: number | undefined;
       /** A10: all voters that could lead. Set if `left.voters` comes from this node's Raft configuration. */
       readonly candidates?: readonly NodeId[];
     }
@@ -61,6 +73,7 @@ export class QuorumRecovery {
   /** Cohorts with an A9 attempt in progress. */
   readonly #trying = new Set<GroupId>();
   #isLinked = true;
+  #hasDeadNodes = false;
 
   constructor(
     context: RecoveryContext,
@@ -82,7 +95,7 @@ export class QuorumRecovery {
   }
 
   fleetChanged(fleet: FleetInput): void {
-    if (this.#watch === undefined) return;
+    this.#hasDeadNodes = fleet.dead.length > 0;
     const cohorts = watchedCohorts(fleet);
     for (const logged of this.#logged)
       if (!cohorts.some(({ group }) => group === logged)) this.#logged.delete(logged);
@@ -94,7 +107,7 @@ export class QuorumRecovery {
    * elected.
    */
   recoverIfForgotten({ deployment, group }: Target): void {
-    if (this.#watch === undefined || this.#trying.has(group)) return;
+    if (this.#trying.has(group)) return;
     this.#trying.add(group);
     this.#try({ deployment, group }, true, () => this.#trying.delete(group));
   }
@@ -163,21 +176,45 @@ export class QuorumRecovery {
     // If all lost voters are dead and none has lost its state, leave the recovery to `MajorityWatch`, which
     // waits for the configured delay.
     if (isForgotten && !left.remains.some(({ node }) => left.lost.includes(node))) return end();
-    if (!isForgotten && candidates === undefined) return this.#recover(attempt, gathered);
+    if (!isForgotten && candidates === undefined) return this.#recover(attempt, gathered, false);
     // Check for a leader first: another member may have completed the voter change and been elected (rules A9
     // and A10).
     send({ kind: "poll", cohort: { group, voters: candidates ?? left.voters } }, (_here, { responses }) =>
-      anyHasLeader(responses) ? end() : this.#recover(attempt, gathered),
+      anyHasLeader(responses) ? end() : this.#recover(attempt, gathered, this.#hasEnded(left, responses)),
     );
   }
 
-  #recover({ send, end }: Attempt, { left, isExclusive }: Exclude<Gathered, string>): void {
+  /** A11: returns true if no machine can lead the cohort or a successor, and none has a newer log. */
+  #hasEnded(
+    { record, voters, remains, newest }: SurvivingState,
+    responses: readonly VoterResponse[],
+  ): boolean {
+    const empty = remains.filter(({ node, log }) => voters.includes(node) && log === undefined);
+    if (responses.includes("silent") || empty.length < voters.length / 2) return false;
+    const others = remains.flatMap(({ log }) =>
+      log === undefined || log.group === record.group ? [] : log.group,
+    );
+    if (!others.every((group) => isDescendant(record, group))) return false;
+    // A voter that does not know the cohort may have left it for a successor on the dead nodes.
+    return !this.#hasDeadNodes || (newest !== undefined && !responses.includes("unknown-group"));
+  }
+
+  #recover(
+    attempt: Attempt,
+    { left, isExclusive, leaseMs }: Exclude<Gathered, string>,
+    hasEnded: boolean,
+  ): void {
+    const { send, end } = attempt;
     const { record } = left;
-    // Only a user may recover an exclusive deployment (rule A8).
-    if (isExclusive) {
+    if (!hasEnded && this.#watch === undefined) return end();
+    // Only a user may recover an exclusive deployment that may still run (rule A8).
+    if (!hasEnded && isExclusive) {
       this.#logOnce("exclusive-waits", record);
       return end();
     }
+    // The lost entries may have leased other replicas. A store's new leader waits for its locks itself.
+    if (isExclusive && !isStore(record) && attempt.hasWaited !== true)
+      return this.#context.after(expiryWaitMs(leaseMs), () => this.#lookUp({ ...attempt, hasWaited: true }));
     send({ kind: "found-anew", left, request: undefined }, (_here, { refusal }) => {
       if (refusal !== undefined) this.#context.emitEvent({ kind: "not-founded", record, reason: refusal });
       end();
@@ -202,7 +239,7 @@ export class QuorumRecovery {
         return { record, newest, remains, voters, lost };
       };
       if (newest !== undefined)
-        return send({ kind: "read", record, newest }, ({ member }, { known, isExclusive }) => {
+        return send({ kind: "read", record, newest }, ({ member }, { known, isExclusive, leaseMs }) => {
           // The newest log may be from a Raft member that left the cohort or lagged, and so may list outdated
           // voters.
           const isOutdated = compareCohortRecords(known, record) < 0;
@@ -214,8 +251,13 @@ export class QuorumRecovery {
           const sets = member !== undefined && hasNewest ? voterSetsOf(member) : [];
           const ofSets = sets.map((voters) => leftOf(voters, sets.length > 1 && voters === member?.voters));
           const blocking = hasLostMajority(left) ? undefined : ofSets.find(hasLostMajority);
-          if (blocking === undefined) return next({ left, isExclusive });
-          next({ left: blocking, isExclusive, candidates: [...new Set([...left.voters, ...sets.flat()])] });
+          if (blocking === undefined) return next({ left, isExclusive, leaseMs });
+          next({
+            left: blocking,
+            isExclusive,
+            leaseMs,
+            candidates: [...new Set([...left.voters, ...sets.flat()])],
+          });
         });
       if (declaration !== undefined)
         return next({

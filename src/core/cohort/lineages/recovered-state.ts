@@ -3,12 +3,15 @@
  * of the previous cohort. Promises stay on their nodes, and the new leader breaks the promises of dead nodes
  * as usual.
  */
-import type { Cause } from "../../../model/causes/cause.ts";
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { Ancestry } from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { bootstrapIndex, bootstrapTerm } from "../bootstrap.ts";
 import { jobRecovered } from "../jobs/recovery.ts";
+import { closeDraft, openDraft } from "../log/draft.ts";
+import { applyRelease } from "../log/release.ts";
+import { isSpent } from "../run-once.ts";
 import type { CohortState } from "../state.ts";
 import { lineAfter } from "../../../model/cohort/ancestry.ts";
 
@@ -33,6 +36,22 @@ export function ancestryAfter(left: CohortState, sharedVersion = left.specVersio
     first: relations?.first ?? { group, epoch, founder },
     line: lineAfter({ group, specVersion: sharedVersion, line: relations?.line ?? [] }),
   };
+}
+
+/**
+ * Releases the replicas of an exclusive deployment whose leases have expired. Lost entries may have issued later
+ * fencing tokens, so the replicas must restart with tokens of the new epoch.
+ */
+export function withoutLeases(
+  state: CohortState,
+  stamp: { readonly atMs: number; readonly actor: NodeId },
+): CohortState {
+  const draft = openDraft(state, state.index + 1, stamp);
+  const promises = [...state.promises.values()]
+    .filter((promise) => promise.phase !== "completed" && !isSpent(state, promise))
+    .map(({ id }) => id);
+  applyRelease(draft, { promises, reason: causeText("stopped-for-recovery") });
+  return closeDraft(draft);
 }
 
 export function recoveredState(left: CohortState, params: RecoveryParams): CohortState {

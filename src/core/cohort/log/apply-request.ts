@@ -17,6 +17,7 @@ import { restrictedChangeProblem, restrictFallback } from "./restricted-change.t
 import { note, type Draft } from "./draft.ts";
 import { applyRunChange } from "../jobs/apply-job.ts";
 import { applyEpochRaise, applyLineageMerge } from "../lineages/apply-lineages.ts";
+import { applyDiscarded } from "../lineages/discarded-changes.ts";
 import { beginDeletion, changeSpec, type SpecChange } from "./spec-change.ts";
 import { isOccupying, isServing, type RequestOutcome, type WriteReceipt, type HeldUpdate } from "../state.ts";
 import { formatImages } from "../../../model/deployment/template.ts";
@@ -100,6 +101,7 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
     return receipt(draft, true);
   }
   if (change.kind === "storage") return receipt(draft, applyStorage(draft, change));
+  if (change.kind === "hold" && change.discarded !== undefined) applyDiscarded(draft, change.discarded);
   if (change.kind === "hold") return receipt(draft, applyEpochRaise(draft, change));
   const name = deploymentName(draft.spec);
   if (draft.status !== "active")

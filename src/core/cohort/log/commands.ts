@@ -4,6 +4,7 @@
  *
  * Commands are plain data without Maps, undefined values or class instances, so any codec can encode them.
  */
+import type { Discarded } from "../lineages/discarded-changes.ts";
 import type { Generation } from "../../../model/storage/replication.ts";
 import type { Cause } from "../../../model/causes/cause.ts";
 import type { LoggedDuration } from "../../../model/cohort/lease.ts";
@@ -146,8 +147,9 @@ type RequestedChange =
   /**
    * Raises this cohort's epoch, so that the cohort's state takes precedence. Logged when other nodes know a
    * competing cohort of the deployment, or know a later state of this cohort that most voters have lost.
+   * With `discarded`, records a conflict if the log lacks some of those changes.
    */
-  | { readonly kind: "hold"; readonly epoch: number }
+  | { readonly kind: "hold"; readonly epoch: number; readonly discarded?: Discarded }
   /** With `documentDigest`, refused with `changed` unless the template's document has that digest. */
   | { readonly kind: "delete"; readonly documentDigest?: string };
 

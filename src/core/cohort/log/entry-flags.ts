@@ -4,7 +4,12 @@
  * as before.
  */
 import { numberInHash } from "../../../model/deployment/spec-version.ts";
-import { buildLoadsSince, epochFencesSince, handoverSince } from "../../../model/fleet/protocol.ts";
+import {
+  buildLoadsSince,
+  discardedChangesSince,
+  epochFencesSince,
+  handoverSince,
+} from "../../../model/fleet/protocol.ts";
 import { outdatedNodeNames, type KnownFleet } from "../fleet.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -41,6 +46,8 @@ export function asLogged(
     const met = { ...merge, ...flags, ...slots, ...identified };
     return met.declared !== undefined ? { ...met, comparesSettings: true } : met;
   }
+  if (change.kind === "hold" && !allSupport(discardedChangesSince))
+    return { kind: "hold", epoch: change.epoch, ...flags };
   if (change.kind === "configs" && allSupport(buildLoadsSince))
     return { ...change, ...flags, keepsLoaded: true };
   if (change.kind === "undo") return { ...change, ...flags, keepsCopies: true };

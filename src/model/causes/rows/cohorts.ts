@@ -286,6 +286,8 @@ export const cohortRows = {
     shown:
       "the deployment was {change} {where}, but {conflict}, so this side's spec stays. To use the other: {commands}",
   },
+  "changes-discarded":
+    "{count:number} acknowledged {changes:change|changes} may be lost, because a machine's disk was restored to an older state; check the latest changes, and repeat the missing ones",
   "other-spec": {
     stored: "declared as {count:number} {replicas:replica|replicas} of {spec:text}",
     shown: "changed to {count} {replicas} of {spec}",

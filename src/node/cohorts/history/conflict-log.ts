@@ -1,4 +1,5 @@
 import type { HistoryEvent } from "../../../model/cohort/event.ts";
+import { findCause } from "../../../model/causes/parse.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { isDocument } from "../../../model/storage/document.ts";
@@ -18,8 +19,9 @@ export function logConflict(
     logger.warn("conflict: a change that was accepted while this cohort was unreachable has been discarded", {
       logCode: "discarded-by-conflict",
       deployment,
-      cause: isDocument(record)
-        ? `${formatCohortName(record)} was changed on both sides of a partition`
-        : cause,
+      cause:
+        isDocument(record) && findCause(cause, "changes-discarded") === undefined
+          ? `${formatCohortName(record)} was changed on both sides of a partition`
+          : cause,
     });
 }

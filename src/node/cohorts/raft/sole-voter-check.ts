@@ -1,9 +1,10 @@
 /**
  * A member that restarts as the only voter elects itself, so no election reveals that its disk was rolled back.
- * If the group has gained voters since that disk state, the member would overwrite their committed entries.
- * It therefore compares logs with each node before it exchanges Raft messages with that node (invariant C15 in
- * docs/internals/protocols/consensus.md).
+ * The member would then overwrite the committed entries of its learner, or of voters that were added later.
+ * It therefore compares logs with each node before it exchanges Raft messages with that node, and with the live
+ * nodes before it accepts changes (invariant C15 in docs/internals/protocols/consensus.md).
  */
+import { changesIn, countMissing, lacksAny } from "../../../core/cohort/lineages/discarded-changes.ts";
 import type { CohortState } from "../../../core/cohort/state.ts";
 import { deploymentOf, type GroupId, type NodeId } from "../../../model/ids.ts";
 import { pause, type Clock } from "../../../ports/clock.ts";
@@ -15,6 +16,9 @@ import { stateIn } from "./log-encoding.ts";
 const timeoutStepMs = 1_500;
 const timeoutMsMax = 30_000;
 const retryMs = 250;
+const pollMs = 5;
+/** A group has a sole voter in a larger fleet only until the leader has added more. */
+const awaitedMax = 4;
 
 export interface SoleVoterCheckPorts {
   readonly clock: Clock;
@@ -23,7 +27,7 @@ export interface SoleVoterCheckPorts {
   readonly isElected: () => boolean;
   /** The state after the last entry of the local log. */
   readonly newestState: () => CohortState | undefined;
-  /** Called if other voters have committed entries that the local disk lacks. */
+  /** Called if another member has committed entries that the local disk lacks. */
   readonly outdated: (commitIndex: number) => void;
 }
 
@@ -53,6 +57,15 @@ export class SoleVoterCheck {
     return false;
   }
 
+  /** Resolves once the other live nodes have responded, or after about one timeout. Never rejects. */
+  async compareWith(alive: readonly NodeId[]): Promise<void> {
+    const { clock, isElected } = this.#ports;
+    const others = alive.filter((node) => node !== this.#member.self).slice(0, awaitedMax);
+    const end = clock.now() + timeoutStepMs;
+    while (others.filter((node) => !this.allows(node)).length > 0 && isElected() && clock.now() < end)
+      await pause(clock, pollMs);
+  }
+
   async #check(node: NodeId): Promise<void> {
     const { clock, peers, outdated } = this.#ports;
     const { group } = this.#member;
@@ -77,11 +90,16 @@ export class SoleVoterCheck {
 
   #isOutdatedBy(theirs: CohortState, commitIndex: number): boolean {
     const { self, lastIndex } = this.#member;
-    if (theirs.voters.every((voter) => voter === self)) return false;
-    if (commitIndex > lastIndex) return true;
-    // The local log may have grown since the rollback, in an earlier agent run that reached no other node.
     const own = this.#ports.newestState();
-    return own !== undefined && lacksAddedVoter(own, theirs, commitIndex);
+    const isLonger = commitIndex > lastIndex;
+    if (own === undefined) return isLonger;
+    // The local log may have grown since the rollback, in an earlier agent run that reached no other node.
+    if (theirs.voters.some((voter) => voter !== self))
+      return isLonger || lacksAddedVoter(own, theirs, commitIndex);
+    const committed = changesIn(theirs, commitIndex);
+    if (!isLonger && !lacksAny(committed, own)) return false;
+    // The local log stays if it is the only one with changes that users have made since the fork.
+    return countMissing(committed, own) > 0 || countMissing(changesIn(own), theirs) === 0;
   }
 }
 

@@ -1,0 +1,251 @@
+/**
+ * A voter's disk is restored from a snapshot, while another machine has the later writes. The intact copy stays, and a
+ * write that cannot stay is reported as a conflict.
+ */
+import { expect, test } from "bun:test";
+import type { CohortState } from "../../src/core/cohort/state.ts";
+import { defined } from "../../src/model/assert.ts";
+import { fencingToken } from "../../src/model/cohort/lease.ts";
+import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
+import { seeds } from "../../test/rounds.ts";
+import { key, OneVolume, plainSpec, replicatedSpec } from "../storage/one-volume.ts";
+import type { SimulatedNode, World } from "../world/world.ts";
+
+let requests = 0;
+
+/** Starts a fleet without automatic recovery after quorum loss. */
+async function started(nodes: number, seed = 1): Promise<OneVolume> {
+  const fleet = await OneVolume.empty({ seed, nodes });
+  await fleet.world.run(12_000);
+  return fleet;
+}
+
+async function tryPut(world: World, node: SimulatedNode, name: string): Promise<unknown> {
+  const value = { key: name, bytes: Buffer.from(name), secret: false };
+  const options = { requestId: `w${++requests}` };
+  return world.settle(defined(node.agent, "an agent").stores.put(key, value, {}, options), 40_000);
+}
+
+async function put(world: World, node: SimulatedNode, ...keys: readonly string[]): Promise<void> {
+  for (const name of keys) expect(await tryPut(world, node, name)).toMatchObject({ ok: true });
+  await world.run(2_000);
+}
+
+/** Returns the leader's node, and then the others. */
+function leaderFirst(world: World): readonly [SimulatedNode, SimulatedNode, SimulatedNode] {
+  const leader = world.live.find(({ agent }) => agent?.cohorts().some(({ isLeader }) => isLeader));
+  const [second, third] = world.live.filter((node) => node !== leader);
+  const other = defined(second, "a second node");
+  return [defined(leader, "a leader"), other, third ?? other];
+}
+
+/** Returns a function that powers the machine off, and restores its database as it is now. */
+function snapshot(world: World, node: SimulatedNode): () => void {
+  const image = node.disk.image();
+  return () => {
+    if (node.isPowered) world.powerOff(node);
+    node.disk.restore(image);
+  };
+}
+
+/** Waits until the cohort has a leader and all machines have its state, and returns that state. */
+async function agreed(
+  fleet: OneVolume,
+  holds: (state: CohortState) => boolean = () => true,
+): Promise<CohortState> {
+  const members = () => fleet.world.live.map(({ agent }) => agent?.cohorts()[0]);
+  const stateOf = () => members().find((member) => member?.isCurrentLeader)?.state;
+  await fleet.until("agreement", () => {
+    const state = stateOf();
+    return (
+      state !== undefined &&
+      holds(state) &&
+      members().every((member) => member?.id === state.group && member.state?.index === state.index)
+    );
+  });
+  const state = defined(stateOf(), "the leader's state");
+  for (const member of members()) expect(member?.state).toEqual(state);
+  return state;
+}
+
+const keysIn = ({ store }: CohortState): readonly string[] => store?.values.map((one) => one.key) ?? [];
+const conflictsIn = ({ history }: CohortState): readonly string[] =>
+  history.filter(({ kind }) => kind === "conflict").map(({ cause }) => cause);
+
+test.each(["stays up", "loses power too"])(
+  "a store keeps the last write that its restored sole voter has lost, if the learner %s",
+  async (learnerFate) => {
+    await using fleet = await started(2);
+    const { world } = fleet;
+    await put(world, world.node(1), "first");
+    const [voter, learner] = leaderFirst(world);
+    const restore = snapshot(world, voter);
+    await put(world, voter, "later");
+    restore();
+    if (learnerFate !== "stays up") {
+      world.powerOff(learner);
+      await world.startAgent(learner);
+    }
+    await world.startAgent(voter);
+    // The voter accepts no write before it has asked its learner.
+    await tryPut(world, voter, "next");
+    await put(world, voter, "next");
+    const state = await agreed(fleet);
+    expect(keysIn(state)).toEqual(["first", "later", "next"]);
+    expect(conflictsIn(state)).toEqual([]);
+  },
+);
+
+test.each([false, true])(
+  "a restored sole voter's own writes become a conflict when its learner returns (restarts in between: %p)",
+  async (restarts) => {
+    await using fleet = await started(2);
+    const { world } = fleet;
+    await put(world, world.node(1), "first");
+    const [voter, learner] = leaderFirst(world);
+    const restore = snapshot(world, voter);
+    await put(world, voter, "a1", "a2");
+    restore();
+    world.powerOff(learner);
+    await world.startAgent(voter);
+    await put(world, voter, "b1", "b2", "b3");
+    if (restarts) {
+      world.killAgent(voter);
+      await world.startAgent(voter);
+    }
+    await world.startAgent(learner);
+    const state = await agreed(fleet, (one) => conflictsIn(one).length > 0);
+    expect(keysIn(state)).toEqual(["a1", "a2", "first"]);
+    expect(conflictsIn(state)).toEqual([expect.stringContaining("3 acknowledged changes may be lost")]);
+  },
+);
+
+test("a learner mixes no logs when its restored sole voter repeats an election and then writes", async () => {
+  await using fleet = await started(2);
+  const { world } = fleet;
+  await fleet.apply(plainSpec([]));
+  await world.run(2_000);
+  const [voter, learner] = leaderFirst(world);
+  const restore = snapshot(world, voter);
+  // The lost entries are an election, and no user's change.
+  world.killAgent(voter);
+  await world.startAgent(voter);
+  await world.run(3_000);
+  restore();
+  world.powerOff(learner);
+  await world.startAgent(voter);
+  for (const replicas of [2, 3]) await fleet.declare({ ...plainSpec([]), replicas });
+  await world.startAgent(learner);
+  await world.run(5_000);
+  const state = await agreed(fleet);
+  expect(state.spec.replicas).toBe(3);
+  expect(conflictsIn(state)).toEqual([]);
+});
+
+test("an exclusive deployment recovers by itself from its learner, with a higher token and never twice", async () => {
+  await using fleet = await started(2);
+  const { world } = fleet;
+  const spec: DeploymentSpec = { ...plainSpec([]), guarantee: "exclusive" };
+  await fleet.apply(spec);
+  await world.run(2_000);
+  const [voter] = leaderFirst(world);
+  const restore = snapshot(world, voter);
+  await fleet.apply({ ...spec, template: { ...spec.template, stopTimeoutMs: 1_234 } });
+  const before = await agreed(fleet);
+  const lastToken = fencingToken({ id: defined(fleet.replica?.promise, "a replica"), epoch: before.epoch });
+  await world.run(2_000);
+  restore();
+  await world.startAgent(voter);
+  const after = await agreed(fleet, ({ group }) => {
+    expect(world.running().length).toBeLessThan(2);
+    return group !== before.group && fleet.replica?.promise.startsWith(group) === true;
+  });
+  expect(after.spec).toEqual(before.spec);
+  const token = fencingToken({ id: defined(fleet.replica?.promise, "a replica"), epoch: after.epoch });
+  expect(Number(token)).toBeGreaterThan(Number(lastToken));
+});
+
+test("a replicated volume continues by itself after its sole voter's database is restored", async () => {
+  await using fleet = await started(2);
+  const { world } = fleet;
+  const spec = replicatedSpec();
+  await fleet.apply(spec);
+  await fleet.hasCurrent(2);
+  const [voter] = leaderFirst(world);
+  const restore = snapshot(world, voter);
+  await fleet.apply({ ...spec, template: { ...spec.template, stopTimeoutMs: 1_234 } });
+  await fleet.write("later");
+  const before = await agreed(fleet);
+  await world.run(2_000);
+  restore();
+  await world.startAgent(voter);
+  await agreed(
+    fleet,
+    ({ group }) => group !== before.group && fleet.replica?.promise.startsWith(group) === true,
+  );
+  await fleet.hasCurrent(2);
+  expect(fleet.files()).toContain("later");
+});
+
+test("a replica's node recovers a deployment that no disk has a log of", async () => {
+  await using fleet = await started(2);
+  const { world } = fleet;
+  const restores = new Map(world.nodes.map((node) => [node, snapshot(world, node)]));
+  // The second node gets the promise and the cohort record, but no log.
+  const spec = { ...plainSpec([]), replicas: 2, place: { perNode: 1 } };
+  await fleet.declare(spec);
+  await fleet.until("both replicas", () => world.running().length === 2);
+  await world.run(2_000);
+  const [voter, holder] = leaderFirst(world);
+  defined(restores.get(voter), "a snapshot")();
+  const { group } = defined(holder.agent?.cohorts()[0]?.state, "the learner's state");
+  world.killAgent(holder);
+  holder.disk.records.get("snapshots")?.delete(group);
+  holder.disk.records.get("hard-states")?.delete(group);
+  holder.disk.logs.delete(group);
+  await world.startAgent(holder);
+  expect(holder.agent?.cohorts()).toEqual([]);
+  await world.startAgent(voter);
+  await agreed(fleet, (state) => state.group !== group && world.running().length === 2);
+});
+
+test.each(seeds(3, 12))(
+  "seed %d: a restored voter and a lagging one do not outvote a third that is up",
+  async (seed) => {
+    await using fleet = await started(3, seed);
+    const { world } = fleet;
+    await put(world, world.node(1), "first");
+    const [restored, intact, lagging] = leaderFirst(world);
+    const restore = snapshot(world, restored);
+    world.powerOff(lagging);
+    await put(world, restored, "later");
+    restore();
+    world.powerOff(intact);
+    await Promise.all([restored, lagging, intact].map(async (node) => world.startAgent(node)));
+    expect(keysIn(await agreed(fleet))).toEqual(["first", "later"]);
+  },
+);
+
+test.each(seeds(4, 12))(
+  "seed %d: the members agree and report a conflict after two voters have outvoted an absent one",
+  async (seed) => {
+    await using fleet = await started(3, seed);
+    const { world } = fleet;
+    await put(world, world.node(1), "first");
+    const [restored, absent, lagging] = leaderFirst(world);
+    const restore = snapshot(world, restored);
+    world.powerOff(lagging);
+    // The lost entries include an election, whose term may be above or below the next one.
+    world.killAgent(restored);
+    await world.startAgent(restored);
+    await put(world, restored, "a");
+    restore();
+    world.powerOff(absent);
+    await Promise.all([restored, lagging].map(async (node) => world.startAgent(node)));
+    await put(world, restored, "b");
+    await world.startAgent(absent);
+    const state = await agreed(fleet, (one) => conflictsIn(one).length > 0);
+    expect(keysIn(state)).toHaveLength(2);
+    expect(conflictsIn(state)).toEqual([expect.stringContaining("1 acknowledged change may be lost")]);
+  },
+);
