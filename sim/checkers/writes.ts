@@ -57,8 +57,7 @@ interface Seen {
  * - X4: if several cohorts are created concurrently across a partition, one survives. While all directory
  *   nodes respond, there is never more than one. A cohort never replaces one that it could have known of when
  *   it was created.
- * - X5: a read from the leader includes every write acknowledged before the read. This is checked only
- *   without partitions and pauses, during which a leader may not know that it was replaced.
+ * - X5: a read from the leader includes every write acknowledged before the read.
  *
  * `contents.ts` checks X6, and `failed-writes.ts` checks X7 and X8.
  */

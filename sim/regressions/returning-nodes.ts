@@ -25,20 +25,6 @@ export const returningNodes: readonly Regression[] = [
     testName: "keeps its intact log",
   },
   {
-    bug: "a leader with a stalled disk shows an outdated deployment as current",
-    patches: [{ file: member, original: " && !this.isStalledLeader", replacement: "" }],
-    testFile: stalledLeader,
-    testName: "reads a deployment from the new leader",
-  },
-  {
-    bug: "a leader with a stalled disk serves an outdated document",
-    patches: [
-      { file: "node/documents/document-members.ts", original: "servesReads", replacement: "isCurrentLeader" },
-    ],
-    testFile: stalledLeader,
-    testName: "reads a document from the new leader",
-  },
-  {
     bug: "a leader with a stalled disk exports outdated metrics",
     patches: [{ file: "node/requests/fleet-requests.ts", original: "!isStalledLeader", replacement: "true" }],
     testFile: stalledLeader,

@@ -11,6 +11,7 @@ import { merges } from "./merges.ts";
 import { namespaces } from "./namespaces.ts";
 import { nodeStartup } from "./node-startup.ts";
 import { overwrittenBlocks } from "./overwritten-blocks.ts";
+import { reads } from "./reads.ts";
 import { recovery } from "./recovery.ts";
 import type { Regression } from "./regression.ts";
 import { replicatedVolumes } from "./replicated-volumes.ts";
@@ -37,6 +38,7 @@ export const regressions: readonly Regression[] = [
   ...namespaces,
   ...nodeStartup,
   ...overwrittenBlocks,
+  ...reads,
   ...recovery,
   ...replicatedVolumes,
   ...retries,

@@ -6,7 +6,6 @@ import { ProblemError, type Problem } from "../../src/model/problems/problem.ts"
 import type { Agent } from "../../src/node/agent.ts";
 import type { WriteLedger } from "../checkers/writes.ts";
 import { pick, randomStream } from "../world/random-stream.ts";
-import type { Feature } from "./features.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import type { MovingTags } from "./moving-tags.ts";
 import { failingTemplate, isFailing, templateOf, type Profile } from "./profile.ts";
@@ -21,16 +20,6 @@ const pollIntervalMs = 150;
 /** Every n-th request also opens or closes the namespace to traffic from other namespaces. */
 const requestsPerNamespaceToggle = 7;
 const failingVersionRate = 0.4;
-/** After these faults, a leader may serve a read without knowing that it was replaced. */
-const staleReadFaults: readonly Feature[] = [
-  "one-way link failure",
-  "link failure",
-  "isolated node",
-  "partition",
-  "nested partitions",
-  "packet loss",
-  "agent pause",
-];
 
 export class Users {
   readonly #world: World;
@@ -215,8 +204,7 @@ export class Users {
       const outcome = await response;
       this.#note(requestId, outcome);
       if (outcome.ok) this.#onAcknowledged(name);
-      if (outcome.ok && !staleReadFaults.some((fault) => this.#profile.features.has(fault)))
-        this.#pollReads(name);
+      if (outcome.ok) this.#pollReads(name);
     } catch (error) {
       // A node with a failing disk throws its error.
       if (error instanceof ProblemError) this.refused += 1;

@@ -5,6 +5,7 @@ import type { Outcome } from "../model/outcome.ts";
 import type { Problem } from "../model/problems/problem.ts";
 import type { WriteOptions } from "./writes.ts";
 import type { DiscardOption } from "../model/storage/volume-move.ts";
+import type { ReadOptions } from "./reads.ts";
 
 export type ConfigResult<T> = Promise<Outcome<T, Problem>>;
 
@@ -15,13 +16,14 @@ export interface KindedKey extends ConfigKey {
 export type ConfigWriteOptions = WriteOptions & DiscardOption;
 
 export interface ConfigsApi {
-  list(kind: ConfigKind, namespace: string): ConfigResult<readonly ConfigView[]>;
+  list(kind: ConfigKind, namespace: string, options?: ReadOptions): ConfigResult<readonly ConfigView[]>;
   /** Returns the versions, newest first. */
-  history(key: KindedKey): ConfigResult<readonly ConfigVersion[]>;
+  history(key: KindedKey, options?: ReadOptions): ConfigResult<readonly ConfigVersion[]>;
   /** Returns a config's content. A secret's content cannot be read. */
   content(
     key: ConfigKey,
     version: number | undefined,
+    options?: ReadOptions,
   ): ConfigResult<FileContent & { readonly version: number }>;
   /** With `again`, creates a new version even if the content is unchanged. */
   set(

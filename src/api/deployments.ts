@@ -14,6 +14,7 @@ import type { WriteResponse, WriteOptions } from "./writes.ts";
 import type { Checkpoint } from "../model/history/chain.ts";
 import type { Verification } from "../model/history/verification.ts";
 import type { KeepCopyRequest, KeptCopyView, VerifyResponse } from "./volumes.ts";
+import type { ReadOptions } from "./reads.ts";
 
 /** The user-facing identifier of a deployment. */
 export interface DeploymentKey {
@@ -41,7 +42,7 @@ export interface ListOptions {
   readonly complete?: boolean;
 }
 
-export interface HistoryQuery {
+export interface HistoryQuery extends ReadOptions {
   readonly follow: boolean;
   /** The log index to begin at. */
   readonly sinceIndex: number;
@@ -126,7 +127,7 @@ export interface DeploymentsApi {
    * Returns the runs in a job's history, each with the tail of its output. Fails with `invalid-request` for a
    * service.
    */
-  runs(key: DeploymentKey): Promise<Outcome<RunsView, Problem>>;
+  runs(key: DeploymentKey, options?: ReadOptions): Promise<Outcome<RunsView, Problem>>;
   /** Starts or stops a run of a job. The response has the run number in `run`. */
   steerRun(
     key: DeploymentKey,

@@ -13,6 +13,7 @@ import type {
 } from "../model/storage/document.ts";
 import type { DeploymentKey } from "./deployments.ts";
 import type { WriteOptions } from "./writes.ts";
+import type { ReadOptions } from "./reads.ts";
 
 export type DocumentWriteOptions = WriteOptions & DocumentConditions;
 
@@ -24,9 +25,9 @@ export interface DocumentBackup {
 
 export interface DocumentsApi {
   /** Lists the documents of a namespace, or of all namespaces, sorted by name. */
-  list(namespace: string | undefined): Promise<readonly DocumentView[]>;
+  list(namespace: string | undefined, options?: ReadOptions): Promise<readonly DocumentView[]>;
   /** Fails with `not-found` only if the directory shows that the document does not exist. */
-  get(key: DocumentKey): Promise<Outcome<Document, Problem>>;
+  get(key: DocumentKey, options?: ReadOptions): Promise<Outcome<Document, Problem>>;
   saved(key: DocumentKey): Promise<Outcome<DocumentBackup, Problem>>;
   put(spec: DocumentSpec, options: DocumentWriteOptions): Promise<Outcome<DocumentWritten, Problem>>;
   /** `changed` is false if the document does not exist. */
@@ -35,5 +36,8 @@ export interface DocumentsApi {
     options: DocumentWriteOptions,
   ): Promise<Outcome<{ readonly changed: boolean }, Problem>>;
   /** Returns `template.document` of each version that has one, oldest first and including the current one. */
-  ofVersions(key: DeploymentKey): Promise<Outcome<readonly VersionDocument[], Problem>>;
+  ofVersions(
+    key: DeploymentKey,
+    options?: ReadOptions,
+  ): Promise<Outcome<readonly VersionDocument[], Problem>>;
 }

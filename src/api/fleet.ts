@@ -79,6 +79,8 @@ export interface TargetsQuery {
 /** Operations on this node and on the fleet's membership. */
 export interface FleetApi {
   status(): StatusView;
+  /** Returns whether this node reaches at most half of its fleet, so that it may miss the others' changes. */
+  isInMinority(): boolean;
   /** Returns this node's metrics. */
   metrics(): Promise<readonly MetricFamily[]>;
   /** Returns the scrape targets of the whole fleet: the nodes and replicas that serve metrics. */

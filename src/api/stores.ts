@@ -13,6 +13,7 @@ import type {
   ValueWritten,
 } from "../model/storage/store.ts";
 import type { WriteOptions } from "./writes.ts";
+import type { ReadOptions } from "./reads.ts";
 
 export interface StoreReadOptions {
   /**
@@ -21,6 +22,13 @@ export interface StoreReadOptions {
    */
   readonly stale?: boolean;
 }
+
+export interface Patience {
+  /** Makes a stale read wait through an election, and through the start of this node's agent. */
+  readonly isPatient?: boolean;
+}
+
+type ValueReadOptions = StoreReadOptions & ReadOptions & Patience;
 
 type StoreResult<T> = Promise<Outcome<T, Problem>>;
 
@@ -47,8 +55,8 @@ export interface StoresApi {
   /** Lists the stores of one namespace, or of all namespaces. */
   list(namespace: string | undefined): Promise<readonly StoreView[]>;
   /** Fails with `not-found` if the store does not exist. */
-  values(store: StoreKey, options: StoreReadOptions & { readonly prefix?: string }): StoreResult<ValuesView>;
-  get(store: StoreKey, key: string, options: StoreReadOptions): StoreResult<ReadValue>;
+  values(store: StoreKey, options: ValueReadOptions & { readonly prefix?: string }): StoreResult<ValuesView>;
+  get(store: StoreKey, key: string, options: ValueReadOptions): StoreResult<ReadValue>;
   /** Writes a value. Creates the store if it does not exist. */
   put(
     store: StoreKey,

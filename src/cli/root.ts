@@ -133,9 +133,10 @@ export function callersSocket(flags: AgentFlags, context: CliContext): string {
 }
 
 export function connect(flags: AgentFlags, context: CliContext): MusterClient {
-  return (
-    context.remote?.client ?? new MusterClient(callersSocket(flags, context), context.console.interrupted)
-  );
+  const client =
+    context.remote?.client ?? new MusterClient(callersSocket(flags, context), context.console.interrupted);
+  client.onStale = context.onStale;
+  return client;
 }
 
 /** Prints the value as JSON with `--json`, and otherwise as the text that `format` returns. */

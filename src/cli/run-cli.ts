@@ -21,6 +21,7 @@ import { commands, createProgram } from "./program.ts";
 import { withVersionMismatchHint } from "./machine/version-mismatch.ts";
 import { prepareRemote, withHostFlagInHints } from "./remote/remote-hook.ts";
 import { callersSocket, connect, type Program } from "./root.ts";
+import { prepareStaleNote } from "./stale-note.ts";
 
 export async function runCli(argv: readonly string[], baseContext: CliContext): Promise<number> {
   const context = withHostFlagInHints(baseContext);
@@ -45,6 +46,7 @@ async function runCommand(argv: readonly string[], context: CliContext): Promise
       error: (text) => (errorOutput += text),
     });
     prepareRemote(program, context);
+    prepareStaleNote(program, context);
     await program
       .parseAsync(insertCommandSeparator(withSubcommandHelp(argv, program), program), { from: "user" })
       .catch(async (error: unknown) => {
@@ -88,6 +90,7 @@ async function withSpecificHint(
 ): Promise<ReportedProblem> {
   // Do not log in to a remote machine only to improve a hint.
   if (program === undefined || context.remote?.isOpen() === false) return problem;
+  delete context.onStale;
   const client = connect(program.opts(), context);
   if (problem.code === "invalid-request" || problem.isUnknownRoute === true)
     return withVersionMismatchHint(problem, client);

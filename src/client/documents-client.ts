@@ -3,7 +3,13 @@ import type { DeploymentKey } from "../api/deployments.ts";
 import type { Route } from "../api/routes.ts";
 import { omitUndefined } from "../model/omit-undefined.ts";
 import { ProblemError } from "../model/problems/problem.ts";
-import type { Document, DocumentConditions, DocumentKey, DocumentSpec } from "../model/storage/document.ts";
+import {
+  formatDocument,
+  type Document,
+  type DocumentConditions,
+  type DocumentKey,
+  type DocumentSpec,
+} from "../model/storage/document.ts";
 import type { RequestOf, ResponseOf } from "./http/calls.ts";
 import type { CallOptions } from "./http/send.ts";
 import { writeHeaders } from "./http/write-headers.ts";
@@ -13,6 +19,10 @@ type JsonRequest = <const R extends Route>(
   sent: RequestOf<R>,
   options?: CallOptions,
 ) => Promise<ResponseOf<R>>;
+
+/** As long as an agent retries the write of a document, which outlasts a recovery after quorum loss. */
+const confirmationMs = 15_000;
+const pauseMs = 200;
 
 export class DocumentsClient {
   readonly #json: JsonRequest;
@@ -39,6 +49,27 @@ export class DocumentsClient {
       if (error instanceof ProblemError && error.problem.code === "not-found") return undefined;
       throw error;
     }
+  }
+
+  /**
+   * Rejects unless the document is current, for a caller that acts on it without a conditional write. A stale
+   * document is read again until its cohort has a leader.
+   */
+  async confirm(document: Document | undefined): Promise<void> {
+    if (document?.isStale !== true) return;
+    const { namespace, name, etag } = document;
+    for (const end = performance.now() + confirmationMs; performance.now() < end; await Bun.sleep(pauseMs)) {
+      const current = await this.get({ namespace, name });
+      if (current?.isStale === true) continue;
+      if (current?.etag === etag) return;
+      const message = `${formatDocument(document)} was changed or deleted since it was read`;
+      throw new ProblemError({ code: "changed", message, next: "run the command again" });
+    }
+    throw new ProblemError({
+      code: "no-steward",
+      message: `no leader of ${formatDocument(document)} responds, so its current content is not known`,
+      next: "start the machines that are down, or retry from another node",
+    });
   }
 
   saved(key: DocumentKey) {

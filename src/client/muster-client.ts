@@ -67,6 +67,8 @@ export class MusterClient {
   readonly promises = this.#listings.promises;
   readonly usage = this.#listings.usage;
   readonly allVolumes = this.#listings.allVolumes;
+  /** Called for each response that may be stale. */
+  onStale: CallOptions["onStale"];
   readonly #connector: Connector;
   #headers: CallOptions["headers"];
   readonly #untilInterrupted: { readonly signal?: AbortSignal };
@@ -626,7 +628,8 @@ export class MusterClient {
 
   #buffered<const R extends Route>(route: R, sent: RequestOf<R>, options: CallOptions = {}) {
     const headers = { ...this.#headers, ...options.headers };
-    return bufferedRequest(this.#connector, route, sent, { ...this.#untilInterrupted, ...options, headers });
+    const all = { ...this.#untilInterrupted, ...options, headers, onStale: this.onStale };
+    return bufferedRequest(this.#connector, route, sent, all);
   }
 
   /** Ends without an error when the caller's signal aborts. */
@@ -645,7 +648,7 @@ export class MusterClient {
 
   #fetch<const R extends Route>(route: R, sent: RequestOf<R>, options: CallOptions): Promise<Response> {
     return withFailover(this.#connector, idempotencyOf(route), (connection) =>
-      send({ connection, connector: this.#connector }, route, sent, options),
+      send({ connection, connector: this.#connector }, route, sent, { ...options, onStale: this.onStale }),
     );
   }
 }

@@ -19,6 +19,7 @@ import {
 import type { ResponseOf, Item, RequestOf } from "./http/calls.ts";
 import type { CallOptions } from "./http/send.ts";
 import { writeHeaders } from "./http/write-headers.ts";
+import { staleHeader } from "../api/reads.ts";
 
 /** The request functions of MusterClient, which include failover. */
 export interface StoreRequests {
@@ -62,7 +63,7 @@ export class StoreClient {
         sent,
       );
       const version = Number(headers.get("etag")?.slice(1, -1));
-      return { bytes, version, secret: headers.has("muster-secret"), isStale: headers.has("muster-stale") };
+      return { bytes, version, secret: headers.has("muster-secret"), isStale: headers.has(staleHeader) };
     } catch (error) {
       const problem = error instanceof ProblemError ? error.problem : undefined;
       if (problem?.code === "not-found" && problem.isUnknownRoute !== true) return undefined;

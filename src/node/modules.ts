@@ -281,7 +281,7 @@ export class Modules {
       settled: endpointsDriver.settled.bind(endpointsDriver),
     };
     cohortMembers.register({
-      send: (group, messages) => this.requests.raftTransport.send(group, messages),
+      send: (...sent) => this.requests.raftTransport.send(...sent),
       pendingCall: (member, call) => void runPendingCall(callPorts, member, call),
       confirm: async (member) => recovery.confirm(member),
       overruled: (known) => recovery.overruled(known),

@@ -26,6 +26,7 @@ import { moveEndpoints } from "./endpoints/move-endpoints.ts";
 import { programEndpoints } from "./endpoints/program-endpoints.ts";
 import { storeEndpoints } from "./endpoints/store-endpoints.ts";
 import { documentEndpoints } from "./endpoints/document-endpoints.ts";
+import { withStaleHeader } from "./http/stale-reads.ts";
 
 export const endpoints = [
   ...fleetEndpoints,
@@ -115,7 +116,8 @@ export function createRoutes(
         throw error;
       }
     });
-    routes[one.path] = { ...routes[one.path], [one.method]: serve };
+    const marked = withStaleHeader(`${one.method} ${one.path}`, parts.api, serve);
+    routes[one.path] = { ...routes[one.path], [one.method]: marked };
   }
   return meteredRoutes(parts.meter, routes);
 }

@@ -2,8 +2,8 @@
 import { deploymentsIn } from "../../model/deployment/declaration.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { allKnown, isKnown } from "../../model/deployment/listed-deployment.ts";
-import { readAll } from "../../client/queries/known-views.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
+import { readConfirmed } from "../../client/queries/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { declaredNamespaces, type Declared } from "../declared.ts";
 
@@ -24,10 +24,14 @@ export async function findOrphans(
     const listed = await Promise.all(namespaces.map((namespace) => client.deployments(namespace)));
     return listed.flat().filter((one) => one.status === "active" && !named.has(deploymentName(one)));
   };
-  const others = isToPrune
-    ? allKnown(await readAll(read), "Muster cannot determine whether it should be pruned")
-    : (await read()).filter(isKnown);
-  return others
-    .filter((view) => fullyDeclared.has(`${view.namespace}/${view.spec.application}`))
-    .toSorted((a, b) => Number(a.spec.holder !== undefined) - Number(b.spec.holder !== undefined));
+  const isOwn = (view: DeploymentView): boolean =>
+    fullyDeclared.has(`${view.namespace}/${view.spec.application}`);
+  const candidates = async () => (await read()).filter((one) => !isKnown(one) || isOwn(one));
+  // A member's copy may name an application that the deployment has left.
+  const orphans = isToPrune
+    ? await readConfirmed(candidates, "Muster cannot determine whether it should be pruned")
+    : (await candidates()).filter(isKnown);
+  return orphans.toSorted(
+    (a, b) => Number(a.spec.holder !== undefined) - Number(b.spec.holder !== undefined),
+  );
 }

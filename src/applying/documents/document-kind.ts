@@ -73,7 +73,7 @@ export function documentChangeOf(
   const action =
     before === undefined
       ? "create"
-      : Bun.deepEquals(before, { ...spec, etag: before.etag })
+      : Bun.deepEquals(before, { ...spec, etag: before.etag, isStale: before.isStale })
         ? "none"
         : "change";
   return { kind: "document", namespace: spec.namespace, name: spec.name, action, fields, notes: [] };
@@ -83,6 +83,7 @@ async function put(client: MusterClient, spec: DocumentSpec, declared: Declared)
   const { namespace, name, action } = documentChangeOf(spec, declared);
   const before = declared.resolved?.documents.get(deploymentName(spec))?.before;
   const condition = before === undefined ? { createOnly: true } : { ifMatch: before.etag };
+  if (action === "none") await client.documents.confirm(before);
   const { Leases } = await import("../../kubernetes/objects/leases.ts");
   const wroteLease = await new Leases(client).applyDeclared(spec, before);
   const changed = (action !== "none" && (await client.documents.put(spec, condition)).changed) || wroteLease;

@@ -61,7 +61,7 @@ export async function editorRefusals(
   snapshot: NamespaceSnapshot,
 ): Promise<ReadonlyMap<ObjectKey, Problem>> {
   const changed = documents.filter(
-    ({ spec, before }) => !Bun.deepEquals(before, { ...spec, etag: before?.etag }),
+    ({ spec, before }) => !Bun.deepEquals(before, { ...spec, etag: before?.etag, isStale: before?.isStale }),
   );
   const written = [...changed, ...deployments.filter(({ isWritten }) => isWritten)];
   const refusals = new Map<ObjectKey, Problem>();

@@ -95,7 +95,7 @@ export async function readHistory(client: MusterClient, { namespace, application
   const history: History = parsed.output.releases.map((one) =>
     document?.byEditor === true ? { ...one, byEditor: true } : one,
   );
-  return { key, history, etag: document?.etag };
+  return { key, history, etag: document?.etag, document };
 }
 
 /** Calls `change` again after a concurrent write. Returns the new history. */

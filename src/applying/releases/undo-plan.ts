@@ -36,7 +36,8 @@ export async function prepareUndo(
   options: UndoOptions,
 ) {
   const key = { namespace, application };
-  const { history } = await readHistory(client, key);
+  const { history, document } = await readHistory(client, key);
+  await client.documents.confirm(document);
   const { from, to } = rangeOf(key, history, options);
   const undone = history.filter(({ number }) => number > to);
   const changes = combined(undone);
@@ -64,6 +65,7 @@ export async function prepareUndo(
   const objects = await Promise.all(
     changes.objects.map(async (change) => {
       const current = await client.documents.get({ namespace, name: change.name });
+      await client.documents.confirm(current);
       return { ...change, current, decision: decideObject(change, current) };
     }),
   );

@@ -106,7 +106,6 @@ function registerReads(store: StoreCommand, context: CliContext): void {
       }
       const view = await stores.values(storeTarget(name, flags.namespace), { prefix, stale });
       await show(context, flags, view, formatValues);
-      if (view.freshness.source === "member") await context.console.writeError(staleNote);
     });
   store
     .command("get")
@@ -134,7 +133,6 @@ function registerReads(store: StoreCommand, context: CliContext): void {
           `${what} is secret, and is not printed to a terminal by default`,
           "pipe the output to another command, or print it with --reveal",
         );
-      if (value.isStale) await console.writeError(staleNote);
       const { bytes, ...rest } = value;
       if (flags.json === true)
         return show(
@@ -212,8 +210,6 @@ function registerWrites(store: StoreCommand, context: CliContext): void {
       );
     });
 }
-
-const staleNote = "note: the store has no quorum; this is a member's last known copy\n";
 
 function storeTarget(text: string, namespace: string): StoreKey {
   const [first = "", second, ...more] = text.split("/");

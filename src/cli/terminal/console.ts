@@ -47,6 +47,8 @@ export interface CliContext {
   readonly inherited?: { readonly ignored: readonly number[]; readonly fds: readonly number[] };
   /** Set before the command runs if it connects to a remote machine. */
   remote?: Remote;
+  /** Set before a reading command runs. Prints the note about a stale answer. */
+  onStale?: () => void;
   /**
    * Set if the user gave `--host` or `--context`. The two functions add the user's flag to each `muster ...`
    * command that is suggested in normal output (`output`) or in a hint (`advice`).

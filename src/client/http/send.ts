@@ -11,10 +11,13 @@ import { unlessHung, whileResponsive } from "../connection/hung-agent.ts";
 import { refusalIn } from "./responses.ts";
 import { isFollowed, unqueuedFetch } from "./unqueued-fetch.ts";
 import type { AgentConnection, Connector } from "../connection/connector.ts";
+import { staleHeader } from "../../api/reads.ts";
 
 export interface CallOptions {
   readonly headers?: Readonly<Record<string, string>>;
   readonly signal?: AbortSignal;
+  /** Called if the agent marks its response as possibly stale. */
+  readonly onStale?: (() => void) | undefined;
 }
 
 /** ssh queues a probe behind up to 2 MiB of an upload, which takes this long at 300 kbit/s. */
@@ -63,6 +66,7 @@ export async function send<const R extends Route>(
       ? new Interrupted("interrupted before the agent responded", { cause: error })
       : connector.unreachable(connection, error);
   }
+  if (response.headers.has(staleHeader)) options.onStale?.();
   if (!response.ok) throw await refusalIn(connection, response);
   // Only followed streams from a remote agent are monitored for a hung agent. With a local agent there is
   // nothing to fail over to.

@@ -32,6 +32,21 @@ export function readAll<Listed extends ListedDeployment>(
   return retried(read, (list) => list.every(isKnown));
 }
 
+/**
+ * Retries `read` until leaders have confirmed all of its deployments, for a caller that acts on them. Rejects with
+ * `no-steward` and the `consequence` otherwise.
+ */
+export async function readConfirmed(
+  read: () => Promise<readonly ListedDeployment[]>,
+  consequence: string,
+): Promise<readonly DeploymentView[]> {
+  const isStale = ({ freshness }: ListedDeployment): boolean => freshness.source !== "steward";
+  const listed = await retried(read, (list) => !list.some(isStale));
+  const stale = listed.find(isStale);
+  if (stale !== undefined) throw new ProblemError(unknownProblem(stale, consequence));
+  return listed.filter(isKnown);
+}
+
 async function retried<T>(read: () => Promise<T>, isComplete: (result: T) => boolean): Promise<T> {
   for (let count = 1; ; count++) {
     const result = await read();

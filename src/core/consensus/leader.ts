@@ -147,11 +147,12 @@ function handleHeartbeatResponse(raft: RaftState, progress: Progress, response: 
   progress.isFlowPaused = false;
   if (progress.match < raft.log.lastIndex || progress.mode === "probe")
     maybeSendAppend(raft, response.from, true);
+  if (response.readSequence > 0) {
+    raft.reads.acknowledge(response.from, response.readSequence);
+    finishReads(raft);
+  }
   progress.isQuiesced = response.rests === true;
   if (progress.isQuiesced) maybeQuiesceLeader(raft);
-  if (response.readSequence === 0) return;
-  raft.reads.acknowledge(response.from, response.readSequence);
-  finishReads(raft);
 }
 
 /**

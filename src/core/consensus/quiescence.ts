@@ -16,10 +16,10 @@ import type { RaftState } from "./raft-state.ts";
  * and be monitored, the live voters must be a quorum, and the whole log must be committed.
  */
 export function canQuiesce(raft: RaftState): boolean {
-  const { log, tracker, reads, watched, dead } = raft;
+  const { log, tracker, watched, dead } = raft;
   const last = log.lastIndex;
   if (raft.role !== "leader" || tracker.isJoint || raft.transferTarget !== undefined) return false;
-  if (reads.isWaiting || log.committed !== last || log.applied !== last) return false;
+  if (log.committed !== last || log.applied !== last) return false;
   for (const [member, progress] of tracker.progress) {
     if (dead.has(member)) continue;
     if (progress.match !== last) return false;
@@ -41,12 +41,16 @@ export function maybeQuiesceFollower(raft: RaftState, { rests, commit, from }: H
   if (raft.isQuiesced) raft.voteDelayTicks = 0;
 }
 
-/** Quiesces the leader once all other live members have confirmed that they are quiesced (invariant Q3). */
+/**
+ * Quiesces the leader once all other live members have confirmed that they are quiesced (invariant Q3). A
+ * pending read keeps only the leader awake, so that it repeats a lost heartbeat.
+ */
 export function maybeQuiesceLeader(raft: RaftState): void {
   const others = [...raft.tracker.progress].filter(
     ([member]) => member !== raft.id && !raft.dead.has(member),
   );
-  raft.isQuiesced = others.every(([, progress]) => progress.isQuiesced) && canQuiesce(raft);
+  raft.isQuiesced =
+    !raft.reads.isWaiting && others.every(([, progress]) => progress.isQuiesced) && canQuiesce(raft);
 }
 
 /**

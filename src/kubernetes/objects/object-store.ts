@@ -301,7 +301,7 @@ class FleetObjectStore implements ObjectStore {
   }
 
   async #put({ spec, before }: DocumentChange, snapshot: NamespaceSnapshot): Promise<void> {
-    if (before?.content === spec.content) return;
+    if (before?.content === spec.content) return this.#client.documents.confirm(before);
     const { etag } = await this.#client.documents.put(
       spec,
       before ? { ifMatch: before.etag } : { createOnly: true },

@@ -50,6 +50,8 @@ export interface DocumentView extends Omit<DocumentSpec, "content"> {
 
 export interface Document extends DocumentSpec {
   readonly etag: string;
+  /** Set if a member responded instead of the leader. */
+  readonly isStale?: true;
 }
 
 export interface DocumentConditions {

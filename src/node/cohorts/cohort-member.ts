@@ -78,7 +78,8 @@ export interface CohortMemberPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly peers: SoleVoterCheckPorts["peers"];
-  readonly send: (group: GroupId, messages: readonly Message[]) => void;
+  /** With `isUrgent`, heartbeats do not wait for the next batch. */
+  readonly send: (group: GroupId, messages: readonly Message[], isUrgent: boolean) => void;
   readonly pendingCall: (member: CohortMember, pendingCall: PendingCall) => void;
   readonly publishRecord: (record: CohortRecord) => void;
   readonly retire: (member: CohortMember) => void;
@@ -243,10 +244,17 @@ export class CohortMember {
     return this.isLeader && this.#ports.turn.failure !== undefined && !this.#isSoleVoter;
   }
 
-  /** True if this member may respond to a read as the leader. */
+  /** True if this member leads as far as it knows. Only `confirmRead` proves that it still does. */
   get servesReads(): boolean {
     // Raft steps down one disk write earlier than `MemberRole` does.
     return this.isCurrentLeader && !this.isStalledLeader && this.status().leader === this.#options.self;
+  }
+
+  /** Resolves to true if `state` includes every write that was acknowledged before the call. */
+  async confirmRead(timeoutMs?: number): Promise<boolean> {
+    // Nobody can replace a sole voter, so its reads need not wait for its disk.
+    if (this.#isSoleVoter) return this.servesReads;
+    return this.servesReads && (await this.confirmations.confirmLeadership(timeoutMs)) && this.servesReads;
   }
 
   /** True while a newly elected leader briefly waits for status reports from the replicas' nodes. */
@@ -338,6 +346,7 @@ export class CohortMember {
     this.#ports.send(
       this.id,
       messages.filter(({ to }) => this.#mayExchangeWith(to)),
+      this.confirmations.isWaiting,
     );
   }
 

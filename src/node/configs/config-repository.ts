@@ -16,7 +16,7 @@ import type { Problem } from "../../model/problems/problem.ts";
 import type { ValueView } from "../../model/storage/store.ts";
 import { countSchema, millisSchema } from "../../wire/schemas/scalars.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
-import type { ConfigValues } from "./config-values.ts";
+import type { ConfigValues, Stale } from "./config-values.ts";
 import type { EmbeddedConfig } from "../../model/storage/sources.ts";
 import { KeyedRequest, type Operation } from "./keyed-request.ts";
 import type { SecretKeys } from "../fleet/trust/secret-keys.ts";
@@ -47,7 +47,7 @@ export class ConfigRepository {
   /** Returns the version numbers of each config, sorted by name, oldest version first. */
   async numbers(
     namespace: string,
-    { name, stale }: { name?: string; stale: boolean },
+    { name, stale }: { name?: string; stale: Stale },
   ): AsyncOutcome<Map<string, number[]>> {
     const keys = await this.#values.keys(namespace, name === undefined ? "" : `${name}@`, stale);
     if (!keys.ok) return keys;
@@ -64,11 +64,7 @@ export class ConfigRepository {
   }
 
   /** Returns the newest `count` versions, newest first. */
-  async versions(
-    key: ConfigKey,
-    count: number,
-    stale: boolean,
-  ): AsyncOutcome<readonly StoredConfigVersion[]> {
+  async versions(key: ConfigKey, count: number, stale: Stale): AsyncOutcome<readonly StoredConfigVersion[]> {
     const numbers = await this.numbers(key.namespace, { name: key.name, stale });
     if (!numbers.ok) return numbers;
     const wanted = (numbers.value.get(key.name) ?? []).toReversed().slice(0, count);
@@ -82,7 +78,7 @@ export class ConfigRepository {
   async newest(
     namespace: string,
     names: readonly string[] | undefined,
-    stale: boolean,
+    stale: Stale,
   ): AsyncOutcome<readonly StoredConfigVersion[]> {
     const numbers = await this.numbers(namespace, { stale });
     if (!numbers.ok) return numbers;
@@ -149,11 +145,7 @@ export class ConfigRepository {
     return ok(this.#seal.reusing(ciphertexts).seal(bytes, placeOf(key)));
   }
 
-  async #read(
-    key: ConfigKey,
-    version: number,
-    stale: boolean,
-  ): AsyncOutcome<StoredConfigVersion | undefined> {
+  async #read(key: ConfigKey, version: number, stale: Stale): AsyncOutcome<StoredConfigVersion | undefined> {
     const { namespace, name } = key;
     const value = await this.#values.get(namespace, `${name}@${version}`, stale);
     if (!value.ok) return value;

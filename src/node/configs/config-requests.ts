@@ -45,6 +45,8 @@ import { embeddedConfigsProblem } from "./initial-configs.ts";
 import type { EarlierResponse, KeyedRequest } from "./keyed-request.ts";
 import { reservedProblem } from "./reserved-configs.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
+import type { ReadOptions } from "../../api/reads.ts";
+import { StaleFallback, unconfirmedAbsence, type Stale } from "./config-values.ts";
 
 export interface ConfigRequestsPorts {
   readonly repository: ConfigRepository;
@@ -67,10 +69,14 @@ export class ConfigRequests implements ConfigsApi {
     this.#ports = ports;
   }
 
-  async list(kind: ConfigKind, namespace: string): ConfigResult<readonly ConfigView[]> {
+  async list(
+    kind: ConfigKind,
+    namespace: string,
+    options?: ReadOptions,
+  ): ConfigResult<readonly ConfigView[]> {
     const { repository, deployments } = this.#ports;
     const [newest, views] = await Promise.all([
-      repository.newest(namespace, undefined, true),
+      repository.newest(namespace, undefined, new StaleFallback(options)),
       deployments.list(namespace),
     ]);
     if (!newest.ok) return newest;
@@ -88,16 +94,23 @@ export class ConfigRequests implements ConfigsApi {
     );
   }
 
-  async history(key: KindedKey): ConfigResult<readonly ConfigVersion[]> {
-    const versions = await this.#versions(key, true);
+  async history(key: KindedKey, options?: ReadOptions): ConfigResult<readonly ConfigVersion[]> {
+    const versions = await this.#versions(key, new StaleFallback(options));
     return versions.ok ? ok(versions.value.map(versionView)) : versions;
   }
 
-  async content(key: ConfigKey, version: number | undefined): ReturnType<ConfigsApi["content"]> {
+  async content(
+    key: ConfigKey,
+    version: number | undefined,
+    options?: ReadOptions,
+  ): ReturnType<ConfigsApi["content"]> {
     const kinded = { ...key, kind: "config" } as const;
-    const versions = await this.#versions(kinded, true);
+    const stale = new StaleFallback(options);
+    const versions = await this.#versions(kinded, stale);
     if (!versions.ok) return versions;
     const found = versions.value.find((one) => version === undefined || one.version === version);
+    if (found === undefined && stale.isUsed)
+      return refused(unconfirmedAbsence(`version ${version} of the ${formatKey(kinded)}`, key.namespace));
     return found === undefined
       ? refused(noVersionProblem(kinded, versions.value, version))
       : ok({ version: found.version, ...contentIn(found) });
@@ -170,11 +183,13 @@ export class ConfigRequests implements ConfigsApi {
   }
 
   /** Returns the stored versions, newest first. Fails if there are none. */
-  async #versions(key: KindedKey, stale: boolean): ConfigResult<readonly StoredConfigVersion[]> {
+  async #versions(key: KindedKey, stale: Stale): ConfigResult<readonly StoredConfigVersion[]> {
     const versions = await this.#ports.repository.versions(key, configVersionsMax, stale);
     if (!versions.ok) return versions;
     const [newest] = versions.value;
     const { kind, namespace, name } = key;
+    if (newest === undefined && stale && stale.isUsed)
+      return refused(unconfirmedAbsence(`the ${formatKey(key)}`, namespace));
     if (newest === undefined)
       return refused({
         code: "not-found",

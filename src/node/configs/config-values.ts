@@ -1,6 +1,6 @@
 /**
  * Key-value access to the store that holds a namespace's configs. A store that does not exist yet reads as
- * empty. With `stale`, a read works without quorum and may return outdated values.
+ * empty.
  */
 import type { AppliedRequest } from "../cohorts/routing/applied-requests.ts";
 import type { Stores } from "../stores/stores.ts";
@@ -9,8 +9,31 @@ import { configStoreName as name } from "../../model/storage/config.ts";
 import { ok, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { Entropy } from "../../ports/entropy.ts";
+import type { ReadOptions } from "../../api/reads.ts";
 
 type AsyncOutcome<T> = Promise<Outcome<T, Problem>>;
+
+/** Lets the reads of one request use a member's copy if the store has no leader, and records whether one did. */
+export class StaleFallback {
+  isUsed = false;
+  readonly #options: ReadOptions;
+
+  constructor(options: ReadOptions = {}) {
+    this.#options = options;
+  }
+
+  /** Only the reads before the first fallback wait for a leader. */
+  get readOptions() {
+    const onStale = (): void => {
+      this.isUsed = true;
+      this.#options.onStale?.();
+    };
+    return { stale: true, isPatient: !this.isUsed, onStale };
+  }
+}
+
+/** False for a read that fails without a leader. */
+export type Stale = StaleFallback | false;
 
 export class ConfigValues {
   readonly #stores: Stores;
@@ -21,14 +44,14 @@ export class ConfigValues {
     this.#entropy = entropy;
   }
 
-  async keys(namespace: string, prefix: string, stale: boolean): AsyncOutcome<readonly string[]> {
-    const found = await this.#stores.values({ namespace, name }, { prefix, stale });
+  async keys(namespace: string, prefix: string, stale: Stale): AsyncOutcome<readonly string[]> {
+    const found = await this.#stores.values({ namespace, name }, { prefix, ...(stale && stale.readOptions) });
     if (found.ok) return ok(found.value.values.map(({ key }) => key));
     return found.error.code === "not-found" ? ok([]) : found;
   }
 
-  async get(namespace: string, key: string, stale: boolean): AsyncOutcome<Uint8Array | undefined> {
-    const found = await this.#stores.get({ namespace, name }, key, { stale });
+  async get(namespace: string, key: string, stale: Stale): AsyncOutcome<Uint8Array | undefined> {
+    const found = await this.#stores.get({ namespace, name }, key, { ...(stale && stale.readOptions) });
     if (found.ok) return ok(found.value.bytes);
     return found.error.code === "not-found" ? ok(undefined) : found;
   }
@@ -76,4 +99,13 @@ export class ConfigValues {
     const found = await this.#stores.route.applied({ namespace, name }, prefix);
     return !found.ok && found.error.code === "not-found" ? ok([]) : found;
   }
+}
+
+/** Returns the error for an object that a member's copy lacks. */
+export function unconfirmedAbsence(subject: string, namespace: string): Problem {
+  return {
+    code: "no-quorum",
+    message: `cannot determine whether ${subject} exists: this node reaches no leader of the store ${namespace}/${name}`,
+    next: "retry from another node, or when most of the store's voters respond",
+  };
 }

@@ -18,6 +18,7 @@ import type { Problem } from "../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { embeddedConfigFrom, type ConfigRepository } from "./config-repository.ts";
 import type { EmbeddedConfig } from "../../model/storage/sources.ts";
+import { StaleFallback, unconfirmedAbsence } from "./config-values.ts";
 
 export interface InitialConfigsPorts {
   readonly repository: ConfigRepository;
@@ -38,8 +39,9 @@ export async function withInitialConfigs(
       message: `${deploymentName(spec)} uses ${names.length} configs and secrets, but the limit is ${embeddedConfigsMax}`,
     });
   const source = template.oneOff?.from;
+  const stale = new StaleFallback();
   const [read, held] = await Promise.all([
-    repository.newest(namespace, names, true),
+    repository.newest(namespace, names, stale),
     deployments.inspect({ namespace, name: source ?? spec.name }),
   ]);
   if (source !== undefined && !held.ok) return held;
@@ -50,6 +52,8 @@ export async function withInitialConfigs(
   const known = source === undefined ? [...stored, ...own] : [...own, ...stored];
   const name = names.find((one) => embeddedConfigOf(known, one) === undefined);
   if (name !== undefined && !read.ok) return read;
+  if (name !== undefined && stale.isUsed)
+    return refused(unconfirmedAbsence(`the secret or config ${namespace}/${name}`, namespace));
   if (name !== undefined)
     return refused({
       code: "invalid-spec",

@@ -10,7 +10,7 @@ import type { Clock } from "../../ports/clock.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { CohortMembers } from "../cohorts/cohort-members.ts";
 import { failedCall } from "../cohorts/routing/change-request.ts";
-import { callLeaderForUser } from "../cohorts/routing/leader-route.ts";
+import { callLeaderPatiently } from "../cohorts/routing/patient-read.ts";
 import { mayRespond } from "../cohorts/views/deployment-views.ts";
 import type { Peers } from "../peers/peers.ts";
 import { locatedView, type LocatingPorts } from "../cohorts/views/located-view.ts";
@@ -30,8 +30,9 @@ export type MemberRead = Extract<Response, { readonly kind: "read" }> & { readon
 const transferTimeoutMs = 4_000;
 
 export function serveDocumentReads({ peers, cohortMembers }: DocumentMembersPorts): void {
-  peers.handle(methods.readDocuments, (_from, { group, part, isStale }): Response => {
+  peers.handle(methods.readDocuments, async (_from, { group, part, isStale }): Promise<Response> => {
     const member = cohortMembers.get(group);
+    const isConfirmed = !isStale && (await member?.confirmRead()) === true;
     // A stale read includes uncommitted entries, as recovery does: a lost leader may have acknowledged them.
     const state = isStale ? member?.remains()?.state : member?.state;
     if (member === undefined || state === undefined) return { kind: "unknown-group" };
@@ -42,7 +43,7 @@ export function serveDocumentReads({ peers, cohortMembers }: DocumentMembersPort
       epoch: state.epoch,
     } as const;
     if (read.isDeleted) return read;
-    if (!isStale && !member.servesReads)
+    if (!isStale && !isConfirmed)
       return { kind: "not-steward", ...omitUndefined({ steward: member.leader }) };
     if (part === "versions") return { ...read, versions: versionDocumentsOf(state) };
     const document = storedDocumentOf(state.spec);
@@ -73,16 +74,16 @@ export async function readFromCohort(
     return response.kind === "read" ? ({ kind: "done", value: { ...response, isStale } } as const) : response;
   };
   const voters = ports.cohortMembers.get(record.group)?.state?.voters ?? record.voters;
-  const live = voters.filter((node) => mayRespond(view, node));
-  if (2 * live.length > voters.length) {
-    // A cohort record omits the spec only if the spec is large.
-    const isLarge = part !== "metadata" && record.declaration === undefined;
-    const response = await callLeaderForUser(ports, { ...record, voters: live }, (node, timeoutMs) =>
-      call(node, isLarge ? transferTimeoutMs : timeoutMs),
-    );
-    if (response.ok) return response.value;
-  }
-  const members = new Set([peers.self, ...live, ...record.voters.filter((node) => mayRespond(view, node))]);
+  // A cohort record omits the spec only if the spec is large.
+  const isLarge = part !== "metadata" && record.declaration === undefined;
+  const current = await callLeaderPatiently({ ...ports, view }, { ...record, voters }, (node, timeoutMs) =>
+    call(node, isLarge ? transferTimeoutMs : timeoutMs),
+  );
+  if (current?.ok === true) return current.value;
+  const members = new Set([
+    peers.self,
+    ...[...voters, ...record.voters].filter((node) => mayRespond(view, node)),
+  ]);
   const responses = await Promise.all([...members].map((node) => call(node, transferTimeoutMs, true)));
   return responses
     .flatMap((response) => (response.kind === "done" ? [response.value] : []))

@@ -22,6 +22,8 @@ import { DocumentWrites } from "./document-writes.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { indexCheck, listedRecord } from "../requests/deployments/complete-list.ts";
 import { noLeader } from "../requests/deployments/no-leader.ts";
+import type { ReadOptions } from "../../api/reads.ts";
+import { awaitFleet } from "../cohorts/routing/patient-read.ts";
 
 /** Each lookup can return a record of 128 KiB, and the transport drops messages when its queue is full. */
 const listConcurrency = 16;
@@ -36,7 +38,7 @@ export class Documents implements DocumentsApi {
     serveDocumentReads(ports);
   }
 
-  async list(namespace: string | undefined): Promise<readonly DocumentView[]> {
+  async list(namespace: string | undefined, options?: ReadOptions): Promise<readonly DocumentView[]> {
     const { directory, cohortMembers } = this.#ports;
     // The list of all namespaces has what the live nodes know, so that the last machine can write a backup.
     const isComplete = namespace !== undefined;
@@ -53,7 +55,7 @@ export class Documents implements DocumentsApi {
         const record = isComplete
           ? await listedRecord(this.#ports, id)
           : (await lookUp(this.#ports, id)).record;
-        const view = await this.#viewOf(record);
+        const view = await this.#viewOf(record, options);
         if (view !== undefined) views.push(view);
       }
     };
@@ -61,15 +63,17 @@ export class Documents implements DocumentsApi {
     return views.sort((a, b) => (deploymentName(a) < deploymentName(b) ? -1 : 1));
   }
 
-  async get(key: DocumentKey): ReturnType<DocumentsApi["get"]> {
-    const stored = await this.#stored(key);
+  async get(key: DocumentKey, options?: ReadOptions): ReturnType<DocumentsApi["get"]> {
+    const stored = await this.#stored(key, options);
     if (!stored.ok) return stored;
-    const { document } = stored.value;
+    const { document, isStale } = stored.value;
     const missing =
       document.secret && (await this.#ports.secretKeys.fetchKeyOf(document.content, formatDocument(key)));
     if (missing) return refused(missing);
     const content = document.secret === true ? this.#ports.seal.open(document.content) : document.content;
-    return content === undefined ? refused(damagedDocument(key)) : ok({ ...document, content });
+    return content === undefined
+      ? refused(damagedDocument(key))
+      : ok({ ...document, content, ...(isStale && { isStale }) });
   }
 
   async saved(key: DocumentKey): ReturnType<DocumentsApi["saved"]> {
@@ -99,40 +103,46 @@ export class Documents implements DocumentsApi {
     return this.#writes.delete(key, options);
   }
 
-  async ofVersions(key: DeploymentKey): ReturnType<DocumentsApi["ofVersions"]> {
+  async ofVersions(key: DeploymentKey, options?: ReadOptions): ReturnType<DocumentsApi["ofVersions"]> {
     const living = await liveRecord(this.#ports, key);
     if (!living.ok) return living;
-    const read = await this.#read(living.value, "versions");
+    const read = await this.#read(living.value, "versions", options);
     return read === undefined ? refused(await noLeader(this.#ports, living.value)) : ok(read.versions ?? []);
   }
 
-  async #stored(key: DocumentKey): Promise<Outcome<MemberRead & { readonly document: Document }, Problem>> {
+  async #stored(
+    key: DocumentKey,
+    options?: ReadOptions,
+  ): Promise<Outcome<MemberRead & { readonly document: Document }, Problem>> {
+    await awaitFleet(this.#ports);
     const found = await lookUpDocument(this.#ports, key);
     if (!found.ok) return found;
     const { record } = found.value;
     if (record?.deleted !== false) return refused(noDocument(key));
-    const read = await this.#read(record, "content");
+    const read = await this.#read(record, "content", options);
     if (read === undefined) return refused(unavailableDocument(key, await voterNamesOf(this.#ports, record)));
     if (read.isDeleted) return refused(noDocument(key));
     const { document } = read;
     return document === undefined ? refused(damagedDocument(key)) : ok({ ...read, document });
   }
 
-  async #viewOf(record: CohortRecord | undefined): Promise<DocumentView | undefined> {
+  async #viewOf(record: CohortRecord | undefined, options?: ReadOptions): Promise<DocumentView | undefined> {
     if (record?.deleted !== false) return undefined;
-    const read = await this.#read(record, "metadata");
+    const read = await this.#read(record, "metadata", options);
     if (read?.isDeleted === true) return undefined;
     if (read?.document !== undefined) return documentViewOf(read.document);
     return { namespace: record.namespace, name: record.documentName ?? record.name };
   }
 
   /** Reads from the cohort, or from its successor if the cohort was just deleted or recovered. */
-  async #read(record: CohortRecord, part: Part): Promise<MemberRead | undefined> {
-    const read = await readFromCohort(this.#ports, record, part);
-    if (read?.isDeleted === false) return read;
+  async #read(record: CohortRecord, part: Part, options?: ReadOptions): Promise<MemberRead | undefined> {
+    const first = await readFromCohort(this.#ports, record, part);
+    if (first?.isDeleted === false && !first.isStale) return first;
     const next = await this.#ports.directory.cohortRecordOf(record.deployment);
-    return next?.deleted === false && next.group !== record.group
-      ? readFromCohort(this.#ports, next, part)
-      : read;
+    const isSucceeded = next?.deleted === false && next.group !== record.group;
+    const later = isSucceeded ? await readFromCohort(this.#ports, next, part) : first;
+    const read = later ?? (first?.isDeleted === false ? first : undefined);
+    if (read?.isStale !== false) options?.onStale?.();
+    return read;
   }
 }

@@ -74,6 +74,7 @@ export interface FleetRequestsPorts extends UsagePorts {
     | "remembered"
     | "former"
     | "deaths"
+    | "isSearching"
   >;
   readonly reachability: Pick<Reachability, "lacksRelay">;
   readonly witnessList: WitnessList;
@@ -145,6 +146,14 @@ export class FleetRequests implements FleetApi {
   close(): void {
     this.invites.close();
     this.#forgottenNodes.close();
+  }
+
+  isInMinority(): boolean {
+    const { discovery, membership, witnessList } = this.#ports;
+    if (membership.isSearching || discovery.isIsolated) return true;
+    const members = discovery.sample().filter(({ status }) => status !== "left");
+    const alive = members.filter(({ status }) => status === "alive");
+    return 2 * alive.length <= members.length + witnessList.dropped().length;
   }
 
   status(): StatusView {

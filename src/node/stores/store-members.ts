@@ -70,7 +70,7 @@ export class StoreMembers {
         : (leaderState.refusals.get(requestId) ?? refusalOf(member.state, change));
     // A refusal reveals the store's state, so it needs the same leadership confirmation as a read (invariant
     // V3).
-    if (refusal() !== undefined && !(await isConfirmed(member))) return notLeader(member);
+    if (refusal() !== undefined && !(await member.confirmRead())) return notLeader(member);
     const problem = refusal();
     if (problem !== undefined) {
       leaderState.refusals.set(requestId, problem);
@@ -118,7 +118,7 @@ export class StoreMembers {
   async #read({ group, isStale, key, prefix = "", withContents, unlessVersion }: Read) {
     const member = await this.#ports.cohortMembers.joined(group);
     if (member === undefined) return { kind: "unknown-group" } as const;
-    if (!isStale && !(await isConfirmed(member))) return notLeader(member);
+    if (!isStale && !(await member.confirmRead())) return notLeader(member);
     const state = isStale ? newestOf(member) : member.state;
     if (state === undefined) return { kind: "unknown-group" } as const;
     const { store = emptyStore } = state;
@@ -133,14 +133,6 @@ export class StoreMembers {
     this.#leaderStates.set(member, leaderState);
     return leaderState;
   }
-}
-
-/**
- * Confirms leadership with a quorum. Returns true if the member's state has every write that was acknowledged
- * before the call (invariant V2).
- */
-async function isConfirmed(member: CohortMember): Promise<boolean> {
-  return member.isCurrentLeader && (await member.confirmations.confirmLeadership()) && member.isCurrentLeader;
 }
 
 /**

@@ -50,6 +50,7 @@ import { locatedView } from "../cohorts/views/located-view.ts";
 import { inBatches } from "../fleet/directory/forwarder.ts";
 import type { PendingWrites, WithDeadline, WriteDeadline } from "../cohorts/routing/write-deadline.ts";
 import { writeToCohort, writeToLeader } from "../cohorts/routing/cohort-write.ts";
+import { callLeaderPatiently } from "../cohorts/routing/patient-read.ts";
 
 export interface StoreRoutePorts extends BootstrapPorts {
   readonly writes: PendingWrites;
@@ -277,7 +278,13 @@ export class StoreRoute {
     );
   }
 
-  async read(record: CohortRecord, selection: Selection, isStale: boolean): Promise<Outcome<Found, Problem>> {
+  /** With `isStale`, falls back to a member's copy: soon, or with `isPatient` only if no leader is likely. */
+  async read(
+    record: CohortRecord,
+    selection: Selection,
+    isStale: boolean,
+    isPatient = false,
+  ): Promise<Outcome<Found, Problem>> {
     const { peers, clock } = this.#ports;
     const view = await locatedView(this.#ports, record.voters);
     const sendRead = async (node: NodeId, timeoutMs: number, ofMember = false) => {
@@ -289,12 +296,15 @@ export class StoreRoute {
     };
     const toOutcome = ({ isDeleted, state, freshness }: Found & { readonly isDeleted: boolean }) =>
       isDeleted ? refused(noStore(storeKeyOf(record))) : ok({ state, freshness });
-    if (!isStale || hasMajority(record, view)) {
-      const response = isStale
-        ? await callLeader(this.#ports, record, clock.now() + staleMs, sendRead)
-        : await callLeaderForUser(this.#ports, record, sendRead);
-      if (response.ok) return toOutcome(response.value);
-    }
+    const fromLeader = () => {
+      if (!isStale) return callLeaderForUser(this.#ports, record, sendRead);
+      if (isPatient) return callLeaderPatiently({ ...this.#ports, view }, record, sendRead);
+      return hasMajority(record, view)
+        ? callLeader(this.#ports, record, clock.now() + staleMs, sendRead)
+        : undefined;
+    };
+    const current = await fromLeader();
+    if (current?.ok === true) return toOutcome(current.value);
     const pending = isStale
       ? this.#members(record, view).map(async (node) => sendRead(node, staleMs + peers.leewayMs, true))
       : [];

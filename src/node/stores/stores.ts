@@ -2,7 +2,9 @@
  * API requests for stores. The node that receives the request encrypts and decrypts secret values, so Raft
  * logs and RPCs never contain them in plain text.
  */
-import type { StoresApi } from "../../api/stores.ts";
+import type { ReadOptions } from "../../api/reads.ts";
+import type { Patience, StoreReadOptions, StoresApi } from "../../api/stores.ts";
+import { awaitFleet } from "../cohorts/routing/patient-read.ts";
 import { LockRequests } from "./lock-requests.ts";
 import { bytesIn, type StoredValue } from "../../core/cohort/store/state.ts";
 import { countMissingVoters } from "../../core/cohort/voters.ts";
@@ -62,15 +64,15 @@ export class Stores implements StoresApi {
   readonly list: StoresApi["list"] = async (namespace) =>
     Promise.all((await this.route.records(namespace)).map(async (record) => this.#viewOf(record)));
 
-  readonly values: StoresApi["values"] = async (store, { prefix = "", stale = false }) => {
-    const found = await this.#read(store, { prefix, withContents: false }, stale);
+  readonly values: StoresApi["values"] = async (store, { prefix = "", ...options }) => {
+    const found = await this.#read(store, { prefix, withContents: false }, options);
     return found.ok
       ? ok({ values: found.value.state.values.map(viewOf), freshness: found.value.freshness })
       : found;
   };
 
-  readonly get: StoresApi["get"] = async (store, key, { stale = false }) => {
-    const found = await this.#read(store, { key, withContents: true }, stale);
+  readonly get: StoresApi["get"] = async (store, key, options) => {
+    const found = await this.#read(store, { key, withContents: true }, options);
     if (!found.ok) return found;
     const [value] = found.value.state.values;
     if (value === undefined) return refused(noValue(store, key));
@@ -97,7 +99,9 @@ export class Stores implements StoresApi {
 
   async #sealed(store: StoreKey, key: string, bytes: Uint8Array): Promise<Uint8Array> {
     const { seal } = this.#ports;
-    const before = seal.isRotated ? await this.#read(store, { key, withContents: true }, true) : undefined;
+    const before = seal.isRotated
+      ? await this.#read(store, { key, withContents: true }, { stale: true })
+      : undefined;
     const stored =
       before?.ok === true ? before.value.state.values.map(({ content }) => sealedText(content)) : [];
     return sealedBytes(seal.reusing(stored).seal(bytes, `store ${storeName(store)} ${key}`));
@@ -182,9 +186,14 @@ export class Stores implements StoresApi {
     return this.route.create(store, { saved: { epoch, state: { version, values } } });
   }
 
-  async #read(store: StoreKey, selection: Selection, isStale: boolean) {
+  async #read(store: StoreKey, selection: Selection, options: StoreReadOptions & ReadOptions & Patience) {
+    const { stale = false, isPatient = false, onStale } = options;
+    if (isPatient) await awaitFleet(this.#ports);
     const record = await this.route.cohortRecordOf(store);
-    return record.ok ? this.route.read(record.value, selection, isStale) : record;
+    if (!record.ok) return record;
+    const found = await this.route.read(record.value, selection, stale, isPatient);
+    if (found.ok && found.value.freshness.source !== "steward") onStale?.();
+    return found;
   }
 
   async #viewOf(record: CohortRecord): Promise<StoreView> {

@@ -43,7 +43,8 @@ function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
       summary: `List the ${kind}s of a namespace and the deployments that use them, without contents`,
       takes: noInput,
       response: json("configs"),
-      handle: async ({ api, namespace }) => valueOf(await api.configs.list(kind, namespace)),
+      handle: async ({ api, namespace, onStale }) =>
+        valueOf(await api.configs.list(kind, namespace, { onStale })),
     }),
     endpoint({
       method: "PUT",
@@ -93,8 +94,8 @@ function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
       summary: `List the retained versions of a ${kind}, newest first, without contents`,
       takes: query(closedObject(named)),
       response: json("configHistory"),
-      handle: async ({ api, namespace, given: { name } }) =>
-        valueOf(await api.configs.history({ kind, namespace, name })),
+      handle: async ({ api, namespace, given: { name }, onStale }) =>
+        valueOf(await api.configs.history({ kind, namespace, name }, { onStale })),
     }),
     endpoint({
       method: "POST",
@@ -125,9 +126,11 @@ export const configEndpoints = [
     summary: "Get the content of a config",
     takes: query(contentQuery),
     response: json("configContent"),
-    handle: async ({ api, namespace, given: { name, version } }) =>
+    handle: async ({ api, namespace, given: { name, version }, onStale }) =>
       valueOf(
-        await api.configs.content({ namespace, name }, version === undefined ? undefined : Number(version)),
+        await api.configs.content({ namespace, name }, version === undefined ? undefined : Number(version), {
+          onStale,
+        }),
       ),
   }),
 ] as const;

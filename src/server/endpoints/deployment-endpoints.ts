@@ -32,6 +32,7 @@ import {
   scaleSchema,
   verifyCopiesBody,
 } from "../requests/request-schemas.ts";
+import { freshnessCheck } from "../http/stale-reads.ts";
 
 /** Escapes in JSON can double the size of a document. */
 const specBody = body(specSchema, {
@@ -61,8 +62,9 @@ export const deploymentEndpoints = [
     summary: "List the deployments of one namespace or all namespaces",
     takes: query(listQuery),
     response: json("deployments"),
-    async handle({ api, given }) {
-      const others = (await api.deployments.list(given.namespace, given)).map(withPlaceholders);
+    async handle({ api, given, onStale }) {
+      const listed = await api.deployments.list(given.namespace, given);
+      const others = listed.map(withPlaceholders).map(freshnessCheck(api, onStale));
       return others.map((view) => withProblems(view, { nowMs: Date.now(), others }));
     },
   }),
@@ -73,8 +75,10 @@ export const deploymentEndpoints = [
     summary: "Get a deployment",
     takes: noInput,
     response: json("deployment", { headers: (view) => ({ etag: versionTag(view) }) }),
-    handle: async ({ api, key }) =>
-      withProblems(withPlaceholders(valueOf(await api.deployments.find(key))), { nowMs: Date.now() }),
+    async handle({ api, key, onStale }) {
+      const view = withPlaceholders(valueOf(await api.deployments.find(key)));
+      return withProblems(freshnessCheck(api, onStale)(view), { nowMs: Date.now() });
+    },
   }),
   endpoint({
     method: "PUT",
@@ -244,7 +248,7 @@ export const deploymentEndpoints = [
     summary: "List the retained runs of a job, newest first",
     takes: noInput,
     response: json("runs"),
-    handle: async ({ api, key }) => valueOf(await api.deployments.runs(key)),
+    handle: async ({ api, key, onStale }) => valueOf(await api.deployments.runs(key, { onStale })),
   }),
   endpoint({
     method: "POST",
@@ -287,7 +291,10 @@ export const deploymentEndpoints = [
     summary: "Get a deployment's cohort: its nodes, and how many failures it tolerates",
     takes: noInput,
     response: json("cohort"),
-    handle: async ({ api, key }) => valueOf(await api.deployments.cohort(key)),
+    async handle({ api, key, onStale }) {
+      const view = valueOf(await api.deployments.cohort(key));
+      return freshnessCheck(api, onStale)(view);
+    },
   }),
   endpoint({
     method: "GET",
@@ -314,12 +321,12 @@ export const deploymentEndpoints = [
     // The event ID is a Raft log index. A log entry may hold several events, so a client that resumes at an
     // ID gets all events of that entry again.
     response: events("event", ({ index }) => `${index}`, { afterRedaction: withReason }),
-    async handle({ api, key, given: { follow, since, tail }, headers, signal }) {
+    async handle({ api, key, given: { follow, since, tail }, headers, signal, onStale }) {
       // A reconnecting client repeats its original URL, so the Last-Event-ID header takes precedence over the
       // query.
       const last = lastEventId(headers);
       const begin = last === undefined ? { sinceIndex: since ?? 0, tail } : { sinceIndex: last };
-      return valueOf(await api.deployments.events(key, { follow, ...begin, signal }));
+      return valueOf(await api.deployments.events(key, { follow, ...begin, signal, onStale }));
     },
   }),
 ] as const;

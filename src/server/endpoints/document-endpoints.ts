@@ -66,7 +66,7 @@ export const documentEndpoints = [
     summary: "List the documents of one namespace or all namespaces, without their content",
     takes: query(closedObject({ namespace: v.exactOptional(nameSchema) })),
     response: json("documents"),
-    handle: ({ api, given }) => api.documents.list(given.namespace),
+    handle: ({ api, given, onStale }) => api.documents.list(given.namespace, { onStale }),
   }),
   endpoint({
     method: "GET",
@@ -75,7 +75,7 @@ export const documentEndpoints = [
     summary: "Get a document with its content",
     takes: noInput,
     response: json("document", { headers: ({ etag }) => ({ etag }) }),
-    handle: async (call) => valueOf(await call.api.documents.get(keyIn(call))),
+    handle: async (call) => valueOf(await call.api.documents.get(keyIn(call), { onStale: call.onStale })),
   }),
   endpoint({
     method: "GET",
@@ -84,7 +84,11 @@ export const documentEndpoints = [
     summary: "Get a document for a backup, with secret content encrypted",
     takes: noInput,
     response: json("documentBackup"),
-    handle: async (call) => valueOf(await call.api.documents.saved(keyIn(call))),
+    async handle(call) {
+      const saved = valueOf(await call.api.documents.saved(keyIn(call)));
+      if (saved.isStale) call.onStale();
+      return saved;
+    },
   }),
   endpoint({
     method: "PUT",
@@ -132,7 +136,7 @@ export const documentEndpoints = [
     summary: "Get the document of each retained version of a deployment, oldest first",
     takes: noInput,
     response: json("versionDocuments"),
-    handle: async ({ api, key }) => valueOf(await api.documents.ofVersions(key)),
+    handle: async ({ api, key, onStale }) => valueOf(await api.documents.ofVersions(key, { onStale })),
   }),
 ] as const;
 

@@ -49,13 +49,12 @@ const content: RequestInput<
 
 const valueResponse: Responder<ReadValue> = {
   doc: { kind: "bytes", type: bytesType },
-  respond: ({ bytes, version, secret, isStale }) =>
+  respond: ({ bytes, version, secret }) =>
     new Response(bytes, {
       headers: {
         "content-type": bytesType,
         etag: `"${version}"`,
         ...(secret ? { "muster-secret": "true" } : {}),
-        ...(isStale ? { "muster-stale": "true" } : {}),
       },
     }),
 };
@@ -131,7 +130,11 @@ export const storeEndpoints = [
     summary: "Get a consistent snapshot of a store's values, with secret values encrypted",
     takes: query(closedObject({ stale })),
     response: json("savedStore"),
-    handle: async ({ api, key, given }) => valueOf(await api.stores.saved(key, given)),
+    async handle({ api, key, given, onStale }) {
+      const saved = valueOf(await api.stores.saved(key, given));
+      if (saved.isStale) onStale();
+      return saved;
+    },
   }),
   endpoint({
     method: "POST",
@@ -154,7 +157,8 @@ export const storeEndpoints = [
     summary: "List the keys, versions and sizes of a store's values",
     takes: query(closedObject({ prefix: v.exactOptional(prefixSchema), stale })),
     response: json("values"),
-    handle: async ({ api, key, given }) => valueOf(await api.stores.values(key, given)),
+    handle: async ({ api, key, given, onStale }) =>
+      valueOf(await api.stores.values(key, { ...given, onStale })),
   }),
   endpoint({
     method: "GET",
@@ -163,7 +167,8 @@ export const storeEndpoints = [
     summary: "Get the bytes of a value; the ETag is its version",
     takes: query(closedObject({ stale })),
     response: valueResponse,
-    handle: async (call) => valueOf(await call.api.stores.get(call.key, keyIn(call), call.given)),
+    handle: async (call) =>
+      valueOf(await call.api.stores.get(call.key, keyIn(call), { ...call.given, onStale: call.onStale })),
   }),
   endpoint({
     method: "PUT",

@@ -29,6 +29,7 @@ import { authorize } from "../permissions/programs.ts";
 import { redacted } from "../permissions/redact.ts";
 import { bytesResponse, eventsResponse, linesResponse } from "./streams.ts";
 import type { RequestObserver } from "./request-observer.ts";
+import { markStale } from "./stale-reads.ts";
 
 type Method = "GET" | "POST" | "PUT" | "DELETE";
 
@@ -223,6 +224,8 @@ interface Call<Given> extends ApiParts {
   readonly signal: AbortSignal;
   /** Returns whether the client has abandoned the request. Used by writes that queue behind other writes. */
   readonly isGivenUp: () => Promise<boolean>;
+  /** Marks the response to a read as possibly stale. */
+  readonly onStale: () => void;
 }
 
 interface Description<M extends Method, Path extends string, Kind extends string, Given, Result> {
@@ -304,6 +307,7 @@ export function endpoint<
           return keyOf(request);
         },
         signal: abort.signal,
+        onStale: () => markStale(request),
         isGivenUp: () => isClientGone(request),
       };
       const redact = <T>(value: T): T => redacted(caller, value, request.params["namespace"]);

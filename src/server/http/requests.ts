@@ -30,7 +30,7 @@ export const asHeader = "Muster-As";
  * effect immediately.
  */
 export type Authenticator = (request: Request) => Caller;
-type Handle = (request: BunRequest<string>, server: ApiServer) => Promise<Response | undefined>;
+export type Handle = (request: BunRequest<string>, server: ApiServer) => Promise<Response | undefined>;
 
 /** Wraps a handler so that an exception becomes an error response. */
 export function withErrorResponses(handle: Handle): Handle {

@@ -201,7 +201,7 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
       );
     },
     steer: (key, change, options) => guarded(key, () => api.steer(key, change, { ...options, ...confined })),
-    runs: (key) => withCallerErrors(caller, api.runs(key)),
+    runs: (key, options) => withCallerErrors(caller, api.runs(key, options)),
     steerRun: (key, change, options) => written(api.steerRun(key, change, { ...options, ...confined })),
     recover: (key, mayRunTwice) => guarded(key, () => api.recover(key, mayRunTwice, confined)),
     delete: (key, options) => written(api.delete(key, { ...options, ...confined })),
@@ -292,6 +292,7 @@ function fleetFor(api: FleetApi, caller: Caller): FleetApi {
   const refuse = operatorsOnly(caller);
   return {
     status: () => api.status(),
+    isInMinority: () => api.isInMinority(),
     nodes: () => api.nodes(),
     async listNodes(query) {
       requirePermission(caller, "look", query.namespace);
@@ -356,13 +357,13 @@ function documentsFor({ documents: api, deployments }: NodeApi, caller: Caller):
     return problem === undefined ? write() : refused(problem);
   };
   return {
-    async list(namespace) {
+    async list(namespace, options) {
       requirePermission(caller, "look", namespace);
       const wanted = namespace === undefined ? (caller.namespaces?.toSorted() ?? [undefined]) : [namespace];
-      return (await Promise.all(wanted.map((one) => api.list(one)))).flat();
+      return (await Promise.all(wanted.map((one) => api.list(one, options)))).flat();
     },
-    async get(key) {
-      const found = await api.get(key);
+    async get(key, options) {
+      const found = await api.get(key, options);
       if (!found.ok || isAllowed(caller, "reveal", key.namespace)) return found;
       // `authorize` admits a viewer only for a release history.
       if (found.value.secret === true) requirePermission(caller, "reveal", key.namespace);
@@ -378,15 +379,15 @@ function documentsFor({ documents: api, deployments }: NodeApi, caller: Caller):
       }),
     delete: (key, options) => unlessSource(key, () => api.delete(key, options)),
     saved: operatorsOnly(caller),
-    ofVersions: (key) => api.ofVersions(key),
+    ofVersions: (key, options) => api.ofVersions(key, options),
   };
 }
 
 function configsFor(api: NodeApi["configs"], caller: Caller): NodeApi["configs"] {
   return {
-    list: (kind, namespace) => withCallerErrors(caller, api.list(kind, namespace)),
-    history: (key) => withCallerErrors(caller, api.history(key)),
-    content: (key, version) => withCallerErrors(caller, api.content(key, version)),
+    list: (...args) => withCallerErrors(caller, api.list(...args)),
+    history: (...args) => withCallerErrors(caller, api.history(...args)),
+    content: (...args) => withCallerErrors(caller, api.content(...args)),
     set: (key, given, options) => withCallerErrors(caller, api.set(key, given, { ...options, ...confined })),
     undo: (key, to, options) => withCallerErrors(caller, api.undo(key, to, { ...options, ...confined })),
     remove: (key, options) => withCallerErrors(caller, api.remove(key, { ...options, ...confined })),

@@ -10,7 +10,10 @@ import {
   versionDocumentEntries,
 } from "../../wire/views/documents.ts";
 
-const document: Checked<Document> = v.strictObject(documentEntries);
+const document: Checked<Document> = v.strictObject({
+  ...documentEntries,
+  isStale: v.exactOptional(v.literal(true)),
+});
 const documents: Checked<readonly DocumentView[]> = v.array(v.strictObject(documentViewEntries));
 const documentWritten: Checked<DocumentWritten> = v.strictObject({ etag: v.string(), changed: v.boolean() });
 const documentBackup = v.strictObject({

@@ -258,9 +258,12 @@ const emptySchema = v.object({});
 const viewRequestSchema = v.object({
   group: groupIdSchema,
   what: v.picklist(["deployment", "cohort"]),
+  /** The leader first confirms its leadership, and responds with `unconfirmed` if that takes longer. */
+  confirmMs: v.exactOptional(millisSchema),
 });
 const viewResponseSchema = v.variant("kind", [
   v.object({ kind: v.literal("view"), json: v.string() }),
+  v.object({ kind: v.literal("unconfirmed") }),
   v.object({ kind: v.literal("not-steward"), steward: v.exactOptional(idSchema) }),
   v.object({ kind: v.literal("unknown-group") }),
 ]);

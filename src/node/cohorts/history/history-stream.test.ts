@@ -19,6 +19,7 @@ async function opened(needsMs: Readonly<Record<NodeId, number>>) {
   const ports = {
     ...{ record: async () => record, cohortMembers: { get: () => undefined }, logger: { debug() {} } },
     ...{ peers: { open }, view: { member: (id: NodeId) => ({ status: id in needsMs ? "alive" : "dead" }) } },
+    confirm: async () => undefined,
     discovery: { isPartial: false },
   } as unknown as HistoryPorts;
   const outcome = await openHistory(ports, {

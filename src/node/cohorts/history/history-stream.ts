@@ -18,6 +18,7 @@ import { MessageStream } from "../../peers/message-stream.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { mayRespond } from "../views/deployment-views.ts";
 import { locatedView, type LocatingPorts } from "../views/located-view.ts";
+import type { Freshness } from "../../../model/views.ts";
 
 /**
  * Yields the local member's stored events, then live events until the member stops or the consumer lags too
@@ -54,6 +55,8 @@ export interface HistoryPorts extends LocatingPorts {
   readonly logger: Logger;
   /** Returns the deployment's current cohort record, or undefined if the deployment does not exist. */
   readonly record: () => Promise<CohortRecord | undefined>;
+  /** Returns the leader and its confirmed log index, or undefined if no leader responds. */
+  readonly confirm: (record: CohortRecord) => Promise<Freshness | undefined>;
 }
 
 /**
@@ -64,8 +67,8 @@ const openTimeoutsMs = { first: 1_000, again: 3_000 };
 const reopenPauseMs = 100;
 
 /**
- * Opens the history from this node's cohort member if there is one, otherwise from the first voter that
- * responds. With `follow`, the stream reconnects to another member whenever its source ends, until the
+ * Opens the history from this node's cohort member if that is current, otherwise from the leader. Without a
+ * leader, any member serves it. With `follow`, the stream reconnects to another member whenever its source ends, until the
  * deployment is deleted. Returns undefined if the deployment does not exist.
  */
 export async function openHistory(
@@ -77,7 +80,9 @@ export async function openHistory(
   const { tail } = query;
   // Fetch at least one event, to learn the index at which the history ends.
   const first = tail === undefined ? query : { ...query, follow: false, tail: Math.max(1, tail) };
-  const opened = await openMember(ports, record, first);
+  const leader = await ports.confirm(record);
+  if (leader === undefined) query.onStale?.();
+  const opened = await openMember(ports, record, first, leader);
   if (!opened.ok) return opened;
   const begin = { group: record.group, source: opened.value };
   if (tail !== undefined) return ok(fromTail(ports, begin, query));
@@ -146,17 +151,21 @@ async function openMember(
   { cohortMembers, peers, logger, view, discovery }: HistoryPorts,
   record: CohortRecord,
   query: HistoryQuery,
+  leader?: Freshness,
 ): Promise<Outcome<AsyncIterable<HistoryEvent>, Problem>> {
   const here = cohortMembers.get(record.group);
-  if (here?.state !== undefined) return ok(followHistory(here, query));
+  if (here?.state !== undefined && here.state.index >= (leader?.index ?? 0))
+    return ok(followHistory(here, query));
   const { follow, sinceIndex, tail } = query;
   const header = { group: record.group, follow, sinceIndex, ...omitUndefined({ tail }) };
   const { first, again } = openTimeoutsMs;
-  const tries = [first, again].flatMap((timeoutMs) => record.voters.map((voter) => ({ voter, timeoutMs })));
+  const voters = [...new Set([...(leader === undefined ? [] : [leader.node]), ...record.voters])];
+  const tries = [first, again].flatMap((timeoutMs) => voters.map((voter) => ({ voter, timeoutMs })));
   for (const { voter, timeoutMs } of tries) {
     if (timeoutMs === again && !mayRespond(await locatedView({ view, discovery }, [voter]), voter)) continue;
     try {
       const duplex = await peers.open(voter, eventsMethod, header, timeoutMs);
+      if (leader !== undefined && voter !== leader.node) query.onStale?.();
       query.signal.addEventListener("abort", () => duplex.abort(), { once: true });
       return ok(parsedEvents(new MessageStream(duplex)));
     } catch (error) {

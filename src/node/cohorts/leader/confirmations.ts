@@ -5,8 +5,8 @@
 import type { Clock } from "../../../ports/clock.ts";
 
 const prefix = "confirm ";
-/** Matches the caller's RPC timeout: a later result would not be used. */
-const timeoutMs = 2_000;
+/** No caller waits longer for one node, and a leader without a quorum steps down within this time. */
+export const confirmationMaxMs = 2_000;
 
 export class Confirmations {
   readonly #clock: Clock;
@@ -20,8 +20,12 @@ export class Confirmations {
     this.#confirm = confirm;
   }
 
+  get isWaiting(): boolean {
+    return this.#pending.size > 0;
+  }
+
   /** Resolves to true if this member was the leader at some moment after the call. */
-  async confirmLeadership(): Promise<boolean> {
+  async confirmLeadership(timeoutMs = confirmationMaxMs): Promise<boolean> {
     const context = `${prefix}${this.#next++}`;
     const { promise, resolve } = Promise.withResolvers<boolean>();
     const cancel = this.#clock.at(this.#clock.now() + timeoutMs, () => resolve(false));

@@ -5,7 +5,8 @@
  *
  * All groups tick at the same instants, and heartbeats are held until `afterTickMs` after the tick. A
  * heartbeat created later waits for the next tick. The delay is at most `tickIntervalMs`, which is small
- * compared with the shortest election timeout. Responses are sent as soon as the turn that created them ends.
+ * compared with the shortest election timeout. Responses are sent as soon as the turn that created them ends,
+ * and so are the heartbeats for which a user's read waits.
  * Only a group's newest heartbeat is sent, because it supersedes earlier ones.
  *
  * Idle groups quiesce and send no heartbeats. `PeerMonitor` monitors their members' nodes instead.
@@ -45,6 +46,7 @@ export class HeartbeatBatcher {
   readonly #pending = new Map<NodeId, PendingBatch>();
   #beatTimer: (() => void) | undefined;
   #responseTimer: (() => void) | undefined;
+  #isUrgent = false;
 
   constructor(ports: HeartbeatBatcherPorts) {
     this.#ports = ports;
@@ -54,10 +56,15 @@ export class HeartbeatBatcher {
   }
 
   /** Queues the message if it is a heartbeat or a heartbeat response. Returns false for any other message. */
-  tryQueue(group: GroupId, message: Message): boolean {
+  tryQueue(group: GroupId, message: Message, isUrgent = false): boolean {
     const { clock } = this.#ports;
     if (message.kind === "heartbeat") {
       this.#pendingFor(message.to).beats.set(group, message);
+      if (isUrgent) {
+        this.#isUrgent = true;
+        this.#flushAfterTurn();
+        return true;
+      }
       const next =
         (Math.floor((clock.now() - afterTickMs) / tickIntervalMs) + 1) * tickIntervalMs + afterTickMs;
       this.#beatTimer ??= clock.at(next, () => {
@@ -71,11 +78,18 @@ export class HeartbeatBatcher {
     // The sender no longer leads. Its queued heartbeat would arrive last, and could quiesce the peer again.
     beats.delete(group);
     answers.set(group, message);
+    this.#flushAfterTurn();
+    return true;
+  }
+
+  #flushAfterTurn(): void {
+    const { clock } = this.#ports;
     this.#responseTimer ??= clock.at(clock.now(), () => {
       this.#responseTimer = undefined;
-      this.#flushResponses();
+      if (this.#isUrgent) this.#flush();
+      else this.#flushResponses();
+      this.#isUrgent = false;
     });
-    return true;
   }
 
   receive(from: NodeId, payload: Uint8Array): void {

@@ -35,7 +35,7 @@ export class DeploymentReads {
     this.#ports = ports;
   }
 
-  /** Returns the leader's view, or undefined if no leader responds within the read deadline. */
+  /** Returns the leader's confirmed view, or undefined if no leader responds within the read deadline. */
   async fromLeader<What extends Subject>(record: CohortRecord, what: What) {
     const deadline = this.#ports.clock.now() + readDeadlineMs;
     const response = await callLeader(this.#ports, record, deadline, this.#query(record, what));
@@ -101,9 +101,11 @@ export class DeploymentReads {
 
   #query<What extends Subject>({ group }: CohortRecord, what: What) {
     return (node: NodeId, timeoutMs: number) =>
-      requestView(this.#ports.peers, node, { group, what }, timeoutMs).catch((error: unknown) => ({
-        kind: "failed" as const,
-        reason: String(error),
-      }));
+      requestView(this.#ports.peers, node, { group, what, isConfirmed: true }, timeoutMs).catch(
+        (error: unknown) => ({
+          kind: "failed" as const,
+          reason: String(error),
+        }),
+      );
   }
 }

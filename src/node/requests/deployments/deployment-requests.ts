@@ -91,6 +91,7 @@ import { pullAccessOf } from "../../promises/spec/pinned-images.ts";
 import { reserveStop } from "../../cohorts/reserve-stop.ts";
 import type { SecretKeys } from "../../fleet/trust/secret-keys.ts";
 import { hasSecrets } from "../../../model/container/secret-file.ts";
+import type { ReadOptions } from "../../../api/reads.ts";
 
 interface OwnPorts
   extends
@@ -384,9 +385,11 @@ export class DeploymentRequests implements DeploymentsApi {
     return this.change(key, options, change, change.kind === "undo" ? change : undefined);
   }
 
-  async runs(key: DeploymentKey): Promise<Outcome<RunsView, Problem>> {
+  async runs(key: DeploymentKey, options?: ReadOptions): Promise<Outcome<RunsView, Problem>> {
     const living = await liveRecord(this.#ports, key);
-    return living.ok ? runsOf(this.#ports, living.value, await this.#reads.read(living.value)) : living;
+    return living.ok
+      ? runsOf(this.#ports, living.value, await this.#reads.read(living.value), options)
+      : living;
   }
 
   steerRun(key: DeploymentKey, change: RunChange, options: WriteOptions): Promise<Written> {
@@ -483,7 +486,9 @@ export class DeploymentRequests implements DeploymentsApi {
     key: DeploymentKey,
     query: HistoryQuery,
   ): Promise<Outcome<AsyncIterable<HistoryEvent>, Problem>> {
-    const ports = { ...this.#ports, record: () => this.#liveRecordOf(key) };
+    const confirm = async (record: CohortRecord) =>
+      (await this.#reads.fromLeader(record, "cohort"))?.freshness;
+    const ports = { ...this.#ports, record: () => this.#liveRecordOf(key), confirm };
     const history = await openHistory(ports, query);
     if (history !== undefined) return history;
     return refused(absenceProblem(ports, key, await lookUp(ports, deploymentIdOf(key.namespace, key.name))));

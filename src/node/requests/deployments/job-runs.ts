@@ -16,6 +16,7 @@ import type { FileSeal } from "../../identity/file-seal.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { noLeader } from "./no-leader.ts";
 import { locatedView, type LocatingPorts } from "../../cohorts/views/located-view.ts";
+import type { ReadOptions } from "../../../api/reads.ts";
 
 type Ports = Omit<Parameters<typeof callLeader>[0], "cohortMembers"> &
   LocatingPorts & {
@@ -31,6 +32,7 @@ export async function runsOf(
   ports: Ports,
   record: CohortRecord,
   known: ListedDeployment,
+  { onStale }: ReadOptions = {},
 ): Promise<Outcome<RunsView, Problem>> {
   const { peers, cohortMembers, seal, clock } = ports;
   if (!isKnown(known)) return refused(await noLeader(ports, record));
@@ -41,6 +43,7 @@ export async function runsOf(
       (error: unknown) => ({ kind: "failed" as const, reason: String(error) }),
     ),
   );
+  if (!response.ok) onStale?.();
   const job = response.ok ? response.value : cohortMembers.get(record.group)?.state?.job;
   if (job === undefined) return refused(await noLeader(ports, record));
   const nodes = job.runs.flatMap((run) => run.nodes);

@@ -40,6 +40,7 @@ import { serveStorageRequest } from "../../cohorts/leader/storage-requests.ts";
 import { serveAppliedRequests } from "../../cohorts/routing/applied-requests.ts";
 import { localCopies } from "../../cohorts/copy-survey.ts";
 import { storedHistoryOf } from "../../../core/cohort/log/history-chain.ts";
+import { confirmationMaxMs } from "../../cohorts/leader/confirmations.ts";
 
 export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly peers: Peers;
@@ -215,13 +216,17 @@ async function waitForReports(clock: Clock, member: CohortMember): Promise<void>
 }
 
 function installViewHandlers({ peers, cohortMembers, view, ownPromises, logger, clock }: HandlerPorts): void {
-  peers.handle(methods.view, async (_from, { group, what }) => {
+  peers.handle(methods.view, async (_from, { group, what, confirmMs }) => {
     const member = await cohortMembers.joined(group);
     if (what === "deployment" && member !== undefined) await waitForReports(clock, member);
+    // A poll for the group's leader needs no confirmation.
+    const isConfirmed =
+      confirmMs === undefined || (await member?.confirmRead(Math.min(confirmMs, confirmationMaxMs)));
     const state = member?.state;
     // A cohort member that is still waiting for its first snapshot also reports the group as unknown.
     if (member === undefined || state === undefined) return { kind: "unknown-group" } as const;
     if (!member.servesReads) return notLeader(member);
+    if (isConfirmed !== true) return { kind: "unconfirmed" } as const;
     const freshness = { source: "steward", node: peers.self, index: state.index } as const;
     const response =
       what === "deployment"
@@ -235,9 +240,10 @@ function installViewHandlers({ peers, cohortMembers, view, ownPromises, logger, 
   });
   peers.handle(methods.runs, async (_from, { group }) => {
     const member = await cohortMembers.joined(group);
+    const isConfirmed = (await member?.confirmRead()) === true;
     const job = member?.state?.job;
     if (member === undefined || job === undefined) return { kind: "unknown-group" } as const;
-    return member.servesReads ? ({ kind: "runs", job } as const) : notLeader(member);
+    return isConfirmed ? ({ kind: "runs", job } as const) : notLeader(member);
   });
   peers.handle(methods.promises, async () => ({ json: JSON.stringify(await ownPromises()) }));
   peers.handleStream(

@@ -32,9 +32,9 @@ export class RaftTransport {
     });
   }
 
-  send(group: GroupId, messages: readonly Message[]): void {
+  send(group: GroupId, messages: readonly Message[], isUrgent = false): void {
     for (const [to, own] of Map.groupBy(messages, (message) => message.to)) {
-      const rest = own.filter((message) => !this.#beats.tryQueue(group, message));
+      const rest = own.filter((message) => !this.#beats.tryQueue(group, message, isUrgent));
       if (rest.length > 0) this.#ports.peers.post(to, consensusChannel, { group, messages: rest });
     }
   }

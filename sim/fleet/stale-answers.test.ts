@@ -1,0 +1,209 @@
+/** The answers of the API and of commands on a machine that is cut off. */
+import { afterEach, expect, test } from "bun:test";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { staleHeader } from "../../src/api/reads.ts";
+import { staleNote } from "../../src/cli/stale-note.ts";
+import { runAgainst } from "../../src/cli/testing/cli-harness.ts";
+import { MusterClient } from "../../src/client/muster-client.ts";
+import { defined } from "../../src/model/assert.ts";
+import { rootCaller, type Caller } from "../../src/model/permissions/caller.ts";
+import { endpoints } from "../../src/server/routes.ts";
+import { InProcess } from "../backups/in-process.ts";
+import { agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
+import type { SimulatedNode, WorldOptions } from "../world/world.ts";
+
+let process: InProcess;
+let directory: string;
+
+afterEach(async () => {
+  process[Symbol.dispose]();
+  rmSync(directory, { recursive: true });
+  await closeWorld();
+});
+
+const socketOf = (node: SimulatedNode, caller: Caller = rootCaller): string =>
+  process.listen(agentOf(node), caller, () => true);
+
+function muster(node: SimulatedNode, words: string, input?: string) {
+  return process.settle(runAgainst(socketOf(node), words.split(" "), input));
+}
+
+async function must(node: SimulatedNode, words: string, input?: string): Promise<void> {
+  expect(await muster(node, words, input)).toMatchObject({ code: 0 });
+}
+
+function fileOf(name: string, ...manifests: readonly object[]): string {
+  const path = join(directory, `${name}.yaml`);
+  writeFileSync(path, manifests.map((one) => JSON.stringify(one)).join("\n---\n"));
+  return path;
+}
+
+const web = { name: "web", image: "web", replicas: 3, env: { PASSWORD: { from: "password" } } };
+const job = { name: "nightly", image: "web", job: { schedule: "0 0 1 1 *" } };
+
+/** Starts three machines with an object of each kind, and returns the first and the last. */
+async function boot(options: Partial<WorldOptions> = {}) {
+  directory = mkdtempSync(join(tmpdir(), "muster-stale-"));
+  await bootWorld({ seed: 1, nodes: 3, ...options });
+  process = new InProcess([world]);
+  const [first, last] = [world.node(1), world.node(3)];
+  await must(first, "secret set password", "hunter-old");
+  await must(first, "config set mode", "old");
+  await must(first, "store set flags mode old");
+  await must(first, `apply --application app -f ${fileOf("app", web, job)}`);
+  const document = { namespace: "default", name: "notes", content: "old" };
+  await process.settle(new MusterClient(socketOf(first)).documents.put(document));
+  await process.run(6_000);
+  return { first, last };
+}
+
+async function isolate(node: SimulatedNode): Promise<void> {
+  for (const other of world.nodes) if (other !== node) world.net.cut(node.id, other.id);
+  await process.run(4_000);
+}
+
+/** A request for each reading route about the fleet. */
+const reads = [
+  ...["self", "access", "invites", "nodes", "nodes/page", "promises", "usage", "usage/past", "namespaces"],
+  ...["network", "network/copy-links", "names?name=web&namespace=default", "images/loaded"],
+  ...[
+    "volumes/all",
+    "volumes/moves",
+    "volumes/snapshots",
+    "stores",
+    "stores/default/flags/backup?stale=true",
+  ],
+  ...["stores/default/flags/values?stale=true", "stores/default/flags/values/mode?stale=true"],
+  ...["secrets/default", "secrets/default/history?name=password", "configs/default"],
+  ...["configs/default/history?name=mode", "configs/default/content?name=mode"],
+  ...["documents", "documents/default/notes", "documents/default/notes/backup", "deployments"],
+  ...["", "/cohort", "/documents", "/events?follow=false", "/events/verify"].map(
+    (rest) => `deployments/default/web${rest}`,
+  ),
+  "deployments/default/nightly/runs",
+];
+/** Requests whose answer is an empty list or a 404. */
+const absences = [
+  "deployments?namespace=other",
+  "stores/default/flags/values/other?stale=true",
+  "documents/default/other",
+];
+/** Routes that describe one node, and streams or operations that talk to the nodes concerned. */
+const otherRoutes =
+  /^\/(metrics|targets)$|\/(openapi\.json|status|volumes|images|ports|details|trace|operations|watch|:lock|logs|exec|attach|forward|files)$/;
+
+async function markedOf(node: SimulatedNode, paths: readonly string[], caller?: Caller): Promise<string[]> {
+  const unix = socketOf(node, caller);
+  const marks = paths.map(async (path) => {
+    const response = await fetch(`http://muster/v1/${path}`, { unix });
+    expect([path, response.status]).toEqual([path, absences.includes(path) ? expect.any(Number) : 200]);
+    await response.text();
+    return response.headers.has(staleHeader) ? [path] : [];
+  });
+  return (await process.settle(Promise.all(marks))).flat();
+}
+
+test("every reading route marks its answer on an isolated machine, and none on the others", async () => {
+  const untested = endpoints.filter(({ method, path }) => {
+    const pattern = new RegExp(`^${path.replaceAll(/:\w+/g, "[^/?]+")}(\\?|$)`);
+    return method === "GET" && !otherRoutes.test(path) && !reads.some((one) => pattern.test(`/v1/${one}`));
+  });
+  expect(untested.map(({ path }) => path)).toEqual([]);
+  const { first, last } = await boot();
+  const all = [...reads, ...absences];
+  expect(await markedOf(last, all)).toEqual([]);
+  await isolate(last);
+  expect(await markedOf(last, all)).toEqual(all);
+  expect(await markedOf(first, all)).toEqual([]);
+});
+
+test("a machine in the majority marks the answers of a cohort without a quorum, also for an editor", async () => {
+  const { first } = await boot();
+  // The other voters stay members of the fleet, but can neither vote nor confirm a read.
+  for (const node of world.nodes.slice(1)) for (const member of agentOf(node).cohorts()) member.close();
+  await process.run(3_000);
+  expect(agentOf(first).fleet.isInMinority()).toBe(false);
+  const ofCohorts = reads.filter(
+    (path) => /^(stores\/|secrets|configs|documents|deployments)/.test(path) && !/backup|verify/.test(path),
+  );
+  const editor: Caller = { ...rootCaller, name: "ann", role: "editor" };
+  expect(await markedOf(first, ofCohorts, editor)).toEqual(ofCohorts);
+});
+
+test("commands on an isolated machine print a note, and do not deny that a new config exists", async () => {
+  const { first, last } = await boot();
+  const commands = ["config get mode", "secret ls", "document get notes", "store get flags mode --stale"]
+    .concat(["ps", "events web", "runs nightly", "inspect web --manifest", "namespace ls", "access ls"])
+    .concat(["volume ls", "nodes", "cohort show web", `plan -f ${fileOf("job", job)}`]);
+  for (const words of commands) expect((await muster(last, words)).errors).not.toContain(staleNote);
+  await isolate(last);
+  await must(first, "config set mode", "new");
+  await must(first, "config set added", "new");
+  for (const words of commands)
+    expect([words, (await muster(last, words)).errors.split(staleNote).length]).toEqual([words, 2]);
+  expect(await muster(last, "config get mode")).toEqual({ code: 0, out: "old", errors: staleNote });
+  const user = fileOf("user", { name: "user", image: "web", env: { MODE: { from: "added" } } });
+  for (const words of [
+    "config get added",
+    "config history added",
+    "config get mode --at 2",
+    `apply -f ${user}`,
+  ])
+    expect((await muster(last, words)).errors).toContain("cannot determine whether");
+});
+
+test("a leader that a minority has recovered says that the others may have later changes", async () => {
+  const { last } = await boot({ recoverAfterMs: 3_000 });
+  await isolate(last);
+  await process.run(15_000);
+  const { freshness } = await process.settle(
+    new MusterClient(socketOf(last)).find({ namespace: "default", name: "web" }),
+  );
+  expect(freshness).toMatchObject({ source: "steward", note: expect.stringContaining("at most half") });
+  expect(await markedOf(last, ["documents/default/notes"])).toHaveLength(1);
+  const backup = await muster(last, `backup ${join(directory, "fleet.backup")}`);
+  expect(backup.errors).toContain("no backup was written: the store default/config has no quorum");
+});
+
+test("apply neither prunes nor reports an unchanged object from a member's copy", async () => {
+  const { first, last } = await boot();
+  const settings = (mode: string) => ({
+    apiVersion: "v1",
+    kind: "ConfigMap",
+    metadata: { name: "settings" },
+    data: { mode },
+  });
+  await must(first, `apply -f ${fileOf("settings", settings("old"))}`);
+  await isolate(last);
+  await must(first, `apply -f ${fileOf("settings", settings("new"))}`);
+  const unchanged = await muster(last, `apply -f ${fileOf("settings", settings("old"))}`);
+  expect(unchanged.errors).toContain("its current content is not known");
+  const pruned = await muster(last, `apply --application app --prune -f ${fileOf("app", web)}`);
+  expect(pruned.errors).toContain("cannot determine whether it should be pruned");
+});
+
+test("an isolated machine starts its replica with the secret that it has, also after a reboot", async () => {
+  const { first, last } = await boot();
+  const container = () =>
+    last.machine
+      .all()
+      .find(
+        ({ spec, status }) =>
+          status.phase === "running" && spec.labels["muster.deployment"] === "default/web",
+      );
+  await isolate(last);
+  await must(first, "secret set password", "hunter-new");
+  last.machine.end(defined(container(), "a replica").spec.id, 1);
+  expect(await process.until(() => container() !== undefined, 30_000)).toBe(true);
+  expect(container()?.spec.env).toContain("PASSWORD=hunter-old");
+  world.powerOff(last);
+  expect(container()).toBeUndefined();
+  await world.startAgent(last);
+  expect(await process.until(() => container() !== undefined, 60_000)).toBe(true);
+  expect(container()?.spec.env).toContain("PASSWORD=hunter-old");
+  world.net.healAll();
+  const isUpdated = () => container()?.spec.env.includes("PASSWORD=hunter-new") === true;
+  expect(await process.until(isUpdated, 60_000)).toBe(true);
+});
