@@ -6,9 +6,9 @@ export const merges: readonly Regression[] = [
     bug: "a leader repeats an old write after a pause, and silently loses a later one",
     patches: [
       {
-        file: "node/requests/peers/handlers.ts",
-        original: "ports.membership.pauses.hasJustResumed",
-        replacement: "false",
+        file: "node/peers/peers.ts",
+        original: "sent.run === this.#run ? sent.atMs : -Infinity",
+        replacement: "Infinity",
       },
     ],
     testFile: "./sim/storage/documents.test.ts",

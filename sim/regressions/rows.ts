@@ -5,6 +5,7 @@ import { copyClocks } from "./copy-clocks.ts";
 import { copySync } from "./copy-sync.ts";
 import { creation } from "./creation.ts";
 import { dataWaits } from "./data-waits.ts";
+import { deadlines } from "./deadlines.ts";
 import { fleetState } from "./fleet-state.ts";
 import { growth } from "./growth.ts";
 import { merges } from "./merges.ts";
@@ -32,6 +33,7 @@ export const regressions: readonly Regression[] = [
   ...copySync,
   ...creation,
   ...dataWaits,
+  ...deadlines,
   ...fleetState,
   ...growth,
   ...merges,

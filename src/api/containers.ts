@@ -8,6 +8,7 @@ import type { PastUsageQuery, PastUsageView } from "../model/usage/past-usage.ts
 import type { UsageView } from "../model/usage/usage.ts";
 import type { DeploymentKey } from "./deployments.ts";
 import type { NodeSelection } from "../model/fleet/listing.ts";
+import type { WaitingClient } from "./writes.ts";
 
 export interface LogQuery {
   /** If undefined, the logs of all replicas are returned, and each line names its replica. */
@@ -109,7 +110,7 @@ export interface ContainersApi {
     key: DeploymentKey,
     replica: number,
     container?: string,
-    confinement?: Confinement,
+    caller?: Confinement & WaitingClient,
   ): Promise<Outcome<void, Problem>>;
   /** Returns the current resource usage of containers, on all reachable nodes or only on this one. */
   usage(scope: "fleet" | "node", selection?: NodeSelection): Promise<UsageView>;

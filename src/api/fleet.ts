@@ -6,7 +6,7 @@ import type { Problem } from "../model/problems/problem.ts";
 import type { MetricFamily } from "../model/usage/metric.ts";
 import type { TargetGroup } from "../model/usage/scrape-target.ts";
 import type { DownView, InvitesView, NodeView, PromiseView, StatusView } from "../model/views.ts";
-import type { WriteOptions } from "./writes.ts";
+import type { WriteOptions, WaitingClient } from "./writes.ts";
 import type { NodeSelection, Page } from "../model/fleet/listing.ts";
 
 export interface InviteRequest {
@@ -18,7 +18,7 @@ export interface InviteRequest {
   readonly id?: string;
 }
 
-export interface DrainOptions {
+export interface DrainOptions extends WaitingClient {
   /** Leaves the second copies of replicated volumes on the node, because it will return soon. */
   readonly keepCopies?: boolean;
 }
@@ -114,7 +114,11 @@ export interface FleetApi {
   };
   readonly labelsAndTaints: {
     /** Changes the labels and taints of a node, given by name or id prefix. */
-    change(node: string, change: LabelsAndTaintsChange): Promise<Outcome<MarkedNode, Problem>>;
+    change(
+      node: string,
+      change: LabelsAndTaintsChange,
+      client?: WaitingClient,
+    ): Promise<Outcome<MarkedNode, Problem>>;
   };
   /**
    * Permanently removes a node, given by name or id prefix. The fleet's keys are rotated on all other nodes,
@@ -142,5 +146,5 @@ export interface FleetApi {
     readonly forget?: boolean;
   }): Promise<DownView>;
   /** Makes a node, given by name or id prefix, leave the fleet. Resolves once it has left, or rejects like `down`. */
-  leave(node: string, options: LeaveOptions): Promise<void>;
+  leave(node: string, options: LeaveOptions & WaitingClient): Promise<void>;
 }

@@ -9,8 +9,9 @@ import type {
   SnapshotRequest,
   SnapshotsView,
 } from "../model/storage/snapshot.ts";
+import type { WaitingClient } from "./writes.ts";
 
-export interface SnapshotRequester extends Confinement {
+export interface SnapshotRequester extends Confinement, WaitingClient {
   readonly by?: string;
 }
 

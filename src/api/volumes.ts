@@ -6,7 +6,7 @@ import type { Problem } from "../model/problems/problem.ts";
 import type { Confinement } from "../model/permissions/confinement.ts";
 import type { VolumesView, VolumeView } from "../model/views.ts";
 import type { NodeSelection } from "../model/fleet/listing.ts";
-import type { WriteOptions } from "./writes.ts";
+import type { WriteOptions, WaitingClient } from "./writes.ts";
 
 /** All methods reject with ProblemError. */
 export interface VolumesApi {
@@ -18,7 +18,7 @@ export interface VolumesApi {
    * Deletes a volume on `node`, by default this one. Fails with `conflict` if a replica uses it or may mount it again.
    * `force` drops the record of a CSI volume whose creation keeps failing.
    */
-  remove(key: RemovalKey, volume: string, node?: NodeId, force?: boolean): Promise<void>;
+  remove(key: RemovalKey & WaitingClient, volume: string, node?: NodeId, force?: boolean): Promise<void>;
   /**
    * Deletes the outdated copies of a volume that remained on `node`, by default this one, after it was moved.
    * Never deletes the volume itself.
@@ -39,7 +39,7 @@ export interface RemovalKey extends VolumeKey {
   readonly identity?: string;
 }
 
-export interface MoveRequester extends Confinement {
+export interface MoveRequester extends Confinement, WaitingClient {
   /** The caller's name, for the history. */
   readonly by?: string;
 }

@@ -27,14 +27,17 @@ export interface WriteResponse {
   readonly helps?: readonly Advice[];
 }
 
-export interface WriteOptions extends Confinement {
-  /** Idempotency key of 1 to 64 characters. A repeated request with the same id is applied only once. */
-  readonly requestId: string;
-  /** The caller's name, for the history. Defaults to "user". */
-  readonly by?: string;
+export interface WaitingClient {
   /**
    * Returns true if the caller has stopped waiting for the response. Such a write is skipped, because it
    * could overwrite a newer request from the same caller.
    */
-  readonly isGivenUp?: () => Promise<boolean>;
+  readonly isGivenUp?: (() => Promise<boolean>) | undefined;
+}
+
+export interface WriteOptions extends Confinement, WaitingClient {
+  /** Idempotency key of 1 to 64 characters. A repeated request with the same id is applied only once. */
+  readonly requestId: string;
+  /** The caller's name, for the history. Defaults to "user". */
+  readonly by?: string;
 }

@@ -28,6 +28,8 @@ const wholes = {
   directoryMessageSchema: "directory",
   eitherMessageSchema: "directory",
   endpointsMessageSchema: "following",
+  timedRequestSchema: "timed-request",
+  timedResponseSchema: "timed-response",
   relayRequestSchema: "detour",
   detourSchema: "detour",
   relayResponseSchema: "detour-answer",

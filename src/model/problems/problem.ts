@@ -60,6 +60,19 @@ export function withUnknownOutcome(problem: Problem): Problem {
   return { ...problem, message, isOutcomeUnknown: true };
 }
 
+/**
+ * Marks the refusal of a later attempt or step, because an earlier one may have taken effect. The doubt goes
+ * into `next`, since redaction and rewording match whole messages.
+ */
+export function afterUnknownAttempt(problem: Problem, attempt = "an earlier attempt"): Problem {
+  if (problem.isOutcomeUnknown === true) return problem;
+  const message = problem.message
+    .replace(/[;,] (and )?nothing was changed/, "")
+    .replace(/ was not (created|removed)/, " may not have been $1");
+  const next = `${attempt} may have been applied, or may still take effect: check before you retry`;
+  return { ...withNext(problem, next), message, isOutcomeUnknown: true };
+}
+
 /** Returns the problem with its hint replaced by `next`. */
 export function withNext<Base extends Omit<Problem, "code">>(problem: Base, next: string) {
   const { helps: _helps, ...rest } = problem;

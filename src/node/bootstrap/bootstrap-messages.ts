@@ -102,8 +102,8 @@ export function bootstrapProblem(
       const because = reason === undefined ? "" : ` (${reason})`;
       return {
         code: "no-quorum",
-        message: `${name} was not created: only ${durable} of ${voters} voters wrote it to disk${because}`,
-        ...advise`try again; ${{ kind: "list-nodes" }} shows which nodes are up`,
+        message: `only ${durable} of ${voters} voters confirmed that they wrote ${name} to disk${because}`,
+        ...advise`${again}; ${{ kind: "list-nodes" }} shows which nodes are up`,
       };
     }
     case "unanswered":

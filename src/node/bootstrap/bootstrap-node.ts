@@ -19,7 +19,7 @@ import type { NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { isUnreliable } from "../../model/fleet/outages.ts";
 import { isBehind, protocolOfSpec } from "../../model/fleet/protocol.ts";
-import type { Problem } from "../../model/problems/problem.ts";
+import { ProblemError, withUnknownOutcome, type Problem } from "../../model/problems/problem.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import type { Entropy } from "../../ports/entropy.ts";
@@ -87,7 +87,6 @@ export async function bootstrapCohort(
   ports: BootstrapPorts,
   request: BootstrapRequest,
 ): Promise<Outcome<WriteResponse, Problem>> {
-  if (request.deadline !== undefined) await request.deadline.checkCaller();
   return new BootstrapNode(ports, request).result();
 }
 
@@ -234,10 +233,10 @@ class BootstrapNode {
   async #admit(): Promise<void> {
     const { isOpen = false, left, spec, deadline } = this.#request;
     // Admission may create the namespace. A recovered cohort's namespace exists already.
-    deadline?.beginWrite();
+    await deadline?.beginWrite();
     const objection =
       left === undefined ? await this.#ports.namespaces.admit(spec.namespace, { isOpen }) : undefined;
-    deadline?.throwIfCancelled();
+    await deadline?.beginWrite();
     if (objection === undefined) this.#driver.feed({ kind: "admitted" });
     else this.#object(objection);
   }
@@ -329,9 +328,16 @@ class BootstrapNode {
   #refuse(obstacle: BootstrapFailure): void {
     this.#driver.close();
     const { directoryError } = this.#driver;
+    // A voter that misses the rollback may finish the bootstrap (rule F6), unless a rival has the name.
+    const isInDoubt = this.#initialState !== undefined && obstacle.kind !== "rival";
+    const marked = (problem: Problem): Problem => (isInDoubt ? withUnknownOutcome(problem) : problem);
     if (obstacle.kind === "unanswered" && directoryError !== undefined)
-      return this.#result.reject(directoryError);
-    this.#result.resolve(refused(this.#problemOf(obstacle)));
+      return this.#result.reject(
+        directoryError instanceof ProblemError
+          ? new ProblemError(marked(directoryError.problem))
+          : directoryError,
+      );
+    this.#result.resolve(refused(marked(this.#problemOf(obstacle))));
   }
 
   #problemOf(obstacle: BootstrapFailure): Problem {

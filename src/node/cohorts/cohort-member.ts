@@ -58,6 +58,7 @@ import { WaitingRequests } from "./leader/waiting-requests.ts";
 import { Confirmations } from "./leader/confirmations.ts";
 import type { CohortMemberOptions } from "./cohort-member-options.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
+import { DeadlinePassed, type Deadline } from "../peers/deadlines.ts";
 
 /** An RPC that the leader sends to another node. The response is fed back through the member's methods. */
 export type PendingCall = Extract<CohortEffect, { readonly to: NodeId }>;
@@ -371,12 +372,26 @@ export class CohortMember {
     this.#consensusLane.feedWith(() => void this.#role.trackProgress());
   }
 
-  /** Proposes a change. A member that is not the leader refuses with `no-steward`. */
-  async change(requestId: string, change: UserChange, by?: string): Promise<Outcome<WriteReceipt, Problem>> {
-    const pending = this.#requests.waitFor(requestId);
+  /**
+   * Proposes a change. Refuses with `no-steward` if this member does not lead, or stops leading before the
+   * commit. Rejects with DeadlinePassed if the change expires while it waits for an earlier disk write.
+   */
+  async change(
+    requestId: string,
+    change: UserChange,
+    by?: string,
+    deadline?: Deadline,
+  ): Promise<Outcome<WriteReceipt, Problem>> {
+    const { promise, resolve, reject } = Promise.withResolvers<Outcome<WriteReceipt, Problem>>();
+    this.#requests.add(requestId, resolve);
     if (this.#standing.kind === "set-aside") this.#requests.fail(this.#standing.reason);
-    else this.feed({ kind: "request", requestId, change, ...byField(by) });
-    return pending;
+    this.flushFleetUpdate();
+    this.#cohortLane.feedWith(() => {
+      if ((deadline?.leftMs ?? Infinity) > 0) return { kind: "request", requestId, change, ...byField(by) };
+      this.#requests.remove(requestId, resolve);
+      return void reject(new DeadlinePassed());
+    });
+    return promise;
   }
 
   /** Returns true if the request is being replicated, or its result is already in the state. */

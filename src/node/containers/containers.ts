@@ -51,6 +51,8 @@ import type { Fabric } from "../../ports/fabric.ts";
 import { withAwakeReasons } from "./awake-reasons.ts";
 import { gatherUsage, ownUsage, withSleepingContainers, type UsagePorts, withoutHolders } from "./usage.ts";
 import type { MemberSelection } from "../fleet/listings.ts";
+import type { WaitingClient } from "../../api/writes.ts";
+import { failedChange } from "../peers/deadlines.ts";
 
 export interface ContainersPorts
   extends FileCopyPorts, ForwardsPorts, UsagePorts, PastUsagePorts, RunLogsPorts, FleetHistoryPorts {
@@ -205,13 +207,13 @@ export class Containers implements ContainersApi {
     key: DeploymentKey,
     replica: number,
     container?: string,
-    confinement?: Confinement,
+    caller?: Confinement & WaitingClient,
   ): Promise<Outcome<void, Problem>> {
     const isHeld = ({ replica: { phase } }: ChosenContainer): boolean => phase !== "broken";
     const choice = { replica, ...omitUndefined({ container }) };
     return this.#withContainer(
       key,
-      { ...choice, ...confinement },
+      { ...choice, ...caller },
       isHeld,
       async ({ replica: { node, nodeName, promise } }, { spec }) => {
         const name = deploymentName(key);
@@ -228,7 +230,13 @@ export class Containers implements ContainersApi {
             ...advise`${{ kind: "restart", deployment: name }} replaces all replicas`,
           });
         const request = { promise, ...omitUndefined({ container }) };
-        const response = await this.#ports.peers.call(node, methods.restart, request, restartTimeoutMs);
+        const response = await this.#ports.peers
+          .call(node, methods.restart, request, restartTimeoutMs, caller)
+          .catch((error: unknown) => {
+            const problem = problemFrom(asUnreachable("the request", nodeName, error));
+            const check = advise`${{ kind: "inspect", deployment: name }} shows whether the replica has restarted`;
+            throw new ProblemError(failedChange(error, problem, check));
+          });
         if (!response.isHeld) throw new ProblemError(replicaMovedProblem(nodeName));
       },
     );

@@ -1,5 +1,5 @@
 /** The errors of requests for documents. */
-import type { Problem } from "../../model/problems/problem.ts";
+import { withUnknownOutcome, type Problem } from "../../model/problems/problem.ts";
 import { formatDocument, documentsMax, type DocumentKey } from "../../model/storage/document.ts";
 
 export function noDocument(key: DocumentKey): Problem {
@@ -34,12 +34,13 @@ export function unavailableDocument(key: DocumentKey, voters: readonly string[])
   };
 }
 
-export function unconfirmedWrite(key: DocumentKey, voters: readonly string[]): Problem {
-  return {
+export function unconfirmedWrite(key: DocumentKey, voters: readonly string[], mayBeDone: boolean): Problem {
+  const problem: Problem = {
     code: "no-steward",
-    message: `${formatDocument(key)} has no leader among ${voters.join(", ")}; the write may still take effect`,
-    next: "check that these machines are up, and try again",
+    message: `${formatDocument(key)} has no leader among ${voters.join(", ")}`,
+    next: `check that these machines are up, and ${mayBeDone ? "read the document before you " : ""}try again`,
   };
+  return mayBeDone ? withUnknownOutcome(problem) : problem;
 }
 
 export function damagedDocument(key: DocumentKey): Problem {

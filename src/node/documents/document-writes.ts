@@ -94,8 +94,7 @@ export class DocumentWrites {
       ifAbsent: async () => absent,
       ifPresent: async (record) => {
         if (options.ifMatch === undefined && (await this.#isLost(record))) {
-          await timed.deadline.checkCaller();
-          timed.deadline.beginWrite();
+          await timed.deadline.beginWrite();
           await this.#ports.directory.publish({
             ...record,
             version: record.version + 1,
@@ -187,7 +186,10 @@ export class DocumentWrites {
     const response = await writeToLeader(this.#ports, record, deadline, (node, timeoutMs) =>
       requestChange(this.#ports.peers, node, request, timeoutMs + transferMs),
     );
-    if (!response.ok) return refused(unconfirmedWrite(key, await voterNamesOf(this.#ports, record)));
+    if (!response.ok)
+      return refused(
+        unconfirmedWrite(key, await voterNamesOf(this.#ports, record), response.error.mayBeDone),
+      );
     const written = response.value;
     if (written.ok || isRepeatAfterDeletion(written.error)) return written;
     const { code } = written.error;

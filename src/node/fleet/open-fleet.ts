@@ -40,16 +40,21 @@ export function openFleet(given: AgentPorts, options: AgentOptions, seed: () => 
     ...ports,
     through: (id) => reachability.detourTo(id),
   });
+  const run = seed();
   const membership: Membership = new Membership(
     { ...ports, relayTransport, locate: async (id) => opened.discovery.locate(id) },
     {
       ...options,
       meta: gossipedMeta(options, options.capacity),
-      seed: seed(),
+      seed: run,
       membership: stretchedDefaults(options.failureTimeoutFactor ?? 1),
     },
   );
-  const opened = openDiscovery({ ...ports, transport: relayTransport, membership }, options, seed);
+  const opened = openDiscovery(
+    { ...ports, transport: relayTransport, membership },
+    { ...options, run },
+    seed,
+  );
   const reachability = new Reachability({ ...ports, ...opened, membership }, options);
   const witnessList = new WitnessList({ ...ports, ...opened, membership });
   return { ...opened, transport, relayTransport, membership, reachability, witnessList };

@@ -40,6 +40,7 @@ import { PrimaryMoves, type PrimaryMovesPorts } from "./primary-moves.ts";
 import { locatedView } from "../cohorts/views/located-view.ts";
 import { unreachableIn } from "../fleet/listings.ts";
 import { withLeadingHolder } from "./held-moves.ts";
+import { failedChange, type Deadline } from "../peers/deadlines.ts";
 
 export interface MoveRequestsPorts extends PrimaryMovesPorts, TargetPorts {
   readonly ledger: LedgerLane;
@@ -64,8 +65,10 @@ export class MoveRequests implements MovesApi {
     this.#ports = ports;
     this.#primaries = new PrimaryMoves(ports);
     const { peers, ledger, viewOf } = ports;
-    peers.handle(methods.beginMove, (_from, request) => outcomeOf(this.#begin(request)));
-    peers.handle(methods.cancelMove, (_from, { id, by }) => outcomeOf(this.#cancel(id, by)));
+    peers.handle(methods.beginMove, (_from, request, deadline) => outcomeOf(this.#begin(request, deadline)));
+    peers.handle(methods.cancelMove, (_from, { id, by }, deadline) =>
+      outcomeOf(this.#cancel(id, by, deadline)),
+    );
     ports.discovery.serve(methods.moves, ({ moves }) => moves.length > 0);
     peers.handle(methods.moves, async () => ({
       moves: [
@@ -80,7 +83,10 @@ export class MoveRequests implements MovesApi {
     this.#checks.push(check);
   }
 
-  async begin({ from, ...given }: MoveRequest, asker: MoveRequester): Promise<Outcome<MoveView, Problem>> {
+  async begin(
+    { from, ...given }: MoveRequest,
+    { isGivenUp, ...asker }: MoveRequester,
+  ): Promise<Outcome<MoveView, Problem>> {
     const redirected = await outcomeOf(withLeadingHolder(this.#ports, given));
     if (!redirected.ok) return redirected;
     const request = redirected.value;
@@ -92,17 +98,19 @@ export class MoveRequests implements MovesApi {
       return refused({ code: "not-found", message });
     }
     return this.#callSource(source.value, (node) =>
-      this.#ports.peers.call(node, methods.beginMove, { ...request, ...asker }, beginTimeoutMs),
+      this.#ports.peers.call(node, methods.beginMove, { ...request, ...asker }, beginTimeoutMs, {
+        isGivenUp,
+      }),
     );
   }
 
   async cancel(
     { from, id }: Parameters<MovesApi["cancel"]>[0],
-    { by }: MoveRequester,
+    { by, isGivenUp }: MoveRequester,
   ): Promise<Outcome<MoveView, Problem>> {
     if ((await this.#ports.discovery.locate(from)).kind === "absent") return refused(noMove(id));
     return this.#callSource(from, (node) =>
-      this.#ports.peers.call(node, methods.cancelMove, { id, ...byField(by) }, offerTimeoutMs),
+      this.#ports.peers.call(node, methods.cancelMove, { id, ...byField(by) }, offerTimeoutMs, { isGivenUp }),
     );
   }
 
@@ -129,11 +137,13 @@ export class MoveRequests implements MovesApi {
     } catch (error) {
       if (!(error instanceof TransportError)) throw error;
       const name = nodeNameOf(this.#ports.view, node);
-      return refused({
+      const message = `node ${name}, the source of the volume move, does not respond: ${error.message}`;
+      const problem: Problem = {
         code: "unreachable",
-        message: `node ${name}, the source of the volume move, does not respond: ${error.message}`,
+        message,
         next: `run the command again when ${name} is up`,
-      });
+      };
+      return refused(failedChange(error, problem, { next: `list the moves when ${name} is up` }));
     }
   }
 
@@ -170,13 +180,13 @@ export class MoveRequests implements MovesApi {
     });
   }
 
-  async #begin({ by, ...request }: MoveRequest & MoveRequester): Promise<MoveView> {
+  async #begin({ by, ...request }: MoveRequest & MoveRequester, deadline: Deadline): Promise<MoveView> {
     const { peers, ledger, departures, entropy, copier } = this.#ports;
     const wanted = request.to === undefined ? undefined : await this.#findTarget(request.to);
     const { namespace, name } = request;
     const found = name === undefined ? undefined : await this.#ports.deployments.inspect({ namespace, name });
     if (found?.ok === true && usesCopies(found.value))
-      return this.#primaries.begin(found.value, { ...request, ...byField(by) }, wanted?.id);
+      return this.#primaries.begin(found.value, { ...request, ...byField(by) }, wanted?.id, deadline);
     const plan = await planMove(this.#ports, request, peers.self);
     const { cargo: moveSet } = plan;
     const running = this.#existingMove(moveSet, wanted);
@@ -193,6 +203,7 @@ export class MoveRequests implements MovesApi {
     );
     const { withinMs } = request;
     for (const check of this.#checks) for (const volume of moveSet.volumes) check(volume);
+    deadline.check();
     departures.contexts.set(id, { request, plan, bytes });
     await ledger.take({ kind: "depart", move, ...omitUndefined({ withinMs }) });
     const departure = ledger.machine.departures.get(id);
@@ -296,9 +307,9 @@ export class MoveRequests implements MovesApi {
     });
   }
 
-  async #cancel(id: string, by: string | undefined): Promise<MoveView> {
+  async #cancel(id: string, by: string | undefined, deadline: Deadline): Promise<MoveView> {
     const { ledger, viewOf } = this.#ports;
-    const replicated = await this.#primaries.cancel(id, by);
+    const replicated = await this.#primaries.cancel(id, by, deadline);
     if (replicated !== undefined) return replicated;
     await ledger.take({ kind: "cancel", id, reason: `cancelled by ${by ?? "a user"}` });
     const departure = ledger.machine.departures.get(id);

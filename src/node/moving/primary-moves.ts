@@ -24,6 +24,7 @@ import { advise } from "../../model/problems/advice-text.ts";
 import { secondCopyProblem } from "../../model/problems/copies-diagnosis.ts";
 import { isHolder } from "../../model/storage/held-volumes.ts";
 import { planHeldMove } from "./held-moves.ts";
+import type { Deadline } from "../peers/deadlines.ts";
 
 export interface PrimaryMovesPorts extends LocatingPorts, PlanningPorts, NotifyCohortsPorts {
   readonly peers: Peers;
@@ -52,6 +53,7 @@ export class PrimaryMoves {
     deployment: DeploymentView,
     request: MoveRequest & MoveRequester,
     wanted: NodeId | undefined,
+    deadline: Deadline,
   ): Promise<MoveView> {
     const { peers, entropy } = this.#ports;
     const { namespace, name, spec, homes: dataNodes = [] } = deployment;
@@ -84,7 +86,8 @@ export class PrimaryMoves {
       passes: 0,
     };
     const tracked = { name, replica, move };
-    await this.#send(tracked, to, request.by);
+    deadline.check();
+    await this.#send(tracked, to, request.by, deadline);
     this.#tracked = [...this.#tracked, tracked].slice(-trackedMax);
     return move;
   }
@@ -94,10 +97,10 @@ export class PrimaryMoves {
   }
 
   /** Returns undefined for an unknown ID. A target that has become the secondary stays the secondary. */
-  async cancel(id: string, by: string | undefined): Promise<MoveView | undefined> {
+  async cancel(id: string, by: string | undefined, deadline: Deadline): Promise<MoveView | undefined> {
     const tracked = this.#tracked.find(({ move }) => move.id === id);
     if (tracked === undefined) return undefined;
-    if (!isOver(await this.#refresh(tracked))) await this.#send(tracked, undefined, by);
+    if (!isOver(await this.#refresh(tracked))) await this.#send(tracked, undefined, by, deadline);
     if ((await this.#refresh(tracked)).stage !== "moved") return tracked.move;
     throw new ProblemError({
       code: "conflict",
@@ -141,10 +144,12 @@ export class PrimaryMoves {
     { name, replica, move }: Tracked,
     to: NodeId | undefined,
     by: string | undefined,
+    deadline: Deadline,
   ): Promise<void> {
     const options = {
       requestId: `move/${move.id}/${to === undefined ? "stayed" : "moving"}`,
       ...byField(by),
+      isGivenUp: async () => deadline.leftMs <= 0,
     };
     const change = { kind: "move-primary", replica, ...omitUndefined({ to }) } as const;
     const outcome = await this.#ports.change({ namespace: move.namespace, name }, options, change);

@@ -3,14 +3,19 @@
  * serialization, so callers need no special case.
  *
  * Callers pass timeouts that suit a local network. `Peers` adds time for a node on a high-latency link.
+ * A request with a user's change carries that timeout as a deadline (`deadlines.ts`).
  */
 import type * as v from "valibot";
 import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { TransportError, type Duplex, type PeerAddress, type Transport } from "../../ports/transport.ts";
-import { checkedAs, decodeAs, encode } from "../../wire/encoding/codec.ts";
+import { checkedAs, decodeAs, encode, decode } from "../../wire/encoding/codec.ts";
 import { withTimeout } from "../turn/with-timeout.ts";
 import type { AddressCache } from "./address-cache.ts";
+import { timedRequestSchema, timedResponseSchema, timingOf, type RunTime } from "../../wire/rpc/deadlines.ts";
+import { methods } from "../../wire/rpc/methods.ts";
+import { Deadline, DeadlinePassed, NotApplied, PeerClocks } from "./deadlines.ts";
+import type { WaitingClient } from "../../api/writes.ts";
 
 type Handler = (from: NodeId, payload: Uint8Array) => Promise<Uint8Array>;
 type StreamHandler = (from: NodeId, header: Uint8Array, stream: Duplex) => void;
@@ -29,8 +34,18 @@ export interface PeersPorts {
      * for the most distant node.
      */
     leewayMs(id?: NodeId): number;
+    readonly hasJustResumed?: boolean;
   };
 }
+
+/** The party on whose behalf this node sends a change. */
+export interface Waiter extends WaitingClient {
+  /** The time until the deadline of a forwarded request. */
+  readonly leftMs?: number;
+}
+
+/** The time for a change from 0.4.0, which sends no deadline, and waits 30 s for its slowest checks. */
+const untimedChangeMs = 25_000;
 
 /** Deeply readonly, because sending never modifies a value. */
 export type Frozen<T> = T extends Uint8Array
@@ -53,12 +68,19 @@ export class Peers {
   readonly self: NodeId;
   readonly #handlers = new Map<string, Handler>();
   /** Handlers for calls from the local node, which skip serialization. */
-  readonly #ownHandlers = new Map<string, (request: unknown) => Promise<unknown>>();
+  readonly #ownHandlers = new Map<string, (request: unknown, deadline: Deadline) => Promise<unknown>>();
   readonly #streams = new Map<string, StreamHandler>();
+  readonly #clocks: PeerClocks;
+  readonly #run: number;
+  readonly #noDeadline: Deadline;
 
-  constructor(ports: PeersPorts, options: { readonly self: NodeId }) {
+  /** `run` differs between the runs of an agent. */
+  constructor(ports: PeersPorts, options: { readonly self: NodeId; readonly run?: number }) {
     this.#ports = ports;
     this.self = options.self;
+    this.#run = options.run ?? 0;
+    this.#clocks = new PeerClocks(ports.clock);
+    this.#noDeadline = new Deadline(ports.clock, Infinity);
   }
 
   /**
@@ -75,19 +97,43 @@ export class Peers {
     return peer !== undefined && this.#ports.transport.usesRelay?.(peer) !== true;
   }
 
+  /** An expired change never reaches `handler`. A handler that waits before it acts checks `deadline` again. */
   handle<Q extends v.GenericSchema, R extends v.GenericSchema>(
     method: Method<Q, R>,
     handler: (
       from: NodeId,
       request: v.InferOutput<Q>,
+      deadline: Deadline,
     ) => Promise<Frozen<v.InferInput<R>>> | Frozen<v.InferInput<R>>,
   ): void {
-    this.#handlers.set(method.name, async (from, payload) =>
-      encode(await handler(from, decodeAs(method.request, payload))),
+    this.#handlers.set(method.name, async (from, payload) => {
+      const fields = decode(payload);
+      const request = checkedAs(method.request, fields);
+      const timing = timingOf(method.name, request);
+      if (timing === "none") return encode(await handler(from, request, this.#noDeadline));
+      const sent = checkedAs(timedRequestSchema, fields).deadline;
+      const deadline = timing === "deadline" ? this.#deadlineOf(sent) : this.#noDeadline;
+      try {
+        deadline.check();
+        return this.#withClock(await handler(from, request, deadline));
+      } catch (error) {
+        if (!(error instanceof DeadlinePassed) || sent === undefined) throw error;
+        return this.#withClock({ isExpired: true });
+      }
+    });
+    this.#ownHandlers.set(method.name, async (request, deadline) =>
+      handler(this.self, checkedAs(method.request, request), deadline),
     );
-    this.#ownHandlers.set(method.name, async (request) =>
-      handler(this.self, checkedAs(method.request, request)),
-    );
+  }
+
+  #deadlineOf(sent: RunTime | undefined): Deadline {
+    const { clock, fleet } = this.#ports;
+    if (sent !== undefined) return new Deadline(clock, sent.run === this.#run ? sent.atMs : -Infinity);
+    return new Deadline(clock, fleet.hasJustResumed === true ? -Infinity : clock.now() + untimedChangeMs);
+  }
+
+  #withClock(response: unknown): Uint8Array {
+    return encode(Object.assign({ clock: { run: this.#run, atMs: this.#ports.clock.now() } }, response));
   }
 
   handleRaw(name: string, handler: Handler): void {
@@ -98,14 +144,18 @@ export class Peers {
     this.#streams.set(name, handler);
   }
 
-  /** Rejects with TransportError, or with WireError if the response is invalid. */
+  /**
+   * Rejects with TransportError, or with WireError if the response is invalid. For a change, `mayBeApplied`
+   * classifies the error.
+   */
   async call<Q extends v.GenericSchema, R extends v.GenericSchema>(
     to: NodeId,
     method: Method<Q, R>,
     request: Frozen<v.InferInput<Q>>,
     timeoutMs: number,
+    waiter?: Waiter,
   ): Promise<v.InferOutput<R>> {
-    return this.#call(to, method, { body: request, payload: () => encode(request) }, timeoutMs);
+    return this.#call(to, method, { body: request, payload: () => encode(request) }, timeoutMs, waiter);
   }
 
   /** Sends the same call to several nodes, encoding it once. Returns one promise per node. */
@@ -125,25 +175,86 @@ export class Peers {
     method: Method<Q, R>,
     request: { readonly body: unknown; readonly payload: () => Uint8Array },
     timeoutMs: number,
+    waiter: Waiter = {},
   ): Promise<v.InferOutput<R>> {
-    if (to === this.self)
-      return checkedAs(method.response, await this.#callSelf(method.name, request.body, timeoutMs));
-    const { transport, fleet } = this.#ports;
-    const callOptions = { timeoutMs: timeoutMs + fleet.leewayMs(to) };
-    const response = await this.#reach(to, callOptions.timeoutMs, (peer) =>
-      transport.call(peer, method.name, request.payload(), callOptions),
+    const { name, response } = method;
+    const timing = timingOf(name, request.body);
+    if (to === this.self) {
+      if (waiter.isGivenUp !== undefined && (await waiter.isGivenUp())) throw this.#expired(to, timeoutMs);
+      return checkedAs(response, await this.#callSelf(name, request.body, timeoutMs, timing === "deadline"));
+    }
+    const totalMs = timeoutMs + this.#ports.fleet.leewayMs(to);
+    if (timing === "none") return decodeAs(response, await this.#send(to, name, request.payload, totalMs));
+    if (timing === "clock")
+      return checkedAs(response, (await this.#sendTimed(to, name, request.payload, totalMs)).fields);
+    return checkedAs(response, await this.#sendChange(to, name, request.body, totalMs, waiter));
+  }
+
+  #send(to: NodeId, name: string, payload: () => Uint8Array, timeoutMs: number): Promise<Uint8Array> {
+    return this.#reach(to, timeoutMs, (peer) =>
+      this.#ports.transport.call(peer, name, payload(), { timeoutMs }),
     );
-    return decodeAs(method.response, response);
+  }
+
+  /** Like `#send`, and records the clock reading in the response. */
+  async #sendTimed(to: NodeId, name: string, payload: () => Uint8Array, timeoutMs: number) {
+    const fields = decode(await this.#send(to, name, payload, timeoutMs));
+    const { clock, isExpired = false } = checkedAs(timedResponseSchema, fields);
+    this.#clocks.record(to, clock);
+    return { fields, isExpired };
+  }
+
+  async #sendChange(
+    to: NodeId,
+    name: string,
+    body: unknown,
+    timeoutMs: number,
+    waiter: Waiter,
+  ): Promise<unknown> {
+    const { clock } = this.#ports;
+    let startedAt = clock.now();
+    if (!this.#clocks.isRecent(to, timeoutMs)) await this.#readClock(to, timeoutMs);
+    // The deadline may be too early, for example after a suspension of this node or a restart of the receiver.
+    // The refusal has a new reading for the second attempt.
+    for (let attempt = 1; attempt <= 2; attempt++) {
+      if (waiter.isGivenUp !== undefined && (await waiter.isGivenUp())) break;
+      const leftMs = Math.min(timeoutMs, waiter.leftMs ?? Infinity);
+      if (leftMs <= 0 || clock.now() >= startedAt + timeoutMs) break;
+      startedAt = clock.now();
+      const deadline = this.#clocks.after(to, leftMs);
+      const payload = () => encode(Object.assign({}, body, deadline && { deadline }));
+      const { fields, isExpired } = await this.#sendTimed(to, name, payload, timeoutMs);
+      if (!isExpired) return fields;
+    }
+    throw this.#expired(to, timeoutMs);
+  }
+
+  async #readClock(to: NodeId, timeoutMs: number): Promise<void> {
+    try {
+      await this.#sendTimed(to, methods.clock.name, () => encode({}), timeoutMs);
+    } catch (cause) {
+      if (!(cause instanceof TransportError)) throw cause;
+      throw new NotApplied(cause.message, cause.info, { cause });
+    }
+  }
+
+  #expired(peer: NodeId, timeoutMs: number): NotApplied {
+    return new NotApplied("the request expired before it began", { code: "timeout", peer, timeoutMs });
   }
 
   /** Local calls have a timeout too, so that a stalled disk cannot block the caller forever. */
-  async #callSelf(method: string, request: unknown, timeoutMs: number): Promise<unknown> {
+  async #callSelf(method: string, request: unknown, timeoutMs: number, isChange: boolean): Promise<unknown> {
+    const { clock } = this.#ports;
     const handler = this.#ownHandlers.get(method);
     if (handler === undefined) throw new Error(`no such RPC method: ${method}`);
     const info = { code: "timeout", peer: this.self, timeoutMs } as const;
     const timeoutError = () =>
       new TransportError(`this node did not respond within ${Math.round(timeoutMs)} ms`, info);
-    return withTimeout(this.#ports.clock, timeoutMs, handler(request), timeoutError);
+    if (!isChange) return withTimeout(clock, timeoutMs, handler(request, this.#noDeadline), timeoutError);
+    const response = handler(request, new Deadline(clock, clock.now() + timeoutMs));
+    return withTimeout(clock, timeoutMs, response, timeoutError).catch((error: unknown) => {
+      throw error instanceof DeadlinePassed ? this.#expired(this.self, timeoutMs) : error;
+    });
   }
 
   async open(to: NodeId, name: string, header: unknown, timeoutMs: number): Promise<Duplex> {

@@ -22,11 +22,12 @@ import { unreachableIn } from "../fleet/listings.ts";
 import { checkReader, checkRemover, checkTarget, mappingOf, nodeOf } from "./checks.ts";
 import { chooseNode, type ChooseNodePorts } from "./choose-node.ts";
 import { findData, type FindDataPorts } from "./find-data.ts";
+import { failedChange } from "../peers/deadlines.ts";
 
 export type SnapshotRequestsPorts = FindDataPorts & ChooseNodePorts & { readonly view: FleetView };
 
 /** A node measures the volumes before it responds. */
-export const beginTimeoutMs = 30_000;
+const beginTimeoutMs = 30_000;
 const queryTimeoutMs = 3_000;
 
 export class SnapshotRequests implements SnapshotsApi {
@@ -68,18 +69,24 @@ export class SnapshotRequests implements SnapshotsApi {
     });
   }
 
-  async take(request: SnapshotRequest, requester: SnapshotRequester): Promise<SnapshotOperation> {
+  async take(
+    request: SnapshotRequest,
+    { isGivenUp, ...requester }: SnapshotRequester,
+  ): Promise<SnapshotOperation> {
     const { peers, view } = this.#ports;
     const data = await findData(this.#ports, request.of);
     const node = request.empty === undefined ? nodeOf(view, data) : (data.node ?? peers.self);
     if (request.live === true) this.#refuseEarlierRelease(node);
-    return this.#ask(
+    return this.#change(
       node,
-      peers.call(node, methods.takeSnapshot, { ...request, ...requester }, beginTimeoutMs),
+      peers.call(node, methods.takeSnapshot, { ...request, ...requester }, beginTimeoutMs, { isGivenUp }),
     );
   }
 
-  async restore(request: RestoreRequest, requester: SnapshotRequester): Promise<SnapshotOperation> {
+  async restore(
+    request: RestoreRequest,
+    { isGivenUp, ...requester }: SnapshotRequester,
+  ): Promise<SnapshotOperation> {
     const { peers, view, discovery } = this.#ports;
     // The leader would refuse `restore-data` only after the restore has begun.
     const behind = discovery.behind(snapshotsSince);
@@ -96,52 +103,63 @@ export class SnapshotRequests implements SnapshotsApi {
         preferred: snapshot.node,
         isConsumed: request.consume === true,
       }));
-    return this.#ask(
+    return this.#change(
       node,
-      peers.call(node, methods.restoreSnapshot, { ...request, ...requester }, beginTimeoutMs),
+      peers.call(node, methods.restoreSnapshot, { ...request, ...requester }, beginTimeoutMs, { isGivenUp }),
     );
   }
 
-  async beginImport(request: ImportRequest, requester: SnapshotRequester): Promise<SnapshotOperation> {
+  async beginImport(
+    request: ImportRequest,
+    { isGivenUp, ...requester }: SnapshotRequester,
+  ): Promise<SnapshotOperation> {
     const data = await findData(this.#ports, request.of, { ...request, isImport: true });
     mappingOf(request, data);
     const node = data.node ?? (await chooseNode(this.#ports, data, request));
     if (request.inPlace !== undefined) this.#refuseEarlierRelease(node);
-    return this.#ask(
+    return this.#change(
       node,
       this.#ports.peers.call(
         node,
         methods.beginImport,
         { ...request, of: data.ref, ...requester },
         beginTimeoutMs,
+        { isGivenUp },
       ),
     );
   }
 
   finishImport(key: SnapshotKey): Promise<SnapshotOperation> {
-    return this.#ask(key.node, this.#ports.peers.call(key.node, methods.finishImport, key, queryTimeoutMs));
+    return this.#change(
+      key.node,
+      this.#ports.peers.call(key.node, methods.finishImport, key, queryTimeoutMs),
+    );
   }
 
   operation(key: SnapshotKey): Promise<SnapshotOperation> {
-    return this.#ask(
+    return this.#reach(
       key.node,
       this.#ports.peers.call(key.node, methods.snapshotOperation, key, queryTimeoutMs),
-    );
+    ).then(valueOf);
   }
 
-  cancel(key: SnapshotKey, requester: SnapshotRequester): Promise<SnapshotOperation> {
-    return this.#ask(
+  cancel(key: SnapshotKey, { isGivenUp, ...requester }: SnapshotRequester): Promise<SnapshotOperation> {
+    return this.#change(
       key.node,
-      this.#ports.peers.call(key.node, methods.cancelSnapshot, { ...key, ...requester }, queryTimeoutMs),
+      this.#ports.peers.call(key.node, methods.cancelSnapshot, { ...key, ...requester }, queryTimeoutMs, {
+        isGivenUp,
+      }),
     );
   }
 
-  async remove(key: SnapshotKey, requester: SnapshotRequester): Promise<void> {
+  async remove(key: SnapshotKey, { isGivenUp, ...requester }: SnapshotRequester): Promise<void> {
     // The snapshot's node checks too, unless it runs 0.4.0.
     if (requester.isConfined === true) checkRemover(await this.find(key), requester);
-    await this.#ask(
+    await this.#change(
       key.node,
-      this.#ports.peers.call(key.node, methods.removeSnapshot, { ...key, ...requester }, beginTimeoutMs),
+      this.#ports.peers.call(key.node, methods.removeSnapshot, { ...key, ...requester }, beginTimeoutMs, {
+        isGivenUp,
+      }),
     );
   }
 
@@ -152,23 +170,28 @@ export class SnapshotRequests implements SnapshotsApi {
     if (discovery.behind(liveFilesSince).includes(name)) throw new ProblemError(behindProblem([name]));
   }
 
-  async #ask<T>(node: NodeId, call: Promise<Outcome<T, Problem>>): Promise<T> {
-    const outcome = await this.#reach(node, call);
-    if (outcome.ok) return outcome.value;
-    throw new ProblemError(outcome.error);
+  async #change<T>(node: NodeId, call: Promise<Outcome<T, Problem>>): Promise<T> {
+    return valueOf(await this.#reach(node, call, true));
   }
 
-  async #reach<T>(node: NodeId, call: Promise<T>): Promise<T> {
+  async #reach<T>(node: NodeId, call: Promise<T>, isChange = false): Promise<T> {
     try {
       return await call;
     } catch (error) {
       if (!(error instanceof TransportError)) throw error;
       const name = nodeNameOf(this.#ports.view, node);
-      throw new ProblemError({
+      const problem: Problem = {
         code: "unreachable",
         message: `node ${name} does not respond: ${error.message}`,
         next: `check ${name} and its disk, and try again`,
-      });
+      };
+      const next = `check ${name} and its disk, and list the snapshots and their operations before you try again`;
+      throw new ProblemError(isChange ? failedChange(error, problem, { next }) : problem);
     }
   }
+}
+
+function valueOf<T>(outcome: Outcome<T, Problem>): T {
+  if (outcome.ok) return outcome.value;
+  throw new ProblemError(outcome.error);
 }

@@ -19,11 +19,12 @@ import { Installs, type InstallsPorts } from "./install.ts";
 import { discardData, refuseDiscarded, type LiveFilesPorts } from "./live-files.ts";
 import { Operations, type OperationsPorts, type Plan } from "./operations.ts";
 import { Plans, type PlansPorts } from "./plans.ts";
-import { beginTimeoutMs, SnapshotRequests, type SnapshotRequestsPorts } from "./requests.ts";
+import { SnapshotRequests, type SnapshotRequestsPorts } from "./requests.ts";
 import type { Steps } from "./steps.ts";
 import { Transfers } from "./transfers.ts";
 import { SnapshotMounter } from "./mounter.ts";
 import { Restores, type RestoresPorts } from "./restore/restores.ts";
+import type { Deadline } from "../peers/deadlines.ts";
 
 export type SnapshotsPorts = SnapshotRequestsPorts &
   OperationsPorts &
@@ -37,8 +38,6 @@ export type SnapshotsPorts = SnapshotRequestsPorts &
     readonly copier: Pick<VolumeCopier, "sizeOf">;
   };
 
-/** An operation must not start after its caller has reported a timeout. */
-const planTimeoutMs = beginTimeoutMs - 5_000;
 const sweepIntervalMs = 60_000;
 
 export class Snapshots {
@@ -163,9 +162,15 @@ export class Snapshots {
       };
     });
     peers.handle(methods.snapshotRoom, async () => ({ bytes: await operations.room() }));
-    peers.handle(methods.takeSnapshot, (_from, request) => this.#begin(plans.take(request)));
-    peers.handle(methods.restoreSnapshot, (_from, request) => this.#begin(plans.restore(request)));
-    peers.handle(methods.beginImport, (_from, request) => this.#begin(plans.import(request)));
+    peers.handle(methods.takeSnapshot, (_from, request, deadline) =>
+      this.#begin(plans.take(request), deadline),
+    );
+    peers.handle(methods.restoreSnapshot, (_from, request, deadline) =>
+      this.#begin(plans.restore(request), deadline),
+    );
+    peers.handle(methods.beginImport, (_from, request, deadline) =>
+      this.#begin(plans.import(request), deadline),
+    );
     peers.handle(methods.snapshotOperation, (_from, key) => this.#respond(() => operations.get(key)));
     peers.handle(methods.cancelSnapshot, (_from, key) =>
       this.#respond(() => operations.cancel(key, key.by, key.isConfined === true)),
@@ -177,26 +182,19 @@ export class Snapshots {
         return operation;
       }),
     );
-    peers.handle(methods.removeSnapshot, (_from, key) =>
-      this.#respond(() => this.#remove(key).then(() => ({}))),
+    peers.handle(methods.removeSnapshot, (_from, key, deadline) =>
+      this.#respond(() => this.#remove(key, deadline).then(() => ({}))),
     );
   }
 
-  #begin(planning: Promise<Plan>): Promise<Outcome<SnapshotOperation, Problem>> {
-    const { clock } = this.#ports;
-    const deadline = clock.now() + planTimeoutMs;
+  #begin(planning: Promise<Plan>, deadline: Deadline): Promise<Outcome<SnapshotOperation, Problem>> {
     return this.#respond(async () => {
       const plan = await planning;
       const check = (): void => {
         plan.check();
         this.#ports.restoreRecovery.refuseUnfinished();
         for (const key of plan.volumes) this.installs.refuseUnfinished(key);
-        if (clock.now() > deadline)
-          throw new ProblemError({
-            code: "unreachable",
-            message: `node ${this.#operations.nodeName} took too long to check the request, and changed nothing`,
-            next: "check its disk, and try again",
-          });
+        deadline.check();
       };
       const start = (): Promise<SnapshotOperation> => this.#operations.start({ ...plan, check });
       const { bytes, isExempt } = plan.quota;
@@ -204,8 +202,9 @@ export class Snapshots {
     });
   }
 
-  async #remove(key: SnapshotKey & SnapshotRequester): Promise<void> {
+  async #remove(key: SnapshotKey & SnapshotRequester, deadline: Deadline): Promise<void> {
     checkRemover(await this.requests.find(key), key);
+    deadline.check();
     await this.#transfers.remove(key.id);
   }
 

@@ -103,8 +103,9 @@ export class LockRequests {
     if (await this.#leave(record.value, holding)) return ok({});
     return refused({
       code: "no-quorum",
-      message: `cannot release the lock: no leader of the store ${store.namespace}/${store.name} responds`,
+      message: `the lock may not have been released: no leader of the store ${store.namespace}/${store.name} responds`,
       next: "the lock is still released when its lease expires",
+      isOutcomeUnknown: true,
     });
   }
 

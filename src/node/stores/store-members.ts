@@ -18,6 +18,7 @@ import type { CohortMembers } from "../cohorts/cohort-members.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { Turn } from "../turn/turn.ts";
 import { tooManyWrites } from "./store-messages.ts";
+import type { Deadline } from "../peers/deadlines.ts";
 
 export interface StoreMembersPorts {
   readonly peers: Peers;
@@ -54,15 +55,18 @@ export class StoreMembers {
 
   constructor(ports: StoreMembersPorts) {
     this.#ports = ports;
-    ports.peers.handle(methods.writeStore, async (_from, request) => this.#write(request));
+    ports.peers.handle(methods.writeStore, async (_from, request, deadline) =>
+      this.#write(request, deadline),
+    );
     ports.peers.handle(methods.readStore, async (_from, request) => this.#read(request));
   }
 
-  async #write({ group, requestId, change }: Write): Promise<Written> {
+  async #write({ group, requestId, change }: Write, deadline: Deadline): Promise<Written> {
     const { cohortMembers, turn, clock } = this.#ports;
     const member = await cohortMembers.joined(group);
     if (member === undefined || member.standing.kind === "yielding") return { kind: "unknown-group" };
-    if (!member.isCurrentLeader) return notLeader(member);
+    const unproposed = (): Written => ({ ...notLeader(member), isUnproposed: true });
+    if (!member.isCurrentLeader) return unproposed();
     const leaderState = this.#leaderStateOf(member);
     const refusal = (): Problem | undefined =>
       member.hasRequest(requestId)
@@ -70,7 +74,7 @@ export class StoreMembers {
         : (leaderState.refusals.get(requestId) ?? refusalOf(member.state, change));
     // A refusal reveals the store's state, so it needs the same leadership confirmation as a read (invariant
     // V3).
-    if (refusal() !== undefined && !(await member.confirmRead())) return notLeader(member);
+    if (refusal() !== undefined && !(await member.confirmRead())) return unproposed();
     const problem = refusal();
     if (problem !== undefined) {
       leaderState.refusals.set(requestId, problem);
@@ -82,7 +86,9 @@ export class StoreMembers {
     }
     if (!member.hasRequest(requestId) && !leaderState.rate.admits(clock.now()))
       return { kind: "problem", problem: tooManyWrites(storeKeyOf(member.record)) };
-    const outcome = await turn.unlessStoreFails(() => member.change(requestId, { kind: "store", change }));
+    const outcome = await turn.unlessStoreFails(() =>
+      member.change(requestId, { kind: "store", change }, undefined, deadline),
+    );
     if (!outcome.ok)
       return outcome.error.code === "no-steward"
         ? notLeader(member)

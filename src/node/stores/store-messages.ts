@@ -1,7 +1,7 @@
 /** User-facing errors of stores. */
 import { advise, brieflyForEach } from "../../model/problems/advice-text.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
-import type { Problem } from "../../model/problems/problem.ts";
+import { withUnknownOutcome, type Problem } from "../../model/problems/problem.ts";
 import {
   recoveryLoss,
   storeKeyOf,
@@ -89,20 +89,20 @@ export function noResponseProblem(
   mayBeDone = false,
 ): Problem {
   const store = storeName(storeKeyOf(record));
-  const unsure = mayBeDone ? "; the write may still take effect" : "";
+  const marked = (problem: Problem): Problem => (mayBeDone ? withUnknownOutcome(problem) : problem);
   if (hasMajority(record, view))
-    return {
+    return marked({
       code: "no-steward",
-      message: `the machines of the store ${store} did not respond in time${unsure}`,
-      next: "try again in a moment",
-    };
+      message: `the machines of the store ${store} did not respond in time`,
+      next: mayBeDone ? "read the value before you repeat the write" : "try again in a moment",
+    });
   const voters = record.voters.map(
     (id) => `${nodeNameOf(view, id)} is ${view.member(id)?.status ?? "unknown"}`,
   );
   const stale = what === "read" ? "use a stale read to get a member's last known state; or " : "";
-  return {
+  return marked({
     code: "no-quorum",
-    message: `the store ${store} has no quorum: too few of its Raft voters respond (${voters.join(", ")})${unsure}`,
+    message: `the store ${store} has no quorum: too few of its Raft voters respond (${voters.join(", ")})`,
     ...advise`${stale}bring a voter back; or make sure that the unreachable voters are powered off, then give up ${recoveryLoss(record)}: ${{ kind: "recover-store", store }}`,
-  };
+  });
 }

@@ -28,7 +28,7 @@ import { singleContainer } from "../../model/deployment/template.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { deploymentIdOf, templateHashOf } from "../../wire/encoding/digest.ts";
 import { appliedOnLeader, type AppliedRequest } from "../cohorts/routing/applied-requests.ts";
-import { failedCall } from "../cohorts/routing/change-request.ts";
+import { failedCall, failedWrite, redirected } from "../cohorts/routing/change-request.ts";
 import { callLeader, callLeaderForUser, type LeaderResponse } from "../cohorts/routing/leader-route.ts";
 import { mayRespond, nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 import type { LookedUp } from "../fleet/directory/directory.ts";
@@ -249,27 +249,27 @@ export class StoreRoute {
     { requestId, deadline }: WithDeadline,
   ): Promise<Outcome<ValueWritten, Problem>> {
     const { peers } = this.#ports;
-    let mayBeDone = false;
     const sendWrite = async (
       node: NodeId,
       timeoutMs: number,
     ): Promise<LeaderResponse<Outcome<ValueWritten, Problem>>> => {
       const response = await peers
         .call(node, methods.writeStore, { group: record.group, requestId, change }, timeoutMs)
-        .catch(failedCall);
+        .catch(failedWrite);
       if (response.kind === "written")
         return { kind: "done", value: ok({ version: response.version, changed: response.changed }) };
       if (response.kind === "problem") return { kind: "done", value: refused(response.problem) };
-      // The write may still commit after `uncopied` or `not-steward`. A leader that loses its quorum with the
-      // entry in its log responds only with `not-steward`.
-      mayBeDone ||= response.kind === "uncopied" || response.kind === "not-steward";
-      return response.kind === "uncopied"
-        ? { kind: "failed", reason: "the write has not been replicated to a second machine" }
-        : response;
+      if (response.kind === "uncopied")
+        return {
+          kind: "failed",
+          reason: "the write has not been replicated to a second machine",
+          mayBeDone: true,
+        };
+      return response.kind === "failed" ? response : redirected(response);
     };
     const response = await writeToLeader(this.#ports, record, deadline, sendWrite);
     if (response.ok) return response.value;
-    mayBeDone ||= response.error.mayBeDone;
+    const { mayBeDone } = response.error;
     // Do not retry if the write may have been applied: a recovered cohort may have the write but not its
     // request ID, and would apply it twice.
     if (response.error.isStale && !mayBeDone) return refused(movedStore(storeKeyOf(record)));

@@ -206,7 +206,7 @@ export const deploymentEndpoints = [
             ...pinsOf(headers),
           }),
         );
-      valueOf(await api.containers.restart(key, replica, container));
+      valueOf(await api.containers.restart(key, replica, container, { isGivenUp }));
       return {};
     },
   }),

@@ -106,8 +106,8 @@ export const fleetEndpoints = [
     summary: "Set a node's availability: cordon, drain or reopen it",
     takes: body(availabilityBody),
     response: json("nodeAvailability"),
-    handle: async ({ api, given }) =>
-      valueOf(await api.fleet.availabilities.set(given.node, given.availability, given)),
+    handle: async ({ api, given, isGivenUp }) =>
+      valueOf(await api.fleet.availabilities.set(given.node, given.availability, { ...given, isGivenUp })),
   }),
   endpoint({
     method: "DELETE",
@@ -127,8 +127,8 @@ export const fleetEndpoints = [
     summary: "Change the labels and taints of a node; null removes a label, and false removes a taint",
     takes: body(labelsAndTaintsBody),
     response: json("markedNode"),
-    handle: async ({ api, given: { node, labels, taints } }) =>
-      valueOf(await api.fleet.labelsAndTaints.change(node, { labels, taints })),
+    handle: async ({ api, given: { node, labels, taints }, isGivenUp }) =>
+      valueOf(await api.fleet.labelsAndTaints.change(node, { labels, taints }, { isGivenUp })),
   }),
   endpoint({
     method: "POST",
@@ -193,7 +193,7 @@ export const fleetEndpoints = [
       "Make this node, or the given node, leave the fleet. With keep, only the agent stops. With halt, the containers stop too, and the node stays a member",
     takes: body(downSchema),
     response: json("down"),
-    async handle({ api, given }) {
+    async handle({ api, given, isGivenUp }) {
       if (given.keep && given.halt === true)
         throw new ProblemError({
           code: "invalid-request",
@@ -206,7 +206,7 @@ export const fleetEndpoints = [
           code: "invalid-request",
           message: "node and forget make a node leave the fleet, so they cannot be used with keep or halt",
         });
-      await api.fleet.leave(node ?? api.fleet.status().id, { force, forget });
+      await api.fleet.leave(node ?? api.fleet.status().id, { force, forget, isGivenUp });
       return {};
     },
   }),

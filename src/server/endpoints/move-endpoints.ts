@@ -10,6 +10,8 @@ import { closedObject } from "../../manifest/validation/check.ts";
 import { integerInRange } from "../requests/body-values.ts";
 import { body, endpoint, json, query } from "../http/endpoint.ts";
 import { valueOf } from "../http/requests.ts";
+import type { WaitingClient } from "../../api/writes.ts";
+import type { MoveRequester } from "../../api/volumes.ts";
 
 export const nodeId = v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/, "expected a node's id"));
 
@@ -34,8 +36,11 @@ const moveBody = v.pipe(
   ),
 );
 
-export function requesterOf({ name }: Caller): { readonly by?: string } {
-  return byField(name === rootCaller.name ? undefined : name);
+export function requesterOf({
+  caller,
+  isGivenUp,
+}: { readonly caller: Caller } & WaitingClient): MoveRequester {
+  return { ...byField(caller.name === rootCaller.name ? undefined : caller.name), isGivenUp };
 }
 
 export const moveEndpoints = [
@@ -46,7 +51,8 @@ export const moveEndpoints = [
     summary: "Start moving a deployment's data, or a shared volume, to another machine",
     takes: body(moveBody),
     response: json("move"),
-    handle: async ({ api, caller, given }) => valueOf(await api.moves.begin(given, requesterOf(caller))),
+    handle: async ({ api, caller, given, isGivenUp }) =>
+      valueOf(await api.moves.begin(given, requesterOf({ caller, isGivenUp }))),
   }),
   endpoint({
     method: "GET",
@@ -69,6 +75,7 @@ export const moveEndpoints = [
       }),
     ),
     response: json("move"),
-    handle: async ({ api, caller, given }) => valueOf(await api.moves.cancel(given, requesterOf(caller))),
+    handle: async ({ api, caller, given, isGivenUp }) =>
+      valueOf(await api.moves.cancel(given, requesterOf({ caller, isGivenUp }))),
   }),
 ] as const;

@@ -82,7 +82,8 @@ export const snapshotEndpoints = [
       }),
     ),
     response: json("snapshotOperation"),
-    handle: ({ api, caller, given }) => api.snapshots.take(given, requesterOf(caller)),
+    handle: ({ api, caller, given, isGivenUp }) =>
+      api.snapshots.take(given, requesterOf({ caller, isGivenUp })),
   }),
   endpoint({
     method: "DELETE",
@@ -91,8 +92,8 @@ export const snapshotEndpoints = [
     summary: "Remove a snapshot",
     takes: query(key),
     response: json("empty"),
-    async handle({ api, caller, given }) {
-      await api.snapshots.remove(given, requesterOf(caller));
+    async handle({ api, caller, given, isGivenUp }) {
+      await api.snapshots.remove(given, requesterOf({ caller, isGivenUp }));
       return {};
     },
   }),
@@ -112,7 +113,8 @@ export const snapshotEndpoints = [
       }),
     ),
     response: json("snapshotOperation"),
-    handle: ({ api, caller, given }) => api.snapshots.restore(given, requesterOf(caller)),
+    handle: ({ api, caller, given, isGivenUp }) =>
+      api.snapshots.restore(given, requesterOf({ caller, isGivenUp })),
   }),
   endpoint({
     method: "POST",
@@ -131,7 +133,8 @@ export const snapshotEndpoints = [
       }),
     ),
     response: json("snapshotOperation"),
-    handle: ({ api, caller, given }) => api.snapshots.beginImport(given, requesterOf(caller)),
+    handle: ({ api, caller, given, isGivenUp }) =>
+      api.snapshots.beginImport(given, requesterOf({ caller, isGivenUp })),
   }),
   endpoint({
     method: "POST",
@@ -158,6 +161,7 @@ export const snapshotEndpoints = [
     summary: "Cancel a snapshot, a restore or an import",
     takes: query(key),
     response: json("snapshotOperation"),
-    handle: ({ api, caller, given }) => api.snapshots.cancel(given, requesterOf(caller)),
+    handle: ({ api, caller, given, isGivenUp }) =>
+      api.snapshots.cancel(given, requesterOf({ caller, isGivenUp })),
   }),
 ] as const;

@@ -196,8 +196,8 @@ export const storageEndpoints = [
       }),
     ),
     response: json("empty"),
-    async handle({ api, given: { volume, node, force, ...key } }) {
-      await api.volumes.remove(key, volume, node, force);
+    async handle({ api, given: { volume, node, force, ...key }, isGivenUp }) {
+      await api.volumes.remove({ ...key, isGivenUp }, volume, node, force);
       return {};
     },
   }),

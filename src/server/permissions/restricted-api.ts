@@ -266,8 +266,11 @@ function containersFor({ containers: api, deployments }: NodeApi, caller: Caller
     forward: (key, choice, port) => withCallerErrors(caller, api.forward(key, choice, port, confined)),
     copyOut: (key, choice, path) => withCallerErrors(caller, api.copyOut(key, choice, path, confined)),
     copyIn: (key, choice, copy) => withCallerErrors(caller, api.copyIn(key, choice, copy, confined)),
-    restart: (key, replica, container) =>
-      withCallerErrors(caller, api.restart(key, replica, container, isOwn(caller, key) ? {} : confined)),
+    restart: (key, replica, container, client) =>
+      withCallerErrors(
+        caller,
+        api.restart(key, replica, container, { ...client, ...(!isOwn(caller, key) && confined) }),
+      ),
     async usage(scope, selection) {
       // `muster stats` shows another team's namespace as empty, and exits with 0.
       if (!isAllowed(caller, "look", selection?.namespace)) return { nodes: [], unreachable: [] };

@@ -61,7 +61,7 @@ import {
 import { excerptRequestSchema, excerptResponseSchema } from "../views/watch.ts";
 import { replicationMethods } from "./replication.ts";
 import { movingMethods } from "./volume-moves.ts";
-import { storeMethods } from "../stores/methods.ts";
+import { storeMethods, writeRedirectResponses } from "../stores/methods.ts";
 import { storageMethod, foundCopiesMethod } from "../cohort/slot-storage.ts";
 import { layerMethods } from "./image-blobs.ts";
 import { readDocuments } from "./documents.ts";
@@ -209,8 +209,7 @@ const changeRequestSchema = v.object({
 const changeResponseSchema = v.variant("kind", [
   v.object({ kind: v.literal("receipt"), receipt: receiptSchema }),
   v.object({ kind: v.literal("problem"), problem: problemSchema }),
-  v.object({ kind: v.literal("not-steward"), steward: v.exactOptional(idSchema) }),
-  v.object({ kind: v.literal("unknown-group") }),
+  ...writeRedirectResponses,
 ]);
 
 /**

@@ -9,6 +9,16 @@ export const redirectResponses = [
   v.object({ kind: v.literal("unknown-group") }),
 ] as const;
 
+export const writeRedirectResponses = [
+  v.object({
+    kind: v.literal("not-steward"),
+    steward: v.exactOptional(idSchema),
+    /** Without this, the change may be in a log, for example of a leader that has just lost its quorum. */
+    isUnproposed: v.exactOptional(v.literal(true)),
+  }),
+  v.object({ kind: v.literal("unknown-group") }),
+] as const;
+
 export const storeMethods = {
   writeStore: {
     name: "store.write",
@@ -18,7 +28,7 @@ export const storeMethods = {
       v.object({ kind: v.literal("problem"), problem: problemSchema }),
       /** The write is in the Raft log, but has not been replicated to a second machine yet. */
       v.object({ kind: v.literal("uncopied") }),
-      ...redirectResponses,
+      ...writeRedirectResponses,
     ]),
   },
   readStore: {

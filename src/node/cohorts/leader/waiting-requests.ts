@@ -8,12 +8,15 @@ type WriteResult = Outcome<WriteReceipt, Problem>;
 export class WaitingRequests {
   readonly #waiting = new Map<string, ((result: WriteResult) => void)[]>();
 
-  async waitFor(requestId: string): Promise<WriteResult> {
-    return new Promise((resolve) => {
-      const others = this.#waiting.get(requestId);
-      if (others === undefined) this.#waiting.set(requestId, [resolve]);
-      else others.push(resolve);
-    });
+  add(requestId: string, resolve: (result: WriteResult) => void): void {
+    this.#waiting.set(requestId, [...(this.#waiting.get(requestId) ?? []), resolve]);
+  }
+
+  /** Removes one caller. The other callers with the same request ID keep waiting. */
+  remove(requestId: string, resolve: (result: WriteResult) => void): void {
+    const others = (this.#waiting.get(requestId) ?? []).filter((one) => one !== resolve);
+    if (others.length === 0) this.#waiting.delete(requestId);
+    else this.#waiting.set(requestId, others);
   }
 
   has(requestId: string): boolean {

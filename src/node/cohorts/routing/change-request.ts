@@ -10,6 +10,7 @@ import { methods } from "../../../wire/rpc/methods.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { LeaderResponse } from "./leader-route.ts";
+import { mayBeApplied } from "../../peers/deadlines.ts";
 
 export interface ChangeRequest {
   readonly group: GroupId;
@@ -18,9 +19,6 @@ export interface ChangeRequest {
   /** The API caller's name, for the deployment's event history. */
   readonly by?: string;
 }
-
-/** Transport errors after which the destination may still have received the request. */
-const mayHaveArrived: ReadonlySet<TransportError["info"]["code"]> = new Set(["timeout", "closed"]);
 
 export async function requestChange(
   peers: Peers,
@@ -36,16 +34,30 @@ export async function requestChange(
       case "problem":
         return { kind: "done", value: refused(response.problem) };
       default:
-        return response;
+        return redirected(response);
     }
   } catch (error) {
-    return failedCall(error);
+    return failedWrite(error);
   }
 }
 
-export function failedCall(error: unknown): Extract<LeaderResponse<never>, { readonly kind: "failed" }> {
-  const mayBeDone = error instanceof TransportError && mayHaveArrived.has(error.info.code);
-  return { kind: "failed", reason: errorMessage(error), mayBeDone };
+type Failure = Extract<LeaderResponse<never>, { readonly kind: "failed" }>;
+type Redirect = Exclude<LeaderResponse<never>, { readonly kind: "done" | "failed" }>;
+
+export function failedCall(error: unknown): Failure {
+  const isTimeout = error instanceof TransportError && error.info.code === "timeout";
+  return { kind: "failed", reason: errorMessage(error), isTimeout };
+}
+
+export function failedWrite(error: unknown): Failure {
+  return { ...failedCall(error), mayBeDone: mayBeApplied(error) };
+}
+
+/** Interprets the response to a write from a node that does not lead. */
+export function redirected(response: Redirect & { readonly isUnproposed?: true }): Redirect {
+  return response.kind === "not-steward"
+    ? { ...response, mayBeDone: response.isUnproposed !== true }
+    : response;
 }
 
 /**

@@ -3,7 +3,13 @@ import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { pause, type Clock } from "../../../ports/clock.ts";
-import { callLeaderForUser, type Call, type Routed, type UserRoutePorts } from "./leader-route.ts";
+import {
+  callLeaderForUser,
+  mayTakeEffect,
+  type Call,
+  type Routed,
+  type UserRoutePorts,
+} from "./leader-route.ts";
 import type { WriteDeadline } from "./write-deadline.ts";
 
 /** Returns the pause before the next attempt, or undefined if the error is final. Attempts count from 1. */
@@ -47,22 +53,24 @@ export async function writeToCohort<Found extends { readonly record: CohortRecor
       return record?.deleted === false ? record : ifAbsent(found.value);
     });
     const outcome = "ok" in result ? result : await ifPresent(result);
+    if (!outcome.ok && outcome.error.isOutcomeUnknown === true) deadline.noteUnknownOutcome();
     const pauseMs = outcome.ok ? undefined : retry(outcome.error, attempt, clock.now() - deadline.startedAt);
     if (pauseMs === undefined) return outcome;
     await pause(clock, pauseMs);
   }
 }
 
-/** Routes a write to the cohort's leader. Sends nothing after the deadline. */
+/** Routes a write to the cohort's leader. Sends nothing after the deadline, or once the client has left. */
 export async function writeToLeader<T>(
   ports: UserRoutePorts,
   record: CohortRecord,
   deadline: WriteDeadline,
   send: Call<T>,
 ): Promise<Routed<T>> {
-  await deadline.checkCaller();
-  return callLeaderForUser(ports, record, (node, timeoutMs) => {
-    deadline.beginWrite();
-    return send(node, timeoutMs);
+  return callLeaderForUser(ports, record, async (node, timeoutMs) => {
+    await deadline.beginWrite();
+    const response = await send(node, timeoutMs);
+    if (mayTakeEffect(response)) deadline.noteUnknownOutcome();
+    return response;
   });
 }

@@ -8,13 +8,17 @@ import { type Clock, pause } from "../../../ports/clock.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import { mayRespond, type FleetView } from "../views/deployment-views.ts";
 
-/** A node's response to a request that is meant for the leader. */
+/** A node's response to a request for the leader. With `mayBeDone`, this attempt of a write may take effect. */
 export type LeaderResponse<T> =
   | { readonly kind: "done"; readonly value: T }
-  | { readonly kind: "not-steward"; readonly steward?: NodeId | undefined }
+  | { readonly kind: "not-steward"; readonly steward?: NodeId | undefined; readonly mayBeDone?: boolean }
   | { readonly kind: "unknown-group" }
-  /** `mayBeDone` is true if the node may have received the request but did not respond. */
-  | { readonly kind: "failed"; readonly reason: string; readonly mayBeDone?: boolean };
+  | {
+      readonly kind: "failed";
+      readonly reason: string;
+      readonly isTimeout?: boolean;
+      readonly mayBeDone?: boolean;
+    };
 
 export interface LeaderRoutePorts {
   readonly clock: Clock;
@@ -30,7 +34,7 @@ export interface RouteFailure {
   readonly tried: ReadonlyMap<NodeId, string>;
   /** True if no voter knew the group, so the cohort record may be outdated. */
   readonly isStale: boolean;
-  /** True if a node that did not respond may still execute the request. */
+  /** True if any attempt of a write may have taken effect, or may still do so. */
   readonly mayBeDone: boolean;
 }
 
@@ -70,9 +74,9 @@ export function callLeaderForUser<T>(
   send: Call<T>,
 ): Promise<Routed<T>> {
   const { voters } = record;
-  return callLeader(ports, record, ports.clock.now() + userDeadlineMs, send, ({ tried, mayBeDone }) => {
+  return callLeader(ports, record, ports.clock.now() + userDeadlineMs, send, ({ tried, hasTimedOut }) => {
     const isElecting = voters.filter((node) => tried.get(node) === "not-steward").length > voters.length / 2;
-    const isSlow = mayBeDone && voters.length === 1 && voters.every((node) => mayRespond(ports.view, node));
+    const isSlow = hasTimedOut && voters.length === 1 && voters.every((node) => mayRespond(ports.view, node));
     // An election and the new leader's first commits take several round trips.
     return isElecting || isSlow ? electionGraceMs + 2 * ports.peers.leewayMs : 0;
   });
@@ -88,13 +92,14 @@ export async function callLeader<T>(
   record: Route,
   baseDeadline: number,
   send: Call<T>,
-  extensionMs: (soFar: Omit<RouteFailure, "isStale">) => number = () => 0,
+  extensionMs: (soFar: Pick<RouteFailure, "tried"> & { readonly hasTimedOut: boolean }) => number = () => 0,
 ): Promise<Routed<T>> {
   const { leewayMs } = ports.peers;
   const tried = new Map<NodeId, string>();
   let mayBeDone = false;
+  let hasTimedOut = false;
   const timeLeftMs = (): number =>
-    baseDeadline + leewayMs + extensionMs({ tried, mayBeDone }) - ports.clock.now();
+    baseDeadline + leewayMs + extensionMs({ tried, hasTimedOut }) - ports.clock.now();
   for (;;) {
     const local = ports.cohortMembers.get(record.group);
     const queue = [...(local?.leader === undefined ? [] : [local.leader]), ...record.voters];
@@ -109,11 +114,16 @@ export async function callLeader<T>(
       if (response.kind === "done") return { ok: true, value: response.value };
       if (response.kind === "unknown-group") unknownGroupCount += 1;
       if (response.kind === "not-steward" && response.steward !== undefined) queue.unshift(response.steward);
-      if (response.kind === "failed" && response.mayBeDone === true) mayBeDone = true;
+      mayBeDone ||= mayTakeEffect(response);
+      hasTimedOut ||= response.kind === "failed" && response.isTimeout === true;
       tried.set(node, response.kind === "failed" ? response.reason : response.kind);
     }
     if (unknownGroupCount === queried.size) return { ok: false, error: { tried, isStale: true, mayBeDone } };
     if (timeLeftMs() <= retryPauseMs) return { ok: false, error: { tried, isStale: false, mayBeDone } };
     await pause(ports.clock, retryPauseMs);
   }
+}
+
+export function mayTakeEffect(response: LeaderResponse<unknown>): boolean {
+  return "mayBeDone" in response && response.mayBeDone;
 }

@@ -2,7 +2,7 @@
 import { advise, briefly } from "../../../model/problems/advice-text.ts";
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { shortId, type NodeId } from "../../../model/ids.ts";
-import type { Problem } from "../../../model/problems/problem.ts";
+import { withUnknownOutcome, type Problem } from "../../../model/problems/problem.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { UnknownDeployment } from "../../../model/deployment/listed-deployment.ts";
@@ -42,30 +42,31 @@ export function noLeaderProblem(
     record.declaration?.spec.guarantee === "exclusive"
       ? advise`power off the lost machines and run ${{ kind: "recover-exclusive", deployment }}`
       : advise`recover from the remaining members: ${{ kind: "recover", deployment }}`;
+  const mayBeDone = failure?.mayBeDone === true;
+  const marked = (problem: Problem): Problem => (mayBeDone ? withUnknownOutcome(problem) : problem);
+  const list = briefly({ kind: "list-deployments", namespace: record.namespace });
+  const check = advise`check with ${list} before you repeat the change`;
   if (failure?.isStale === true) {
-    return {
+    return marked({
       code: "conflict",
       message: `${record.namespace}/${record.name} was deleted, or its state moved to other nodes, during the request`,
-      ...advise`run the command again; if the error persists, the voters have lost its state, so ${recover}`,
-    };
+      ...advise`${mayBeDone ? check : "run the command again"}; if the error persists, the voters have lost its state, so ${recover}`,
+    });
   }
   const up = record.voters.filter((id) => view.member(id)?.status === "alive").length;
   const needed = Math.floor(record.voters.length / 2) + 1;
   const code = up < needed ? "no-quorum" : "no-steward";
   const reasons = [...tried].map(([id, reason]) => `${nodeNameOf(view, id)}: ${reason}`).join("; ");
-  const mayBeDone = failure?.mayBeDone === true;
-  const list = briefly({ kind: "list-deployments", namespace: record.namespace });
-  const later = advise`this change may still take effect once the voters reconnect: check with ${list}`;
-  return {
+  return marked({
     code,
     message:
       code === "no-quorum"
-        ? `${record.namespace}/${record.name} cannot be changed: ${up} of its ${record.voters.length} voters ${up === 1 ? "is" : "are"} up, and a quorum needs ${needed} (${formatVoters(record, view)})`
+        ? `${record.namespace}/${record.name} ${mayBeDone ? "has no quorum" : "cannot be changed"}: ${up} of its ${record.voters.length} voters ${up === 1 ? "is" : "are"} up, and a quorum needs ${needed} (${formatVoters(record, view)})`
         : `no leader of ${record.namespace}/${record.name} responded in time${reasons === "" ? "" : ` (${reasons})`}`,
     ...(code === "no-quorum"
-      ? advise`bring a voter back, or ${recover}; ${mayBeDone ? later : "existing replicas keep running"}`
-      : advise`try again in a moment${mayBeDone ? advise`; ${later}` : ""}`),
-  };
+      ? advise`bring a voter back, or ${recover}; ${mayBeDone ? check : "existing replicas keep running"}`
+      : advise`${mayBeDone ? check : "try again in a moment"}`),
+  });
 }
 
 function formatVoters(record: CohortRecord, view: FleetView): string {

@@ -2,13 +2,17 @@
  * The deadline of a request that changes a deployment, a store or a document. Each step of a request has its
  * own timeout, but a request can have many steps, and can wait behind other requests.
  */
-import { writeDeadlineMs, type WriteOptions } from "../../../api/writes.ts";
+import { writeDeadlineMs, type WriteOptions, type WaitingClient } from "../../../api/writes.ts";
 import { refused, type Outcome } from "../../../model/outcome.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
-import { givenUpProblem, type Problem } from "../../../model/problems/problem.ts";
+import {
+  givenUpProblem,
+  afterUnknownAttempt,
+  ProblemError,
+  withUnknownOutcome,
+  type Problem,
+} from "../../../model/problems/problem.ts";
 import type { Clock } from "../../../ports/clock.ts";
-
-type Caller = Pick<WriteOptions, "isGivenUp">;
 
 export type WithDeadline<Options = WriteOptions> = Options & { readonly deadline: WriteDeadline };
 
@@ -16,10 +20,10 @@ export type WithDeadline<Options = WriteOptions> = Options & { readonly deadline
 export interface WriteDeadline {
   readonly startedAt: number;
   throwIfCancelled(): void;
-  /** Cancels the request if the caller has stopped waiting. */
-  checkCaller(): Promise<void>;
-  /** Notes that the request may take effect. Call this directly before each step that changes something. */
-  beginWrite(): void;
+  /** Cancels the request if its caller has stopped waiting. Await this before each step that changes something. */
+  beginWrite(): Promise<void>;
+  /** Notes that an attempt may take effect. Any later error of the request then says so. */
+  noteUnknownOutcome(): void;
 }
 
 export class PendingWrites {
@@ -39,7 +43,7 @@ export class PendingWrites {
    * Returns the result of `request`, or an error at the deadline. The step in progress then runs to its end,
    * but no further write begins. `subject` names the object in the error.
    */
-  run<Options extends Caller, T>(
+  run<Options extends WaitingClient, T>(
     subject: string,
     options: Options,
     request: (options: WithDeadline<Options>) => Promise<Outcome<T, Problem>>,
@@ -47,31 +51,38 @@ export class PendingWrites {
     const { promise, resolve, reject } = Promise.withResolvers<Outcome<T, Problem>>();
     const startedAt = this.#clock.now();
     let hasWritten = false;
+    let isInDoubt = false;
     let isCancelled = false;
+    const fail = (problem: Problem): void =>
+      resolve(refused(isInDoubt ? afterUnknownAttempt(problem) : problem));
     const cancel = (problem: Problem): void => {
       isCancelled = true;
-      resolve(refused(problem));
+      fail(problem);
     };
+    const timeOut = (): void => cancel(timedOut(subject, hasWritten));
     const deadline: WriteDeadline = {
       startedAt,
       throwIfCancelled() {
         if (isCancelled) throw new Error("the request has already been answered");
       },
-      async checkCaller() {
+      beginWrite: async () => {
         if ((await options.isGivenUp?.()) === true) cancel(givenUpProblem);
-        deadline.throwIfCancelled();
-      },
-      beginWrite() {
+        // After a pause of the agent, this step may run before the timer.
+        if (this.#clock.now() >= startedAt + writeDeadlineMs) timeOut();
         deadline.throwIfCancelled();
         hasWritten = true;
       },
+      noteUnknownOutcome() {
+        isInDoubt = true;
+      },
     };
-    const running = request({ ...options, deadline });
-    const stopTimer = this.#clock.at(startedAt + writeDeadlineMs, () =>
-      cancel(timedOut(subject, hasWritten)),
+    const running = request({ ...options, deadline }).then(
+      (outcome) => (outcome.ok ? resolve(outcome) : fail(outcome.error)),
+      (error: unknown) => (isInDoubt && error instanceof ProblemError ? fail(error.problem) : reject(error)),
     );
+    const stopTimer = this.#clock.at(startedAt + writeDeadlineMs, timeOut);
     this.#running.add(deadline);
-    void running.then(resolve, reject).finally(() => {
+    void running.finally(() => {
       stopTimer();
       this.#running.delete(deadline);
     });
@@ -80,13 +91,13 @@ export class PendingWrites {
 }
 
 function timedOut(subject: string, hasWritten: boolean): Problem {
-  const result = hasWritten
-    ? "the change may have been applied, or may still take effect"
-    : "nothing was changed";
   const retry = hasWritten ? "check its state before you try again" : "try again, or use another node";
-  return {
+  const problem: Problem = {
     code: "no-steward",
-    message: `the request to change ${subject} timed out after ${writeDeadlineMs / 1_000} s; ${result}`,
+    message: `the request to change ${subject} timed out after ${writeDeadlineMs / 1_000} s`,
     ...advise`${retry}; ${{ kind: "list-nodes" }} shows which nodes are down or stalled`,
   };
+  return hasWritten
+    ? withUnknownOutcome(problem)
+    : { ...problem, message: `${problem.message}; nothing was changed` };
 }

@@ -233,6 +233,7 @@ export class FleetRecord<K extends RecordKind> {
         code: "internal",
         message: `this node cannot store ${this.#options.subject}: ${errorMessage(error)}; the change may be in effect on other nodes`,
         next: "check the disk that holds this node's data directory, and run the command again on another node",
+        isOutcomeUnknown: true,
       });
     });
   }

@@ -9,17 +9,21 @@ import type { Routing, RoutingPorts } from "./routing.ts";
 
 export function openDiscovery(
   ports: RoutingPorts,
-  { id, viewSize }: { readonly id: NodeId; readonly viewSize?: number | undefined },
+  {
+    id,
+    viewSize,
+    run,
+  }: { readonly id: NodeId; readonly viewSize?: number | undefined; readonly run: number },
   seed: () => number,
 ): { readonly peers: Peers; readonly discovery: Discovery; readonly routing?: Routing } {
   const { transport, clock, membership: fleet } = ports;
   if (viewSize === undefined) {
-    const peers = new Peers({ transport, clock, fleet }, { self: id });
+    const peers = new Peers({ transport, clock, fleet }, { self: id, run });
     return { peers, discovery: new FullDiscovery({ ...ports, peers }) };
   }
   const locate = async (node: NodeId): Promise<unknown> => discovery.locate(node);
   const addresses = new AddressCache({ ...ports, locate, callFailed: (node) => fleet.callFailed(node) });
-  const peers = new Peers({ transport, clock, fleet, addresses }, { self: id });
+  const peers = new Peers({ transport, clock, fleet, addresses }, { self: id, run });
   const discovery = new PartialDiscovery({ ...ports, peers, addresses }, { id, viewSize, seed: seed() });
   return { peers, discovery, routing: discovery.routing };
 }

@@ -43,7 +43,6 @@ import { logMembership } from "./membership-log.ts";
 import { Newcomer } from "./newcomer.ts";
 import { Outdated } from "./outdated.ts";
 import { OwnRecord } from "./own-record.ts";
-import { Pauses } from "./pauses.ts";
 import { Refusal } from "./refusal.ts";
 import { MachineLane } from "../../turn/machine-lane.ts";
 import { Turn } from "../../turn/turn.ts";
@@ -91,6 +90,8 @@ export interface MemberOptions {
  * also 400 ms, so a factor of 2 doubles them.
  */
 const leewayPerFactorMs = 400;
+/** About the least time in which other nodes detect a failure and recover a cohort. */
+const longPauseMs = 2_000;
 
 export type MembershipListener = (event: MembershipEvent) => void;
 
@@ -100,7 +101,7 @@ export class Membership {
   readonly newcomer: Newcomer;
   readonly outdated: Outdated;
   readonly own: OwnRecord;
-  readonly pauses: Pauses;
+  #resumedAt = -Infinity;
   readonly subscribed: SubscribedIds;
   /** The number of events so far, for callers that cache a result. */
   eventCount = 0;
@@ -142,7 +143,6 @@ export class Membership {
     const local = { id, name, addresses, meta, rng: createRng(options.seed) };
     const machine = (this.#machine = new MembershipMachine(local, { ...options.membership, viewSize }));
     this.deaths = new Deaths(ports.clock);
-    this.pauses = new Pauses(ports.clock, () => machine.deadline());
     this.#cache = new MemberCache(ports);
     this.outdated = new Outdated({ ...ports, record: (id) => this.#machine.member(id) }, options.id);
     this.newcomer = new Newcomer({
@@ -398,6 +398,12 @@ export class Membership {
     return this.#machine.leewayMs(id) + (failureTimeoutFactor - 1) * leewayPerFactorMs;
   }
 
+  /** True while requests from a long pause may be in the socket buffers. Only those of 0.4.0 lack a deadline. */
+  get hasJustResumed(): boolean {
+    const now = this.#ports.clock.now();
+    return now < this.#resumedAt + 500 || now > (this.#machine.deadline() ?? now) + longPauseMs;
+  }
+
   /** Returns the shortest round trip to a member so far. */
   minRoundTripMs(id: NodeId): number | undefined {
     return this.#machine.minRoundTripMs(id);
@@ -527,7 +533,7 @@ export class Membership {
   #publish(event: MembershipEvent): void {
     // Other modules know such a member only if it is cached, and then count it as a suspect.
     if (event.kind === "member-already-gone" && !this.#remembered.has(event.id)) return;
-    if (event.kind === "self-paused") this.pauses.timerRanLate(event.lateMs);
+    if (event.kind === "self-paused" && event.lateMs > longPauseMs) this.#resumedAt = this.#ports.clock.now();
     this.eventCount += 1;
     logMembership(this.#ports.logger, event, (id) => this.#machine.member(id)?.name ?? id);
     if ("member" in event) this.outdated.note(event.member);

@@ -29,7 +29,7 @@ export class NodeAvailabilities {
   async set(
     wanted: string,
     availability: Availability,
-    { keepCopies: keepsCopies = false }: DrainOptions = {},
+    { keepCopies: keepsCopies = false, isGivenUp }: DrainOptions = {},
   ): Promise<Outcome<NodeAvailability, Problem>> {
     const { peers, availability: own } = this.#ports;
     if (keepsCopies && availability !== "draining")
@@ -38,16 +38,22 @@ export class NodeAvailabilities {
         message: "keepCopies applies only to a drain",
         next: "remove keepCopies, or set availability to draining",
       });
-    const result = await runOnNode(this.#ports, wanted, {
-      here: async () => own.set(availability, keepsCopies),
-      there: async (node) =>
-        void (await peers.call(
-          node,
-          methods.availability,
-          { availability, ...(keepsCopies && { keepsCopies }) },
-          nodeRequestTimeoutMs,
-        )),
-    });
+    const result = await runOnNode(
+      this.#ports,
+      wanted,
+      {
+        here: async () => own.set(availability, keepsCopies),
+        there: async (node) =>
+          void (await peers.call(
+            node,
+            methods.availability,
+            { availability, ...(keepsCopies && { keepsCopies }) },
+            nodeRequestTimeoutMs,
+            { isGivenUp },
+          )),
+      },
+      { isGivenUp },
+    );
     if (!result.ok) return result;
     const { id, name } = result.value.member;
     return ok({ node: id, name, availability });

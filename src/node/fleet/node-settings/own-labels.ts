@@ -73,9 +73,12 @@ export class OwnLabels {
       });
   }
 
-  /** Resolves once the change is on disk. */
-  async change(wanted: LabelsAndTaintsChange): Promise<Outcome<LabelsAndTaints, Problem>> {
-    const changing = this.#lastChange.then(async () => this.#changeNow(wanted));
+  /** Resolves once the change is on disk. `check` runs after the earlier changes, and throws to drop this one. */
+  async change(
+    wanted: LabelsAndTaintsChange,
+    check: () => Promise<void> | void = () => {},
+  ): Promise<Outcome<LabelsAndTaints, Problem>> {
+    const changing = this.#lastChange.then(check).then(async () => this.#changeNow(wanted));
     this.#lastChange = changing.catch(() => undefined);
     return changing;
   }

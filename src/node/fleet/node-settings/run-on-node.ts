@@ -11,6 +11,8 @@ import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Discovery, Rows } from "../discovery/discovery.ts";
+import { checkClient, failedChange } from "../../peers/deadlines.ts";
+import type { WaitingClient } from "../../../api/writes.ts";
 
 export interface RunOnNodePorts {
   readonly discovery: Pick<Discovery, "isPartial" | "list">;
@@ -25,6 +27,7 @@ export async function runOnNode<Result>(
   { discovery, peers }: RunOnNodePorts,
   wanted: string,
   handlers: { readonly here: () => Promise<Result>; readonly there: (node: string) => Promise<Result> },
+  client: WaitingClient,
 ): Promise<Outcome<{ readonly member: MemberRecord; readonly response: Result }, Problem>> {
   const found = await findMember(discovery, wanted).catch((error: unknown) => {
     if (error instanceof ProblemError) return refused(error.problem);
@@ -32,17 +35,21 @@ export async function runOnNode<Result>(
   });
   if (!found.ok) return found;
   const member = found.value;
+  await checkClient(client);
   try {
     return ok({
       member,
       response: await (member.id === peers.self ? handlers.here() : handlers.there(member.id)),
     });
   } catch (error) {
-    return refused({
+    const problem: Problem = {
       code: "unreachable",
       message: `${member.name} does not respond: ${errorMessage(error)}`,
       next: "a machine must be up to change its settings; its replicas are rescheduled once it is declared dead",
-    });
+    };
+    return refused(
+      failedChange(error, problem, advise`check its settings with ${{ kind: "list-nodes" }} once it is up`),
+    );
   }
 }
 

@@ -20,7 +20,7 @@ import {
 } from "../../../model/fleet/key-chain.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
-import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
+import { ProblemError, withUnknownOutcome, type Problem } from "../../../model/problems/problem.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { pause } from "../../../ports/clock.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
@@ -31,6 +31,7 @@ import { absentWitnesses, type WitnessQueryPorts } from "../witnesses/queries.ts
 import { nodeToForget } from "./node-to-forget.ts";
 import { partialAgreementTtlMs, PartialRotation, type PartialRotationPorts } from "./partial-rotation.ts";
 import type { SecretKeys } from "./secret-keys.ts";
+import { checkClient } from "../../peers/deadlines.ts";
 
 /** How many members have agreed to a key change, and the machines that they know. */
 interface Agreement {
@@ -135,9 +136,7 @@ export class ForgottenNodes {
     if (!found.ok) return found;
     const { id, name } = found.value;
     const forgotten = { id, name, atMs: clock.wallMs() };
-    const changed = keyring.isForgotten(id)
-      ? ok([])
-      : await this.#rotateKeys(forgotten, absent, options.force);
+    const changed = keyring.isForgotten(id) ? ok([]) : await this.#rotateKeys(forgotten, absent, options);
     if (!changed.ok) return changed;
     // The keys have changed, so a refused listing of all deployments must not look like a refused command.
     const data = await giveUp(id, options).catch((error: unknown) => {
@@ -159,7 +158,7 @@ export class ForgottenNodes {
   async #rotateKeys(
     forgotten: ForgottenNode,
     absent: readonly Witness[],
-    force: boolean,
+    { force, isGivenUp }: ForgetOptions,
   ): Promise<Outcome<readonly string[], Problem>> {
     const { membership, keyring, peers } = this.#ports;
     if (isFull(keyring.chain)) return refused(fullChainProblem(keyring.chain));
@@ -192,6 +191,7 @@ export class ForgottenNodes {
       .filter((id) => id !== forgotten.id && !keyring.isForgotten(id))
       .slice(0, allowlistMax);
     const chain = sharedChain(await keyring.without(forgotten, partial ? [] : ids.toSorted(), keys));
+    await checkClient({ isGivenUp });
     const untold = await this.#distributeKeys(withSecretKeys(chain, { isRotated: true }), alive);
     if (untold === undefined) return refused(keysNotAcceptedProblem);
     return ok(partial ? await partial.unconfirmed(count.up) : [...untold, ...away].toSorted());
@@ -423,8 +423,8 @@ const concurrentRotationProblem: Problem = {
   next: "run the command again in a few seconds",
 };
 
-const keysNotAcceptedProblem: Problem = {
+const keysNotAcceptedProblem: Problem = withUnknownOutcome({
   code: "unreachable",
-  message: "nothing was changed on this node: no other machine accepted the fleet's new keys",
+  message: "no other machine has confirmed that it accepted the fleet's new keys",
   ...advise`check with ${{ kind: "list-nodes" }} that the other machines are up, and run the command again`,
-};
+});

@@ -43,7 +43,7 @@ export async function deleteLost(
 ): Promise<Outcome<WriteResponse, Problem>> {
   if (isConfined === true) return refused(unknownReachProblem(deploymentName(record)));
   const { deployment, epoch, version } = record;
-  deadline.beginWrite();
+  await deadline.beginWrite();
   if (discovery.isPartial) await removeFromIndexes(directory, record);
   deadline.throwIfCancelled();
   await directory.publish({ ...record, version: version + 1, deleted: true, requests: [requestId] });

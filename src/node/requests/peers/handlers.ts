@@ -41,6 +41,7 @@ import { serveAppliedRequests } from "../../cohorts/routing/applied-requests.ts"
 import { localCopies } from "../../cohorts/copy-survey.ts";
 import { storedHistoryOf } from "../../../core/cohort/log/history-chain.ts";
 import { confirmationMaxMs } from "../../cohorts/leader/confirmations.ts";
+import { mayBeApplied, type Deadline } from "../../peers/deadlines.ts";
 
 export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly peers: Peers;
@@ -54,7 +55,7 @@ export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly logger: Logger;
   readonly ownPromises: () => Promise<readonly PromiseView[]>;
   readonly cohortRecordOf: (deployment: string) => Promise<CohortRecord | undefined>;
-  readonly membership: OffersPorts["membership"] & Pick<Membership, "newcomer" | "pauses">;
+  readonly membership: OffersPorts["membership"] & Pick<Membership, "newcomer">;
   readonly recovery: Pick<Recovery, "outranked">;
 }
 
@@ -165,18 +166,15 @@ function installCohortHandlers(ports: HandlerPorts): void {
     member.feed({ kind: "lock-left", leaving });
     return { kind: "left" } as const;
   });
-  peers.handle(methods.change, async (from, request) => {
+  peers.handle(methods.change, async (_from, request, deadline) => {
     const { group, requestId, change, by } = request;
     const member = await cohortMembers.joined(group);
     // Refuse changes while this lineage is being merged into one that supersedes it, because the merge would
     // discard them.
     if (member === undefined || member.standing.kind === "yielding")
       return { kind: "unknown-group" } as const;
-    // Rule R9 in docs/internals/protocols/bootstrap.md. A merge carries its spec version, so it is safe to repeat.
-    const mayBeOld = from !== peers.self && ports.membership.pauses.hasJustResumed;
-    if (mayBeOld && change.kind !== "met") return notLeader(member);
-    if (!member.isLeader) return relayed(ports, member, request);
-    const outcome = await turn.unlessStoreFails(() => member.change(requestId, change, by));
+    if (!member.isLeader) return relayed(ports, member, request, deadline);
+    const outcome = await turn.unlessStoreFails(() => member.change(requestId, change, by, deadline));
     if (outcome.ok) {
       const isUp = (node: NodeId): boolean => ports.view.member(node)?.status === "alive";
       await waitForSecondCopy({ clock: ports.clock, isUp }, member, outcome.value.index);
@@ -290,14 +288,22 @@ async function relayed(
   { peers, logger }: HandlerPorts,
   member: CohortMember,
   request: v.InferOutput<typeof methods.change.request>,
+  deadline: Deadline,
 ): Promise<ChangeResponse> {
   const { leader } = member;
-  if (request.isRelayed || leader === undefined || leader === peers.self) return notLeader(member);
+  const unproposed = () => ({ ...notLeader(member), isUnproposed: true }) as const;
+  if (request.isRelayed || leader === undefined || leader === peers.self) return unproposed();
   try {
-    return await peers.call(leader, methods.change, { ...request, isRelayed: true }, relayTimeoutMs);
+    return await peers.call(
+      leader,
+      methods.change,
+      { ...request, isRelayed: true },
+      relayTimeoutMs,
+      deadline,
+    );
   } catch (error) {
     logger.debug("failed to forward a change to the leader", { steward: leader, error: String(error) });
-    return notLeader(member);
+    return mayBeApplied(error) ? notLeader(member) : unproposed();
   }
 }
 

@@ -7,6 +7,8 @@ import { methods } from "../../../wire/rpc/methods.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
 import { findMember, type RunOnNodePorts } from "../../fleet/node-settings/run-on-node.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
+import type { WaitingClient } from "../../../api/writes.ts";
+import { checkClient, mayBeApplied } from "../../peers/deadlines.ts";
 
 export interface LeaveRequestsPorts extends RunOnNodePorts {
   readonly membership: Pick<Membership, "record">;
@@ -39,23 +41,29 @@ export class LeaveRequests {
     });
   }
 
-  async leave(wanted: string, options: LeaveOptions): Promise<void> {
+  async leave(wanted: string, { isGivenUp, ...options }: LeaveOptions & WaitingClient): Promise<void> {
     const { discovery, membership, peers, clock } = this.#ports;
     const found = await findMember(discovery, wanted);
     if (!found.ok) throw new ProblemError(found.error);
     const { id, name } = found.value;
+    await checkClient({ isGivenUp });
     if (id === peers.self) return this.#leaveHere(options);
     // A node that leaves closes its transport before it can respond. Success therefore shows in the member list.
     let failure: { readonly problem: Problem; readonly at: number } | undefined;
-    const unconfirmed = (cause: string): void => {
+    const unconfirmed = (cause: string, mayBeLeaving: boolean): void => {
       const message = `${name} has not confirmed that it left the fleet: ${cause}`;
-      const next = "the node may still be leaving, so check its status before you try again";
-      failure = { problem: { code: "unreachable", message, next }, at: clock.now() + gossipDelayMs };
+      const advice: Pick<Problem, "next" | "isOutcomeUnknown"> = mayBeLeaving
+        ? {
+            next: "the node may still be leaving, so check its status before you try again",
+            isOutcomeUnknown: true,
+          }
+        : { next: "try again when the node is up" };
+      failure = { problem: { code: "unreachable", message, ...advice }, at: clock.now() + gossipDelayMs };
     };
-    void peers.call(id, methods.leave, options, leaveTimeoutMs).then(
+    void peers.call(id, methods.leave, options, leaveTimeoutMs, { isGivenUp }).then(
       ({ problem }) =>
-        problem === undefined ? unconfirmed("it is still listed") : (failure = { problem, at: 0 }),
-      (error: unknown) => unconfirmed(errorMessage(error)),
+        problem === undefined ? unconfirmed("it is still listed", true) : (failure = { problem, at: 0 }),
+      (error: unknown) => unconfirmed(errorMessage(error), mayBeApplied(error)),
     );
     const owner = `leave/${this.#requestCount++}`;
     discovery.subscribe(owner, [id]);

@@ -144,8 +144,9 @@ export class DataAbandonment {
     if (deployment === undefined) return ok({});
     return refused({
       code: "no-steward",
-      message: `the data of ${deploymentName(key)} was abandoned, but these deployments share the data, could not be notified, and still wait for node ${node}: ${missed.flat().join(", ")}`,
+      message: `the data of ${deploymentName(key)} was abandoned, but these deployments share the data, could not be notified, and may still wait for node ${node}: ${missed.flat().join(", ")}`,
       ...advise`when the deployment's leader responds, run ${{ kind: "forget-data", deployment, nodeName: node }}`,
+      isOutcomeUnknown: true,
     });
   }
 

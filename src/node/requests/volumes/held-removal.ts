@@ -120,7 +120,8 @@ export class HeldRemoval {
         throw new ProblemError({
           code: "conflict",
           message: `volume ${volume} was not removed completely: ${refusals.join("; ")}`,
-          next: "fix the cause, and run the command again",
+          next: "some copies may already be deleted; fix the cause, and run the command again",
+          isOutcomeUnknown: true,
         });
     }
   }

@@ -5,7 +5,7 @@ import { localVolumeMountsOf } from "../../../model/deployment/template.ts";
 import { isSameName, isUp } from "../../../model/fleet/member.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
-import type { Problem } from "../../../model/problems/problem.ts";
+import { withUnknownOutcome, type Problem } from "../../../model/problems/problem.ts";
 import { volumeOfHolderName } from "../../../model/storage/guest-volume.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import { listTimeoutMs, volumesOn } from "../../containers/volumes-on.ts";
@@ -59,7 +59,7 @@ export async function missingVolumes(
       return ok({ notes });
     } catch {
       const message = `node ${member.name} has not confirmed that it abandoned the missing data`;
-      return refused({ code: "unreachable", message, next: "try again" });
+      return refused(withUnknownOutcome({ code: "unreachable", message, next: "try again" }));
     }
   };
   const shared = volumes.flatMap(({ namespace, name, volume }) =>

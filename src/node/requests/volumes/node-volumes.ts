@@ -29,8 +29,9 @@ import { volumeViewsSchema } from "../../../wire/views/deployments.ts";
 import { declaredVolumeProblem } from "../../../model/storage/volume-users.ts";
 import type { SharedVolume } from "../../../model/scheduling/offers.ts";
 import { HeldRemoval, type HeldRemovalPorts } from "./held-removal.ts";
-import type { WriteOptions } from "../../../api/writes.ts";
+import type { WriteOptions, WaitingClient } from "../../../api/writes.ts";
 import { holderNameOf } from "../../../model/storage/guest-volume.ts";
+import { checkClient, failedChange } from "../../peers/deadlines.ts";
 
 export interface NodeVolumesPorts extends NodeCopiesPorts, ListingPorts {
   readonly deployments: ListingPorts["deployments"] & HeldRemovalPorts["deployments"];
@@ -58,9 +59,9 @@ export class NodeVolumes implements VolumesApi {
     ports.discovery.serve(methods.oldCopies);
     ports.peers.handle(methods.volumes, async () => ({ json: JSON.stringify(await this.list()) }));
     ports.peers.handle(methods.oldCopies, async () => ({ copies: await this.#oldCopies() }));
-    ports.peers.handle(methods.removeVolume, async (_from, { volume, identity, ...key }) => {
+    ports.peers.handle(methods.removeVolume, async (_from, { volume, identity, ...key }, deadline) => {
       try {
-        await this.remove({ ...key, ...omitUndefined({ identity }) }, volume);
+        await this.#removeHere({ ...key, ...omitUndefined({ identity }) }, volume, () => deadline.check());
         return {};
       } catch (error) {
         if (!(error instanceof ProblemError)) throw error;
@@ -184,10 +185,10 @@ export class NodeVolumes implements VolumesApi {
       .call(node, methods.removeOldCopies, { ...key, volume }, listTimeoutMs)
       .catch((error: unknown) => {
         const message = `${name} has not confirmed the removal of the old copies of ${volume}`;
-        throw new ProblemError(
-          { code: "unreachable", message, next: `run the command on ${name}` },
-          { cause: error },
-        );
+        const advice = { next: `run the command on ${name}` };
+        throw new ProblemError(failedChange(error, { code: "unreachable", message, ...advice }, advice), {
+          cause: error,
+        });
       });
     if (refusal !== undefined) throw new ProblemError({ code: "conflict", message: `${name}: ${refusal}` });
   }
@@ -207,28 +208,38 @@ export class NodeVolumes implements VolumesApi {
     });
   }
 
-  async remove({ identity, ...key }: RemovalKey, volume: string, node?: NodeId): Promise<void> {
-    if (node !== undefined) {
-      const { refusal } = await this.#ports.peers
-        .call(node, methods.removeVolume, { ...key, volume, ...omitUndefined({ identity }) }, listTimeoutMs)
-        .catch((error: unknown) => {
-          throw new ProblemError(
-            {
-              code: "unreachable",
-              message: `the node of volume ${volume} has not confirmed its removal`,
-              next: "try again",
-            },
-            { cause: error },
-          );
-        });
-      if (refusal === undefined) return;
-      throw new ProblemError({ code: "conflict", message: refusal });
-    }
+  async remove(
+    { isGivenUp, ...key }: RemovalKey & WaitingClient,
+    volume: string,
+    node?: NodeId,
+  ): Promise<void> {
+    if (node === undefined) return this.#removeHere(key, volume, () => checkClient({ isGivenUp }));
+    const { refusal } = await this.#ports.peers
+      .call(node, methods.removeVolume, { ...key, volume }, listTimeoutMs, { isGivenUp })
+      .catch((error: unknown) => {
+        const message = `the node of volume ${volume} has not confirmed its removal`;
+        const problem = failedChange(
+          error,
+          { code: "unreachable", message, next: "try again" },
+          findVolumeHint,
+        );
+        throw new ProblemError(problem, { cause: error });
+      });
+    if (refusal !== undefined) throw new ProblemError({ code: "conflict", message: refusal });
+  }
+
+  /** `checkCaller` runs before the first deletion, and throws to drop the request. */
+  async #removeHere(
+    { identity, ...key }: RemovalKey,
+    volume: string,
+    checkCaller: () => Promise<void> | void,
+  ): Promise<void> {
     const { owner, of } = ownerOf(key, volume);
     const volumes = volume.split(",");
     for (const one of volumes) this.#refuseUsed(key, one);
     await this.#refuseDeclared(key, owner, volumes);
     if (identity !== undefined) await this.#refuseOtherData(key, volumes, identity.split(","));
+    await checkCaller();
     let isRemoved = await withProblemErrors(this.#copies.remove(owner, volumes, { isOld: false }));
     for (const one of volumes) {
       // A replica may have started in the meantime.

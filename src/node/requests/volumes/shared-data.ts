@@ -14,6 +14,7 @@ import type { VolumeLocations } from "../../fleet/directory/volume-locations.ts"
 import type { Peers } from "../../peers/peers.ts";
 import type { FleetView } from "../../cohorts/views/deployment-views.ts";
 import type { WriteDeadline } from "../../cohorts/routing/write-deadline.ts";
+import { mayBeApplied } from "../../peers/deadlines.ts";
 
 export interface SharedDataPorts {
   readonly peers: Peers;
@@ -52,7 +53,7 @@ export async function shareData(
   for (const volume of volumes) {
     if (nodes.size === 0 || (await volumeLocations.of(volume)) !== undefined) continue;
     for (const node of nodes) {
-      deadline.beginWrite();
+      await deadline.beginWrite();
       const [name, where] = [deploymentName(spec), view.member(node)?.name ?? node];
       try {
         const { isShared, refusal } = await peers.call(
@@ -69,6 +70,7 @@ export async function shareData(
             next: `mount its disk, restore a backup, or abandon the data with ${commandName(before === undefined ? "remove-data" : "forget-data")}`,
           };
       } catch (error) {
+        if (mayBeApplied(error)) deadline.noteUnknownOutcome();
         if (before === undefined) continue;
         return {
           code: "unreachable",

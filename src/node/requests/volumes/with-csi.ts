@@ -8,6 +8,7 @@ import { advise, removeVolumeCommand } from "../../../model/problems/advice-text
 import { declaredVolumeProblem } from "../../../model/storage/volume-users.ts";
 import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 import type { StoredVolume } from "../../../model/quota/storage.ts";
+import { checkClient } from "../../peers/deadlines.ts";
 
 /** All methods reject with ProblemError. */
 export interface CsiVolumesApi {
@@ -55,6 +56,7 @@ export function withCsiVolumes(
         const idle = (await deployments.list(namespace)).filter((one) => isKnown(one) && one.desired === 0);
         const problem = declaredVolumeProblem({ ...key, volume }, idle);
         if (problem !== undefined) throw new ProblemError(problem);
+        await checkClient(key);
         if (await csi.remove({ namespace, name }, volume, driver, force)) return;
         throw new ProblemError({
           code: "not-found",
