@@ -7,8 +7,10 @@ import { ignoreRefusal, ProblemError } from "../../src/model/problems/problem.ts
 import type { Agent } from "../../src/node/agent.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { pause } from "../../src/ports/clock.ts";
+import { FailedWriteChecker } from "../checkers/failed-writes.ts";
+import { LogReader } from "../checkers/logs.ts";
 import { ValueChecker } from "../checkers/values.ts";
-import { lanLink, World } from "../world/world.ts";
+import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 import { injectFault } from "./exclusive.ts";
 import { repairAll } from "./stores.ts";
 import { HistoryChecker } from "../checkers/history.ts";
@@ -42,13 +44,16 @@ export async function valueStorm(seed: number, faults = fiveFaults) {
     log: logDefaults,
   });
   const checker = new ValueChecker();
+  const failedWrites = new FailedWriteChecker(world, new LogReader(world));
   const busy = new Set<Agent>();
   const stopWriters = new AbortController();
   let keys = 0;
-  const write = async ({ stores }: Agent): Promise<void> => {
+  const write = async (node: SimulatedNode, { stores }: Agent): Promise<void> => {
     const key = `k${++keys}`;
     const value = { key, bytes: Buffer.from(key), secret: false };
-    const written = await stores.put(stormStore, value, { ifAbsent: true }, { requestId: key });
+    const response = stores.put(stormStore, value, { ifAbsent: true }, { requestId: key });
+    failedWrites.follow(node, key, response);
+    const written = await response;
     if (written.ok) checker.acknowledged(key, written.value.version);
   };
   const startWriters = (): void => {
@@ -58,7 +63,7 @@ export async function valueStorm(seed: number, faults = fiveFaults) {
       busy.add(agent);
       void (async () => {
         while (!stopWriters.signal.aborted && node.agent === agent) {
-          await write(agent).catch((error: unknown) => {
+          await write(node, agent).catch((error: unknown) => {
             if (node.agent === agent && !(error instanceof ProblemError)) world.failures.push(String(error));
           });
           await pause(world.clock, rng.int(1_000));
@@ -85,7 +90,13 @@ export async function valueStorm(seed: number, faults = fiveFaults) {
     while (!(await readAndCheck()) && world.clock.now() < end) await world.run(200);
     const stuck = world.clock.now() < end ? [] : ["the store cannot be read in the end"];
     return {
-      problems: [...stuck, ...checker.violations, ...new HistoryChecker(world).finish(), ...world.failures],
+      problems: [
+        ...stuck,
+        ...checker.violations,
+        ...failedWrites.violations,
+        ...new HistoryChecker(world).finish(),
+        ...world.failures,
+      ],
       writes: checker.keys.length,
     };
   } finally {
