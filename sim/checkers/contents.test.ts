@@ -1,75 +1,20 @@
 /** Tests that X6 fails for each way to lose a write silently, and only then. */
 import { afterEach, expect, test } from "bun:test";
-import type { WriteResponse } from "../../src/api/writes.ts";
 import { defined } from "../../src/model/assert.ts";
-import type { Outcome } from "../../src/model/outcome.ts";
-import type { Problem } from "../../src/model/problems/problem.ts";
-import { documentCohortName } from "../../src/wire/encoding/digest.ts";
-import { agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
-import { isolate } from "../workloads/exclusive.ts";
-import { templateOf } from "../workloads/profile.ts";
-import type { SimulatedNode } from "../world/world.ts";
-import type { AcknowledgedWrite } from "./contents.ts";
-import { WriteLedger } from "./writes.ts";
-
-const key = { namespace: "default", name: "web" };
-let ledger: WriteLedger;
+import {
+  acknowledged,
+  boot,
+  heal,
+  ledger,
+  lostDocumentWrites,
+  lostWrites,
+  partition,
+  put,
+  write,
+} from "../cohorts/ledger-harness.ts";
+import { agentOf, closeWorld, world } from "../storage/harness.ts";
 
 afterEach(closeWorld);
-
-async function boot(): Promise<void> {
-  await bootWorld({ seed: 7, nodes: 3, recoverAfterMs: 1_000 });
-  ledger = new WriteLedger(world);
-}
-
-async function acknowledged<T>(response: Promise<Outcome<T, Problem>>): Promise<T> {
-  const outcome = await world.settle(response, 30_000);
-  if (outcome?.ok !== true) throw new Error(JSON.stringify(outcome));
-  await world.run(1_000);
-  return outcome.value;
-}
-
-async function write(
-  node: SimulatedNode,
-  requestId: string,
-  what: "declare" | "scale" | "restart" | "delete",
-) {
-  const { deployments } = agentOf(node);
-  const spec = { ...key, application: requestId, replicas: 1, template: templateOf("web", 0) };
-  const requests: Record<typeof what, () => Promise<Outcome<WriteResponse, Problem>>> = {
-    declare: () => deployments.declare(spec, { requestId, createOnly: false }),
-    scale: () => deployments.scale(key, 2, { requestId }),
-    restart: () => deployments.restart(key, { requestId }),
-    delete: () => deployments.delete(key, { requestId }),
-  };
-  ledger.sent(requestId, "web", what, what === "declare" ? requestId : undefined);
-  const response = requests[what]();
-  void response.then((outcome) => outcome.ok && ledger.acknowledged(requestId, outcome.value));
-  await acknowledged(response);
-}
-
-async function put(node: SimulatedNode, requestId: string): Promise<AcknowledgedWrite> {
-  const sentAt = world.clock.now();
-  await acknowledged(agentOf(node).documents.put({ ...key, content: requestId }, { requestId }));
-  return { requestId, what: "put", sentAt, marker: requestId };
-}
-
-/** Returns the request IDs for which X6 fails. */
-async function lostWrites(): Promise<readonly string[]> {
-  await ledger.checkFinal(["web"]);
-  return ledger.violations.flatMap((violation) => /^X6: (\S+)/.exec(violation)?.[1] ?? []);
-}
-
-/** Isolates the third node, until it has recovered the cohorts that it knows. */
-async function partition(): Promise<void> {
-  isolate(world, world.node(3));
-  await world.run(10_000);
-}
-
-async function heal(): Promise<void> {
-  world.net.healAll();
-  await world.run(20_000);
-}
 
 /** Restores all disks to their state before `writes`. */
 async function losing(writes: () => Promise<unknown>): Promise<void> {
@@ -159,8 +104,5 @@ test("a document's conflict excuses the discarded writes, and no other", async (
   writes.push(await put(world.node(1), "winner"));
   await heal();
   await losing(async () => writes.push(await put(world.node(1), "lost")));
-  const final = ledger.activeCohort(documentCohortName("web"));
-  expect(writes.flatMap((one) => ledger.contents.check(one, final) ?? [])).toEqual([
-    expect.stringContaining("X6: lost (put)"),
-  ]);
+  expect(lostDocumentWrites(writes)).toEqual(["lost"]);
 });

@@ -103,8 +103,12 @@ export class ContentChecker {
   #begun(state: CohortState): void {
     const ancestor = state.relations?.line.at(-1)?.group;
     if (ancestor !== undefined) this.#origins.set(state.group, this.#originOf(ancestor));
-    // A recovery also takes over entries that had not reached a disk yet.
     const content = this.#contentOf(state);
+    // A creation on a tombstone is made on top of that deletion.
+    const predecessor = ancestor === undefined ? state.series?.at(-1) : undefined;
+    if (predecessor !== undefined && predecessor !== state.group)
+      this.#overwrite(this.#deletionOf(predecessor), content);
+    // A recovery also takes over entries that had not reached a disk yet.
     let previous: Content | undefined;
     for (const id of state.requests.keys()) {
       const isNew = ancestor === undefined || !this.#results.has(id);
@@ -130,13 +134,15 @@ export class ContentChecker {
   }
 
   /** An agent's log is the only place for a conflict of a document, or of a deployment whose history is gone. */
-  #warned({ agent }: SimulatedNode, { logCode, deployment, replicas }: LogFields): void {
-    for (const { state } of agent?.cohorts() ?? []) {
-      if (state === undefined || deploymentName(state.spec) !== deployment) continue;
-      if (logCode === "discarded-by-conflict") this.#see(state.history);
-      if (logCode === "discarded-by-deletion" && (isDocument(state.spec) || state.spec.replicas === replicas))
+  #warned(node: SimulatedNode, { logCode, deployment, replicas }: LogFields): void {
+    const isNamed = ({ spec }: CohortState): boolean => deploymentName(spec) === deployment;
+    const applied = (node.agent?.cohorts() ?? []).flatMap(({ state }) => state ?? []).filter(isNamed);
+    if (logCode === "discarded-by-conflict") this.#see(applied.flatMap(({ history }) => history));
+    if (logCode !== "discarded-by-deletion" && logCode !== "discarded-creation") return;
+    // These lines describe the node's own spec.
+    for (const state of [...applied, ...this.#logs.statesOn(node).filter(isNamed)])
+      if (state.spec.replicas === replicas)
         this.#conflicts.push({ discarded: contentOf(state), at: this.#world.clock.now() });
-    }
   }
 
   #see(events: readonly HistoryEvent[]): void {

@@ -43,7 +43,7 @@ export class LogReader {
 
   constructor(world: World) {
     this.#world = world;
-    world.syncListeners.push((node) => this.#read(node));
+    world.syncListeners.push((node) => this.statesOn(node));
   }
 
   listen(listener: LogListener): void {
@@ -53,7 +53,7 @@ export class LogReader {
   /** Returns the nodes whose disks have the request in a log now, whether or not they are up. */
   holdersOf(requestId: string): readonly SimulatedNode[] {
     return this.#world.nodes.filter(
-      (node) => !node.isGone && this.#read(node).some(({ requests }) => requests.has(requestId)),
+      (node) => !node.isGone && this.statesOn(node).some(({ requests }) => requests.has(requestId)),
     );
   }
 
@@ -66,7 +66,7 @@ export class LogReader {
   }
 
   /** Replays the node's new entries, and returns the last state of each of its logs. */
-  #read(node: SimulatedNode): readonly CohortState[] {
+  statesOn(node: SimulatedNode): readonly CohortState[] {
     const { records, logs } = node.disk;
     const states: CohortState[] = [];
     const lastStates = this.#lastStates.get(node) ?? new Map<GroupId, CohortState>();

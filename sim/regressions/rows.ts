@@ -8,6 +8,7 @@ import { dataWaits } from "./data-waits.ts";
 import { deadlines } from "./deadlines.ts";
 import { fleetState } from "./fleet-state.ts";
 import { growth } from "./growth.ts";
+import { lostChanges } from "./lost-changes.ts";
 import { merges } from "./merges.ts";
 import { namespaces } from "./namespaces.ts";
 import { nodeStartup } from "./node-startup.ts";
@@ -37,6 +38,7 @@ export const regressions: readonly Regression[] = [
   ...fleetState,
   ...growth,
   ...merges,
+  ...lostChanges,
   ...namespaces,
   ...nodeStartup,
   ...overwrittenBlocks,

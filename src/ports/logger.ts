@@ -10,6 +10,7 @@ export type LogCode =
   | "internal-error"
   | "discarded-by-conflict"
   | "discarded-by-deletion"
+  | "discarded-creation"
   | "copy-resynced"
   | "overwritten-removed";
 

@@ -8,6 +8,7 @@
 import type { Membership } from "../fleet/membership/membership.ts";
 import type { CohortMember } from "../cohorts/cohort-member.ts";
 import { BootstrapDriver, type BootstrapDriverPorts } from "./bootstrap-driver.ts";
+import { discardedSpecFields } from "./recovery-messages.ts";
 
 export interface LateBootstrapPorts extends BootstrapDriverPorts {
   readonly membership: Pick<Membership, "isSettled" | "newcomer">;
@@ -25,9 +26,15 @@ export async function settleBootstrap(ports: LateBootstrapPorts, member: CohortM
       isFleetKnown: () => ports.membership.isSettled,
       isOver: () => !member.isLeader,
       runEffect: async ({ kind }) => {
-        if (kind === "refuse")
+        // The bootstrap node may have acknowledged the creation just before it died.
+        if (kind === "refuse" && state !== undefined && record.ancestry === undefined)
+          ports.logger.warn(
+            "conflict: a deployment was created twice, and the spec of this interrupted creation has been discarded",
+            { logCode: "discarded-creation", ...discardedSpecFields(state.spec) },
+          );
+        else if (kind === "refuse")
           ports.logger.info(
-            "discarding a cohort whose creation was interrupted: another cohort of the deployment takes precedence",
+            "discarding a cohort whose recovery was interrupted: another cohort of the deployment takes precedence",
             {
               group: record.group,
             },

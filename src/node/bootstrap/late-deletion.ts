@@ -1,6 +1,6 @@
 /**
- * Delivers a deletion that lost in the directory only because the cohort raised its epoch before the tombstone
- * arrived (rules R4 and R5 in docs/internals/protocols/bootstrap.md).
+ * Delivers a deletion whose tombstone has lost in the directory, because another lineage has raised its epoch. The
+ * deleted cohort's members may be long gone (rules R4 and R5 in docs/internals/protocols/bootstrap.md).
  */
 import { lateDeletionOf } from "../../core/cohort/lineages/declared-state.ts";
 import { retryMinMs } from "../../core/bootstrap/recovery/lineage-merge.ts";

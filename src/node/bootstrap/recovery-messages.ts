@@ -10,9 +10,9 @@ import { advise, brieflyForEach } from "../../model/problems/advice-text.ts";
 import { unreachable } from "../../model/assert.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { Problem } from "../../model/problems/problem.ts";
-import { deploymentName } from "../../model/deployment/spec.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { formatImages } from "../../model/deployment/template.ts";
-import type { Logger } from "../../ports/logger.ts";
+import type { LogFields, Logger } from "../../ports/logger.ts";
 import { nodeNameOf, type FleetView, mayRespond } from "../cohorts/views/deployment-views.ts";
 import { formatCohortName, isStore, recoveryLoss, storeKeyOf, storeName } from "../../model/storage/store.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -128,6 +128,17 @@ const failures = {
   leftovers: ["warn", "failed to check whether this node has cohorts of deleted or superseded deployments"],
 } as const;
 
+/** Describes a spec that is discarded without an event, for the agent's log. */
+export function discardedSpecFields(spec: DeploymentSpec): LogFields {
+  return {
+    deployment: deploymentName(spec),
+    ...documentNameField(spec),
+    replicas: spec.replicas,
+    images: formatImages(spec.template),
+    next: "apply the deployment again if you still need it",
+  };
+}
+
 export function logRecovery(logger: Logger, event: RecoveryEvent): void {
   const about = "record" in event ? { deployment: deploymentName(event.record) } : {};
   switch (event.kind) {
@@ -170,14 +181,7 @@ export function logRecovery(logger: Logger, event: RecoveryEvent): void {
     case "declared-in-vain":
       return logger.warn(
         "a deployment was deleted while this cohort was unreachable; later changes made here are discarded",
-        {
-          logCode: "discarded-by-deletion",
-          deployment: deploymentName(event.spec),
-          ...documentNameField(event.spec),
-          replicas: event.spec.replicas,
-          images: formatImages(event.spec.template),
-          next: "apply the deployment again if you still need it",
-        },
+        { logCode: "discarded-by-deletion", ...discardedSpecFields(event.spec) },
       );
     case "failed": {
       const [level, message] = failures[event.at];

@@ -133,6 +133,14 @@ export class LeftoverScanner {
   #judge(member: Member, living: CohortRecord | undefined): void {
     const { record } = member;
     const verdict = judgeMember(member, living, this.#self);
+    const state = member.newest;
+    // R5: a user can delete a document whose members are all unreachable. Their log then lacks the deletion.
+    if (living?.deleted === true && living.group === record.group && state?.status === "active") {
+      if (state.record.version >= living.version)
+        this.#context.emitEvent({ kind: "declared-in-vain", spec: state.spec });
+      const reminder = { kind: "remind", record: living, requestId: `deleted/${living.version}` } as const;
+      if (member.isCurrentLeader) return this.#requesterFor(record.group)(reminder, () => this.#next());
+    }
     switch (verdict) {
       case "keep":
         return this.#next();

@@ -115,6 +115,11 @@ export class LineageMerger {
       this.#context.emit({ kind: "stand", group, news: "holds" });
       return over();
     }
+    // The winner was deleted during the handover, and its tombstone does not end this cohort (rule R5).
+    if (member?.isYielding === true && holding.deleted && isActiveAndUnrelated(member, holding)) {
+      this.#context.emit({ kind: "stand", group, news: "holds" });
+      return again();
+    }
     if (member?.isCurrentLeader !== true) return this.#pollOwnVoters(round, here);
     // This leader never lost its quorum, so it does not yield to a cohort that recovery created from the
     // local cohort (rule R4). With replicated volumes it does, because a user has chosen the other copy.
@@ -166,7 +171,8 @@ export class LineageMerger {
     // The winner is deleted, or is unrelated and was created later. Either way a user deleted this
     // deployment, so the deployment's replicas stop (rules R2 and R5).
     this.#context.emit({ kind: "release", group, reason: causeText("lineage-deleted") });
-    const state = here.member?.applied;
+    // After a restart, a member may not have applied a change that was acknowledged.
+    const state = here.member?.newest ?? here.member?.applied;
     if (state !== undefined && hasDiscardedSpec(state, holding))
       this.#context.emitEvent({ kind: "declared-in-vain", spec: state.spec });
     this.#leave(round, here);

@@ -3,7 +3,9 @@
  * lost their data.
  */
 import { defined } from "../../../model/assert.ts";
+import { isSameOrSuccessor } from "../../../model/cohort/ancestry.ts";
 import type { CohortRecord, Fallback } from "../../../model/cohort/cohort-record.ts";
+import { singleContainer } from "../../../model/deployment/template.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { pinsField } from "../../../model/images/pin.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -71,18 +73,25 @@ export function restoreChangeOf(record: CohortRecord, node: NodeId): UserChange 
 }
 
 /**
- * Returns the log entry that merges the deletion of a recovered cohort into its live ancestor, unless the ancestor's
- * spec has changed since the recovery. The leader checks that again when it applies the entry.
+ * Returns the log entry that merges a deletion into a live lineage of the same deployment, whose record has outranked
+ * the tombstone. The entry deletes the deployment, or records a conflict if that lineage has changed the spec.
  */
 export function lateDeletionOf(
-  { group, deleted, ancestry: { line } = { line: [] } }: CohortRecord,
-  ancestor: CohortRecord,
+  tombstone: CohortRecord,
+  winner: CohortRecord,
   node: NodeId,
 ): UserChange | undefined {
-  const { declaration } = ancestor;
-  const common = line.find((one) => one.group === ancestor.group)?.specVersion ?? 0;
-  if (!deleted || declaration === undefined || declaration.specVersion > common) return undefined;
-  const from = { group, specVersion: Math.max(...line.map(({ specVersion }) => specVersion)) + 1, line };
-  const { spec, templateHash } = declaration;
-  return { kind: "met", node, from, declared: { spec, templateHash, isDeleted: true }, held: [] };
+  if (!tombstone.deleted || winner.deleted || !isSameOrSuccessor(tombstone, winner)) return undefined;
+  const { namespace, name, group, ancestry: { line } = { line: [] } } = tombstone;
+  const known = [...line, ...(winner.ancestry?.line ?? [])].map(({ specVersion }) => specVersion);
+  const from = { group, specVersion: Math.max(0, ...known) + 1, line };
+  // A tombstone has no spec, and the merge of a deletion uses only the name.
+  const spec = { namespace, name, replicas: 0, template: singleContainer({ image: "deleted" }) };
+  return {
+    kind: "met",
+    node,
+    from,
+    declared: { spec, templateHash: "0".repeat(64), isDeleted: true },
+    held: [],
+  };
 }

@@ -175,6 +175,12 @@ function installCohortHandlers(ports: HandlerPorts): void {
       return { kind: "unknown-group" } as const;
     if (!member.isLeader) return relayed(ports, member, request, deadline);
     const outcome = await turn.unlessStoreFails(() => member.change(requestId, change, by, deadline));
+    // A deleted cohort records no conflict. The other lineage keeps its spec, and decides when it sees the tombstone.
+    if (change.kind === "met" && change.declared?.isDeleted === false && member.state?.status !== "active")
+      return {
+        kind: "problem",
+        problem: { code: "conflict", message: "the deployment is deleted" },
+      } as const;
     if (outcome.ok) {
       const isUp = (node: NodeId): boolean => ports.view.member(node)?.status === "alive";
       await waitForSecondCopy({ clock: ports.clock, isUp }, member, outcome.value.index);

@@ -1,0 +1,135 @@
+/** An acknowledged change that a merge discards must leave a conflict, also if a deletion or a creation is involved. */
+import { afterEach, expect, test } from "bun:test";
+import { defaultCohortOptions } from "../../src/core/cohort/options.ts";
+import { defined } from "../../src/model/assert.ts";
+import { agentOf, closeWorld, world } from "../storage/harness.ts";
+import { isolate } from "../workloads/exclusive.ts";
+import { templateOf } from "../workloads/profile.ts";
+import type { SimulatedNode } from "../world/world.ts";
+import {
+  boot,
+  heal,
+  key,
+  ledger,
+  lostDocumentWrites,
+  lostWrites,
+  partition,
+  put,
+  remove,
+  write,
+} from "./ledger-harness.ts";
+
+/** Too large for a cohort record. */
+const padding = " ".repeat(130 * 1024);
+
+afterEach(closeWorld);
+
+const memberOn = (node: SimulatedNode) => agentOf(node).cohorts()[0];
+
+/** Sends a write, and cuts the power of the nodes at the moment of its acknowledgement. */
+async function writeAndLosePower(nodes: readonly SimulatedNode[], requestId: string): Promise<void> {
+  const spec = { ...key, application: requestId, replicas: 1, template: templateOf("web", 0) };
+  ledger.sent(requestId, "web", "declare", requestId);
+  const { deployments } = agentOf(defined(nodes[0], "a node"));
+  const response = deployments.declare(spec, { requestId, createOnly: false }).then((outcome) => {
+    if (outcome.ok) ledger.acknowledged(requestId, outcome.value);
+    for (const node of nodes) world.powerOff(node);
+    return outcome;
+  });
+  expect(await world.settle(response, 30_000)).toMatchObject({ ok: true });
+}
+
+test("a deletion that loses after its members are gone is a conflict, also of a large document", async () => {
+  await boot();
+  await write(world.node(1), "r1", "declare");
+  const writes = [await put(world.node(1), "first", padding)];
+  await partition();
+  await write(world.node(1), "r2", "scale");
+  await write(world.node(3), "r3", "delete");
+  writes.push(await put(world.node(1), "second", padding), await remove(world.node(3), "removal"));
+  const isGone = (): boolean => memberOn(world.node(3)) === undefined;
+  expect(await world.until(isGone, 2 * defaultCohortOptions.lingerMs, 1_000)).toBe(true);
+  await heal();
+  expect(ledger.activeCohort("web")?.history.filter(({ kind }) => kind === "conflict")).toHaveLength(1);
+  expect([...(await lostWrites()), ...lostDocumentWrites(writes)]).toEqual([]);
+});
+
+test("a change that is handed to a deployment during its deletion is reported", async () => {
+  await boot();
+  await write(world.node(1), "r1", "declare");
+  await partition();
+  await write(world.node(3), "r2", "scale");
+  world.net.healAll();
+  const leader = (): SimulatedNode | undefined =>
+    world.nodes
+      .slice(0, 2)
+      .find((node) => memberOn(node)?.isLeader === true && memberOn(node)?.state?.epoch !== 1);
+  expect(await world.until(() => leader() !== undefined, 20_000, 0.2)).toBe(true);
+  await write(defined(leader(), "a leader"), "r3", "delete");
+  await heal();
+  expect(await lostWrites()).toEqual([]);
+});
+
+test("a change that its voters had not applied at a power cut is reported if it loses to a deletion", async () => {
+  await boot();
+  await write(world.node(1), "r1", "declare");
+  await partition();
+  await write(world.node(3), "r2", "delete");
+  const quorum = world.nodes.slice(0, 2).toSorted((a) => (memberOn(a)?.isLeader === true ? -1 : 1));
+  await writeAndLosePower(quorum, "r3");
+  await write(world.node(3), "r4", "declare");
+  world.net.healAll();
+  for (const node of quorum) {
+    await world.startAgent(node);
+    await world.run(12_000);
+  }
+  expect(await lostWrites()).toEqual([]);
+});
+
+test("a creation that is rolled back after its acknowledgement is reported", async () => {
+  await boot();
+  ledger.canTie = true;
+  await partition();
+  await write(world.node(1), "r1", "declare");
+  await writeAndLosePower([world.node(3)], "r2");
+  world.net.healAll();
+  await world.startAgent(world.node(3));
+  await heal();
+  expect(await lostWrites()).toEqual([]);
+});
+
+test("a change of a large document is reported if the other side has deleted the document as lost", async () => {
+  await boot(5);
+  await put(world.node(1), "first", padding);
+  const holders = world.nodes.filter((node) => memberOn(node) !== undefined);
+  const other = defined(
+    world.nodes.find((node) => !holders.includes(node)),
+    "a node without the document",
+  );
+  const others = world.nodes.filter((node) => !holders.includes(node));
+  for (const a of holders) for (const b of others) world.net.cut(a.id, b.id);
+  await world.run(10_000);
+  await remove(other, "removal");
+  await put(defined(holders[0], "a voter"), "second", padding);
+  await heal();
+  expect(holders.map((node) => memberOn(node)?.state?.status)).not.toContain("active");
+  expect(world.logged("discarded-by-deletion")).toMatchObject([{ documentName: "web" }]);
+});
+
+test("a creation that has begun to yield continues if the other creation is deleted", async () => {
+  await boot();
+  ledger.canTie = true;
+  await partition();
+  await write(world.node(1), "r1", "declare");
+  await write(world.node(3), "r2", "declare");
+  world.net.healAll();
+  expect(await world.until(() => memberOn(world.node(3))?.standing.kind === "yielding", 20_000, 0.1)).toBe(
+    true,
+  );
+  isolate(world, world.node(3));
+  await write(world.node(1), "r3", "delete");
+  await heal();
+  expect(await lostWrites()).toEqual([]);
+  await write(world.node(1), "r4", "scale");
+  expect(ledger.activeCohort("web")?.spec).toMatchObject({ application: "r2", replicas: 2 });
+});

@@ -1,0 +1,79 @@
+/** Bugs that discard an acknowledged change without a conflict. */
+import type { Regression } from "./regression.ts";
+
+const testFile = "./sim/cohorts/lost-changes.test.ts";
+
+export const lostChanges: readonly Regression[] = [
+  {
+    bug: "a deletion that loses a merge after a minute leaves no conflict",
+    patches: [
+      {
+        file: "core/cohort/lineages/declared-state.ts",
+        original: "winner.deleted || !isSameOrSuccessor(tombstone, winner)",
+        replacement: "true",
+      },
+    ],
+    testFile,
+    testName: "after its members are gone",
+  },
+  {
+    bug: "a cohort that is being deleted swallows another lineage's change",
+    patches: [
+      {
+        file: "node/requests/peers/handlers.ts",
+        original: "change.declared?.isDeleted === false",
+        replacement: "false",
+      },
+    ],
+    testFile,
+    testName: "during its deletion",
+  },
+  {
+    bug: "a deletion silently discards a change that its voters have not applied yet",
+    patches: [
+      {
+        file: "core/bootstrap/recovery/lineage-merge.ts",
+        original: "here.member?.newest ?? here.member?.applied",
+        replacement: "here.member?.applied",
+      },
+    ],
+    testFile,
+    testName: "had not applied at a power cut",
+  },
+  {
+    bug: "an acknowledged creation is rolled back without a warning",
+    patches: [
+      {
+        file: "node/bootstrap/late-bootstrap.ts",
+        original: "record.ancestry === undefined",
+        replacement: "false",
+      },
+    ],
+    testFile,
+    testName: "rolled back after its acknowledgement",
+  },
+  {
+    bug: "the members of a document that was deleted as lost keep it forever",
+    patches: [
+      {
+        file: "core/bootstrap/recovery/leftover-scanner.ts",
+        original: 'state?.status === "active"',
+        replacement: "false",
+      },
+    ],
+    testFile,
+    testName: "deleted the document as lost",
+  },
+  {
+    bug: "a cohort yields forever to a creation that has been deleted",
+    patches: [
+      {
+        file: "core/bootstrap/recovery/lineage-merge.ts",
+        original: "member?.isYielding === true && holding.deleted",
+        replacement: "false",
+      },
+    ],
+    testFile,
+    testName: "has begun to yield",
+  },
+];
