@@ -33,6 +33,7 @@ import { openRequests, type Requests } from "./requests/requests.ts";
 import { OwnCondition } from "./fleet/node-settings/own-condition.ts";
 import { CloneDetector, cloneCheckMethod } from "./fleet/membership/clone-detector.ts";
 import { withEffectiveStatus } from "./fleet/membership/fleet-state.ts";
+import { Ancestors } from "./bootstrap/ancestors.ts";
 import { Recovery } from "./bootstrap/recovery.ts";
 import { EndpointsDriver } from "./endpoints/endpoints-driver.ts";
 import type { AgentOptions } from "./options.ts";
@@ -131,9 +132,11 @@ export class Modules {
   readonly configs: Configs;
   readonly watchService: WatchService;
   readonly #options: AgentOptions;
+  readonly #ancestors: Ancestors;
   readonly #subscriptions: CohortSubscriptions;
   readonly #agent: ModuleEvents;
   readonly meters: Meters;
+  readonly #mayBeClone = (): boolean => this.cloneDetector.mayBeClone;
   #snapshot: (() => Members) | undefined;
   readonly routing: Routing | undefined;
 
@@ -161,6 +164,7 @@ export class Modules {
     const directory = (this.directory = this.#createDirectory(seed()));
     this.#subscriptions = new CohortSubscriptions({ ...ports, fleet });
     const cohortMembers = (this.cohortMembers = this.#createCohortMembers({ policy, fleet }));
+    this.#ancestors = new Ancestors({ ...ports, peers, cohortMembers });
     const reads = new DeploymentReads({ ...ports, peers, cohortMembers, view });
     this.loadedImages = this.#createLoadedImages(reads);
     const data = openData({ ...ports, directory, peers, membership: this.membership }, options.id);
@@ -185,6 +189,7 @@ export class Modules {
     const fetchKeys = (from: string) => this.requests.fleet.fetchKeys(from);
     const parts = {
       ...recordPorts,
+      ancestors: this.#ancestors,
       secretKeys: (this.secretKeys = new SecretKeys({ ...recordPorts, fetchKeys })),
       turn: this.turn,
       loads: this.loadedImages.resolver,
@@ -205,8 +210,7 @@ export class Modules {
     this.reporter = this.#createReporter(cohortRecordOf);
     this.stores = new Stores({ ...bootstrapPorts, recovery: this.recovery });
     this.documents = new Documents(bootstrapPorts);
-    const mayBeClone = (): boolean => this.cloneDetector.mayBeClone;
-    this.csi = new CsiVolumes({ ...parts, stores: this.stores, mayBeClone }, options);
+    this.csi = new CsiVolumes({ ...parts, stores: this.stores, mayBeClone: this.#mayBeClone }, options);
     const repository = new ConfigRepository(new ConfigValues(this.stores, ports.entropy), parts);
     this.requests = openRequests(
       {
@@ -320,7 +324,7 @@ export class Modules {
 
   #createLoadedImages(reads: DeploymentReads): LoadedImages {
     const { peers, directory, membership, cohortMembers } = this;
-    const ports = { ...this.ports, peers, directory, membership, cohortMembers };
+    const ports = { ...this.ports, peers, directory, membership, cohortMembers, ancestors: this.#ancestors };
     return new LoadedImages(
       {
         ...ports,
@@ -467,7 +471,7 @@ export class Modules {
     reads: DeploymentReads,
   ): Replication | undefined {
     const { access, network, directory, cohortMembers } = this;
-    const ports = { ...this.ports, directory, cohortMembers };
+    const ports = { ...this.ports, directory, cohortMembers, ancestors: this.#ancestors };
     const deploymentsOf = (namespace: string) =>
       listDeployments(ports, namespace, (record) => reads.readAwaitingLeader(record));
     return openReplication({ ...parts, deploymentsOf, access, network }, this.#options);

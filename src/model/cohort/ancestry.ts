@@ -84,8 +84,8 @@ export function commonVersion(a: Branch, b: Branch): number {
 }
 
 /** Returns the ancestor list for a cohort that is recovered from the given lineage. */
-export function lineAfter({ line, group, specVersion }: Branch): readonly Ancestor[] {
-  return [...line, { group, specVersion }].slice(-rememberedMax);
+export function lineAfter({ line, ...last }: Branch): readonly Ancestor[] {
+  return [...line, last].slice(-rememberedMax);
 }
 
 export function withMerged(relations: Relations | undefined, one: MergedLineage): Relations {

@@ -70,6 +70,13 @@ export interface Ancestor {
   readonly group: GroupId;
   /** The newest spec version of this ancestor that the next lineage knows. */
   readonly specVersion: number;
+  /** The voters at the time of the recovery. Absent in the records of 0.4.0. */
+  readonly voters?: readonly NodeId[];
+  /**
+   * Set if the recovering node saw the voters fail, and found no uncommitted declaration. A later spec version of
+   * this ancestor was then committed on the other side of a partition.
+   */
+  readonly isComplete?: true;
 }
 
 export interface RecordDeclaration {

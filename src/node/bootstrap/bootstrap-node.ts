@@ -37,6 +37,7 @@ import {
   type InitialSpec,
   type InitialState,
 } from "./initial-state.ts";
+import type { Ancestors } from "./ancestors.ts";
 import { BootstrapDriver, type RoleEffect } from "./bootstrap-driver.ts";
 import {
   namespaceFullProblem,
@@ -56,6 +57,7 @@ import { unreachableDirectory } from "../fleet/directory/forwarder.ts";
 import type { WriteDeadline } from "../cohorts/routing/write-deadline.ts";
 
 export interface BootstrapPorts extends OfferRequestPorts, InitialPlacementPorts, WitnessPorts {
+  readonly ancestors: Ancestors;
   readonly directory: Directory;
   readonly cohortMembers: CohortMembers;
   readonly entropy: Entropy;
@@ -120,7 +122,7 @@ class BootstrapNode {
     const { deployment, epoch, spec, left } = this.#request;
     const random = Buffer.from(this.#ports.entropy.bytes(4)).toString("hex");
     const { namespace, name } = spec;
-    const ancestry = left === undefined ? {} : { ancestry: ancestryAfter(left.state, left.sharedVersion) };
+    const ancestry = left === undefined ? {} : { ancestry: ancestryAfter(left.state, left.fork) };
     const declaration = this.#declaration();
     this.#driver.feed({
       kind: "declared",

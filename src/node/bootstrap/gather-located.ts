@@ -1,6 +1,10 @@
 /** The collection of a cohort's surviving state with a partial view, where no node can call all others. */
-import type { NodeRemains, RecoveryResponse } from "../../core/bootstrap/recovery/protocol.ts";
-import type { DeploymentId, NodeId } from "../../model/ids.ts";
+import type {
+  NodeRemains,
+  RecoveryRequest,
+  RecoveryResponse,
+} from "../../core/bootstrap/recovery/protocol.ts";
+import type { NodeId } from "../../model/ids.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { stateIn } from "../cohorts/raft/log-encoding.ts";
 import { nodesOf } from "../cohorts/subscriptions.ts";
@@ -10,7 +14,7 @@ import { gatherTimeoutMs, type RecoverCohortPorts } from "./recover-cohort.ts";
 /** Queries the voters, and then the nodes that their logs name. */
 export async function gatherLocated(
   ports: RecoverCohortPorts,
-  { deployment, voters }: { readonly deployment: DeploymentId; readonly voters: readonly NodeId[] },
+  { deployment, group, voters }: Extract<RecoveryRequest, { readonly kind: "gather" }>,
 ): Promise<RecoveryResponse> {
   const { peers, discovery, dataPlaces } = ports;
   const remains: NodeRemains[] = [];
@@ -24,7 +28,9 @@ export async function gatherLocated(
     const status = view.member(node)?.status;
     if (status === "suspect") suspect.push(node);
     if (status !== "alive" && view.failed.length === 0) return;
-    const response = await peers.call(node, methods.remains, { deployment }, gatherTimeoutMs).catch(() => {});
+    const response = await peers
+      .call(node, methods.remains, { deployment, group }, gatherTimeoutMs)
+      .catch(() => {});
     if (response === undefined) return void silent.push(node);
     const { newest, held } = response;
     remains.push({ node, log: newest && { decided: 0, ...newest }, held });

@@ -4,7 +4,7 @@
  */
 import type { Cause } from "../../model/causes/cause.ts";
 import type { Succession } from "../../core/bootstrap/succession.ts";
-import { recoveredState } from "../../core/cohort/lineages/recovered-state.ts";
+import { recoveredState, type Fork } from "../../core/cohort/lineages/recovered-state.ts";
 import { initialCohortState } from "../../core/cohort/bootstrap.ts";
 import { dataNodesAmong, type DataNodes } from "../../core/cohort/scheduling/data-nodes.ts";
 import { withInheritedRequests } from "../../core/cohort/lineages/inherited-requests.ts";
@@ -67,7 +67,7 @@ export interface InitialSpec {
   readonly left?: {
     readonly state: CohortState;
     readonly cause: Cause;
-    readonly sharedVersion?: number | undefined;
+    readonly fork: Fork;
   };
 }
 
@@ -223,7 +223,7 @@ export function initialState(
           lead,
           atMs,
           cause: left.cause,
-          sharedVersion: left.sharedVersion,
+          fork: left.fork,
         });
   const state = chained(
     {

@@ -24,6 +24,7 @@ import type { Problem } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { stateIn } from "../cohorts/raft/log-encoding.ts";
+import type { Fork } from "../../core/cohort/lineages/recovered-state.ts";
 import { bootstrapCohort, type BootstrapPorts } from "./bootstrap-node.ts";
 import { recoveryCause, type NamingPorts } from "./recovery-messages.ts";
 import { recoverVolumes } from "./recover-volumes.ts";
@@ -39,14 +40,14 @@ export const gatherTimeoutMs = 1_500;
 
 export async function gatherSurvivingState(
   { peers, fleet, logger }: RecoverCohortPorts,
-  { deployment, voters }: Extract<RecoveryRequest, { readonly kind: "gather" }>,
+  { deployment, group, voters }: Extract<RecoveryRequest, { readonly kind: "gather" }>,
 ): Promise<RecoveryResponse> {
   const nodesToQuery = () => fleet().alive.filter(({ id }, at) => at < queriedMax || voters.includes(id));
   const queried = nodesToQuery();
   const calls = peers.callEach(
     queried.map(({ id }) => id),
     methods.remains,
-    { deployment },
+    { deployment, group },
     gatherTimeoutMs,
   );
   const remains: NodeRemains[] = [];
@@ -97,7 +98,8 @@ export async function recoverCohort(
     ...ports,
     view: await locatedView(ports, [...left.voters, ...remains.map(({ node }) => node)]),
   };
-  const volumes = await recoverVolumes(named, withAdoptedReplicas(known, remains), left, isAutomatic);
+  const adopted = withAdoptedReplicas(withEpoch(known, left), remains);
+  const volumes = await recoverVolumes(named, adopted, left, isAutomatic);
   if (!volumes.ok) return volumes;
   const { state: kept, notes } = volumes.value;
   const stamp = { atMs: Math.round(ports.clock.wallMs()), actor: ports.peers.self };
@@ -113,7 +115,7 @@ export async function recoverCohort(
     requestId: "anew",
     mayWait: true,
     hasBegun: true,
-    left: { state, cause, sharedVersion: sharedVersionOf(left) },
+    left: { state, cause, fork: forkOf(ports, left) },
   });
   if (outcome.ok)
     ports.logger.info("recovered after quorum loss", {
@@ -123,11 +125,24 @@ export async function recoverCohort(
   return outcome.ok ? ok({ ...outcome.value, notes: [...notes, ...outcome.value.notes] }) : outcome;
 }
 
-/** Returns the last committed spec version, if the lost voters may replace the later ones (rule R10). */
-function sharedVersionOf({ newest, record }: SurvivingState): number | undefined {
-  if (newest?.committedVersion === undefined) return undefined;
-  // After a restart, the cohort record may know of a later commit than the log.
-  return Math.max(newest.committedVersion, record.declaration?.specVersion ?? 0);
+function forkOf({ ancestors }: RecoverCohortPorts, { newest, record, lost }: SurvivingState): Fork {
+  if (newest?.committedVersion === undefined)
+    return lost.some((node) => ancestors.hasSeenDie(node)) ? { isComplete: true } : {};
+  // The lost voters may replace the uncommitted versions (rule R10). After a restart, the cohort record may know
+  // of a later commit than the log.
+  return { specVersion: Math.max(newest.committedVersion, record.declaration?.specVersion ?? 0) };
+}
+
+/** Returns the state with the `hold` entry that the lost leader would have committed (rule R4). */
+function withEpoch(state: CohortState, { hold }: SurvivingState): CohortState {
+  if (hold === undefined) return state;
+  const stamp = {
+    atMs: state.declaredMs,
+    actor: state.founder,
+    proposal: 0,
+    requestId: `hold/${hold.epoch}`,
+  };
+  return applyCommand(state, { ...hold, ...stamp }, state.index + 1, sha256Hex).state;
 }
 
 /** Returns the state, updated with any newer spec from the cohort record. */

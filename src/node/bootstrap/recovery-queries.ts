@@ -67,11 +67,7 @@ export async function runRecoveryQuery(
     case "poll":
       return {
         kind,
-        responses: await pollVoters(
-          peers,
-          request.cohort,
-          request.isPatient === true ? queryTimeoutMs : undefined,
-        ),
+        responses: await pollVoters(ports, request, request.isPatient === true ? queryTimeoutMs : undefined),
       };
     case "hand-over":
       return { kind, reply: await handOver(ports, group, request.to) };

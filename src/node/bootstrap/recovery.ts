@@ -73,6 +73,7 @@ export class Recovery {
   }
 
   fleetChanged(fleet: Members): void {
+    this.#ports.ancestors.fleetChanged(fleet);
     this.#feed(fleetInputOf(this.#ports, fleet));
   }
 

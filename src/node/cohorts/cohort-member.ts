@@ -282,9 +282,7 @@ export class CohortMember {
    */
   remains(): SurvivingState | undefined {
     const isComplete = this.state !== undefined && this.#standing.kind !== "set-aside";
-    return isComplete
-      ? survivingStateOf(this.#options.self, this.state, this.#consensus.dumpLog())
-      : undefined;
+    return isComplete ? survivingStateOf(this.state, this.#consensus.dumpLog()) : undefined;
   }
 
   start(): void {
@@ -359,6 +357,7 @@ export class CohortMember {
   receive(from: NodeId, messages: readonly Message[]): void {
     if (!this.#mayExchangeWith(from)) return;
     if (!this.#isSoleVoter) this.#soleVoterCheck = undefined;
+    if (this.isLeader) this.peers.recordLeaderContact();
     for (const message of messages) {
       if (isFromLeader(message)) {
         this.peers.recordLeaderContact();

@@ -1,6 +1,6 @@
 /**
  * Transfers promises between lineages. A cohort that was recovered after quorum loss inherits the promises of
- * its predecessor lineage. During a network partition, however, the predecessor may still have a leader. In
+ * its predecessor lineage. During a network partition, however, the predecessor may still have its quorum. In
  * that case, a node's promises stay with the predecessor until the two cohorts merge
  * (docs/internals/protocols/bootstrap.md).
  */
@@ -8,36 +8,40 @@ import { hasRun } from "../../core/cohort/scheduling/data-nodes.ts";
 import type { HeldInstance } from "../../model/cohort/ancestry.ts";
 import type { DeploymentId, GroupId, PromiseId } from "../../model/ids.ts";
 import type { CohortRef } from "../../model/cohort/promise.ts";
-import { hasLeader } from "../cohorts/routing/poll-voters.ts";
-import type { Peers } from "../peers/peers.ts";
+import { mayWin } from "../../core/bootstrap/recovery/voter-responses.ts";
+import { pollVoters, type PollPorts } from "../cohorts/routing/poll-voters.ts";
 import type { PromiseTableDriver } from "./promise-table-driver.ts";
 
-export interface InheritancePorts {
-  readonly peers: Peers;
+export interface InheritancePorts extends PollPorts {
   readonly promiseTable: Pick<PromiseTableDriver, "entries">;
 }
 
 /**
  * Returns `cohort` with its list of predecessor lineages (`groupsBefore`) filtered. Only the predecessors
- * that have promises on this node and no live leader remain, because only their promises may be inherited.
+ * that have promises on this node and have lost their quorum remain, because only their promises may be inherited.
  */
 export async function withInheritablePredecessors(
-  { peers, promiseTable }: InheritancePorts,
+  ports: InheritancePorts,
   cohort: CohortRef,
 ): Promise<CohortRef> {
   const { groupsBefore = [], ...alone } = cohort;
   if (groupsBefore.length === 0) return alone;
   const held = new Map(
-    promiseTable
+    ports.promiseTable
       .entries()
       .filter(({ terms }) => groupsBefore.includes(terms.group))
       .map(({ terms, cohort: own }) => [terms.group, own.voters]),
   );
   if (held.size === 0) return alone;
-  const withLeader = await Promise.all(
-    [...held].map(async ([group, voters]) => ((await hasLeader(peers, group, voters)) ? [group] : [])),
+  const { founder } = cohort;
+  const withQuorum = await Promise.all(
+    [...held].map(async ([group, voters]) => {
+      const ancestor = { group, specVersion: 0 };
+      const descendant = founder === undefined ? undefined : { founder, deleted: false, ancestor };
+      return mayWin(await pollVoters(ports, { cohort: { group, voters }, descendant })) ? [group] : [];
+    }),
   );
-  const living = new Set(withLeader.flat());
+  const living = new Set(withQuorum.flat());
   return { ...alone, groupsBefore: [...held.keys()].filter((group) => !living.has(group)) };
 }
 

@@ -4,7 +4,6 @@
  * that arrive during a call are batched, and only the latest report for each promise is kept.
  */
 import { causeText, type Cause } from "../../model/causes/cause.ts";
-import { isTombstoneOf } from "../../model/cohort/ancestry.ts";
 import { isDeposedBy, isOtherThan, type CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { CohortRef, InstanceReport } from "../../model/cohort/promise.ts";
@@ -133,8 +132,8 @@ export class Reporter {
       const { asOf: _asOf, ...known } = cohort;
       this.#ports.cohortChanged({ ...known, voters: record.voters });
     } else if (!isDeposedBy(record, cohort)) return;
-    else if (isTombstoneOf(record, cohort.group))
-      this.#ports.releaseGroup(cohort.group, causeText("deleted"));
+    // The deletion of a recovered cohort may lose to a change in this one, so the merge decides.
+    else if (record.group === cohort.group) this.#ports.releaseGroup(cohort.group, causeText("deleted"));
     else this.#ports.deposed(cohort.group, record);
   }
 }

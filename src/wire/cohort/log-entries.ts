@@ -143,7 +143,9 @@ export const heldSchema = v.array(
 );
 const handoverSchema = v.object({ digest: hashSchema, committedVersion: countSchema });
 const mergedLineagesSchema = v.pipe(
-  v.array(v.object({ ...lineSchema.item.entries, handover: v.exactOptional(handoverSchema) })),
+  v.array(
+    v.object({ group: groupIdSchema, specVersion: countSchema, handover: v.exactOptional(handoverSchema) }),
+  ),
   v.maxLength(64),
 );
 const metChange = {

@@ -16,6 +16,7 @@ import { wireguardEndpoints } from "./wireguard.ts";
 import { snapshotSchema } from "../cohort/consensus.ts";
 import {
   offerResponseSchema,
+  ancestorSchema,
   cohortRecordSchema,
   cohortRefSchema,
   pinsSchema,
@@ -228,6 +229,8 @@ const foundRequestSchema = v.object({
  * recovered.
  */
 const remainsRequestSchema = v.object({ deployment: idSchema });
+/** Without `group`, the response has the member of the highest rank. */
+const remainsOfGroupSchema = v.object({ deployment: idSchema, group: v.exactOptional(groupIdSchema) });
 const remainsResponseSchema = v.object({
   /**
    * If the node is a member of the cohort: the cohort's state after applying the node's whole log, including
@@ -372,7 +375,16 @@ export const methods = {
   },
   found: { name: "cohort.found", request: foundRequestSchema, response: emptySchema },
   abandon: { name: "cohort.abandon", request: groupRequestSchema, response: emptySchema },
-  remains: { name: "cohort.remains", request: remainsRequestSchema, response: remainsResponseSchema },
+  remains: { name: "cohort.remains", request: remainsOfGroupSchema, response: remainsResponseSchema },
+  /** Asks a member of a recovered cohort's ancestor whether that ancestor has kept its quorum. */
+  keptQuorum: {
+    name: "cohort.kept-quorum",
+    request: v.object({ founder: idSchema, deleted: v.boolean(), ancestor: ancestorSchema }),
+    response: v.variant("kind", [
+      v.object({ kind: v.literal("kept"), charter: cohortRecordSchema }),
+      v.object({ kind: v.picklist(["unproven", "unknown-group"]) }),
+    ]),
+  },
   lead: { name: "cohort.lead", request: groupRequestSchema, response: emptySchema },
   view: { name: "cohort.view", request: viewRequestSchema, response: viewResponseSchema },
   history: { name: "cohort.history", request: remainsRequestSchema, response: historyResponseSchema },

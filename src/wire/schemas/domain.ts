@@ -301,7 +301,12 @@ export const offerResponseSchema = v.variant("kind", [
   v.object({ kind: v.literal("refusal"), refusal: callRefusalSchema }),
 ]);
 
-const ancestorSchema = v.object({ group: groupIdSchema, specVersion: countSchema });
+export const ancestorSchema = v.object({
+  group: groupIdSchema,
+  specVersion: countSchema,
+  voters: v.exactOptional(v.pipe(v.array(idSchema), v.maxLength(64))),
+  isComplete: v.exactOptional(v.literal(true)),
+});
 /** A list of lineages, such as a cohort's ancestors, each with its latest known `specVersion`. */
 export const lineSchema = v.pipe(v.array(ancestorSchema), v.maxLength(64));
 

@@ -6,8 +6,8 @@
  *
  * - R1: A spec is not dropped until it is in the log of the winning lineage's leader.
  * - R2: A replica keeps running until that leader decides whether to adopt the replica.
- * - R4: A leader that has led without interruption does not yield to a cohort that recovery created from the
- *   leader's own cohort, unless the deployment has replicated volumes.
+ * - R4: A cohort that has kept its quorum does not yield to a cohort that recovery created from it, unless the
+ *   deployment has replicated volumes. Without a leader, the cohort waits for an election, or is recovered itself.
  * - R5: A tombstone ends only its own deployment and the predecessors of that deployment.
  * - R7: A cohort does not yield to a rival cohort if most of the rival's voters have lost their state.
  */
@@ -22,16 +22,16 @@ import {
 import {
   compareCohortRecords,
   isDeposedBy,
-  isDescendant,
   rankOfRecord,
   type CohortRecord,
 } from "../../../model/cohort/cohort-record.ts";
-import type { GroupId } from "../../../model/ids.ts";
+import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { SendRequest, RecoveryContext } from "./context.ts";
 import type { QuorumRecovery } from "./quorum-recovery.ts";
-import type { LocalCohortState, LineageChange, LineageState, Member } from "./protocol.ts";
-import { isForgottenBy, anyHasLeader, countUnknownGroup } from "./voter-responses.ts";
+import type { Descendant } from "./kept-quorum.ts";
+import type { Hold, LocalCohortState, LineageChange, LineageState, Member } from "./protocol.ts";
+import { isForgottenBy, anyHasLeader, mayWin, countUnknownGroup } from "./voter-responses.ts";
 
 export const retryMinMs = 500;
 /** Maximum retry delay. The winning cohort may have no leader until a machine is repaired. */
@@ -50,10 +50,12 @@ interface Round {
 export class LineageMerger {
   readonly #context: RecoveryContext;
   readonly #quorumRecovery: QuorumRecovery;
+  readonly #self: NodeId;
   /** Groups that still have to yield, each with the winner's cohort record. */
   readonly #yielding = new Map<GroupId, CohortRecord>();
 
-  constructor(context: RecoveryContext, quorumRecovery: QuorumRecovery) {
+  constructor(context: RecoveryContext, quorumRecovery: QuorumRecovery, self: NodeId) {
+    this.#self = self;
     this.#context = context;
     this.#quorumRecovery = quorumRecovery;
   }
@@ -122,11 +124,8 @@ export class LineageMerger {
     }
     if (member?.isCurrentLeader !== true) return this.#pollOwnVoters(round, here);
     // This leader never lost its quorum, so it does not yield to a cohort that recovery created from the
-    // local cohort (rule R4). With replicated volumes it does, because a user has chosen the other copy.
-    const hasCopies = [member.applied?.spec, holding.declaration?.spec].some(
-      (spec) => spec?.template.copies !== undefined,
-    );
-    if (isDescendant(holding, group) && !hasCopies) return this.#hold(round, member);
+    // local cohort (rule R4).
+    if (asDescendant(holding, group, member) !== undefined) return this.#hold(round, member);
     const stepDown = (now: LocalCohortState): void => {
       this.#context.emit({ kind: "stand", group, news: "yields" });
       this.#pollOwnVoters(round, now);
@@ -141,12 +140,15 @@ export class LineageMerger {
     });
   }
 
-  /** If the cohort still has a leader, that leader decides. */
+  /** If the cohort still has a leader, or has kept its quorum until a moment ago, its next leader decides. */
   #pollOwnVoters(round: Round, { member, cohortRefs }: LocalCohortState): void {
     const { group, holding, send, again } = round;
     const voters = member?.voters ?? cohortRefs[0]?.voters ?? [];
-    send({ kind: "poll", cohort: { group, voters } }, (now, { responses }) => {
-      if (anyHasLeader(responses)) return again();
+    const descendant = asDescendant(holding, group, member);
+    send({ kind: "poll", cohort: { group, voters }, descendant }, (now, { responses }) => {
+      if (responses[voters.indexOf(this.#self)] === "kept-quorum" && !anyHasLeader(responses))
+        return this.#recoverAbove(round);
+      if (mayWin(responses)) return again();
       // Only the other voters can confirm that this cohort was deleted too. Otherwise the member keeps its data
       // for a later leader (rule R5).
       const mayLeadAgain = countUnknownGroup(responses) < voters.length / 2;
@@ -154,6 +156,23 @@ export class LineageMerger {
         return this.#yieldToWinner(round, now);
       if (now.isRunning && !hasWon(now, holding))
         this.#context.emit({ kind: "release", group, reason: causeText("lineage-deleted") });
+      again();
+    });
+  }
+
+  /**
+   * R4: a voter on the other side has dropped its member, so the loss of one more voter can prevent an election.
+   * The local cohort then wins by a recovery, unless one has already taken place.
+   */
+  #recoverAbove({ group, holding, send, again }: Round): void {
+    send({ kind: "look-up", deployment: holding.deployment }, (here, { record: living = holding }) => {
+      const state = here.member?.applied;
+      if (living.group !== group && compareCohortRecords(living, holding) > 0) this.merge(group, living);
+      const isUnchanged = living.group === holding.group && living.deleted === holding.deleted;
+      if (state !== undefined && isUnchanged && !hasWon(here, holding)) {
+        const contest = { record: state.record, hold: holdAbove(holding, state) };
+        this.#quorumRecovery.recoverIfForgotten({ deployment: holding.deployment, group, contest });
+      }
       again();
     });
   }
@@ -241,10 +260,7 @@ export class LineageMerger {
       record,
       other: holding.group,
     });
-    // Start from the higher of the two epochs, because the cohort in `holding` can take precedence even with
-    // a lower epoch.
-    const epoch = Math.max(holding.deleted ? epochAbove(holding) : holding.epoch, applied?.record.epoch ?? 0);
-    const change: LineageChange = isDeletedThere ? { kind: "delete" } : holdAfter(epoch);
+    const change: LineageChange = isDeletedThere ? { kind: "delete" } : holdAbove(holding, applied);
     const requestId = `hold/${group.slice(-12)}/${holding.group.slice(-12)}/${holding.epoch}`;
     send({ kind: "propose", requestId, change }, (_now, { isTaken }) => (isTaken ? over() : again()));
   }
@@ -255,7 +271,29 @@ export function outranks(state: LineageState, other: CohortRecord): boolean {
   return compareCohortRecords(state.record, other) > 0;
 }
 
-export function holdAfter(epoch: number): LineageChange {
+/**
+ * Returns the cohort in `holding` if it was recovered from `group` and must give way to a quorum (rule R4). With
+ * replicated volumes it need not, because a user has chosen its copy.
+ */
+export function asDescendant(
+  { founder, deleted, ancestry, declaration }: CohortRecord,
+  group: GroupId,
+  member: Member | undefined,
+): Descendant | undefined {
+  const ancestor = ancestry?.line.find((one) => one.group === group);
+  const hasCopies = [member?.applied?.spec, declaration?.spec].some(
+    (spec) => spec?.template.copies !== undefined,
+  );
+  return ancestor === undefined || hasCopies ? undefined : { founder, deleted, ancestor };
+}
+
+/** Starts from the higher of the two epochs, because the cohort in `holding` can take precedence even with a lower one. */
+function holdAbove(holding: CohortRecord, applied: LineageState | undefined): Hold {
+  const epoch = Math.max(holding.deleted ? epochAbove(holding) : holding.epoch, applied?.record.epoch ?? 0);
+  return holdAfter(epoch);
+}
+
+export function holdAfter(epoch: number): Hold {
   return { kind: "hold", epoch: epoch + 1 };
 }
 

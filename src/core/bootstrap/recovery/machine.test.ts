@@ -126,9 +126,12 @@ function elected(member: Member): Harness {
   return node;
 }
 
-test("R3: an elected leader does not lead a cohort that was recovered elsewhere, unless its log has a winning epoch", () => {
+test("R3: an elected leader does not lead a cohort that was recovered elsewhere, unless its log has a winning epoch or a voter kept the quorum", () => {
   const recovered = recoveredLog(own, [b], "e0000000");
-  expect(elected(memberOf(own, "elected")).lookedUp(recovered)).toEqual(["look", "may-lead false"]);
+  const [returned, restarted] = [elected(memberOf(own, "elected")), elected(memberOf(own, "elected"))];
+  for (const node of [returned, restarted]) expect(node.lookedUp(recovered)).toEqual(["poll"]);
+  expect(returned.polled("not-steward", "not-steward", "unknown-group")).toEqual(["look"]);
+  expect(restarted.polled("not-steward", "kept-quorum", "unknown-group")).toEqual(["may-lead true"]);
   const newest = stateOf(changed(own, { kind: "hold", epoch: 3 }));
   expect(elected({ ...memberOf(own, "elected"), newest }).lookedUp(recovered)).toEqual(["may-lead true"]);
 });

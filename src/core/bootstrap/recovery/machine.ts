@@ -32,7 +32,7 @@ export class RecoveryMachine implements Machine<RecoveryInput, RecoveryEffect> {
   constructor(options: RecoveryOptions, now: Instant) {
     const context = this.#context;
     const quorumRecovery = (this.#quorumRecovery = new QuorumRecovery(context, options, now));
-    const merger = (this.#merger = new LineageMerger(context, quorumRecovery));
+    const merger = (this.#merger = new LineageMerger(context, quorumRecovery, options.self));
     this.#outdatedState = new OutdatedStateHandler({ context, quorumRecovery, merger });
     this.#scanner = new LeftoverScanner({ context, quorumRecovery, merger }, options.self);
   }

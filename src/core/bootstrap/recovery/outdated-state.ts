@@ -3,6 +3,7 @@
  * while the voters were down, or their disks were rolled back.
  *
  * - R3: A leader that is elected with state from an earlier agent run checks the directory before it leads.
+ *   If the cohort was recovered, the leader needs a voter that has kept the quorum (R4).
  * - R6: If the directory has a newer spec of the same lineage, most voters' disks were rolled back. That spec
  *   is applied again.
  * - R8: A node with newer state than most voters asks the leader to start a new epoch, which outranks all
@@ -14,7 +15,15 @@ import { deploymentOf } from "../../../model/ids.ts";
 import type { RecoveryContext } from "./context.ts";
 import type { QuorumRecovery } from "./quorum-recovery.ts";
 import type { LocalCohortState, Member, RecoveryInput } from "./protocol.ts";
-import { holdAfter, outranks, retryMaxMs, retryMinMs, type LineageMerger } from "./lineage-merge.ts";
+import { mayWin } from "./voter-responses.ts";
+import {
+  asDescendant,
+  holdAfter,
+  outranks,
+  retryMaxMs,
+  retryMinMs,
+  type LineageMerger,
+} from "./lineage-merge.ts";
 
 type InputOf<Kind extends RecoveryInput["kind"]> = Extract<RecoveryInput, { readonly kind: Kind }>;
 
@@ -37,22 +46,33 @@ export class OutdatedStateHandler {
   }
 
   /** Checks the directory before a member that was loaded from disk may lead (rule R3). */
-  elected({ request, group, serial }: InputOf<"elected">): void {
+  elected(election: InputOf<"elected">, pauseMs = retryMinMs): void {
+    const { request, group, serial } = election;
     const respond = (mayLead: boolean): void => this.#context.emit({ kind: "may-lead", request, mayLead });
     const send = this.#context.requesterFor(group, (error) => {
       this.#context.emitEvent({ kind: "failed", at: "confirming", group, error });
       respond(true);
     });
     send({ kind: "meet-fleet", withinMs: fleetContactTimeoutMs }, () =>
-      send({ kind: "look-up", deployment: deploymentOf(group) }, ({ member }, { record }) =>
-        respond(member?.serial === serial && this.#mayLead(member, record)),
-      ),
+      send({ kind: "look-up", deployment: deploymentOf(group) }, ({ member }, { record }) => {
+        if (member?.serial !== serial || !member.isLeader) return respond(false);
+        if (record === undefined || this.#mayLead(member, record)) return respond(true);
+        const descendant = asDescendant(record, group, member);
+        send(
+          { kind: "poll", cohort: { group, voters: member.voters }, descendant },
+          (_here, { responses }) => {
+            if (mayWin(responses)) return respond(true);
+            this.#merger.merge(group, record);
+            // The merge keeps this member if a voter that was silent proves the quorum, so check again.
+            this.#context.after(pauseMs, () => this.elected(election, Math.min(2 * pauseMs, retryMaxMs)));
+          },
+        );
+      }),
     );
   }
 
-  #mayLead(member: Member, living: CohortRecord | undefined): boolean {
+  #mayLead(member: Member, living: CohortRecord): boolean {
     const { record, newest } = member;
-    if (living === undefined) return true;
     if (living.group === record.group && newest !== undefined && lacksDeclared(newest, living)) {
       this.#context.emitEvent({ kind: "reminded", record: living });
       if (member.isLeader) this.#reapplySpec(member, living);
@@ -60,9 +80,7 @@ export class OutdatedStateHandler {
     if (!isDescendant(living, record.group)) return true;
     // The previous leader appended an entry that raises the epoch above the recovered cohort's, and then
     // stopped leading. This leader will commit that entry.
-    if (newest !== undefined && outranks(newest, living)) return true;
-    this.#merger.merge(record.group, living);
-    return false;
+    return newest !== undefined && outranks(newest, living);
   }
 
   /** R6: applies the cohort record's spec, and retries for as long as the local Raft member leads. */

@@ -11,6 +11,7 @@ import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../../model/ids.ts";
 import type { CohortRef } from "../../../model/cohort/promise.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import type { Descendant } from "./kept-quorum.ts";
 import type { KeptMember } from "./leftovers.ts";
 import type { KeptLog } from "./lost-voters.ts";
 
@@ -53,10 +54,19 @@ export interface LocalCohortState {
 /** The fields that are needed to find a cohort's leader. */
 export type CohortAddress = Pick<CohortRecord, "deployment" | "group" | "voters">;
 
-export type LineageChange = { readonly kind: "hold"; readonly epoch: number } | { readonly kind: "delete" };
+export interface Hold {
+  readonly kind: "hold";
+  readonly epoch: number;
+}
 
-/** A voter's response to a poll about a cohort. Only a confirmed leader responds with `leads`. */
-export type VoterResponse = "leads" | "leads-without-asker" | "not-steward" | "unknown-group" | "silent";
+export type LineageChange = Hold | { readonly kind: "delete" };
+
+/**
+ * A voter's response to a poll about a cohort. Only a confirmed leader responds with `leads`. `kept-quorum` is
+ * possible only in a poll with a `descendant`.
+ */
+export type VoterResponse =
+  "leads" | "leads-without-asker" | "kept-quorum" | "not-steward" | "unknown-group" | "silent";
 
 /** One node's surviving state of a deployment. */
 export interface NodeRemains {
@@ -85,6 +95,8 @@ export interface SurvivingState {
   readonly voters: readonly NodeId[];
   /** The voters that are dead or have lost the cohort's state (A9). */
   readonly lost: readonly NodeId[];
+  /** Set if the recovered cohort must outrank an earlier recovery (R4). */
+  readonly hold?: Hold | undefined;
 }
 
 /**
@@ -105,6 +117,7 @@ export type RecoveryRequest =
   | {
       readonly kind: "poll";
       readonly cohort: Pick<CohortRecord, "group" | "voters">;
+      readonly descendant?: Descendant | undefined;
       /** No caller waits for the outcome, so slow voters get a longer timeout. */
       readonly isPatient?: true;
     }
@@ -128,7 +141,12 @@ export type RecoveryRequest =
    * Query the live nodes for their state of the deployment. In a large fleet, query only some nodes plus
    * `voters`.
    */
-  | { readonly kind: "gather"; readonly deployment: DeploymentId; readonly voters: readonly NodeId[] }
+  | {
+      readonly kind: "gather";
+      readonly deployment: DeploymentId;
+      readonly group: GroupId;
+      readonly voters: readonly NodeId[];
+    }
   /** Decode the state in `newest`, and include any newer spec from the cohort record. */
   | { readonly kind: "read"; readonly record: CohortRecord; readonly newest: NewestLog }
   /**

@@ -30,6 +30,7 @@ import { majorityDefaults, MajorityWatch, type MajorityInput, type WatchedCohort
 import type {
   Configuration,
   FleetInput,
+  Hold,
   SurvivingState,
   RecoveryInput,
   RecoveryRefusal,
@@ -37,7 +38,13 @@ import type {
 } from "./protocol.ts";
 import { anyHasLeader } from "./voter-responses.ts";
 
-type Target = Pick<CohortRecord, "deployment" | "group">;
+interface Target extends Pick<CohortRecord, "deployment" | "group"> {
+  /**
+   * R4: set if the cohort lost its quorum only after another node had recovered it. The directory then names that
+   * descendant, which `hold` outranks.
+   */
+  readonly contest?: { readonly record: CohortRecord; readonly hold: Hold } | undefined;
+}
 
 interface Attempt extends Target {
   readonly send: SendRequest;
@@ -106,10 +113,10 @@ export class QuorumRecovery {
    * Recovers a cohort without a leader, if so many voters have lost the cohort's state that no leader can be
    * elected.
    */
-  recoverIfForgotten({ deployment, group }: Target): void {
+  recoverIfForgotten({ deployment, group, contest }: Target): void {
     if (this.#trying.has(group)) return;
     this.#trying.add(group);
-    this.#try({ deployment, group }, true, () => this.#trying.delete(group));
+    this.#try({ deployment, group, contest }, true, () => this.#trying.delete(group));
   }
 
   /**
@@ -144,7 +151,7 @@ export class QuorumRecovery {
       this.#context.emit({ kind: "probe-gateways" });
   }
 
-  #try({ deployment, group }: Target, isForgotten: boolean, end: () => void): void {
+  #try({ deployment, group, contest }: Target, isForgotten: boolean, end: () => void): void {
     const send = this.#context.requesterFor(group, (error) => {
       this.#context.emitEvent({ kind: "failed", at: "founding", group, error });
       end();
@@ -153,13 +160,15 @@ export class QuorumRecovery {
     send({ kind: "check-link" }, (_here, { isLinked }) => {
       if (this.#isLinked && !isLinked) this.#context.emitEvent({ kind: "unlinked" });
       this.#isLinked = isLinked;
-      if (isLinked) this.#lookUp({ deployment, group, send, isForgotten, end });
+      if (isLinked) this.#lookUp({ deployment, group, contest, send, isForgotten, end });
       else end();
     });
   }
 
   #lookUp(attempt: Attempt): void {
-    const { send, deployment, group, end } = attempt;
+    const { send, deployment, group, contest, end } = attempt;
+    if (contest !== undefined)
+      return this.#gather(send, contest.record, (gathered) => this.#decide(attempt, gathered));
     send({ kind: "look-up", deployment }, ({ member }, { record = member?.record }) => {
       // Another node has already recovered the deployment, or it was deleted.
       if (record === undefined || record.deleted || record.group !== group) return end();
@@ -168,14 +177,15 @@ export class QuorumRecovery {
   }
 
   #decide(attempt: Attempt, gathered: Gathered): void {
-    const { send, group, isForgotten, end } = attempt;
+    const { send, group, isForgotten, contest, end } = attempt;
     if (typeof gathered === "string") return end();
     const { left, candidates } = gathered;
     // The voters may have come back in the meantime.
     if (!hasLostMajority(left)) return end();
     // If all lost voters are dead and none has lost its state, leave the recovery to `MajorityWatch`, which
     // waits for the configured delay.
-    if (isForgotten && !left.remains.some(({ node }) => left.lost.includes(node))) return end();
+    const areAllDead = !left.remains.some(({ node }) => left.lost.includes(node));
+    if (isForgotten && areAllDead && contest === undefined) return end();
     if (!isForgotten && candidates === undefined) return this.#recover(attempt, gathered, false);
     // Check for a leader first: another member may have completed the voter change and been elected (rules A9
     // and A10).
@@ -215,7 +225,8 @@ export class QuorumRecovery {
     // The lost entries may have leased other replicas. A store's new leader waits for its locks itself.
     if (isExclusive && !isStore(record) && attempt.hasWaited !== true)
       return this.#context.after(expiryWaitMs(leaseMs), () => this.#lookUp({ ...attempt, hasWaited: true }));
-    send({ kind: "found-anew", left, request: undefined }, (_here, { refusal }) => {
+    const hold = attempt.contest?.hold;
+    send({ kind: "found-anew", left: { ...left, hold }, request: undefined }, (_here, { refusal }) => {
       if (refusal !== undefined) this.#context.emitEvent({ kind: "not-founded", record, reason: refusal });
       end();
     });
@@ -227,7 +238,8 @@ export class QuorumRecovery {
    */
   #gather(send: SendRequest, record: CohortRecord, next: (gathered: Gathered) => void): void {
     const { deployment, group, declaration } = record;
-    send({ kind: "gather", deployment, voters: record.voters }, (_here, { remains, silent, suspect }) => {
+    const request = { kind: "gather", deployment, group, voters: record.voters } as const;
+    send(request, (_here, { remains, silent, suspect }) => {
       // Every live node must respond, or the newest log could be missed (rule A6).
       if (silent.length > 0) return next("unanswered");
       const logs = new Map(remains.map(({ node, log }) => [node, log?.group === group ? log : undefined]));

@@ -3,9 +3,14 @@
  */
 import type { VoterResponse } from "./protocol.ts";
 
-/** Returns true if the cohort has a leader. Other cohorts must then not adopt this cohort's promises. */
+/** Returns true if the cohort has a leader. */
 export function anyHasLeader(responses: readonly VoterResponse[]): boolean {
   return responses.includes("leads") || responses.includes("leads-without-asker");
+}
+
+/** Returns true if the cohort must not yield yet. Other cohorts must then not adopt this cohort's promises. */
+export function mayWin(responses: readonly VoterResponse[]): boolean {
+  return anyHasLeader(responses) || responses.includes("kept-quorum");
 }
 
 /** Counts the voters that are up and do not know the cohort. */

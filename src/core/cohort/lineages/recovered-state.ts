@@ -4,7 +4,7 @@
  * as usual.
  */
 import { causeText, type Cause } from "../../../model/causes/cause.ts";
-import type { Ancestry } from "../../../model/cohort/cohort-record.ts";
+import type { Ancestor, Ancestry } from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { bootstrapIndex, bootstrapTerm } from "../bootstrap.ts";
@@ -14,6 +14,9 @@ import { applyRelease } from "../log/release.ts";
 import { isSpent } from "../run-once.ts";
 import type { CohortState } from "../state.ts";
 import { lineAfter } from "../../../model/cohort/ancestry.ts";
+
+/** Where the recovered cohort branches off. By default, the previous cohort is sure to keep its newest spec version. */
+export type Fork = Partial<Pick<Ancestor, "specVersion" | "isComplete">>;
 
 export interface RecoveryParams {
   readonly group: GroupId;
@@ -25,16 +28,15 @@ export interface RecoveryParams {
   readonly atMs: number;
   /** Text for the history: which voters were lost, and where the state came from. */
   readonly cause: Cause;
-  /** The last spec version that the previous cohort is sure to keep. Defaults to the newest. */
-  readonly sharedVersion?: number | undefined;
+  readonly fork?: Fork | undefined;
 }
 
 /** Returns the ancestry of the cohort that succeeds `left`. */
-export function ancestryAfter(left: CohortState, sharedVersion = left.specVersion): Required<Ancestry> {
-  const { relations, group, epoch, founder } = left;
+export function ancestryAfter(left: CohortState, fork?: Fork): Required<Ancestry> {
+  const { relations, group, epoch, founder, specVersion, voters } = left;
   return {
     first: relations?.first ?? { group, epoch, founder },
-    line: lineAfter({ group, specVersion: sharedVersion, line: relations?.line ?? [] }),
+    line: lineAfter({ group, specVersion, voters, ...fork, line: relations?.line ?? [] }),
   };
 }
 
@@ -75,7 +77,7 @@ export function recoveredState(left: CohortState, params: RecoveryParams): Cohor
     charterVersion: 1,
     nextOrdinal: 1,
     job: jobRecovered(left, atMs),
-    relations: { ...ancestryAfter(left, params.sharedVersion), met: left.relations?.met ?? [] },
+    relations: { ...ancestryAfter(left, params.fork), met: left.relations?.met ?? [] },
     // Indexes refer to one Raft log, and the new cohort starts a new log.
     history: [...left.history.map((event) => ({ ...event, index: bootstrapIndex })), createdEvent],
     historyCount: left.historyCount + 1,

@@ -31,7 +31,7 @@ export class GroupPeers {
   #ids: readonly NodeId[] = [];
   #health: PeerHealth | undefined;
   #isQuiescent = false;
-  /** Time of the last leader message, or of the end of quiescence. */
+  /** Time of the last message from the leader or to it, or of the end of quiescence. */
   #lastLeaderContactAt: number;
 
   constructor(ports: GroupPeersPorts) {
@@ -44,9 +44,14 @@ export class GroupPeers {
     return this.#ids;
   }
 
+  /** The last time at which the group is known to have had a leader, or the member's creation time. */
+  get ledAt(): number {
+    return this.#isQuiescent ? this.#ports.clock.now() : this.#lastLeaderContactAt;
+  }
+
   /** True if the leader has sent nothing for `leaderTimeoutMs` although the group is not quiescent. */
   get isLeaderUnresponsive(): boolean {
-    return !this.#isQuiescent && this.#ports.clock.now() - this.#lastLeaderContactAt > leaderTimeoutMs;
+    return this.#ports.clock.now() - this.ledAt > leaderTimeoutMs;
   }
 
   changed({ voters, votersOutgoing, learners, learnersNext }: ConfState): void {

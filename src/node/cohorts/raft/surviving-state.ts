@@ -7,7 +7,6 @@ import type { CohortState } from "../../../core/cohort/state.ts";
 import type { LogDump } from "../../../core/consensus/consensus-machine.ts";
 import type { StoredState } from "../../../core/consensus/entry-log.ts";
 import { branchOf } from "../../../model/cohort/ancestry.ts";
-import type { NodeId } from "../../../model/ids.ts";
 import { commandOf } from "./log-encoding.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
 
@@ -26,7 +25,6 @@ export interface SurvivingState {
 }
 
 export function survivingStateOf(
-  self: NodeId,
   applied: CohortState,
   { term, index, decided, entries }: LogDump,
 ): SurvivingState {
@@ -37,14 +35,9 @@ export function survivingStateOf(
     if (command !== undefined) ({ state } = applyCommand(state, command, entry.index, sha256Hex));
     if (entry.index <= decided) committedVersion = branchOf(state).specVersion;
   }
-  // The uncommitted entries are on this member and on the leader that sent them.
-  const mayBeReplaced =
-    branchOf(state).specVersion > committedVersion && hasMajorityWithout(state, [self, state.steward]);
+  // A leader sends entries before it syncs them, so an uncommitted entry may be on this member alone.
+  const mayBeReplaced = branchOf(state).specVersion > committedVersion;
   return { term, index, decided, state, ...(mayBeReplaced && { committedVersion }) };
-}
-
-function hasMajorityWithout({ voters }: CohortState, nodes: readonly (NodeId | undefined)[]): boolean {
-  return voters.filter((voter) => !nodes.includes(voter)).length > voters.length / 2;
 }
 
 /** Returns true if the log has more than the bootstrap snapshot and the empty entries of elected leaders. */

@@ -13,6 +13,7 @@ import type { DeploymentId } from "../../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
+import type { Ancestors } from "../../bootstrap/ancestors.ts";
 import type { Directory, LookedUp } from "../../fleet/directory/directory.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import type { CohortMember } from "../../cohorts/cohort-member.ts";
@@ -21,17 +22,25 @@ import type { MemberRecord } from "../../../model/fleet/member.ts";
 import type { Witnessed } from "../../fleet/directory/read-result.ts";
 
 export interface LookUpPorts {
+  readonly ancestors: Pick<Ancestors, "withQuorum">;
   readonly cohortMembers: Pick<CohortMembers, "of" | "createdOf">;
   readonly directory: Pick<Directory, "lookUp">;
   readonly discovery: Pick<Discovery, "sample" | "isPartial">;
 }
 
+/** Returns the record of the cohort that serves a deployment. As a partition heals, that is the side with the quorum. */
+export async function lookUp(ports: LookUpPorts, deployment: DeploymentId): Promise<LookedUp> {
+  const found = await lookUpHighest(ports, deployment);
+  const ancestor = found.record?.ancestry && (await ports.ancestors.withQuorum(found.record));
+  return ancestor === undefined ? found : { ...found, record: ancestor };
+}
+
 /**
- * Returns a deployment's cohort record. If this node is in the cohort and knows a leader, uses its own
+ * Returns the cohort record of the highest rank. If this node is in the cohort and knows a leader, uses its own
  * copy of the record. If that copy is marked deleted, queries the directory nodes, because the deployment may
  * have been created again.
  */
-export async function lookUp(ports: LookUpPorts, deployment: DeploymentId): Promise<LookedUp> {
+async function lookUpHighest(ports: LookUpPorts, deployment: DeploymentId): Promise<LookedUp> {
   const member = ports.cohortMembers.of(deployment);
   // `isLiving` also checks the cohort's state, because a follower's copy of the record may not show a
   // deletion yet.

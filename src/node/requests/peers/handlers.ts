@@ -32,6 +32,7 @@ import type { CohortMember } from "../../cohorts/cohort-member.ts";
 import type { CohortMembers } from "../../cohorts/cohort-members.ts";
 import { MessageStream } from "../../peers/message-stream.ts";
 import type { Peers } from "../../peers/peers.ts";
+import type { Ancestors } from "../../bootstrap/ancestors.ts";
 import type { Recovery } from "../../bootstrap/recovery.ts";
 import type { Reporter } from "../../promises/reporter.ts";
 import type { Turn } from "../../turn/turn.ts";
@@ -56,6 +57,7 @@ export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly ownPromises: () => Promise<readonly PromiseView[]>;
   readonly cohortRecordOf: (deployment: string) => Promise<CohortRecord | undefined>;
   readonly membership: OffersPorts["membership"] & Pick<Membership, "newcomer">;
+  readonly ancestors: Ancestors;
   readonly recovery: Pick<Recovery, "outranked">;
 }
 
@@ -200,8 +202,10 @@ function installCohortHandlers(ports: HandlerPorts): void {
     if (!isPublished || from === peers.self) await cohortMembers.abandon(group, from);
     return {};
   });
-  peers.handle(methods.remains, async (_from, { deployment }) => {
-    const member = await cohortMembers.createdOf(deployment);
+  peers.handle(methods.remains, async (from, { deployment, group }) => {
+    const highest = await cohortMembers.createdOf(deployment);
+    const member = (group === undefined ? undefined : cohortMembers.get(group)) ?? highest;
+    if (member !== undefined && member.id === (group ?? member.id)) ports.ancestors.queried(member, from);
     const left = member?.remains();
     const held = [...heldOf(ports.promiseTable, deployment)];
     if (member === undefined || left === undefined) return { held };
