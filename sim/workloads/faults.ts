@@ -100,6 +100,7 @@ export class Faults {
     ["isolated node", 0.02, (rng) => this.#isolate(rng)],
     ["partition", 0.02, (rng) => this.#partitions.cut(...split(this.#staying, rng), durationMs(rng))],
     ["nested partitions", 0.04, (rng) => this.#splitTwice(rng)],
+    ["fault at a heal", 0.06, (rng) => this.#failAtHeal(rng)],
     ["packet loss", 0.03, () => this.#toggleLossyLink()],
     ["clock skew", 0.02, (rng) => this.#hit(rng, (node) => this.#skewClock(node, rng), this.#staying)],
     ["container crash", 0.04, (rng) => this.#crashContainer(rng)],
@@ -178,6 +179,10 @@ export class Faults {
     }
   }
 
+  get quorum(): Partitions["checker"] {
+    return this.#partitions.checker;
+  }
+
   get #staying(): readonly SimulatedNode[] {
     return this.#world.nodes.filter(({ isGone }) => !isGone);
   }
@@ -200,6 +205,7 @@ export class Faults {
     this.#world.occurred.add(fault);
     this.count += 1;
     if (!harmless.has(fault)) this.#ledger.canTie = true;
+    if (!harmless.has(fault)) this.quorum.disturbed();
   }
 
   #after(delayMs: number, act: () => void): void {
@@ -305,11 +311,28 @@ export class Faults {
     const [larger, smaller] = split(this.#staying, rng);
     if (this.#hasSplit || larger.length < 2) return false;
     this.#hasSplit = true;
+    this.quorum.disturbed();
     this.#partitions.cut(larger, smaller, hourMs);
     this.#ledger.canTie = true;
     this.#after(4_000 + rng.int(5_000), () => {
       this.#partitions.cut(...split(smaller.length > 1 && rng.int(2) === 0 ? smaller : larger, rng), hourMs);
       this.#record("nested partitions");
+    });
+    return false;
+  }
+
+  /** The fault counts as injected at the heal. */
+  #failAtHeal(rng: Rng): false {
+    if (!this.#isCalm()) return false;
+    this.#ledger.canTie = true;
+    this.#partitions.cutUntilFault(this.#staying, rng, {
+      stall: (node) => this.#world.stopAgent(node, 1_000 + rng.int(7_000)),
+      restarts: [
+        (node) => this.#world.killAgent(node),
+        (node) => this.#powerOff(node),
+        (node) => this.#stopPlanned(node, "stopForRestart"),
+      ],
+      injected: () => this.#record("fault at a heal"),
     });
     return false;
   }

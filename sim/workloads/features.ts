@@ -23,6 +23,7 @@ const faultShares = {
   "isolated node": 0.3,
   partition: 0.3,
   "nested partitions": 0.2,
+  "fault at a heal": 0.3,
   "packet loss": 0.4,
   "clock skew": 0.4,
   "container crash": 0.5,

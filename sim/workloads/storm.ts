@@ -217,7 +217,8 @@ class Storm {
     // Observe after every simulated event, so that no short-lived state is missed. When three lineages merge,
     // the first can absorb the second and yield to the third within milliseconds.
     const { afterEvent } = world;
-    if (features.has("nested partitions")) world.afterEvent = () => (afterEvent(), this.#ledger.observe());
+    if (features.has("nested partitions") || features.has("fault at a heal"))
+      world.afterEvent = () => (afterEvent(), this.#ledger.observe());
     const hasConverged = await world.until(() => this.#hasConverged(), convergeMs, stepMs);
     world.afterEvent = afterEvent;
     const convergedMs = world.clock.now() - from;
@@ -236,6 +237,7 @@ class Storm {
       ...this.#safety.violations.filter(isKept),
       ...(this.#faults.hasForgotten ? [] : this.#lostState.violations()),
       ...this.#network.violations,
+      ...this.#faults.quorum.violations(),
       ...this.#history.finish(this.#faults.hasForgotten),
       ...this.#ledger.violations.filter(isKept),
       ...(this.#exclusive?.violations ?? []),

@@ -169,8 +169,7 @@ export class Modules {
     this.loadedImages = this.#createLoadedImages(reads);
     const data = openData({ ...ports, directory, peers, membership: this.membership }, options.id);
     this.registeredVolumes = data.volumes;
-    const cohortRecordOf = async (id: string): Promise<CohortRecord | undefined> =>
-      directory.cohortRecordOf(id);
+    const cohortRecordOf = directory.cohortRecordOf.bind(directory);
     const recordPorts = { ...ports, cohortMembers, cohortRecordOf, membership, peers, directory };
     this.access = new Access(recordPorts);
     this.cloneDetector = this.#createCloneDetector();

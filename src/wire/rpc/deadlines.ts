@@ -73,6 +73,7 @@ export const timings: Readonly<Record<keyof typeof methods, Timing>> = {
   acknowledge: "none",
   abandon: "none",
   remains: "none",
+  keptQuorum: "none",
   lead: "none",
   history: "none",
   runs: "none",
