@@ -1,6 +1,7 @@
 /** The regressions of all subjects. */
 import { adoption } from "./adoption.ts";
 import { backups } from "./backups.ts";
+import { copyAncestry } from "./copy-ancestry.ts";
 import { copyClocks } from "./copy-clocks.ts";
 import { copySync } from "./copy-sync.ts";
 import { creation } from "./creation.ts";
@@ -30,6 +31,7 @@ import { wallClocks } from "./wall-clocks.ts";
 export const regressions: readonly Regression[] = [
   ...adoption,
   ...backups,
+  ...copyAncestry,
   ...copyClocks,
   ...copySync,
   ...creation,

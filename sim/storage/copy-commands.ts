@@ -4,7 +4,7 @@ import { defined } from "../../src/model/assert.ts";
 import type { CopiesView } from "../../src/model/storage/replication.ts";
 import type { Agent } from "../../src/node/agent.ts";
 import { pause } from "../../src/ports/clock.ts";
-import type { SimulatedNode } from "../world/world.ts";
+import type { SimulatedNode, World } from "../world/world.ts";
 import { key, OneVolume, replicatedSpec, withDiskHook } from "./one-volume.ts";
 
 export async function ask<T>(
@@ -97,4 +97,16 @@ export async function startWithGate(method: "resync" | "digests", { ofVerificati
     await fleet.until(`a call of ${method}`, () => gate.isReached);
   };
   return Object.assign(fleet, { hold, release: () => void (gate.isClosed = false) });
+}
+
+/** Snapshots a machine's database and copies. The returned function cuts its power, and restores both. */
+export function snapshotOf(world: World, node: SimulatedNode): () => void {
+  const database = node.disk.image();
+  const copies = [...node.disks.copies.values()].map((copy) => ({ ...copy, image: copy.image.snapshot() }));
+  return () => {
+    if (node.isPowered) world.powerOff(node);
+    node.disk.restore(database);
+    node.disks.copies.clear();
+    for (const copy of copies) node.disks.copies.set(copy.id, copy);
+  };
 }

@@ -36,13 +36,19 @@ function hasFile({ disks }: SimulatedNode, file: string): boolean {
   return disks.copies.values().some(({ image }) => image.read(`data/${file}`) === "x");
 }
 
+/** Gives the copy the metadata of 0.4.0, so that only its revisions can reveal a restore (V11). */
+function dropAncestry(node: SimulatedNode): void {
+  Reflect.deleteProperty(copyOn(node).metadata, "ancestry");
+}
+
 /** Cuts the power of all machines, and restores the primary's copy to a state without the file `later`. */
 async function restorePrimary(fleet: OneVolume): Promise<void> {
-  const { primary, world } = fleet;
+  const { primary, secondary, world } = fleet;
   const snapshot = { ...copyOn(primary), image: copyOn(primary).image.snapshot() };
   await fleet.write("later");
   await world.run(3_000);
   for (const node of world.nodes) world.powerOff(node);
+  dropAncestry(secondary);
   primary.disks.copies.set(snapshot.id, snapshot);
 }
 
@@ -250,6 +256,7 @@ test("a new deployment on a restored copy keeps the later copy on a failing disk
   await fleet.write("later");
   await fleet.delete();
   primary.disks.copies.set(snapshot.id, snapshot);
+  dropAncestry(secondary);
   secondary.disks.failDisk();
   await fleet.apply(replicatedSpec());
   secondary.disks.isDiskFailing = false;

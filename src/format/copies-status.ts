@@ -78,8 +78,16 @@ export function formatDifference(difference: DifferenceView): string {
   const start = `the copies on ${first} and ${second} differ`;
   if (difference.kind === "blocks")
     return `${start} in ${formatBytes(difference.bytes)}: both received the same writes, so one is damaged`;
-  const [from, to] = [difference.restoredMs, difference.laterMs].map(formatCopyTime);
-  return `${start}: ${first} was restored to its state of ${from}; only ${second} has the writes from then until ${to}, and only ${first} has later ones`;
+  return `${start}: their histories have split, as after a restore from a snapshot; only ${second} has ${formatSplitWrites(difference)}, and only ${first} has its own later writes`;
+}
+
+/** Names the writes that only the second of two copies has. A copy that runs alone does not date its writes. */
+export function formatSplitWrites({
+  restoredMs,
+  laterMs,
+}: Extract<DifferenceView, { kind: "history" }>): string {
+  const from = restoredMs === 0 ? "the split" : formatCopyTime(restoredMs);
+  return `the writes from ${from} until at least ${formatCopyTime(laterMs)}`;
 }
 
 /** Returns a phrase with the files to check, or none if the files are unknown or withheld. */

@@ -1,4 +1,5 @@
 /** The texts of resource warnings. */
+import { manualCommand } from "../model/problems/advice-text.ts";
 import type { ResourceSymptom } from "../model/problems/deployment-problem.ts";
 import type { ResourceWarning } from "../model/usage/warnings.ts";
 import { formatReplicaOn } from "./volume-names.ts";
@@ -43,6 +44,12 @@ export function formatNodeWarning(nodeName: string, { kind, subject }: ResourceW
         brief: "clocks differ",
         what: `${clock} another machine, and no majority shows which is right`,
         next: "check the date on each machine, and run a time daemon such as chrony there",
+      };
+    case "diverged-copy":
+      return {
+        brief: "diverged copy",
+        what: `${nodeName} has a copy of a replicated volume with writes that the replica lacks`,
+        next: `muster volume ls shows the copy as "diverged" or "differs"; see "Choose a copy" in ${manualCommand("guides/repair-volumes")}`,
       };
     default:
       return { brief: kind, what: `${nodeName} has the warning "${kind}"`, next: "" };

@@ -436,6 +436,7 @@ export class Modules {
       metaGossip,
       peers: this.peers,
       imageMountOf: (terms) => this.replication?.mountPath(terms),
+      hasDivergedCopy: () => this.replication?.hasDivergedCopy === true,
     });
   }
 

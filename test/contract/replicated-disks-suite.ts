@@ -1,7 +1,7 @@
 /** The contract of `ReplicatedDisks`, on two machines. */
 import { describe, expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
-import type { CopyMetadata } from "../../src/model/storage/replication.ts";
+import { ancestorsMax, branchHoldersMax, type CopyMetadata } from "../../src/model/storage/replication.ts";
 import {
   blockBytes,
   comparisonBytesMax,
@@ -58,6 +58,24 @@ export const metadata: CopyMetadata = {
   generation: { lineage: "1".repeat(32), number: 1 },
   state: "consistent",
   writtenMs: 1,
+};
+
+const branch = {
+  id: "0".repeat(16),
+  holders: Array.from({ length: branchHoldersMax }, () => "a".repeat(32)),
+};
+const generation = { lineage: "b".repeat(40), number: 100_000 };
+const last = { node: "a".repeat(32), generation, revision: 10_000_000, writtenMs: 1_800_000_000_000 };
+const withLongestAncestry: CopyMetadata = {
+  ...metadata,
+  ancestry: {
+    generation,
+    unknownUntil: 1,
+    branch,
+    ancestors: Array.from({ length: ancestorsMax }, () => ({ ...branch, last, next: 100_001 })),
+  },
+  chosenOver: ["rejected"],
+  divergedIn: generation,
 };
 
 /** Returns the message of the VolumeError with which a call rejects. */
@@ -203,7 +221,7 @@ export function runReplicatedDisksSuite(name: string, setup: () => Promise<DiskP
       expect(await a.disks.list()).toEqual([]);
       await a.disks.create(id, metadata, sizeBytes);
       expect(await rejection(a.disks.create(id, metadata, sizeBytes))).toContain("already exists");
-      const changed = { ...metadata, checkpoint: "c", peer: "e".repeat(32) };
+      const changed = { ...withLongestAncestry, checkpoint: "c", peer: "e".repeat(32) };
       await a.disks.writeMetadata(id, changed);
       await a.disks.reserve(id, 2 * sizeBytes);
       await a.disks.reserve(id, sizeBytes);
@@ -538,10 +556,11 @@ export function runReplicatedDisksSuite(name: string, setup: () => Promise<DiskP
         await a.disks.writeMetadata(id, metadata);
         await a.fillDisk();
         await a.disks.probe(id);
+        await a.disks.writeMetadata(id, withLongestAncestry);
         await a.disks.writeMetadata(id, { ...metadata, state: "inconsistent" });
         expect(await rejection(a.disks.serve(id, listener))).toContain("free space");
         await a.disks.undoResync(id);
-        expect((await a.disks.list())[0]?.metadata).toEqual(metadata);
+        expect((await a.disks.list())[0]?.metadata).toEqual(withLongestAncestry);
       },
     );
 

@@ -111,7 +111,7 @@ export function findingsOf(
       machine.id,
       nodeFinding(machine, [...new Set(newDeaths.map(({ deployment }) => deployment))], nowMs),
     );
-    for (const topic of ["disk", "load", "clock"] as const)
+    for (const topic of ["disk", "load", "clock", "copies"] as const)
       found.set(`${topic} ${machine.id}`, warningFinding(machine, topic));
   }
   for (const store of state.stores ?? [])
@@ -148,10 +148,11 @@ export function rateFleet(state: FleetState, nowMs: number): readonly RatedDeplo
   return [...rated.values()].filter(({ name }) => state.deployments.has(name) || state.unsure?.has(name));
 }
 
-type Topic = "disk" | "load" | "clock";
+type Topic = "disk" | "load" | "clock" | "copies";
 
 function topicOf(warning: ResourceWarning): Topic {
   if (isClockWarning(warning)) return "clock";
+  if (warning.kind === "diverged-copy") return "copies";
   return ["space", "inodes"].includes(warning.kind) ? "disk" : "load";
 }
 
@@ -164,6 +165,7 @@ function warningFinding({ name, status, warnings = [] }: NodeView, topic: Topic)
     disk: `the disks of ${name} have room again`,
     load: `${name} is no longer saturated`,
     clock: `the clock of ${name} no longer has a warning`,
+    copies: `${name} no longer has a diverged copy`,
   }[topic];
   if (status !== "alive") return { ...plain, state: "unsettled", headline };
   if (first === undefined) return { ...plain, state: "well", headline };

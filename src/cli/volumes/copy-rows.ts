@@ -45,7 +45,8 @@ export async function copyRows(client: MusterClient, { nodes }: VolumesView): Pr
   const others = listed.filter((one) => !logged.some((row) => isSameSlot(row, one) && row.node === one.node));
   const unlogged = others.flatMap((one): readonly CopyRow[] => {
     const isFormer = logged.some((row) => isSameSlot(row, one));
-    const state = isFormer ? "outdated" : stateOnDisk(one, listed, isUp);
+    const state =
+      one.copy.isDiverged === true ? "diverged" : isFormer ? "outdated" : stateOnDisk(one, listed, isUp);
     const row = { ...one, copy: { ...one.copy, state, isNodeUp: true } };
     const {
       usedAtMs: _usedAtMs,

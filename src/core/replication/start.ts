@@ -35,7 +35,15 @@ export function copyFault(record: SlotCopies, copy: CopyMetadata | undefined): C
 /** Another node's copy, in its last consistent state if it has one. */
 export type ReportedCopy = Pick<
   CopyMetadata,
-  "generation" | "state" | "peer" | "nextPeer" | "peerRevision" | "earlierPeerRevision" | "isModified"
+  | "generation"
+  | "state"
+  | "peer"
+  | "nextPeer"
+  | "peerRevision"
+  | "earlierPeerRevision"
+  | "isModified"
+  | "ancestry"
+  | "chosenOver"
 >;
 
 /** V11: returns whether the other copy has seen a later revision of a node's copy, which was thus restored. */
@@ -46,6 +54,14 @@ export function provesRestore(other: ReportedCopy | undefined, own: CopyVersion 
     (seen) =>
       seen !== undefined && isSameGeneration(seen.generation, own.generation) && seen.revision > own.revision,
   );
+}
+
+/** Returns whether a user has rejected `other` in favor of `copy`, or of a copy from which it descends. */
+export function isChosenOver(
+  copy: Pick<CopyMetadata, "chosenOver"> | undefined,
+  other: Pick<CopyMetadata, "generation">,
+): boolean {
+  return copy?.chosenOver?.includes(other.generation.lineage) === true;
 }
 
 /** Another node that may have data of a slot. */
@@ -113,7 +129,8 @@ export function adoptionOf(
     if (copy === undefined) {
       if (node === own?.peer) return wait("lost");
     } else if (copy.state !== "inconsistent") {
-      if (copy.generation.lineage !== usable?.generation.lineage) return wait("diverged");
+      const isRelated = copy.generation.lineage === usable?.generation.lineage || isChosenOver(usable, copy);
+      if (!isRelated) return wait("diverged");
     } else if (!isConfirmed && !isCoveredBy(copy, usable) && copy.peer !== undefined && !gone.has(copy.peer))
       // The source of that resync had a complete copy.
       return { kind: "wait", node: copy.peer, reason: "lost" };
@@ -137,6 +154,6 @@ function hasLaterData({ node, isGone, report }: Witness, own: CopyMetadata | und
   // A node has plain volumes beside a copy, or in its place, only if they are the later data.
   if (plainSinceMs !== undefined && !isGone) return hasNone || node === own.peer;
   if (copy === undefined || copy.state === "inconsistent") return false;
-  if (hasNone) return !isGone;
+  if (hasNone || isChosenOver(copy, own)) return !isGone;
   return copy.generation.lineage === own.generation.lineage && copy.generation.number > own.generation.number;
 }

@@ -154,6 +154,28 @@ export interface CopyVersion {
 }
 
 export const unconfirmedStartsMax = 4;
+export const ancestorsMax = 32;
+export const branchHoldersMax = 4;
+export const chosenOverMax = 8;
+
+/** The writes from the moment that a copy continues alone until any copy does so again. */
+export interface Branch {
+  /** Random, because a restored log or disk issues the same generation numbers again. */
+  readonly id: string;
+  /** The nodes whose copies may still be on this branch. */
+  readonly holders: readonly NodeId[];
+}
+
+/** The branches that have led to a copy's content, within its lineage. */
+export interface Ancestry {
+  /** The record is void unless this is the copy's generation. */
+  readonly generation: Generation;
+  /** The list says nothing about the generations up to this number. */
+  readonly unknownUntil: number;
+  readonly branch: Branch;
+  /** Oldest first, each with the version that continued alone, and the number of its next generation. */
+  readonly ancestors: readonly (Branch & { readonly last: CopyVersion; readonly next: number })[];
+}
 
 /** An image file that cannot be the one that the copy's metadata describes. */
 export interface ImageFault {
@@ -194,6 +216,11 @@ export interface CopyMetadata {
   readonly earlierPeerRevision?: Pick<CopyVersion, "generation" | "revision">;
   /** The latest starts in this lineage, on any node, for which the other current copy did not respond. */
   readonly unconfirmedStarts?: readonly CopyVersion[];
+  readonly ancestry?: Ancestry;
+  /** The lineages whose copies a user has rejected with `volume verify --keep`, in favor of this one. */
+  readonly chosenOver?: readonly string[];
+  /** While this is the copy's generation, the copy has writes that the replica lacks. */
+  readonly divergedIn?: Generation;
   /** The errors that a check has found in the file system. A resync from or to this copy clears the field. */
   readonly damage?: string;
   /** The image's modification time changed while the copy was closed. Cleared like `damage`. */
@@ -211,6 +238,10 @@ export interface CopyMetadata {
   readonly generationMs?: number;
   /** Wall clock when this record was written. */
   readonly writtenMs: number;
+}
+
+export function isDiverged({ divergedIn, generation }: CopyMetadata): boolean {
+  return isSameGeneration(divergedIn, generation);
 }
 
 /** One replica's copies, for clients. */

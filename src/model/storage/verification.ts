@@ -47,8 +47,8 @@ export type CopiesDifference = {
     }
   | {
       /**
-       * The first copy was restored to its state at `restoredMs`, and a replica has started on it. Only the second
-       * copy has the writes from then until `laterMs`.
+       * After a restore of a disk or of the log, a replica has started on the first copy's state at `restoredMs`,
+       * which is 0 if unknown. Only the second copy has the writes from then until `laterMs`.
        */
       readonly kind: "history";
       readonly restoredMs: number;

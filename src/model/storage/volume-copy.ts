@@ -9,6 +9,8 @@ export interface VolumeCopyView {
   readonly role?: OpenEnum<"primary" | "secondary">;
   /** False from the start of a resync until its end. */
   readonly isConsistent: boolean;
+  /** The copy has writes that a replica has continued without, whatever its generation says. */
+  readonly isDiverged?: true;
   readonly generation: Generation;
   /** The node of the other copy. */
   readonly peer?: NodeId;
@@ -21,5 +23,6 @@ export interface VolumeCopyView {
 /** Returns whether `copy` has every acknowledged write of `other`. */
 export function hasWritesOf(copy: VolumeCopyView, other: VolumeCopyView): boolean {
   const { lineage, number } = other.generation;
+  if (copy.isDiverged !== other.isDiverged) return false;
   return copy.isConsistent && copy.generation.lineage === lineage && copy.generation.number >= number;
 }

@@ -5,6 +5,7 @@ import type { OpenEnum } from "../open-enum.ts";
  * `space` and `inodes`: a filesystem is nearly full. `cpu`, `memory` and `io`: a machine is saturated.
  * `throttled`: a container waits because of its CPU limit. `clock`: a machine's clock is wrong.
  * `clock-mismatch`: either a machine's clock is wrong, or that of another.
+ * `diverged-copy`: a machine has a copy of a replicated volume with writes that the replica lacks.
  */
 export const warningKinds = [
   "space",
@@ -15,6 +16,7 @@ export const warningKinds = [
   "throttled",
   "clock",
   "clock-mismatch",
+  "diverged-copy",
 ] as const;
 export type WarningKind = (typeof warningKinds)[number];
 

@@ -45,6 +45,7 @@ export interface ResourceMonitorPorts extends PersistedRecordPorts, ResourceRead
   readonly metaGossip: Pick<MetaGossip, "setWarnings">;
   /** Returns where the replica's replicated volumes are mounted. */
   readonly imageMountOf: (terms: PromiseTerms) => string | undefined;
+  readonly hasDivergedCopy: () => boolean;
 }
 
 /** The parts of the data directory that grow. Each may be a filesystem of its own. */
@@ -103,6 +104,9 @@ export class ResourceMonitor {
         ...this.#measureDisks(),
         ...measureMachine(machineLoad()),
         ...this.#measureClock(),
+        ...(this.#ports.hasDivergedCopy()
+          ? [{ warning: { kind: "diverged-copy" }, level: levels.high }]
+          : []),
       ]),
     );
     const counts = this.#countsByPromise;

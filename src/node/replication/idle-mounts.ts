@@ -72,7 +72,7 @@ export class IdleMounts {
   async #supersede(id: CopyId): Promise<void> {
     const { lineage, number } = (await this.#copies.get(id)).metadata.generation;
     const generation = { lineage, number: number + generationsSkipped };
-    await this.#copies.update(id, { generation, peer: undefined });
+    await this.#copies.startBranch(id, { generation, peer: undefined });
   }
 
   /** After a failure, the next start removes the mount. */

@@ -1,7 +1,7 @@
 /** The primary's operations for one resync attempt, and for the link that results from it. */
+import { ancestryOf, splitOf, withHolders } from "../../core/replication/ancestry.ts";
 import type { HeartbeatResult } from "../../core/replication/protocol.ts";
 import { isInDoubt } from "../../core/replication/secondary.ts";
-import { provesRestore } from "../../core/replication/start.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { errorMessage } from "../../model/error-message.ts";
@@ -28,31 +28,42 @@ export function newCheckpoint({ entropy }: Pick<ReplicationPorts, "entropy">): s
   return entropy.bytes(12).toHex();
 }
 
-/** Asks the other nodes to turn their copies of earlier generations into old copies. Never rejects. */
+/**
+ * Asks the other nodes to turn their superseded or rejected copies into old copies. Returns whether all of them have
+ * responded. Never rejects.
+ */
 async function discardCopies(
-  { peers, dataPlaces }: ReplicationPorts,
-  { deployment, replica, generation }: Slot & { readonly generation: Generation },
+  { peers, dataPlaces, keyring }: ReplicationPorts,
+  { deployment, replica, generation, chosenOver }: Slot & Pick<CopyMetadata, "generation" | "chosenOver">,
   isSpared: (node: NodeId) => Promise<boolean>,
-): Promise<void> {
-  const locations = await dataPlaces.ofReplica(deployment, replica).catch(() => []);
-  const call = { deployment, replica, generation };
-  await Promise.allSettled(
-    locations.map(async ({ node, isGone }) => {
-      if (!isGone && node !== peers.self && !(await isSpared(node)))
+): Promise<boolean> {
+  const locations = await dataPlaces.ofReplica(deployment, replica).catch(() => undefined);
+  const call = { deployment, replica, generation, ...omitUndefined({ chosenOver }) };
+  const results = await Promise.allSettled(
+    (locations ?? []).map(async ({ node, isGone }) => {
+      if (!isGone && node !== peers.self && !keyring.isForgotten(node) && !(await isSpared(node)))
         await peers.call(node, methods.discardCopy, call, queryTimeoutMs);
     }),
   );
+  return locations !== undefined && results.every(({ status }) => status === "fulfilled");
 }
 
-/** Discards the other copies of an exported one, unless they have writes that it lost in a restore (V11). */
-export function discardAfterExport(ports: ReplicationPorts, exported: CopyMetadata): Promise<void> {
-  const { peers } = ports;
-  const { deployment, namespace, replica, unconfirmedStarts } = exported;
+/**
+ * Discards the other copies of an exported one. A copy with writes that the export lacks stays, and its node warns of
+ * it, because no record is left for a difference. Returns false while a node has yet to be checked.
+ */
+export function discardAfterExport(ports: ReplicationPorts, exported: CopyMetadata): Promise<boolean> {
+  const { deployment, namespace, replica } = exported;
   return discardCopies(ports, exported, async (node) => {
-    if (unconfirmedStarts === undefined) return false;
     const call = { deployment, namespace, replica, volumes: [] };
-    const report = await peers.call(node, methods.inspectCopy, call, queryTimeoutMs);
-    return !report.ok || unconfirmedStarts.some((start) => provesRestore(report.value.copy, start));
+    const report = await ports.peers.call(node, methods.inspectCopy, call, queryTimeoutMs);
+    if (!report.ok) throw new Error(report.error);
+    const { copy } = report.value;
+    if (copy === undefined || splitOf(exported, copy) === undefined) return false;
+    // A node of 0.4.0 lacks the method, and so stays unchecked until its upgrade.
+    const marked = { deployment, replica, generation: copy.generation };
+    await ports.peers.call(node, methods.markDiverged, marked, queryTimeoutMs);
+    return true;
   });
 }
 
@@ -62,6 +73,8 @@ export interface LinkOptions {
   readonly generation: Generation;
   /** Returns whether the log has no result of any comparison, and so may have lost a difference. */
   readonly isLogNew: () => boolean;
+  /** Sends a difference to the log, and returns whether the log has it. */
+  readonly report: (difference: CopiesDifference) => Promise<boolean>;
 }
 
 export class Link {
@@ -73,11 +86,14 @@ export class Link {
   #call: Slot & { readonly generation: Generation };
   readonly #cancelled = new AbortController();
   readonly #isLogNew: () => boolean;
+  readonly #report: LinkOptions["report"];
   readonly #begunAt: number;
   #isPending = false;
   /** The secondary has a copy and runs 0.3.0, which ignores `isRepaired`. A leader of 0.4.0 may choose it. */
   #hasCopyOfOldRelease = false;
   #token = "";
+  /** The branch of the secondary's last consistent state. */
+  #peerBranch: string | undefined;
   #session = "";
   #prepared: { readonly target: LinkTarget; readonly checkpoint: string } | undefined;
   #connecting: Promise<void> | undefined;
@@ -92,7 +108,7 @@ export class Link {
   constructor(
     ports: ReplicationPorts,
     copies: LocalCopies,
-    { terms, node, generation, isLogNew }: LinkOptions,
+    { terms, node, generation, isLogNew, report }: LinkOptions,
   ) {
     this.node = node;
     this.#ports = ports;
@@ -101,6 +117,7 @@ export class Link {
     this.#id = copyIdOf(terms);
     this.#call = { deployment: terms.deployment, replica: terms.replica, generation };
     this.#isLogNew = isLogNew;
+    this.#report = report;
     this.#begunAt = ports.clock.now();
   }
 
@@ -125,12 +142,13 @@ export class Link {
     return this.#connecting?.catch(() => {});
   }
 
-  /** Returns a difference that only the disks know: a restore of this copy (V11), or one from a lost log. */
+  /** Reports and returns a difference that only the disks know: a split history (V11, V12), or one from a lost log. */
   async inspect(): Promise<CopiesDifference | undefined> {
     const name = this.#ports.nameOf(this.node);
     const { report, difference } = await this.#inspect(this.node);
     if (report.isPrimary) throw new Error(`an earlier replica on ${name} is still stopping`);
     this.#token = report.token;
+    this.#peerBranch = report.copy?.ancestry?.branch.id;
     this.#hasCopyOfOldRelease =
       report.copy !== undefined &&
       report.copy.state !== "inconsistent" &&
@@ -143,16 +161,30 @@ export class Link {
     const { peers } = this.#ports;
     const call = { ...this.#call, namespace: this.#terms.namespace, volumes: [] };
     const report = await this.#result(peers.call(node, methods.inspectCopy, call, queryTimeoutMs));
-    const { unconfirmedStarts, difference: own } = (await this.#copies.get(this.#id)).metadata;
+    const { metadata } = await this.#copies.get(this.#id);
     const stored =
       report.copy?.generation.lineage === this.generation.lineage
-        ? (own ?? report.copy.difference)
+        ? (metadata.difference ?? report.copy.difference)
         : undefined;
-    if (stored?.nodes.includes(node) === true && this.#isLogNew()) return { report, difference: stored };
-    const restored = unconfirmedStarts?.find((start) => provesRestore(report.copy, start));
-    if (restored === undefined) return { report };
-    const times = { restoredMs: restored.writtenMs, laterMs: report.copy?.writtenMs ?? 0 };
-    return { report, difference: { kind: "history", nodes: [peers.self, node], ...times } as const };
+    if (stored?.nodes.includes(node) === true && this.#isLogNew()) {
+      await this.#report(stored);
+      return { report, difference: stored };
+    }
+    const split = splitOf(metadata, report.copy);
+    if (split === undefined || report.copy === undefined) return { report };
+    const { generation, writtenMs: laterMs = 0 } = report.copy;
+    const difference = {
+      kind: "history",
+      nodes: [peers.self, node],
+      restoredMs: split.atMs ?? 0,
+      laterMs,
+    } as const;
+    // A deposed primary also finds a later copy, but no log accepts its difference.
+    if (await this.#report(difference))
+      await peers
+        .call(node, methods.markDiverged, { ...this.#call, generation }, queryTimeoutMs)
+        .catch(() => {});
+    return { report, difference };
   }
 
   async prepare({
@@ -174,7 +206,8 @@ export class Link {
       throw new Error(
         "the primary's image was repaired; upgrade the secondary, so that it keeps its own image as an old copy",
       );
-    const open = { ...this.#call, token: this.#token, group, namespace, name, ...image, ...doubts };
+    const source = { ...image, ...doubts, ...omitUndefined({ ancestry: metadata.ancestry }) };
+    const open = { ...this.#call, token: this.#token, group, namespace, name, ...source };
     const opened = await this.#result(peers.call(this.node, methods.openResync, open, diskTimeoutMs));
     this.#session = opened.session;
     this.#reservedBytes = sizeBytes;
@@ -238,12 +271,17 @@ export class Link {
 
   async finish(): Promise<void> {
     const { peers, logger, clock, nameOf } = this.#ports;
-    const { unconfirmedStarts } = (await this.#copies.get(this.#id)).metadata;
+    const { metadata } = await this.#copies.get(this.#id);
+    const { unconfirmedStarts, chosenOver } = metadata;
+    const own = ancestryOf(metadata);
+    const ancestry =
+      own && withHolders(own, { source: peers.self, target: this.node, targetBranch: this.#peerBranch });
     // The secondary is about to drop its earlier state. The write rejects if the image was lost meanwhile.
     const call = {
       ...this.#inSession(),
       ...omitUndefined({ unconfirmedStarts }),
-      ...(await this.#nextRevision(trusted)),
+      ...omitUndefined({ ancestry, chosenOver }),
+      ...(await this.#nextRevision({ ...trusted, ancestry })),
     };
     this.#peerRevision = (
       await this.#result(peers.call(this.node, methods.finishResync, call, diskTimeoutMs))
@@ -322,11 +360,11 @@ export class Link {
   }
 
   /** Sets the copies of earlier secondaries aside. Both ends of this link must be current. Never rejects. */
-  discardOthers(report: (difference: CopiesDifference) => Promise<void>): Promise<void> {
-    return discardCopies(this.#ports, this.#call, async (node) => {
+  async discardOthers(): Promise<void> {
+    const { chosenOver } = (await this.#copies.find(this.#id).catch(() => undefined))?.metadata ?? {};
+    await discardCopies(this.#ports, { ...this.#call, ...omitUndefined({ chosenOver }) }, async (node) => {
       if (node === this.node) return true;
       const { difference } = await this.#inspect(node);
-      if (difference !== undefined) await report(difference);
       return difference !== undefined;
     });
   }

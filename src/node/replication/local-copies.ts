@@ -1,7 +1,15 @@
 /** This node's copies: their metadata, their entries in the fleet's directory, and who may change them. */
+import { ancestryOf, descendsFrom, withNewBranch, type Descendant } from "../../core/replication/ancestry.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import { isSameGeneration, type CopyMetadata } from "../../model/storage/replication.ts";
+import {
+  chosenOverMax,
+  isDiverged,
+  isSameGeneration,
+  type CopyMetadata,
+  type CopyVersion,
+  type Generation,
+} from "../../model/storage/replication.ts";
 import type { CopyId, StoredCopy, VolumeDirectories } from "../../ports/replicated-disks.ts";
 import { KeyedMutex } from "../../model/keyed-mutex.ts";
 import { DiskChecks } from "./disk-checks.ts";
@@ -22,6 +30,9 @@ type Optional =
   | "nextPeer"
   | "peerRevision"
   | "unconfirmedStarts"
+  | "ancestry"
+  | "chosenOver"
+  | "divergedIn"
   | "damage"
   | "isModified"
   | "difference"
@@ -35,7 +46,16 @@ export type MetadataChange = Partial<Omit<CopyMetadata, Optional>> & {
 /** The change that ends the doubts about a copy's content. */
 export const trusted: MetadataChange = { damage: undefined, isModified: undefined };
 
+interface BranchOptions {
+  /** The copy's version before the steps that lead to the new generation. */
+  readonly last?: CopyVersion | undefined;
+  /** The lineages that a user has rejected, if the new generation starts a lineage. */
+  readonly rejected?: readonly string[];
+}
+
 export class LocalCopies {
+  /** The copies with writes that their replica lacks, as far as this agent has read or written them. */
+  readonly diverged = new Set<CopyId>();
   /** The copies that are being created. */
   readonly pending = new Set<CopyMetadata>();
   readonly checks: DiskChecks;
@@ -113,7 +133,15 @@ export class LocalCopies {
   async update(id: CopyId, change: MetadataChange): Promise<CopyMetadata> {
     const { disks, clock } = this.#ports;
     const before = (await this.get(id)).metadata;
-    const merged = { ...before, writtenMs: Math.round(clock.wallMs()), ...change };
+    const merged = {
+      ...before,
+      ancestry: ancestryOf(before),
+      writtenMs: Math.round(clock.wallMs()),
+      ...change,
+    };
+    const { generation, ancestry } = merged;
+    merged.ancestry =
+      ancestry?.generation.lineage === generation.lineage ? { ...ancestry, generation } : undefined;
     if (change.generation !== undefined) merged.generationMs = merged.writtenMs;
     if (merged.generation.lineage !== before.generation.lineage)
       merged.difference = merged.unconfirmedStarts = undefined;
@@ -124,8 +152,42 @@ export class LocalCopies {
       isSameLink ? merged : { ...merged, peerRevision: undefined, nextPeer: undefined, earlierPeerRevision },
     );
     await disks.writeMetadata(id, metadata);
+    this.noteDivergence(metadata);
     if (change.generation !== undefined) void this.#registerAsNew(metadata);
     return metadata;
+  }
+
+  /** Stores a generation in which this copy accepts writes that no other copy gets (V12). */
+  async startBranch(
+    id: CopyId,
+    change: MetadataChange & { readonly generation: Generation },
+    { last, rejected = [] }: BranchOptions = {},
+  ): Promise<CopyMetadata> {
+    const { entropy, peers } = this.#ports;
+    const { metadata: before, revision = 0 } = await this.get(id);
+    const { generation } = change;
+    const ancestry = withNewBranch(ancestryOf(before), {
+      generation,
+      id: entropy.bytes(8).toHex(),
+      last: last ?? {
+        node: peers.self,
+        generation: before.generation,
+        revision,
+        writtenMs: before.writtenMs,
+      },
+    });
+    const lineages = [...new Set([...(before.chosenOver ?? []), ...rejected])].filter(
+      (lineage) => lineage !== generation.lineage,
+    );
+    const chosenOver = lineages.length === 0 ? undefined : lineages.slice(-chosenOverMax);
+    // No other node has a copy of a new lineage.
+    const peer = generation.lineage === before.generation.lineage ? {} : { peer: undefined };
+    return this.update(id, { ...change, ...peer, ancestry, chosenOver });
+  }
+
+  noteDivergence(metadata: CopyMetadata): void {
+    if (isDiverged(metadata)) this.diverged.add(copyIdOf(metadata));
+    else this.diverged.delete(copyIdOf(metadata));
   }
 
   /** Returns the copy's revision as a field of a call or a response. */
@@ -166,22 +228,24 @@ export class LocalCopies {
     const { disks, clock, logger } = this.#ports;
     const id = copyIdOf(slot);
     const { metadata, beforeResync } = await this.get(id);
-    const { namespace, name, replica, state, generation } = beforeResync ?? metadata;
+    const last = beforeResync ?? metadata;
+    const { namespace, name, replica, state } = last;
     this.revokeToken(id);
+    this.diverged.delete(id);
     await disks.stopServing(id);
     if (state === "inconsistent") return disks.remove(id);
     if ((await disks.check(id)) === undefined) await disks.undoResync(id);
     // Repeated faults must not fill the disk. The oldest copy is the most likely to predate a damage.
-    if (expires) for (const old of (await this.expiring(slot, generation)).slice(1)) await this.remove(old);
+    if (expires) for (const old of (await this.expiring(slot, last)).slice(1)) await this.remove(old);
     const earlier = (await disks.list(`${id}.`)).map(({ setAsideMs = 0 }) => setAsideMs + 1);
     await disks.setAside(id, Math.max(Math.round(clock.wallMs()), ...earlier), { expires });
     logger.info("kept a copy of a replicated volume as an old copy", { namespace, name, replica });
   }
 
-  /** Returns the slot's old copies that expire, oldest first. Those of another lineage may have other data. */
-  async expiring(slot: Slot, { lineage }: CopyMetadata["generation"]): Promise<readonly StoredCopy[]> {
+  /** Returns the slot's old copies that expire and whose writes `successor` has, oldest first. */
+  async expiring(slot: Slot, successor: Descendant): Promise<readonly StoredCopy[]> {
     return (await this.#ports.disks.list(`${copyIdOf(slot)}.`))
-      .filter(({ expires, metadata }) => expires === true && metadata.generation.lineage === lineage)
+      .filter(({ expires, metadata }) => expires === true && descendsFrom(successor, metadata))
       .toSorted((a, b) => (a.setAsideMs ?? 0) - (b.setAsideMs ?? 0));
   }
 
@@ -191,6 +255,7 @@ export class LocalCopies {
     this.revokeToken(id);
     if (setAsideMs === undefined) await disks.stopServing(id);
     await disks.remove(id);
+    this.diverged.delete(id);
     logger.info("removed a copy of a replicated volume", { namespace, name, replica });
     if (setAsideMs === undefined) await this.unregister(metadata);
   }

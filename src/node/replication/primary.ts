@@ -223,8 +223,7 @@ export class Primary {
         });
       case "upkeep": {
         const link = this.#linkOf(effect.node);
-        if (effect.discards)
-          void link?.discardOthers((found) => this.#verifier.reportDifference(link, found));
+        if (effect.discards) void link?.discardOthers();
         return this.#feed({ kind: "upkeep-ended", ...(await failureOf(this.#grow(effect.sizeBytes, link))) });
       }
       case "ready":
@@ -305,10 +304,9 @@ export class Primary {
   async #inspect(link: Link): Promise<void> {
     const difference = await link.inspect();
     if (difference === undefined) return;
-    await this.#verifier.reportDifference(link, difference);
     if (difference.kind === "blocks") throw new Error("the copies are known to differ");
     throw new Error(
-      `the primary's copy was restored to an earlier state, and ${this.#ports.nameOf(link.node)} has the later writes; both copies are kept`,
+      `the copy on ${this.#ports.nameOf(link.node)} has writes that the primary's copy lacks; both copies are kept`,
     );
   }
 
@@ -317,14 +315,16 @@ export class Primary {
   }
 
   #linkTo(node: NodeId, generation: Generation): Link {
-    this.#attempt = new Link(this.#ports, this.#copies, {
+    const link: Link = new Link(this.#ports, this.#copies, {
       terms: this.terms,
       node,
       generation,
       isLogNew: () => this.#verifier.isLogNew,
+      report: (difference) => this.#verifier.reportDifference(link, difference),
     });
+    this.#attempt = link;
     this.#keepInView([node, this.#current?.node ?? node]);
-    return this.#attempt;
+    return link;
   }
 
   /** The link may use the overlay, which reaches only the members in the view. */
@@ -340,8 +340,10 @@ export class Primary {
     void this.#current?.cancel();
     this.#current = undefined;
     return this.#interrupt(async () => {
-      if (!isSameGeneration((await this.#copies.get(id)).metadata.generation, generation))
-        await this.#copies.update(id, { generation });
+      const stored = (await this.#copies.get(id)).metadata.generation;
+      // Only `volume verify --keep` gives a running primary a new lineage.
+      if (!isSameGeneration(stored, generation))
+        await this.#copies.startBranch(id, { generation }, { rejected: [stored.lineage] });
       await disks.unlink(id);
       // The first unlink may have overtaken the connection attempt.
       await connecting?.then(() => disks.unlink(id));

@@ -1,8 +1,9 @@
 /** One attempt to make this node's copy the primary (V3), and to mount or export it. */
 import { causeText } from "../../model/causes/cause.ts";
+import { ancestryOf } from "../../core/replication/ancestry.ts";
 import { timing, type OwnFault } from "../../core/replication/protocol.ts";
 import { checkpointOf } from "../../core/replication/secondary.ts";
-import { copyFault, isSolePrimary, provesRestore } from "../../core/replication/start.ts";
+import { copyFault, isChosenOver, isSolePrimary, provesRestore } from "../../core/replication/start.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { errorMessage } from "../../model/error-message.ts";
@@ -65,6 +66,8 @@ export class Promotion {
   #unrecorded: CopyMetadata["generation"] | undefined;
   /** The node of the other copy, if neither that node nor the log tells whether its copy is current. */
   #silent: NodeId | undefined;
+  /** The copy's version before this attempt has raised its revision. */
+  #version: CopyVersion | undefined;
 
   constructor(ports: PromotionPorts, copies: LocalCopies, terms: PromiseTerms, signals: PromotionSignals) {
     this.#ports = ports;
@@ -159,7 +162,8 @@ export class Promotion {
     // A `begin` without a basis could arrive again after `exported`, and record a copy that no longer exists.
     await this.#request({ kind: "status" });
     const next = { ...generation, number: generation.number + 1 };
-    return this.#copies.update(this.#id, { generation: next, state: "consistent", checkpoint: undefined });
+    const change = { generation: next, state: "consistent", checkpoint: undefined } as const;
+    return this.#copies.startBranch(this.#id, change, { last: this.#version });
   }
 
   /** Asks the leader first, so that a promise that has lost its slot does not end another primary's link. */
@@ -203,10 +207,12 @@ export class Promotion {
     if (record === undefined && report?.health === "unknown" && !this.#ports.keyring.isForgotten(report.node))
       this.#silent = report.node;
     const version = versionOf(peers.self, found);
+    this.#version = version;
     const isRestored = provesRestore(report?.copy, version);
     const isLogBehind =
       theirs?.lineage === generation.lineage && theirs.number > (record?.generation ?? generation).number;
-    if (isLogBehind || (isRestored && !isCurrent))
+    const isRejected = record !== undefined && isChosenOver(report?.copy, found.metadata);
+    if (isLogBehind || isRejected || (isRestored && !isCurrent))
       return this.#stale(record, `${nameOf(node ?? "")} has a later copy than the deployment's record says`);
     if (isRestored)
       return this.#unusable({
@@ -348,13 +354,22 @@ export class Promotion {
     )
       throw new Error(recordChanged);
     const { generation } = after;
-    // No other node has a copy of a new lineage.
-    const peer =
-      generation.lineage === stored.lineage
-        ? (after.current.find((node) => node !== self) ?? before.peer)
-        : undefined;
-    const change = { generation, peer, volumes: before.volumes, checkpoint: undefined };
-    await this.#copies.update(this.#id, { ...change, state: "consistent" });
+    const kept = after.current.find((node) => node !== self);
+    const peer = kept ?? before.peer;
+    const change = {
+      generation,
+      peer,
+      volumes: before.volumes,
+      checkpoint: undefined,
+      state: "consistent",
+    } as const;
+    // A kept copy may take over, and must then know this copy's branch. Two copies of 0.4.0 have none yet.
+    const hasBranch = [before, this.#other?.copy].some((copy) => copy && ancestryOf(copy));
+    // Of the three commands that start a lineage, only `volume verify --keep` leaves a `verification`.
+    const isChoice = generation.lineage !== stored.lineage && after.verification !== undefined;
+    const rejected = isChoice ? [stored.lineage, basis?.lineage ?? stored.lineage] : [];
+    if (kept !== undefined && hasBranch) await this.#copies.update(this.#id, change);
+    else await this.#copies.startBranch(this.#id, change, { last: this.#version, rejected });
     return after;
   }
 

@@ -3,6 +3,7 @@
  * docs/internals/protocols/replication.md.
  */
 import { causeText } from "../../model/causes/cause.ts";
+import { descendsFrom } from "../../core/replication/ancestry.ts";
 import { hungFault } from "../../core/replication/disk-health.ts";
 import { timing, type OwnFault } from "../../core/replication/protocol.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
@@ -12,7 +13,7 @@ import { errorMessage } from "../../model/error-message.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { availableCopies } from "../../model/problems/copies-diagnosis.ts";
-import type { CopyMetadata } from "../../model/storage/replication.ts";
+import { isDiverged, type CopyMetadata } from "../../model/storage/replication.ts";
 import { pause } from "../../ports/clock.ts";
 import type { CopyId, StoredCopy, VolumeUsage } from "../../ports/replicated-disks.ts";
 import { usableState } from "../cohorts/copy-survey.ts";
@@ -242,6 +243,11 @@ export class Replication implements VolumeMounter {
     return this.#primaryOf(terms)?.resyncProgress;
   }
 
+  /** True if a copy on this node has writes that its replica lacks. */
+  get hasDivergedCopy(): boolean {
+    return this.#copies.diverged.size > 0;
+  }
+
   /** Lists this node's copies, including old copies. */
   async list(): Promise<readonly ListedCopy[]> {
     const { disks } = this.#ports;
@@ -286,11 +292,13 @@ export class Replication implements VolumeMounter {
       if (setAsideMs === undefined) {
         await this.#copies.register(metadata);
         await this.#copies.locked(id, async () => {
+          const marked = isDiverged(metadata) ? await this.#copies.find(id) : undefined;
+          if (marked !== undefined) this.#copies.noteDivergence(marked.metadata);
           if (!(await this.#secondary.isInUse(id, abandonedServerMs))) await disks.stopServing(id);
         });
       } else if (metadata.conversion === "exported") {
-        await discardAfterExport(this.#ports, metadata);
-        if (isExpired) await this.#copies.remove(copy);
+        // Only this record can tell whether a returning copy has writes that the plain volumes lack.
+        if ((await discardAfterExport(this.#ports, metadata)) && isExpired) await this.#copies.remove(copy);
       } else if (copy.expires === true && isExpired) {
         if (await this.#isDispensable(metadata)) await this.#copies.remove(copy);
       }
@@ -298,10 +306,11 @@ export class Replication implements VolumeMounter {
   }
 
   /**
-   * An old copy may be the last intact one, unless the slot has two current copies of the same lineage that are not
+   * An old copy may be the last intact one, unless the slot has two current copies that descend from it and are not
    * known to differ. The slot's name alone may stand for other data by now.
    */
-  async #isDispensable({ namespace, deployment, replica, generation }: CopyMetadata): Promise<boolean> {
+  async #isDispensable(old: CopyMetadata): Promise<boolean> {
+    const { namespace, deployment, replica } = old;
     const listed = await this.#ports.deploymentsOf(namespace).catch(() => []);
     const view = listed.find(({ id }) => id === deployment);
     if (view === undefined || !isKnown(view)) return false;
@@ -313,7 +322,7 @@ export class Replication implements VolumeMounter {
     const report = await this.#ports.peers
       .call(first.node, methods.inspectCopy, { deployment, namespace, replica, volumes: [] }, queryTimeoutMs)
       .catch(() => undefined);
-    return report?.ok === true && report.value.copy?.generation.lineage === generation.lineage;
+    return report?.ok === true && report.value.copy !== undefined && descendsFrom(report.value.copy, old);
   }
 
   /** Ends this node's servers for good, so that their primaries go on without a wait. Never rejects. */

@@ -1,6 +1,7 @@
 /** The handlers of a primary's calls to this node's copies. */
 import type * as v from "valibot";
 import { isSecondaryOf, isSupersededBy, resyncPlan } from "../../core/replication/secondary.ts";
+import { isChosenOver } from "../../core/replication/start.ts";
 import { timing } from "../../core/replication/protocol.ts";
 import { formatBytes } from "../../format/bytes.ts";
 import { errorMessage } from "../../model/error-message.ts";
@@ -8,7 +9,7 @@ import type { NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { removeVolumeCommand } from "../../model/problems/advice-text.ts";
-import type { CopyMetadata, Generation } from "../../model/storage/replication.ts";
+import { isSameGeneration, type CopyMetadata, type Generation } from "../../model/storage/replication.ts";
 import { pageBytes, type CopyId, type LinkTarget } from "../../ports/replicated-disks.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { copyIdOf, trusted, type LocalCopies, type MetadataChange, type Slot } from "./local-copies.ts";
@@ -90,9 +91,21 @@ export class Secondary {
     peers.handle(methods.discardCopy, (_from, call) =>
       this.#locked(call, async (id) => {
         const copy = await copies.find(id);
-        if (copy === undefined || !isSupersededBy(copy.metadata, call.generation)) return {};
-        await copies.setAside(call, { expires: true });
+        if (copy === undefined) return {};
+        if (isChosenOver(call, copy.metadata)) await copies.setAside(call);
+        else if (isSupersededBy(copy.metadata, call.generation))
+          await copies.setAside(call, { expires: true });
+        else return {};
         await copies.unregister(copy.metadata);
+        return {};
+      }),
+    );
+    peers.handle(methods.markDiverged, (_from, call) =>
+      this.#locked(call, async (id) => {
+        if (await disks.isServing(id)) return {};
+        const { generation, divergedIn, writtenMs } = (await copies.get(id)).metadata;
+        if (isSameGeneration(generation, call.generation) && !isSameGeneration(generation, divergedIn))
+          await copies.update(id, { divergedIn: generation, writtenMs });
         return {};
       }),
     );
@@ -138,6 +151,8 @@ export class Secondary {
         earlierPeerRevision: metadata.earlierPeerRevision,
         isModified: metadata.isModified,
         difference: metadata.difference,
+        ancestry: metadata.ancestry,
+        chosenOver: metadata.chosenOver,
       }),
     };
     const plainVolumes = (await plainVolumesOf(this.#ports.volumes, call, call.volumes)).names;
@@ -186,7 +201,7 @@ export class Secondary {
     const fields = { volumes, generation, state: "inconsistent", peer: from } as const;
     if (plan.kind === "overwrite") {
       await disks.reserve(id, sizeBytes);
-      await copies.update(id, { ...fields, checkpoint, conversion: undefined });
+      await copies.update(id, { ...fields, checkpoint, conversion: undefined, ancestry: undefined });
     } else {
       // An intact copy stays in place unless its successor fits beside it.
       if (predatesRepair) await this.#makeRoom(call);
@@ -203,7 +218,7 @@ export class Secondary {
   async #makeRoom(call: Request<"openResync">): Promise<void> {
     const { disks } = this.#ports;
     const isTrusted = call.isRepaired !== true && call.hasDifference !== true;
-    const removable = isTrusted ? [...(await this.#copies.expiring(call, call.generation))] : [];
+    const removable = isTrusted ? [...(await this.#copies.expiring(call, call))] : [];
     for (;;) {
       const capacity = await disks.capacity();
       if ("missing" in capacity || capacity.freeBytes >= call.sizeBytes) return;
@@ -229,13 +244,16 @@ export class Secondary {
     return disks.serve(id, { address, key: entropy.bytes(32).toHex(), ...omitUndefined({ writeThrough }) });
   }
 
-  async #finish(id: CopyId, { revision, unconfirmedStarts }: Request<"finishResync">): Promise<object> {
+  async #finish(id: CopyId, call: Request<"finishResync">): Promise<object> {
+    const { revision, unconfirmedStarts, ancestry, chosenOver } = call;
     await this.#syncServed(id);
     await this.#store(id, {
       ...trusted,
       state: "consistent",
       peerRevision: revision,
       unconfirmedStarts,
+      ancestry,
+      chosenOver,
     });
     this.#copies.revokeToken(id);
     this.#sessions.delete(id);

@@ -84,10 +84,11 @@ export class Verifier {
     return this.#response?.copies?.difference?.nodes.includes(node) === true;
   }
 
-  /** Records a difference that a resync has found, unless the log has one. */
-  async reportDifference(link: Link, difference: CopiesDifference): Promise<void> {
-    if (this.#response?.copies?.difference === undefined && !isFleetBehind(this.#ports))
-      await this.#report(link, { difference });
+  /** Records a difference that a resync has found, unless the log has one. Returns whether the log has it. */
+  async reportDifference(link: Link, difference: CopiesDifference): Promise<boolean> {
+    const isNew = this.#response?.copies?.difference === undefined && !isFleetBehind(this.#ports);
+    const { isHolder, copies } = (isNew ? await this.#report(link, { difference }) : this.#response) ?? {};
+    return isHolder === true && copies?.difference?.nodes.join() === difference.nodes.join();
   }
 
   get #round(): number {
@@ -125,7 +126,8 @@ export class Verifier {
       error: errorMessage(error).slice(0, errorLengthMax),
     }));
     if (isWanted() && !("error" in result)) await this.#store(link, result.difference);
-    while (isWanted() && !(await this.#report(link, result))) await pause(this.#ports.clock, attemptPauseMs);
+    while (isWanted() && (await this.#report(link, result)) === undefined)
+      await pause(this.#ports.clock, attemptPauseMs);
   }
 
   /** Keeps the result beside the copy. A disk that refuses the write must not keep the result from the log. */
@@ -190,9 +192,9 @@ export class Verifier {
     }
   }
 
-  /** Returns whether a leader has responded. */
-  async #report({ node, generation: basis }: Link, result: Result): Promise<boolean> {
+  /** Returns undefined if no leader has responded. */
+  #report({ node, generation: basis }: Link, result: Result): Promise<CopiesResponse | undefined> {
     const request = { kind: "verified", basis, node, round: this.#round, ...result } as const;
-    return (await this.#ports.request(this.#terms.id, request)) !== undefined;
+    return this.#ports.request(this.#terms.id, request);
   }
 }

@@ -1,6 +1,11 @@
 /** Schemas of the Raft log's records of a slot's storage, and of the RPC that reads and changes them. */
 import * as v from "valibot";
-import { unconfirmedStartsMax } from "../../model/storage/replication.ts";
+import {
+  ancestorsMax,
+  branchHoldersMax,
+  chosenOverMax,
+  unconfirmedStartsMax,
+} from "../../model/storage/replication.ts";
 import { differingFilesMax } from "../../model/storage/verification.ts";
 import {
   countSchema,
@@ -17,18 +22,42 @@ export const generationSchema = v.object({
   number: countSchema,
 });
 
+const versionSchema = v.object({
+  node: idSchema,
+  generation: generationSchema,
+  revision: countSchema,
+  writtenMs: millisSchema,
+});
+
 export const unconfirmedStartsSchema = v.pipe(
-  v.array(
-    v.object({
-      node: idSchema,
-      generation: generationSchema,
-      revision: countSchema,
-      writtenMs: millisSchema,
-    }),
-  ),
+  v.array(versionSchema),
   v.maxLength(unconfirmedStartsMax),
   v.readonly(),
 );
+
+const branch = {
+  id: v.pipe(v.string(), v.maxLength(32)),
+  holders: v.pipe(v.array(idSchema), v.maxLength(branchHoldersMax), v.readonly()),
+};
+
+/** The fields of a copy's metadata that say where its content comes from. */
+export const originEntries = {
+  ancestry: v.exactOptional(
+    v.object({
+      generation: generationSchema,
+      unknownUntil: countSchema,
+      branch: v.object(branch),
+      ancestors: v.pipe(
+        v.array(v.object({ ...branch, last: versionSchema, next: countSchema })),
+        v.maxLength(ancestorsMax),
+        v.readonly(),
+      ),
+    }),
+  ),
+  chosenOver: v.exactOptional(
+    v.pipe(v.array(generationSchema.entries.lineage), v.maxLength(chosenOverMax), v.readonly()),
+  ),
+};
 
 const warningsSchema = v.pipe(
   v.array(v.object({ kind: textSchema, message: textSchema })),

@@ -1,7 +1,12 @@
 /** The RPCs from a replicated volume's primary to its secondary. See docs/internals/protocols/replication.md. */
 import * as v from "valibot";
 import { storageBytesMax } from "../../model/storage/replication.ts";
-import { differenceSchema, generationSchema, unconfirmedStartsSchema } from "../cohort/slot-storage.ts";
+import {
+  differenceSchema,
+  generationSchema,
+  originEntries,
+  unconfirmedStartsSchema,
+} from "../cohort/slot-storage.ts";
 import {
   bytesSchema,
   countSchema,
@@ -73,6 +78,7 @@ export const replicationMethods = {
           difference: v.exactOptional(differenceSchema),
           isModified: v.exactOptional(v.literal(true)),
           writtenMs: v.exactOptional(millisSchema),
+          ...originEntries,
         }),
       ),
     },
@@ -94,6 +100,7 @@ export const replicationMethods = {
       isRepaired: v.exactOptional(v.boolean()),
       /** The copies are known to differ, so the resync must send only new writes. */
       hasDifference: v.exactOptional(v.boolean()),
+      ancestry: originEntries.ancestry,
     },
     { session: idSchema, checkpoint: v.exactOptional(checkpointSchema) },
   ),
@@ -117,7 +124,12 @@ export const replicationMethods = {
   ),
   finishResync: method(
     "copy.finish",
-    { ...ofSession, ...revision, unconfirmedStarts: v.exactOptional(unconfirmedStartsSchema) },
+    {
+      ...ofSession,
+      ...revision,
+      ...originEntries,
+      unconfirmedStarts: v.exactOptional(unconfirmedStartsSchema),
+    },
     revision,
   ),
   copyHeartbeat: method("copy.heartbeat", ofGeneration, {}),
@@ -130,5 +142,7 @@ export const replicationMethods = {
   closeCopy: method("copy.close", { ...ofGeneration, ...revision }, revision),
   advanceCopy: method("copy.advance", { ...ofGeneration, next: generationSchema }, {}),
   verifyCopy: method("copy.verify", { ...ofGeneration, offset: countSchema }, digests),
-  discardCopy: method("copy.discard", ofGeneration, {}),
+  discardCopy: method("copy.discard", { ...ofGeneration, chosenOver: originEntries.chosenOver }, {}),
+  /** Says that the receiver's copy, in this generation, has writes that the replica lacks. */
+  markDiverged: method("copy.mark-diverged", ofGeneration, {}),
 } as const;

@@ -66,6 +66,7 @@ export function volumeCopyViewOf(is: ViewRules): Checked<VolumeCopyView> {
     replica: is.count,
     role: v.exactOptional(is.word(["primary", "secondary"])),
     isConsistent: v.boolean(),
+    isDiverged: v.exactOptional(v.literal(true)),
     generation: is.object({ lineage: text, number: is.count }),
     peer: v.exactOptional(text),
     sizeBytes: is.count,

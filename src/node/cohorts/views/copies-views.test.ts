@@ -69,10 +69,12 @@ test("failed growth does not hide why no node has a second copy", () => {
 test("copies with different histories show what each holds, and neither is syncing", () => {
   const text = shown({
     ...syncing,
-    difference: { kind: "history", nodes: ["b", "c"], restoredMs: 0, laterMs: 60_000 },
+    difference: { kind: "history", nodes: ["b", "c"], restoredMs: 1_000, laterMs: 60_000 },
   });
   expect(text).toStartWith("b+c(outdated)");
-  expect(text).toMatch(/problem: .*b was restored to .*00:00:00 UTC; only c has .* until .*00:01:00 UTC/);
+  expect(text).toMatch(
+    /problem: .*have split.*only c has the writes from .*00:00:01 UTC until at least .*00:01:00 UTC/,
+  );
   expect(text).toMatch(/next: .*verify shop\/web --keep b; .*--keep c/);
 });
 

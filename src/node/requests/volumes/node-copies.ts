@@ -9,7 +9,7 @@ import { advise, removeVolumeCommand } from "../../../model/problems/advice-text
 import { isActiveSlot } from "../../../model/problems/copies-diagnosis.ts";
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import { compareLineages, type RegisteredPlace } from "../../../model/storage/found-copies.ts";
-import type { CopyMetadata } from "../../../model/storage/replication.ts";
+import { isDiverged, type CopyMetadata } from "../../../model/storage/replication.ts";
 import { hasWritesOf, type VolumeCopyView } from "../../../model/storage/volume-copy.ts";
 import type { OldCopyView } from "../../../model/storage/volume-move.ts";
 import type { DeploymentView, VolumeView } from "../../../model/views.ts";
@@ -183,7 +183,12 @@ function viewOf({ metadata, sizeBytes, role, usage }: ListedCopy): VolumeCopyVie
     isConsistent: state !== "inconsistent",
     generation,
     sizeBytes: usage?.sizeBytes ?? sizeBytes,
-    ...omitUndefined({ role, peer, usedBytes: usage?.usedBytes }),
+    ...omitUndefined({
+      role,
+      peer,
+      usedBytes: usage?.usedBytes,
+      isDiverged: isDiverged(metadata) || undefined,
+    }),
   };
 }
 

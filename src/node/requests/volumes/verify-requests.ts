@@ -4,7 +4,7 @@ import type { KeepCopyRequest, KeptCopyView, VerifyResponse } from "../../../api
 import type { WriteOptions, WriteResponse } from "../../../api/writes.ts";
 import type { UserChange } from "../../../core/cohort/log/commands.ts";
 import { formatBytes } from "../../../format/bytes.ts";
-import { formatCopyTime } from "../../../format/copies-status.ts";
+import { formatCopyTime, formatSplitWrites } from "../../../format/copies-status.ts";
 import { joined } from "../../../format/counting.ts";
 import { unknownProblem } from "../../../model/deployment/listed-deployment.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
@@ -186,7 +186,7 @@ function lossesOf(
     );
   if (difference?.kind === "history" && difference.nodeNames[1] !== nodeName)
     losses.push(
-      `the replica loses the writes from ${formatCopyTime(difference.restoredMs)} to ${formatCopyTime(difference.laterMs)}, which only ${difference.nodeNames[1]} has`,
+      `the replica loses ${formatSplitWrites(difference)}, which only ${difference.nodeNames[1]} has`,
     );
   return losses.length > 0
     ? losses

@@ -9,6 +9,7 @@ import type { CopyMetadata } from "../../../../model/storage/replication.ts";
 import {
   differenceSchema,
   generationSchema,
+  originEntries,
   unconfirmedStartsSchema,
 } from "../../../../wire/cohort/slot-storage.ts";
 import { countSchema, idSchema, millisSchema, textSchema } from "../../../../wire/schemas/scalars.ts";
@@ -27,7 +28,8 @@ export interface CopyRecord {
 export class DamagedRecordError extends Error {}
 
 const recordName = "copy.json";
-const paddedBytes = 4_096;
+/** Leaves room for the longest ancestry, so that a record can grow on a full disk. */
+const paddedBytes = 16_384;
 
 const metadataSchema = v.looseObject({
   deployment: idSchema,
@@ -43,6 +45,8 @@ const metadataSchema = v.looseObject({
   peerRevision: v.exactOptional(countSchema),
   earlierPeerRevision: v.exactOptional(v.object({ generation: generationSchema, revision: countSchema })),
   unconfirmedStarts: v.exactOptional(unconfirmedStartsSchema),
+  ...originEntries,
+  divergedIn: v.exactOptional(generationSchema),
   difference: v.exactOptional(differenceSchema),
   isModified: v.exactOptional(v.literal(true)),
   damage: v.exactOptional(textSchema),
@@ -94,7 +98,12 @@ export async function writeRecord(directory: string, record: CopyRecord): Promis
   // After an interrupted exchange, the spare file could still be the record on the disk.
   await syncDirectory(directory);
   await using file = await open(spare, constants.O_WRONLY | constants.O_CREAT, 0o600);
-  await file.writeFile(JSON.stringify(record).padEnd(Math.max(paddedBytes, (await file.stat()).size)));
+  const text = JSON.stringify(record).padEnd((await file.stat()).size);
+  await file.writeFile(text);
+  // A shorter file of 0.4.0 cannot grow on a full disk, and works without the padding.
+  await file.writeFile(" ".repeat(Math.max(0, paddedBytes - text.length))).catch((error: unknown) => {
+    if (!isErrno(error, "ENOSPC")) throw error;
+  });
   await file.datasync();
   await rm(former, { force: true });
   await link(path, former).catch(unlessMissing);
