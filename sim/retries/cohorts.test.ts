@@ -1,8 +1,15 @@
 /** Repeated requests for deployments, stores and documents that the leader's table alone does not recognize. */
 import { expect, test } from "bun:test";
+import { tombstoneRequestsMax } from "../../src/model/cohort/cohort-record.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { key } from "../storage/one-volume.ts";
 import { ApiFleet, call, declare, specOf } from "./harness.ts";
+
+const user = declare(
+  specOf("web", { template: singleContainer({ image: "web", env: { WORD: { from: "word" } } }) }),
+);
+const setSecret = (content: string) =>
+  call("PUT /v1/secrets/:namespace", { key, body: { name: "word", content } });
 
 const kinds = {
   deployment: {
@@ -53,14 +60,33 @@ test.each(
   },
 );
 
+test.each(Object.entries(kinds))(
+  "concurrent requests with one key create a %s once",
+  async (_kind, { put }) => {
+    await using fleet = await ApiFleet.start();
+    await fleet.world.run(2_000);
+    const sent = fleet.world.live.map((node) => fleet.begin(put("a"), { id: "put", node }));
+    const replies = await fleet.settle(Promise.all(sent));
+    const repeated = await fleet.accepted(put("a"), { id: "put" });
+    for (const { body } of replies) expect({ ...body, notes: [] }).toEqual({ ...repeated.body, notes: [] });
+  },
+);
+
+test("the deliveries of a secret push no key out of a tombstone", async () => {
+  await using fleet = await ApiFleet.start({ nodes: 1 });
+  await fleet.accepted(setSecret("first"));
+  await fleet.accepted(user, { id: "declare" });
+  for (let count = 0; count < tombstoneRequestsMax; count++) await fleet.accepted(setSecret(`${count}`));
+  await fleet.accepted(kinds.deployment.remove);
+  await fleet.state();
+  expect((await fleet.send(user, { id: "declare" })).status).toBe(404);
+});
+
 test("a repeat that a quota or a missing secret would now refuse gets its first response", async () => {
   await using fleet = await ApiFleet.start();
   const scale = (replicas: number) =>
     call("PUT /v1/deployments/:namespace/:name/scale", { key, body: { replicas } });
-  await fleet.accepted(call("PUT /v1/secrets/:namespace", { key, body: { name: "word", content: "a" } }));
-  const user = declare(
-    specOf("web", { template: singleContainer({ image: "web", env: { WORD: { from: "word" } } }) }),
-  );
+  await fleet.accepted(setSecret("a"));
   const declared = await fleet.accepted(user, { id: "declare" });
   const scaled = await fleet.accepted(scale(3), { id: "scale" });
   await fleet.accepted(declare(specOf("web")));

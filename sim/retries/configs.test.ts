@@ -4,6 +4,7 @@ import { defined } from "../../src/model/assert.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { configStoreName } from "../../src/model/storage/config.ts";
 import { isStore } from "../../src/model/storage/store.ts";
+import { ConfigValues } from "../../src/node/configs/config-values.ts";
 import { Peers } from "../../src/node/peers/peers.ts";
 import { TransportError } from "../../src/ports/transport.ts";
 import { methods } from "../../src/wire/rpc/methods.ts";
@@ -74,6 +75,28 @@ test.each([1, 2, 3])("seed %d: concurrent requests create one version for each k
   const versions = replies.flatMap((same) => [...new Set(same.map(({ body }) => body["version"]))]);
   expect(versions.map(Number).toSorted((a, b) => a - b)).toEqual([2, 3, 4]);
   expect(stored(fleet)).toHaveLength(4);
+});
+
+test("a duplicate of a removal that is delayed after its check spares a new secret", async () => {
+  await using fleet = await ApiFleet.start();
+  await fleet.accepted(set("a"));
+  await fleet.accepted(set("b"));
+  const resumed = Promise.withResolvers<void>();
+  const send: ConfigValues["remove"] = Reflect.get(ConfigValues.prototype, "remove");
+  using delay = spyOn(ConfigValues.prototype, "remove").mockImplementationOnce(function (
+    this: ConfigValues,
+    ...args
+  ) {
+    return resumed.promise.then(() => send.apply(this, args));
+  });
+  const delayed = fleet.begin(remove, first);
+  expect(await fleet.world.until(() => delay.mock.calls.length > 0, 5_000)).toBe(true);
+  await fleet.accepted(remove, first);
+  await fleet.accepted(set("c"));
+  await fleet.accepted(set("d"));
+  resumed.resolve();
+  expect((await fleet.settle(delayed)).status).toBe(200);
+  expect(stored(fleet)).toEqual(["word@1", "word@2"]);
 });
 
 test("a key outlasts an election, a power cut of all machines and a recovery", async () => {

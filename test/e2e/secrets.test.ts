@@ -60,6 +60,22 @@ describe.skipIf(missing.length > 0)("secrets", () => {
     expect(ofRun).toContain("second second");
   });
 
+  test("a repeated request on another machine does not restore a replaced secret", async () => {
+    const put = async (machine: string, content: string): Promise<unknown> => {
+      const response = await fetch("http://muster/v1/secrets/secrets", {
+        unix: `${fleet.dataDirectory(machine)}/muster.sock`,
+        method: "PUT",
+        headers: { "idempotency-key": content },
+        body: JSON.stringify({ name: "word", content }),
+      });
+      return response.json();
+    };
+    const first = await put("n1", "old");
+    await put("n2", "new");
+    expect(await put("n3", "old")).toEqual(first);
+    expect(await put("n1", "newest")).toMatchObject({ version: 3 });
+  });
+
   test("a password that fails is rolled back, and reapplying the same file does not roll it out again", async () => {
     const ran = await set("secret", "pw", "wrong\n");
     expect([ran.code, ran.errors]).toEqual([

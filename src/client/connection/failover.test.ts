@@ -79,6 +79,12 @@ test("a write goes to the next machine with the same request id", async () => {
   expect([received.length, second]).toEqual([2, first ?? "none"]);
 });
 
+test("a secret is sent with a key, but to no second machine, whose agent may ignore the key", async () => {
+  const { client, heard: received } = machines(["", whole("{}")]);
+  await expect(client.configs.set("secret", key, "a")).rejects.toThrow();
+  expect(received.map(({ request }) => /idempotency-key: /i.test(request))).toEqual([true]);
+});
+
 test("a write is not retried on a machine where the caller is another user, because request ids are per user", async () => {
   const { client, heard: received } = machines(["", whole("{}")], { callers: ["ann", "root"] });
   await expect(client.scale(key, 3)).rejects.toMatchObject({

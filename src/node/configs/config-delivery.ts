@@ -11,6 +11,7 @@ import { isKnown, type ListedDeployment } from "../../model/deployment/listed-de
 import { workloadOf } from "../../model/deployment/workload.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
+import { internalRequestId } from "../../core/cohort/lineages/inherited-requests.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
 import type { DeploymentRequests } from "../requests/deployments/deployment-requests.ts";
 import { configPollIntervalMs } from "./config-poller.ts";
@@ -74,7 +75,9 @@ export class ConfigDelivery {
     const { template } = view.spec;
     const before = embeddedConfigOf(template.configs, config.name);
     if (before === undefined || workloadOf(view.spec).kind === "one-off") return undefined;
-    const requestId = sha256Hex(`configs ${config.name} ${config.setMs} ${view.epoch} ${freshness.index}`);
+    const requestId = internalRequestId(
+      sha256Hex(`configs ${config.name} ${config.setMs} ${freshness.index}`),
+    );
     const response = await this.#ports.deployments.change(
       view,
       { requestId, ...byField(by) },

@@ -8,6 +8,7 @@ import type { GroupId } from "../../model/ids.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
+import { internalRequestId } from "../../core/cohort/lineages/inherited-requests.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
 import type { CohortMember } from "../cohorts/cohort-member.ts";
 import { embeddedConfigFrom, type ConfigRepository } from "./config-repository.ts";
@@ -76,13 +77,15 @@ export class ConfigPoller {
   /** Polls the store once and proposes any newer versions. Returns an error message on failure. */
   async #poll(member: CohortMember): Promise<string | undefined> {
     if (member.state === undefined) return undefined;
-    const { spec, epoch, index } = member.state;
+    const { spec, index } = member.state;
     const names = (spec.template.configs ?? []).map(({ name }) => name);
     const newest = await this.#ports.repository.newest(spec.namespace, names, false);
     if (!newest.ok) return newest.error.message;
     const configs = newerConfigsFor(spec.template, newest.value.map(embeddedConfigFrom));
     if (configs.length === 0) return undefined;
-    const requestId = sha256Hex(`look ${epoch} ${index} ${configs.map(({ setMs }) => setMs).join()}`);
+    const requestId = internalRequestId(
+      sha256Hex(`look ${index} ${configs.map(({ setMs }) => setMs).join()}`),
+    );
     const response = await member.change(requestId, { kind: "configs", copies: configs }, undefined);
     return response.ok ? undefined : response.error.message;
   }

@@ -19,11 +19,17 @@ export function isRepeatAfterDeletion({ message }: Problem): boolean {
   return message === repeatProblem.message;
 }
 
+/** Returns the ID of a request of Muster's own, which no tombstone keeps. An `Idempotency-Key` has no space. */
+export function internalRequestId(hash: string): string {
+  return `own ${hash.slice(0, 32)}`;
+}
+
 /** Returns the IDs for the tombstone, oldest first. A refused request may still be applied once, and is left out. */
 export function requestsToInherit({ requests }: Pick<CohortState, "requests">): readonly string[] {
   return [...requests]
     .filter(([, outcome]) => outcome.ok || isRepeatAfterDeletion(outcome.error))
     .map(([requestId]) => requestId)
+    .filter((requestId) => !requestId.includes(" "))
     .slice(-tombstoneRequestsMax);
 }
 

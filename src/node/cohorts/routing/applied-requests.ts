@@ -33,7 +33,7 @@ export function serveAppliedRequests({
   peers.handle(methods.appliedRequests, async (_from, { group, prefix, isStale }) => {
     const member = await cohortMembers.joined(group);
     if (member === undefined) return { kind: "unknown-group" } as const;
-    if (!isStale && !(member.isCurrentLeader && (await member.confirmations.confirmLeadership())))
+    if (!isStale && !(await member.confirmRead()))
       return { kind: "not-steward", ...omitUndefined({ steward: member.leader }) } as const;
     const requests = [...(member.state?.requests ?? [])].flatMap(([requestId, outcome]) =>
       outcome.ok && requestId.startsWith(prefix) ? { requestId, receipt: outcome.value } : [],
