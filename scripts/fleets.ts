@@ -8,7 +8,7 @@ import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { missingPairs, pairsOf, type Pair } from "../sim/checkers/coverage.ts";
 import { replicationFaults } from "../sim/replication/storm.ts";
-import { permittedPairs } from "../sim/workloads/features.ts";
+import { featureNames } from "../sim/workloads/features.ts";
 import { storm } from "../sim/workloads/storm.ts";
 import { isLong, rounds, runSeed } from "../test/rounds.ts";
 
@@ -88,7 +88,7 @@ const outcomes = await Promise.all([
   runStorms({
     name: "general",
     flags: [],
-    pairs: permittedPairs,
+    pairs: pairsOf(featureNames),
     runs: [
       fixed,
       ...(isLong

@@ -1,4 +1,4 @@
-/** Checks that a set of storms has combined every permitted pair of faults and features. */
+/** Checks that a set of storms has combined every pair of faults and features. */
 export type Pair = readonly [string, string];
 
 export function pairsOf(names: readonly string[]): readonly Pair[] {

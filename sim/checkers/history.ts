@@ -2,6 +2,7 @@
 import { storedHistoryOf } from "../../src/core/cohort/log/history-chain.ts";
 import type { HistoryEvent } from "../../src/model/cohort/event.ts";
 import { deploymentName } from "../../src/model/deployment/spec.ts";
+import type { DeploymentName } from "../../src/model/ids.ts";
 import type { Verification } from "../../src/model/history/verification.ts";
 import { verifyMemberHistories } from "../../src/model/history/verify-members.ts";
 import { verifyExport } from "../../src/model/history/verify-export.ts";
@@ -21,8 +22,8 @@ export class HistoryChecker {
   readonly #seen = new WeakSet<readonly HistoryEvent[]>();
   readonly #exported = new Map<string | undefined, HistoryEvent>();
   readonly #violations = new Set<string>();
-  /** Events that differ because the log forked at an election. */
-  readonly #forks = new Set<string>();
+  /** Events that differ because the log forked at an election, each with its deployment. */
+  readonly #forks = new Map<string, DeploymentName>();
   #dueAt = 0;
 
   constructor(world: World) {
@@ -36,15 +37,16 @@ export class HistoryChecker {
   }
 
   /**
-   * Runs the last checks, and returns all violations. After most voters have lost state, copies can really
-   * differ. Verification must then report a fork, and no damage.
+   * Runs the last checks, and returns all violations. The copies of a deployment that has lost entries can
+   * really differ. Verification must then report a fork, and no damage.
    */
-  finish(hasLostState = false): readonly string[] {
+  finish(lostEntries: readonly DeploymentName[] = []): readonly string[] {
     this.#checkCopies();
     const events = this.#exported.values().map((event, at) => ({ ...event, line: at + 1 }));
     for (const [name, own] of Map.groupBy(events, ({ deployment }) => deployment))
       this.#expectIntact("E2", verifyExport(name, own, undefined, sha256Hex));
-    return [...this.#violations, ...(hasLostState ? [] : this.#forks)];
+    const forks = this.#forks.keys().filter((text) => !lostEntries.includes(this.#forks.get(text) ?? ""));
+    return [...this.#violations, ...forks];
   }
 
   #checkCopies(): void {
@@ -78,7 +80,7 @@ export class HistoryChecker {
     for (const { kind, number, message } of findings) {
       const text = `${invariant}: ${deployment}: ${message}`;
       // Without redaction or a given hash, only a fork leaves a single event unverified.
-      if (kind === "unverified" && number !== undefined) this.#forks.add(text);
+      if (kind === "unverified" && number !== undefined) this.#forks.set(text, deployment);
       else if (kind === "damaged" || kind === "unverified") this.#violations.add(text);
     }
   }

@@ -1,7 +1,7 @@
 /**
  * Checks that no recovery blames a voter that once had the cohort's state for lacking it (rule A9 in
- * docs/internals/protocols/bootstrap.md). The check applies only if no disk was rolled back. A voter may never
- * have received the state, because a bootstrap waits only for a majority.
+ * docs/internals/protocols/bootstrap.md). A voter may never have
+ * received the state, because a bootstrap waits only for a majority.
  */
 import { findCause } from "../../src/model/causes/parse.ts";
 import type { CohortState } from "../../src/core/cohort/state.ts";
@@ -31,10 +31,12 @@ export class LostStateChecker {
     }
   }
 
-  violations(): readonly string[] {
+  /** `restored` names a machine that has really lost state. */
+  violations(restored?: string): readonly string[] {
     return this.#states()
       .flatMap(({ state }) => state.history.map(({ cause = "" }) => cause))
-      .filter((cause) => blamedIn(cause).length > 0 && !this.#excused.has(cause));
+      .filter((cause) => blamedIn(cause).length > 0 && !this.#excused.has(cause))
+      .filter((cause) => restored === undefined || !blamedIn(cause).includes(restored));
   }
 
   #states(): readonly { readonly name: string; readonly state: CohortState }[] {

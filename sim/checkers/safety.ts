@@ -46,12 +46,12 @@ export class SafetyChecker {
 
   #checkPromises(): void {
     const seen = new Map<string, string>();
-    for (const { promise, container, node } of this.#world.running()) {
+    for (const { deployment, promise, container, node } of this.#world.running()) {
       const key = `${node.name} ${promise}`;
       const run = `${promise} ${container} ${this.#givers.get(`${promise} ${node.id}`)}`;
       const other = seen.get(run);
       if (other !== undefined)
-        this.#fail(`W1: ${container} of promise ${promise} runs twice: ${other} and ${key}`);
+        this.#fail(`W1: ${container} of ${deployment} (${promise}) runs twice: ${other} and ${key}`);
       seen.set(run, key);
     }
   }

@@ -11,6 +11,7 @@ import { randomStream } from "../world/random-stream.ts";
 import { lineageIn, parseVersion } from "../../src/core/watch/position.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { HistoryEvent } from "../../src/model/cohort/event.ts";
+import { isDeployment } from "../../src/model/deployment/workload.ts";
 import { deploymentName } from "../../src/model/deployment/spec.ts";
 import { watchSilenceMs, type WatchedDeployment, type WatchLine } from "../../src/model/watch/stream.ts";
 import { pause } from "../../src/ports/clock.ts";
@@ -107,7 +108,7 @@ export function leaderStates(world: World): ReadonlyMap<string, CohortState> {
     ({ agent }) => agent?.cohorts().filter((one) => one.isCurrentLeader) ?? [],
   );
   const living = leading.flatMap(({ state }) =>
-    state === undefined || state.status === "deleted" ? [] : state,
+    state === undefined || state.status === "deleted" || !isDeployment(state.spec) ? [] : state,
   );
   return new Map(living.map((state) => [deploymentName(state.spec), state]));
 }
@@ -167,16 +168,16 @@ export class WatchChecker {
   }
 
   /**
-   * Runs the final checks on a converged fleet, and disconnects the clients. After voters have lost state, or
-   * after a failed bootstrap, a client may keep a deployment that the fleet has forgotten, as `unsure`.
+   * Runs the final checks on a converged fleet, and disconnects the clients. After a failed bootstrap, or
+   * if it has lost entries, a client may keep a deployment that the fleet has forgotten, as `unsure`.
    */
-  async checkFinal(hasLostState = false): Promise<void> {
+  async checkFinal(lostEntries: readonly string[] = []): Promise<void> {
     const world = this.#world;
     const differences = (): readonly string[] => {
       for (const follower of this.#followers)
         if (world.clock.now() - follower.receivedAt > watchSilenceMs)
           follower.moveTo(defined(world.live[0], "a node"));
-      return this.#followers.flatMap((follower) => this.#differences(follower, hasLostState));
+      return this.#followers.flatMap((follower) => this.#differences(follower, lostEntries));
     };
     await world.until(() => differences().length === 0, 30_000, 250);
     this.violations.push(...differences());
@@ -193,11 +194,13 @@ export class WatchChecker {
 
   #differences(
     { states, events, unsure, missed, nodes }: WatchClient,
-    hasLostState: boolean,
+    lostEntries: readonly string[],
   ): readonly string[] {
     const leading = leaderStates(this.#world);
     const forgotten = new Set(
-      unsure?.filter((name) => (hasLostState || !this.#created.has(name)) && !leading.has(name)),
+      unsure?.filter(
+        (name) => (lostEntries.includes(name) || !this.#created.has(name)) && !leading.has(name),
+      ),
     );
     const found = [...states.keys()]
       .filter((name) => !leading.has(name) && !forgotten.has(name))

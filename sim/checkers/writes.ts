@@ -116,6 +116,12 @@ export class WriteLedger {
     this.#excused.add(requestId);
   }
 
+  /** Exempts the writes to a deployment that were acknowledged at or after `since`. */
+  excuseSince(deployment: string, since: number): void {
+    for (const { requestId, name, respondedAt = since } of this.#writes.values())
+      if (name === deployment && respondedAt >= since) this.excuse(requestId);
+  }
+
   isExcused(requestId: string): boolean {
     return this.#excused.has(requestId);
   }

@@ -24,12 +24,14 @@ const absent = "not-found";
 
 /** Writes each document from any node, also concurrently. The content of a write is its request ID. */
 export class DocumentUsers {
+  /** The names of the documents' cohorts. */
+  static readonly cohorts = names.map(documentCohortName);
   readonly #world: World;
   readonly #ledger: WriteLedger;
   readonly #rng: Rng;
   #requests = 0;
   /** The acknowledged writes that changed a document. */
-  readonly acknowledged: (AcknowledgedWrite & { readonly name: string })[] = [];
+  readonly acknowledged: (AcknowledgedWrite & { readonly name: string; readonly respondedAt: number })[] = [];
   /** Number of requests without a response so far. */
   pending = 0;
 
@@ -48,6 +50,12 @@ export class DocumentUsers {
       if (name === "config") void this.#setConfig(node, node.agent, requestId);
       else void this.#write(node, node.agent, name, requestId);
     }
+  }
+
+  /** Exempts the writes to a cohort's document that were acknowledged at or after `since`. */
+  excuseSince(cohort: string, since: number): void {
+    for (const { requestId, name, respondedAt } of this.acknowledged)
+      if (documentCohortName(name) === cohort && respondedAt >= since) this.#ledger.excuse(requestId);
   }
 
   /** Returns the violations of X6, and each disagreement between nodes. Call it once the fleet has converged. */
@@ -81,7 +89,8 @@ export class DocumentUsers {
     void checkDeadline(this.#world, node, requestId, response).then(() => (this.pending -= 1));
     const written = await this.#follow(node, requestId, what, response);
     if (written === undefined || (isDeletion && !written.changed)) return;
-    this.acknowledged.push({ requestId, name, what, sentAt, marker: isDeletion ? undefined : requestId });
+    const marker = isDeletion ? undefined : requestId;
+    this.acknowledged.push({ requestId, name, what, sentAt, respondedAt: this.#world.clock.now(), marker });
   }
 
   /** A config is a value in a store, which never merges, so only its errors are checked. */

@@ -8,6 +8,7 @@ import type { SimulatedNode, World } from "../world/world.ts";
 import type { Feature } from "./features.ts";
 import { Partitions, split } from "./partitions.ts";
 import { canSpare, isFullyReplicated } from "./redundancy.ts";
+import { RestoredDisk, takeSnapshot, type Snapshot } from "./restored-disk.ts";
 import type { Profile } from "./profile.ts";
 
 const lossyLink = {
@@ -63,10 +64,9 @@ export class Faults {
   #hasSplit = false;
   #lastLossAt = 0;
   #rolledBackAt = -Infinity;
-  /** Earlier states of the disks, for a quorum loss with an old disk. */
-  #images = new Map<SimulatedNode, ReturnType<SimulatedNode["disk"]["image"]>>();
-  /** Whether a node got an old disk during a quorum loss, in which case acknowledged writes may be gone. */
-  hasForgotten = false;
+  #snapshots: readonly Snapshot[] = [];
+  /** Set once a machine was restored at a moment when the fleet could not spare its disk. */
+  restored: RestoredDisk | undefined;
   count = 0;
   /** The nodes on which a fault or an operator may have stopped any replica. */
   readonly disturbed = new Set<SimulatedNode>();
@@ -90,8 +90,8 @@ export class Faults {
     ],
     ["agent kill", 0.04, (rng) => this.#hit(rng, (node) => this.#world.killAgent(node))],
     ["agent pause", 0.05, (rng) => this.#pause(rng)],
-    ["quorum loss", 0.05, (rng) => this.#loseQuorum(rng).length > 0],
-    ["quorum loss with an old disk", 0.06, (rng) => this.#loseQuorumAndState(rng)],
+    ["quorum loss", 0.05, (rng) => this.#powerOffAll(this.#pickQuorum(rng))],
+    ["restored machine", 0.08, (rng) => this.#restoreMachine(rng)],
     ["disk rollback", 0.1, (rng) => this.#scheduleRollback(rng)],
     ["full disk", 0.03, (rng) => this.#hit(rng, (node) => this.#fillDisk(node, 1_000 + rng.int(4_000)))],
     ["slow disk", 0.03, (rng) => this.#hit(rng, (node) => this.#slowDisk(node, durationMs(rng) * 3))],
@@ -204,6 +204,7 @@ export class Faults {
     this.#world.trace(`fault: ${fault}`);
     this.#world.occurred.add(fault);
     this.count += 1;
+    this.restored?.observe();
     if (!harmless.has(fault)) this.#ledger.canTie = true;
     if (!harmless.has(fault)) this.quorum.disturbed();
   }
@@ -377,33 +378,35 @@ export class Faults {
     this.#world.trace(`clock of ${node.name} is off by ${node.skewMs}`);
   }
 
-  /** Cuts the power of most voters of a cohort, and returns them. */
-  #loseQuorum(rng: Rng): readonly SimulatedNode[] {
+  /** Returns most voters of a cohort, as far as they have power. */
+  #pickQuorum(rng: Rng): readonly SimulatedNode[] {
     const world = this.#world;
     const leading = world.live.flatMap(
       ({ agent }) => agent?.cohorts().filter(({ isLeader }) => isLeader) ?? [],
     );
     const voters = pick(rng, leading)?.status().voters ?? [];
     const powered = world.nodes.filter(({ id, isPowered }) => isPowered && voters.includes(id));
-    const lost = shuffled(powered, rng).slice(0, Math.floor(voters.length / 2) + 1);
-    for (const node of lost) this.#powerOff(node);
-    return lost;
+    return shuffled(powered, rng).slice(0, Math.floor(voters.length / 2) + 1);
+  }
+
+  #powerOffAll(nodes: readonly SimulatedNode[]): boolean {
+    for (const node of nodes) this.#powerOff(node);
+    return nodes.length > 0;
   }
 
   /**
-   * Rolls back one disk per storm during a quorum loss. If several voters lost a change of the Raft membership,
-   * the old and the new voters could each continue as a separate cohort.
+   * Restores any machine from the snapshot that the previous call took, in half of the cases during a quorum loss.
+   * A storm does so only once. If several voters lost a change of the Raft membership, the old and the new
+   * voters could each continue as a separate cohort.
    */
-  #loseQuorumAndState(rng: Rng): boolean {
-    if (this.hasForgotten) return false;
-    const images = this.#images;
-    this.#images = new Map(this.#staying.map((node) => [node, node.disk.image()]));
-    const [node] = images.size === 0 ? [] : this.#loseQuorum(rng);
-    if (node === undefined) return false;
-    this.#world.trace(`${node.name} will come back with an old disk`);
-    node.disk.restore(images.get(node) ?? node.disk.image());
-    this.hasForgotten = true;
-    return true;
+  #restoreMachine(rng: Rng): boolean {
+    if (this.restored !== undefined) return false;
+    const world = this.#world;
+    const nodes = rng.int(2) === 0 ? this.#pickQuorum(rng) : shuffled(world.live, rng).slice(0, 1);
+    const snapshot = this.#snapshots.find(({ node }) => node === nodes[0] && node.agent !== undefined);
+    this.#snapshots = world.live.map((node) => takeSnapshot(world, node));
+    this.restored = snapshot && new RestoredDisk(world, snapshot, () => this.#powerOffAll(nodes));
+    return this.restored !== undefined;
   }
 
   /**
@@ -437,7 +440,7 @@ export class Faults {
   #scheduleRollback(rng: Rng): false {
     const world = this.#world;
     const node = pickVictim(world, rng, world.live);
-    // A sole voter is a majority, so its rollback belongs to the quorum loss with an old disk.
+    // A sole voter is a majority, so its rollback is the fault "restored machine".
     if (node?.agent?.cohorts().every((member) => member.status().voters.length > 1) !== true) return false;
     const image = node.disk.image();
     const ageMs = 1_000 + rng.int(4_000);

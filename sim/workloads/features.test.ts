@@ -1,13 +1,10 @@
 import { expect, test } from "bun:test";
 import { missingPairs, pairsOf } from "../checkers/coverage.ts";
-import { featureNames, featuresOf, permittedPairs, seedsWith } from "./features.ts";
+import { featureNames, featuresOf, seedsWith } from "./features.ts";
 
-test("the first 300 seeds select every permitted pair, and no excluded one", () => {
+test("the first 300 seeds select every pair of faults and features", () => {
   const storms = Array.from({ length: 300 }, (_, seed) => [...featuresOf(seed)]);
-  expect(missingPairs(permittedPairs, storms)).toEqual([]);
-  expect(missingPairs(pairsOf(featureNames), storms)).toEqual([
-    ["quorum loss with an old disk", "exclusive deployment"],
-  ]);
+  expect(missingPairs(pairsOf(featureNames), storms)).toEqual([]);
 });
 
 test("a pair is missing if its faults occur only in different storms", () => {
@@ -18,9 +15,6 @@ test("a pair is missing if its faults occur only in different storms", () => {
   expect(missingPairs(pairsOf(["drain", "join", "leave"]), storms)).toEqual([["drain", "leave"]]);
 });
 
-test("a search for seeds refuses an unknown name and an excluded pair", () => {
+test("a search for seeds refuses an unknown name", () => {
   expect(() => seedsWith(["drains"], 1).next()).toThrow('no fault or feature is called "drains"');
-  expect(() => seedsWith(["exclusive deployment", "quorum loss with an old disk"], 1).next()).toThrow(
-    "lease",
-  );
 });

@@ -2,7 +2,6 @@
  * The faults and features of storms. Each storm has a random subset, because one fault can hide another: a
  * fleet that keeps losing power never finishes a drain (Groce et al., "Swarm Testing", 2012).
  */
-import { missingPairs, pairsOf, type Pair } from "../checkers/coverage.ts";
 import { pick, randomStream } from "../world/random-stream.ts";
 
 /** The probability that a storm of average intensity has each fault. */
@@ -14,7 +13,7 @@ const faultShares = {
   "agent pause": 0.4,
   "kill at acknowledgement": 0.2,
   "quorum loss": 0.25,
-  "quorum loss with an old disk": 0.2,
+  "restored machine": 0.35,
   "disk rollback": 0.4,
   "full disk": 0.4,
   "slow disk": 0.4,
@@ -50,6 +49,8 @@ const setupShares = {
   "sleeping replicas": 0.25,
   "extra fields": 0.3,
   "watch clients": 0.15,
+  documents: 0.15,
+  "store clients": 0.15,
 } as const;
 
 export type Feature = keyof typeof faultShares | keyof typeof setupShares;
@@ -58,30 +59,15 @@ export const featureNames = Object.keys({ ...faultShares, ...setupShares }) as r
 /** Factors for the shares of all faults. The checks are strictest in a storm with few faults. */
 const intensities: readonly number[] = [0.1, 0.5, 1, 1, 1.5];
 
-/** The pairs that no storm combines. Every other pair must occur in the long run. */
-const excludedPairs: readonly (readonly [Feature, Feature, reason: string])[] = [
-  [
-    "exclusive deployment",
-    "quorum loss with an old disk",
-    "a majority that has forgotten a lease grants it again",
-  ],
-];
-
-export const permittedPairs: readonly Pair[] = missingPairs(pairsOf(featureNames), excludedPairs);
-
 export function featuresOf(seed: number): ReadonlySet<Feature> {
   const intensity = pick(randomStream(seed, "intensity"), intensities) ?? 1;
   const shares = { ...faultShares, ...setupShares };
-  const features = new Set(
+  return new Set(
     featureNames.filter(
       (name) =>
         randomStream(seed, `has ${name}`).next() < shares[name] * (name in faultShares ? intensity : 1),
     ),
   );
-  for (const [one, other] of excludedPairs)
-    if (features.has(one) && features.has(other))
-      features.delete(randomStream(seed, `${one} or ${other}`).int(2) === 0 ? one : other);
-  return features;
 }
 
 /** Yields the seeds whose storms have all of the named faults and features. */
@@ -90,8 +76,5 @@ export function* seedsWith(names: readonly string[], from: number, step = 1): Ge
   const [unknown] = wanted.difference(new Set(featureNames));
   if (unknown !== undefined)
     throw new Error(`no fault or feature is called "${unknown}"; there are: ${featureNames.join(", ")}`);
-  for (const [one, other, reason] of excludedPairs)
-    if (wanted.has(one) && wanted.has(other))
-      throw new Error(`no storm has both "${one}" and "${other}": ${reason}`);
   for (let seed = from; ; seed += step) if (wanted.isSubsetOf(featuresOf(seed))) yield seed;
 }

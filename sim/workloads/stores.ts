@@ -4,6 +4,7 @@
  */
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import type { Holding } from "../../src/model/storage/lock.ts";
+import { cohortKeyOf } from "../../src/model/storage/store.ts";
 import { ProblemError } from "../../src/model/problems/problem.ts";
 import type { Agent } from "../../src/node/agent.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
@@ -17,11 +18,56 @@ import { checkDeadline } from "../checkers/deadline.ts";
 
 const store = { namespace: "default", name: "tally" };
 
-interface Scenario {
+/** Two clients on every node: one takes the lock, and one increments the counter. */
+export class StoreClients {
+  /** The name of the store's cohort. */
+  static readonly cohort = cohortKeyOf(store).name;
   readonly world: World;
   readonly rng: Rng;
-  readonly checker: StoreChecker;
-  isOver: boolean;
+  readonly checker = new StoreChecker();
+  readonly stopped = new AbortController();
+  readonly #served = new WeakSet<Agent>();
+
+  constructor(world: World, rng: Rng) {
+    this.world = world;
+    this.rng = rng;
+  }
+
+  /** Starts the clients of each agent that has none yet. */
+  act(): void {
+    for (const node of this.world.nodes) {
+      const { agent } = node;
+      if (agent === undefined || this.#served.has(agent)) continue;
+      this.#served.add(agent);
+      for (const work of [hold, count]) void this.#repeat(work, node, agent);
+    }
+  }
+
+  /** Waits for another lock holder and another increment. Returns the problem if they do not come. */
+  async awaitProgress(observe = (): void => {}): Promise<readonly string[]> {
+    this.act();
+    const before = this.checker.counts;
+    const makesProgress = (): boolean => {
+      observe();
+      return this.checker.counts.holdings > before.holdings && this.checker.counts.writes > before.writes;
+    };
+    return (await this.world.until(makesProgress, 90_000, 200))
+      ? []
+      : ["the store makes no progress after the faults end"];
+  }
+
+  stop(): void {
+    this.stopped.abort();
+  }
+
+  async #repeat(work: typeof hold, node: SimulatedNode, agent: Agent): Promise<void> {
+    while (!this.stopped.signal.aborted && node.agent === agent) {
+      await work(this, node, agent).catch((error: unknown) => {
+        if (node.agent === agent && !(error instanceof ProblemError)) this.world.failures.push(String(error));
+      });
+      await pause(this.world.clock, this.rng.int(2_000));
+    }
+  }
 }
 
 /**
@@ -43,55 +89,29 @@ export async function storeStorm(seed: number, slowest = 0.9, shape: FleetShape 
     recoverAfterMs: 5_000,
     ...shape,
   });
-  const scenario: Scenario = { world, rng, checker: new StoreChecker(), isOver: false };
-  const { checker } = scenario;
-  const busy = new Set<Agent>();
-  const startClients = (): void => {
-    for (const node of world.nodes) {
-      const { agent } = node;
-      if (agent === undefined || busy.has(agent)) continue;
-      busy.add(agent);
-      for (const work of [hold, count])
-        void (async () => {
-          while (!scenario.isOver && node.agent === agent) {
-            await work(scenario, node, agent).catch((error: unknown) => {
-              if (node.agent === agent && !(error instanceof ProblemError))
-                world.failures.push(String(error));
-            });
-            await pause(world.clock, rng.int(2_000));
-          }
-        })();
-    }
-  };
+  const clients = new StoreClients(world, rng);
   try {
     await world.boot();
     for (let round = 0; round < 30; round++) {
-      startClients();
+      clients.act();
       await world.run(rng.int(4_000));
       await injectFault(world, rng);
       // Repair regularly, so that there is a quorum most of the time.
       if (round % 6 === 5) await repairAll(world);
     }
     await repairAll(world);
-    startClients();
-    const before = checker.counts;
-    const makesProgress = (): boolean =>
-      checker.counts.holdings > before.holdings && checker.counts.writes > before.writes;
-    const stuck = (await world.until(makesProgress, 90_000, 200))
-      ? []
-      : ["the store makes no progress after the faults end"];
     return {
       problems: [
-        ...stuck,
+        ...(await clients.awaitProgress()),
         ...(await awaitVoters(world)),
-        ...checker.violations,
+        ...clients.checker.violations,
         ...new HistoryChecker(world).finish(),
         ...world.failures,
       ],
-      ...checker.counts,
+      ...clients.checker.counts,
     };
   } finally {
-    scenario.isOver = true;
+    clients.stop();
     await world.close();
   }
 }
@@ -106,8 +126,8 @@ export async function repairAll(world: World): Promise<void> {
  * measures the lease on its node's clock, starting before it sends the request. The client keeps using the
  * lease even if the node's agent dies.
  */
-async function hold(scenario: Scenario, node: SimulatedNode, agent: Agent): Promise<void> {
-  const { world, rng, checker } = scenario;
+async function hold(clients: StoreClients, node: SimulatedNode, agent: Agent): Promise<void> {
+  const { world, rng, checker } = clients;
   const reading = new AbortController();
   const rate = world.options.clockRates?.[node.index - 1] ?? 1;
   const openedAt = world.clock.now();
@@ -115,7 +135,7 @@ async function hold(scenario: Scenario, node: SimulatedNode, agent: Agent): Prom
     lock: "a",
     by: node.name,
     keep: true,
-    signal: reading.signal,
+    signal: AbortSignal.any([reading.signal, clients.stopped.signal]),
   });
   void checkDeadline(world, node, "lock", locking);
   const result = await locking;
@@ -147,7 +167,11 @@ async function hold(scenario: Scenario, node: SimulatedNode, agent: Agent): Prom
   if (node.agent === agent) await agent.stores.unlock(store, holding);
 }
 
-async function count({ world, rng, checker }: Scenario, node: SimulatedNode, agent: Agent): Promise<void> {
+async function count(
+  { world, rng, checker }: StoreClients,
+  node: SimulatedNode,
+  agent: Agent,
+): Promise<void> {
   const least = checker.greatest;
   const read = await agent.stores.get(store, "count", {});
   if (!read.ok && read.error.code !== "not-found") return;

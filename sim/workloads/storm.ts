@@ -4,6 +4,8 @@
  */
 import { scanIntervalMs } from "../../src/core/bootstrap/recovery/leftover-scanner.ts";
 import { defaultCohortOptions } from "../../src/core/cohort/options.ts";
+import type { CohortState } from "../../src/core/cohort/state.ts";
+import { deploymentName } from "../../src/model/deployment/spec.ts";
 import { defined } from "../../src/model/assert.ts";
 import {
   activity,
@@ -26,10 +28,12 @@ import { WatchChecker } from "../checkers/watch.ts";
 import { WriteLedger } from "../checkers/writes.ts";
 import { randomStream } from "../world/random-stream.ts";
 import { farLink, lanLink, World } from "../world/world.ts";
+import { DocumentUsers } from "./documents.ts";
 import { Faults } from "./faults.ts";
 import { MovingTags } from "./moving-tags.ts";
 import type { Feature } from "./features.ts";
 import { isFailing, profileOf, type Profile } from "./profile.ts";
+import { StoreClients } from "./stores.ts";
 import { Users } from "./users.ts";
 import { staleFiles } from "./extra-fields.ts";
 import { HistoryChecker } from "../checkers/history.ts";
@@ -60,11 +64,10 @@ export interface StormResult {
 
 const stormMs = 25_000;
 /**
- * Matches violations of the invariants that cannot hold once most voters have lost their state: W1, W2, W3
- * and W7 (`checkers/safety.ts`) and X1 to X6 (`checkers/writes.ts`). W1 is included because a cohort that has
- * lost state reuses promise IDs. It also reuses event numbers, which voids W5 of `checkers/watch.ts`.
+ * Matches the violations that follow when a cohort loses committed entries: it reuses log indexes, promise IDs,
+ * event numbers and fencing tokens, and may have forgotten a running replica.
  */
-const voidedByDataLoss = /(?:(?<!watch )\bW[1237]|\bX[1-6]|watch W5):/;
+const followsLostEntries = /(?<!watch )\bW(?:1|2|7|9|10):|watch W5:/;
 /** These features take effect from a storm's start. */
 const constantFeatures: readonly Feature[] = [
   "long round trips",
@@ -75,6 +78,8 @@ const constantFeatures: readonly Feature[] = [
   "immovable replicas",
   "extra fields",
   "watch clients",
+  "store clients",
+  "documents",
 ];
 const recoverAfterMs = 3_000;
 /**
@@ -105,6 +110,8 @@ const balanceMs = 5 * defaultCohortOptions.balanceMs + 35_000;
 const moveMs = 5_000;
 const rebalanceRoundsMax = 6;
 const stepMs = 250;
+/** The probability in each step that a document is written. */
+const documentRate = 0.05;
 
 export async function storm({ seed, trace, large, profile: given }: StormOptions): Promise<StormResult> {
   const profile = profileOf(seed, {
@@ -166,6 +173,8 @@ class Storm {
   readonly #inPlace: InPlaceChecker | undefined;
   readonly #sleep: SleepChecker | undefined;
   readonly #users: Users;
+  readonly #documents: DocumentUsers | undefined;
+  readonly #store: StoreClients | undefined;
   readonly #tags: MovingTags | undefined;
   readonly #faults: Faults;
 
@@ -180,6 +189,10 @@ class Storm {
     this.#ledger = new WriteLedger(world);
     const { features } = profile;
     this.#exclusive = features.has("exclusive deployment") ? new ExclusiveChecker(world) : undefined;
+    this.#store = features.has("store clients")
+      ? new StoreClients(world, randomStream(world.options.seed, "store clients"))
+      : undefined;
+    this.#documents = features.has("documents") ? new DocumentUsers(world, this.#ledger) : undefined;
     this.#faults = new Faults(world, this.#ledger, profile);
     this.#inPlace = features.has("immovable replicas")
       ? new InPlaceChecker(world, this.#faults.disturbed)
@@ -204,6 +217,8 @@ class Storm {
       watch?.act();
       this.#sleep?.act(world);
       this.#users.act();
+      this.#store?.act();
+      this.#documents?.act(documentRate);
       await this.#faults.act();
       this.#recordFeatures();
       await world.run(stepMs);
@@ -211,7 +226,9 @@ class Storm {
     }
     world.sickness = 0;
     await this.#faults.end();
-    if (this.#faults.hasForgotten) await this.#recoverByHand();
+    if (this.#faults.restored !== undefined) await this.#recoverByHand();
+    problems.push(...((await this.#store?.awaitProgress(() => this.#runChecks())) ?? []));
+    this.#store?.stop();
     if (features.has("failing version")) await this.#repairFailingVersions();
     const from = world.clock.now();
     // Observe after every simulated event, so that no short-lived state is missed. When three lineages merge,
@@ -224,28 +241,13 @@ class Storm {
     const convergedMs = world.clock.now() - from;
     if (!hasConverged)
       problems.push(
-        `not converged: ${difference(world, this.#ledger, this.#deployments) ?? "some requests are still pending"}`,
+        `not converged: ${difference(world, this.#ledger, this.#cohorts) ?? "some requests are still pending"}`,
       );
     else {
-      await watch?.checkFinal(this.#faults.hasForgotten);
+      await watch?.checkFinal(this.#exempt.map(({ spec }) => deploymentName(spec)));
       await this.#checkIdle(problems);
     }
-    await this.#ledger.checkFinal(this.#deployments);
-    const isKept = (violation: string): boolean =>
-      !this.#faults.hasForgotten || !voidedByDataLoss.test(violation);
-    problems.push(
-      ...this.#safety.violations.filter(isKept),
-      ...(this.#faults.hasForgotten ? [] : this.#lostState.violations()),
-      ...this.#network.violations,
-      ...this.#faults.quorum.violations(),
-      ...this.#history.finish(this.#faults.hasForgotten),
-      ...this.#ledger.violations.filter(isKept),
-      ...(this.#exclusive?.violations ?? []),
-      ...(this.#inPlace?.violations ?? []),
-      ...(this.#sleep?.violations ?? []),
-      ...(watch?.violations.filter(isKept) ?? []),
-      ...world.failures,
-    );
+    problems.push(...(await this.#violations(watch)), ...world.failures);
     return {
       seed: world.options.seed,
       occurred: [...world.occurred],
@@ -273,6 +275,50 @@ class Storm {
   /** All deployments that the fleet should run. */
   get #deployments(): readonly string[] {
     return [...this.#profile.deployments, ...(this.#inPlace === undefined ? [] : InPlaceChecker.names)];
+  }
+
+  /** The names of all cohorts that the users have asked for. */
+  get #cohorts(): readonly string[] {
+    return [
+      ...this.#deployments,
+      ...(this.#store === undefined ? [] : [StoreClients.cohort]),
+      ...(this.#documents === undefined ? [] : DocumentUsers.cohorts),
+    ];
+  }
+
+  /** The cohorts that may have lost entries with a restored disk. */
+  get #exempt(): readonly CohortState[] {
+    return this.#faults.restored?.exempt ?? [];
+  }
+
+  /** Runs the checkers' last checks, and returns all their violations that no restored disk explains. */
+  async #violations(watch: WatchChecker | undefined): Promise<readonly string[]> {
+    const isExempt = (name: string): boolean => this.#exempt.some(({ spec }) => spec.name === name);
+    const names = this.#exempt.map(({ spec }) => deploymentName(spec));
+    const mentions = [...names, ...this.#exempt.map(({ deployment }) => deployment)];
+    const isKept = (violation: string): boolean =>
+      !followsLostEntries.test(violation) || !mentions.some((one) => violation.includes(one));
+    for (const { spec } of this.#exempt)
+      for (const writes of [this.#ledger, this.#documents])
+        writes?.excuseSince(spec.name, this.#faults.restored?.takenAt ?? 0);
+    const documents = (await this.#documents?.checkFinal()) ?? [];
+    await this.#ledger.checkFinal(this.#deployments);
+    return [
+      ...[
+        ...this.#safety.violations,
+        ...(this.#exclusive?.violations ?? []),
+        ...(watch?.violations ?? []),
+      ].filter(isKept),
+      ...this.#lostState.violations(this.#faults.restored?.node.name),
+      ...this.#network.violations,
+      ...this.#faults.quorum.violations(),
+      ...this.#history.finish(names),
+      ...this.#ledger.violations,
+      ...documents,
+      ...(isExempt(StoreClients.cohort) ? [] : (this.#store?.checker.violations ?? [])),
+      ...(this.#inPlace?.violations ?? []),
+      ...(this.#sleep?.violations ?? []),
+    ];
   }
 
   /** Runs `muster recover` for each deployment whose voters have lost too much to elect a leader. */
@@ -329,6 +375,7 @@ class Storm {
   }
 
   #runChecks(): void {
+    this.#faults.restored?.observe();
     this.#safety.check();
     this.#network.check();
     this.#history.check();
@@ -340,7 +387,8 @@ class Storm {
   #hasConverged(): boolean {
     this.#runChecks();
     return (
-      this.#users.pending === 0 && difference(this.#world, this.#ledger, this.#deployments) === undefined
+      this.#users.pending + (this.#documents?.pending ?? 0) === 0 &&
+      difference(this.#world, this.#ledger, this.#cohorts) === undefined
     );
   }
 
@@ -391,7 +439,7 @@ class Storm {
     await world.run(calmMs);
     this.#runChecks();
     const deployments = this.#deployments;
-    const gone = difference(world, this.#ledger, deployments);
+    const gone = difference(world, this.#ledger, this.#cohorts);
     if (gone !== undefined) problems.push(`diverged after convergence: ${gone}`);
     const routeDifference = networkDifference(world, this.#ledger, deployments);
     if (gone === undefined && routeDifference !== undefined) problems.push(`N2: ${routeDifference}`);

@@ -1,0 +1,109 @@
+/**
+ * Restores a machine from a snapshot during a storm, and decides which cohorts may have lost writes for a reason
+ * that docs/reference/guarantees.md lists as unpreventable.
+ */
+import type { CohortState } from "../../src/core/cohort/state.ts";
+import type { DeploymentId } from "../../src/model/ids.ts";
+import type { CohortMember } from "../../src/node/cohorts/cohort-member.ts";
+import type { SimulatedNode, World } from "../world/world.ts";
+
+/** A member's state and Raft voters at one moment. */
+interface Position {
+  readonly state: CohortState;
+  readonly voters: readonly string[];
+}
+
+type Positions = ReadonlyMap<DeploymentId, Position>;
+
+/** A cohort whose newest entries the restored machine has lost. */
+interface Loss {
+  readonly state: CohortState;
+  /** The other members that have these entries, and have been available ever since. */
+  holders: readonly { readonly node: SimulatedNode; readonly life: SimulatedNode["life"] }[];
+}
+
+export interface Snapshot {
+  readonly node: SimulatedNode;
+  readonly takenAt: number;
+  readonly image: ReturnType<SimulatedNode["disk"]["image"]>;
+  readonly positions: Positions;
+}
+
+export function takeSnapshot(world: World, node: SimulatedNode): Snapshot {
+  return { node, takenAt: world.clock.now(), image: node.disk.image(), positions: positionsOf(node) };
+}
+
+/**
+ * A cohort is exempt only if the restored machine has lost entries that most voters lack, and if no member with
+ * these entries stays available until the machine has caught up. In every other case, all checks apply.
+ */
+export class RestoredDisk {
+  readonly #world: World;
+  readonly node: SimulatedNode;
+  #pending: readonly Loss[];
+  /** The time of the snapshot. Earlier writes are never exempt. */
+  readonly takenAt: number;
+  readonly exempt: CohortState[] = [];
+
+  /** Restores the snapshot. `powerOff` cuts the power of its machine, and possibly of others. */
+  constructor(world: World, { node, takenAt, image, positions }: Snapshot, powerOff: () => void) {
+    this.#world = world;
+    this.node = node;
+    this.takenAt = takenAt;
+    this.#pending = [...positionsOf(node)].flatMap(([id, now]) => this.#lossOf(now, positions.get(id)) ?? []);
+    powerOff();
+    world.trace(`disk of ${node.name} is restored to ${takenAt.toFixed(0)} ms`);
+    node.disk.restore(image);
+    this.observe();
+  }
+
+  /** Call after every fault, and regularly until the fleet has converged. */
+  observe(): void {
+    for (const loss of this.#pending) {
+      loss.holders = loss.holders.filter(({ node, life }) => node.life === life && this.#isAvailable(node));
+      if (loss.holders.length > 0) continue;
+      this.#world.trace(`no available member has the lost entries of ${loss.state.spec.name}`);
+      this.exempt.push(loss.state);
+    }
+    this.#pending = this.#pending.filter((loss) => loss.holders.length > 0 && !this.#hasCaughtUp(loss));
+  }
+
+  #lossOf({ state, voters }: Position, before: Position | undefined): Loss | undefined {
+    if (before?.state.group === state.group && before.state.index === state.index) return undefined;
+    const holders = this.#world.live.filter((node) => {
+      const own = positionsOf(node).get(state.deployment)?.state;
+      return node !== this.node && own?.group === state.group && own.index >= state.index;
+    });
+    const hasSameVoters = before === undefined || before.voters.join() === voters.join();
+    if (hasSameVoters && holders.filter(({ id }) => voters.includes(id)).length > voters.length / 2)
+      return undefined;
+    return { state, holders: holders.map((node) => ({ node, life: node.life })) };
+  }
+
+  #isAvailable({ id, life, disk }: SimulatedNode): boolean {
+    const { net, nodes, options } = this.#world;
+    const isCutOff = nodes.some((other) => net.isCut(id, other.id) || net.isCut(other.id, id));
+    return !life.isOver && !life.isStopped && !disk.isFull && !isCutOff && net.link === options.link;
+  }
+
+  #hasCaughtUp({ state: { deployment }, holders }: Loss): boolean {
+    const followed = (node: SimulatedNode): readonly string[] =>
+      (node.agent?.cohorts() ?? [])
+        .filter((member) => member.state?.deployment === deployment && hasOtherLeader(member, this.node))
+        .map(({ id, state }) => `${id} ${state?.index}`);
+    return holders.some(({ node }) => followed(node).some((one) => followed(this.node).includes(one)));
+  }
+}
+
+function hasOtherLeader({ leader }: CohortMember, node: SimulatedNode): boolean {
+  return leader !== undefined && leader !== node.id;
+}
+
+function positionsOf({ agent }: SimulatedNode): Positions {
+  return new Map(
+    (agent?.cohorts() ?? []).flatMap((member) => {
+      const { state } = member;
+      return state === undefined ? [] : [[state.deployment, { state, voters: member.status().voters }]];
+    }),
+  );
+}
