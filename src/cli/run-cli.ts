@@ -88,6 +88,7 @@ async function withSpecificHint(
   program: Program | undefined,
   context: CliContext,
 ): Promise<ReportedProblem> {
+  if (problem.isOutcomeUnknown === true) return problem;
   // Do not log in to a remote machine only to improve a hint.
   if (program === undefined || context.remote?.isOpen() === false) return problem;
   delete context.onStale;

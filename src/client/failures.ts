@@ -8,6 +8,8 @@ export class Interrupted extends Error {
   override readonly name = "Interrupted";
 }
 
+export class InterruptedWrite extends Interrupted {}
+
 /** No agent listens on the socket, or this user may not open it. */
 export class AgentUnreachable extends Error {
   override readonly name = "AgentUnreachable";

@@ -5,6 +5,7 @@ import type { Run } from "../../src/model/jobs/job.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
+import { InterruptedWrite } from "../../src/client/failures.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
@@ -98,6 +99,44 @@ describe.skipIf(missing.length > 0)("the loss of a machine", () => {
       return true;
     });
     expect((await fleet.text(watcher, "logs", "count/0", "--tail", "3")).trim().split("\n").length).toBe(3);
+  });
+
+  test("a paused agent drops a restore that has failed, and a change whose client has left", async () => {
+    const { snapshots } = fleet.client("n1");
+    const dataOf = (name: string) => ({ namespace: "default", name });
+    const take = async (name: string) => {
+      const begun = await snapshots.take({ of: dataOf(name) });
+      await waitFor(
+        `a snapshot of ${name}`,
+        async () => (await snapshots.operation(begun)).stage === "done" || notYet("running"),
+      );
+      return begun;
+    };
+    for (const [name, node] of [
+      ["source", "n1"],
+      ["target", "n2"],
+    ] as const)
+      await apply(name, { image: fleet.image, mounts: ["data:/data"], place: { on: [`node=${node}`] } });
+    const snapshot = await take("source");
+    // This gives n1 a recent reading of n2's clock. Without one, n1 would not send the restore at all.
+    await take("target");
+    const pids = fleet.agentPids("n2");
+    for (const pid of pids) process.kill(pid, "SIGSTOP");
+    const [restore, cordon] = await Promise.allSettled([
+      snapshots.restore({ snapshot, into: dataOf("target"), replace: true }),
+      fleet.client("n2").withTimeout(500).setAvailability("n3", "cordoned"),
+    ]);
+    for (const pid of pids) process.kill(pid, "SIGCONT");
+    await fleet.untilAllAlive();
+    await waitFor(
+      "n2 lists its operations",
+      async () => (await snapshots.list({})).unreachable.length === 0 || notYet("no response"),
+    );
+    const { operations } = await snapshots.list({});
+    expect(operations.map(({ kind }) => kind)).not.toContain("restore");
+    expect(JSON.stringify(await fleet.nodes("n3"))).not.toContain("cordoned");
+    expect(restore).toMatchObject({ reason: { problem: { isOutcomeUnknown: true } } });
+    expect(cordon).toMatchObject({ reason: expect.any(InterruptedWrite) });
   });
 
   test("a host process runs without an image, and outlives its agent", async () => {

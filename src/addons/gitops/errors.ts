@@ -1,7 +1,7 @@
 /** Classifies the errors of a round, and formats them for the status. */
 import { CommandFailure } from "../../client/failures.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ProblemError, hasUnknownOutcome } from "../../model/problems/problem.ts";
 
 /** Limits that keep the status within one store value. */
 export const lineLengthMax = 400;
@@ -26,7 +26,7 @@ export function isCausedByCommit(error: unknown): boolean {
   if (error instanceof AggregateError) return error.errors.every(isCausedByCommit);
   return (
     error instanceof CommandFailure ||
-    (error instanceof ProblemError && refusingCodes.includes(error.problem.code))
+    (error instanceof ProblemError && refusingCodes.includes(error.problem.code) && !hasUnknownOutcome(error))
   );
 }
 

@@ -8,9 +8,10 @@
 import { AgentUnreachable } from "../../client/failures.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { tokenConnector } from "../../client/connection/connector.ts";
-import { ProblemError, type Problem } from "../../model/problems/problem.ts";
+import { ProblemError, withUnknownOutcome, type Problem } from "../../model/problems/problem.ts";
 import { tokenHeader, unknownTokenProblem } from "../../model/permissions/token.ts";
 import type { SelfView } from "../../model/permissions/caller.ts";
+import { errorCode } from "../../model/error-message.ts";
 
 /**
  * Limits on concurrent requests and streams, in total (`all`) and per token. The total stays below the 300
@@ -123,7 +124,13 @@ export class TokenHolder {
       // Idle connections would count against the agent's connection limit.
       keepalive: false,
     }).catch((cause: unknown) => {
-      throw new ProblemError(this.#unreachable, { cause });
+      const isUnsent =
+        request.method === "GET" || ["ENOENT", "ECONNREFUSED"].includes(errorCode(cause) ?? "");
+      const next = "check the result before you repeat the request";
+      throw new ProblemError(
+        isUnsent ? this.#unreachable : withUnknownOutcome({ ...this.#unreachable, next }),
+        { cause },
+      );
     });
     if (response.status === 401) setImmediate(() => this.end());
     return response;

@@ -3,7 +3,7 @@ import { Interrupted } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { ApplicationKey } from "../../model/deployment/release.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ProblemError, hasUnknownOutcome } from "../../model/problems/problem.ts";
 import type { SeveralWrites } from "../batch-writes.ts";
 import type { PendingChange, ReleaseOptions, Work } from "../kind.ts";
 import { hasDeployments, historyTimeoutMs, withCurrentOutcome } from "./history.ts";
@@ -38,7 +38,8 @@ export class ReleaseRecorder {
         if (isAtomic !== true)
           return void this.warnings.push(`${message}; this apply cannot be undone as a whole`);
         if (!(error instanceof ProblemError)) throw error;
-        throw new ProblemError({ ...error.problem, message: `nothing was applied: ${message}` });
+        const result = hasUnknownOutcome(error) ? "the apply stopped" : "nothing was applied";
+        throw new ProblemError({ ...error.problem, message: `${result}: ${message}` });
       });
     }
   }

@@ -6,6 +6,7 @@ import {
   AgentUnreachable,
   CommandFailure,
   Interrupted,
+  InterruptedWrite,
   type ReportedProblem,
 } from "../../client/failures.ts";
 import { withVolumeNames } from "../../format/volume-names.ts";
@@ -106,7 +107,12 @@ function reportOf(error: unknown): FailureReport {
   if (error instanceof Interrupted) {
     const next = "the request may still have been applied; check with muster ps";
     return {
-      problem: { code: "interrupted", message: error.message, next },
+      problem: {
+        code: "interrupted",
+        message: error.message,
+        next,
+        ...(error instanceof InterruptedWrite && { isOutcomeUnknown: true }),
+      },
       exitCode: exitCodes.interrupted,
     };
   }

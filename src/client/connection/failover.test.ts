@@ -57,7 +57,13 @@ function machines(
       };
     },
   });
-  return { client: new MusterClient(ways), heard: received, opened };
+  return {
+    client: new MusterClient(ways),
+    local: new MusterClient(join(directory, "n1")),
+    directory,
+    heard: received,
+    opened,
+  };
 }
 
 test("concurrent requests share one search for a reachable machine", async () => {
@@ -109,8 +115,37 @@ test("a followed log fails after every machine has dropped it", async () => {
 test("the error for a retried write mentions the first attempt", async () => {
   const { client } = machines(["", whole('{"problem":{"code":"not-found","message":"gone"}}', 404)]);
   await expect(client.delete(key)).rejects.toMatchObject({
-    problem: { code: "not-found", next: expect.stringContaining("first sent to ssh://n1") },
+    problem: {
+      code: "not-found",
+      isOutcomeUnknown: true,
+      next: expect.stringContaining("first sent to ssh://n1"),
+    },
   });
+});
+
+test.each(["", cut("{")])(
+  "a write to a local agent that ends its response at %j has an unknown outcome",
+  async (response) => {
+    const { local } = machines([response]);
+    for (const write of [() => local.scale(key, 3), () => local.restartReplica(key, 0)])
+      await expect(write()).rejects.toMatchObject({
+        problem: {
+          isOutcomeUnknown: true,
+          message: expect.stringContaining("may"),
+          next: expect.not.stringContaining("try again"),
+        },
+      });
+    expect(await local.nodes().catch((error: unknown) => error)).not.toHaveProperty(
+      "problem.isOutcomeUnknown",
+    );
+  },
+);
+
+test("a write to a socket without an agent is certainly not applied", async () => {
+  const client = new MusterClient(join(machines([]).directory, "none"));
+  const error = await client.scale(key, 3).catch((cause: unknown) => cause);
+  expect(error).toBeInstanceOf(AgentUnreachable);
+  expect(error).not.toHaveProperty("problem.isOutcomeUnknown");
 });
 
 test("a write without a request id is not retried on another machine", async () => {

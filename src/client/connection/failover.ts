@@ -3,9 +3,16 @@
  * agent.
  */
 import type { Route } from "../../api/routes.ts";
-import { hasCode, ProblemError, withNext } from "../../model/problems/problem.ts";
-import { AgentUnresponsive, AgentUnreachable } from "../failures.ts";
+import {
+  hasCode,
+  ProblemError,
+  withNext,
+  afterUnknownAttempt,
+  withUnknownOutcome,
+} from "../../model/problems/problem.ts";
+import { AgentUnresponsive, AgentUnreachable, Interrupted, InterruptedWrite } from "../failures.ts";
 import type { AgentConnection, Connector } from "./connector.ts";
+import { errorCode } from "../../model/error-message.ts";
 
 /**
  * Whether a request can be retried. `keyed` is a write with an idempotency key, which every node
@@ -31,6 +38,9 @@ export function idempotencyOf(route: Route, headers: Readonly<Record<string, str
   return "idempotency-key" in headers ? "keyed" : "once";
 }
 
+/** The connections that have had a response, and so may have an idle socket in Bun's pool. */
+const used = new WeakSet<AgentConnection>();
+
 /**
  * Calls `request`, and fails over to the next agent if the current agent is gone. Each agent is tried once.
  * The first agent may be tried a second time, after all others have failed.
@@ -51,13 +61,18 @@ export async function withFailover<T>(
       if (maybeAppliedOn !== undefined && connection.caller !== maybeAppliedOn.caller)
         throw otherCaller(connection, maybeAppliedOn);
       try {
-        return await request(connection);
+        const response = await request(connection);
+        used.add(connection);
+        return response;
       } catch (error) {
+        if (idempotency !== "read" && error instanceof Interrupted)
+          throw new InterruptedWrite(error.message, { cause: error.cause });
         // Over HTTPS, requests go through a replica of an API proxy. `unreachable` can mean that only that
         // replica cannot reach its agent. Other replicas may still work, so retry.
         const isLost =
           connection.refusalOf !== undefined && idempotency !== "once" && hasCode(error, "unreachable");
-        if (connection.host === undefined || !(isGone(error) || isLost)) throw error;
+        if (connection.host === undefined) throw localFailure(connection, idempotency, error);
+        if (!(isGone(error) || isLost)) throw error;
         if (idempotency === "once") throw isRefusal(error) ? error : notSentAgain(connection, error);
         connector.markFailed(connection);
         if (tries > connector.count) throw error;
@@ -113,13 +128,29 @@ function isRefusal(error: unknown): boolean {
   return hasCode(error, "stopping");
 }
 
+/** Marks the outcome of a write as unknown if the local agent may have read the request, but did not respond. */
+function localFailure(connection: AgentConnection, idempotency: Idempotency, error: unknown): unknown {
+  if (idempotency === "read" || !(error instanceof AgentUnreachable || error instanceof AgentUnresponsive))
+    return error;
+  // Bun resends a keyed write if its reused socket breaks, and reports only the failure of the second attempt.
+  const mayBeResent = idempotency === "keyed" && used.has(connection);
+  if (!mayBeResent && ["ENOENT", "ECONNREFUSED", "EACCES"].includes(errorCode(error.cause) ?? ""))
+    return error;
+  const hint = error.problem.next?.replace(/(, then )?try again.*/, "") ?? "";
+  const next = [hint, "check the result before you repeat the request"].filter(Boolean).join("; ");
+  const problem = withUnknownOutcome(withNext(error.problem, next));
+  const Failure = error instanceof AgentUnreachable ? AgentUnreachable : AgentUnresponsive;
+  return new Failure(problem, { cause: error.cause });
+}
+
 function afterAttemptAt(host: string, error: unknown): unknown {
+  if (error instanceof Interrupted) return new InterruptedWrite(error.message, { cause: error.cause });
+  if (!(error instanceof AgentUnreachable || error instanceof ProblemError)) return error;
   const advice = `the request was first sent to ${host}, and may have been applied there: check before you retry`;
-  if (error instanceof AgentUnreachable)
-    return new AgentUnreachable(withNext(error.problem, `${advice}; ${error.problem.next ?? ""}`));
-  return error instanceof ProblemError
-    ? new ProblemError(withNext(error.problem, advice), { cause: error })
-    : error;
+  const problem = afterUnknownAttempt(error.problem);
+  return error instanceof AgentUnreachable
+    ? new AgentUnreachable(withNext(problem, `${advice}; ${error.problem.next ?? ""}`))
+    : new ProblemError(withNext(problem, advice), { cause: error });
 }
 
 function otherCaller(next: AgentConnection, first: AgentConnection): ProblemError {
@@ -138,6 +169,7 @@ function notSentAgain({ host, refusalOf }: AgentConnection, cause: unknown): Pro
         ? cause.message
         : `the connection to the agent on ${host} was lost before it responded`,
       next: "the request may have been applied, so it was not sent to another machine: check before you retry",
+      isOutcomeUnknown: true,
     },
     { cause },
   );

@@ -34,7 +34,7 @@ export async function unlessHung<T>(
       throw new AgentUnresponsive({
         code: "unreachable",
         message: `the agent on ${connection.host ?? connection.socketPath} accepts connections but does not respond`,
-        next: "check the agent's process, whose id is in muster.pid in the data directory; if the process resumes, the request may still be applied",
+        next: "check the agent's process, whose id is in muster.pid in the data directory",
       });
   }
 }

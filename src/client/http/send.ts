@@ -39,6 +39,10 @@ export async function send<const R extends Route>(
 ): Promise<Response> {
   const { body, archive, content } = sent;
   const { method, address } = targetOf(route, sent);
+  const idempotency = idempotencyOf(route, options.headers);
+  // A hung agent drops a write only if the connection is closed by the time it resumes.
+  const givenUp = idempotency === "read" ? undefined : new AbortController();
+  const signal = givenUp ? AbortSignal.any([givenUp.signal, options.signal ?? []].flat()) : options.signal;
   let response: Response;
   try {
     const pending = (isFollowed(sent) || /^GET .*:lock$/.test(route) ? unqueuedFetch : fetch)(
@@ -52,15 +56,16 @@ export async function send<const R extends Route>(
         redirect: "manual",
         // Use a new connection for writes that must not be repeated, because Bun resends a PUT or DELETE when
         // a reused connection breaks.
-        keepalive: idempotencyOf(route, options.headers) !== "once",
+        keepalive: idempotency !== "once",
         ...(body === undefined ? {} : { body: JSON.stringify(body) }),
         ...omitUndefined({ body: archive }),
-        ...omitUndefined({ body: content, signal: options.signal }),
+        ...omitUndefined({ body: content, signal }),
       },
     );
     const isRemoteUpload = archive !== undefined && connection.host !== undefined;
     response = await unlessHung(connection, pending, isRemoteUpload ? uploadProbeMs : undefined);
   } catch (error) {
+    givenUp?.abort();
     if (error instanceof ProblemError) throw error;
     throw options.signal?.aborted === true
       ? new Interrupted("interrupted before the agent responded", { cause: error })

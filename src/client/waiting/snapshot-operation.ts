@@ -48,8 +48,9 @@ export async function waitForOperation(
     } else if (now - respondedAt > Math.min(timeoutMs, unresponsiveMaxMs))
       throw new CommandFailure({
         code: "timeout",
-        message: `the result of ${subjectOf(operation)} is unknown: no response from ${operation.nodeName} for ${formatAge(now - respondedAt)}`,
+        message: `the result of ${subjectOf(operation)} is unknown: no response from ${operation.nodeName} for ${formatAge(now - respondedAt)}, and it may still finish`,
         next: howToCheck(operation),
+        isOutcomeUnknown: true,
       });
     await onPoll?.(operation, seen !== undefined);
   }
@@ -113,6 +114,7 @@ async function cancel(
       code,
       message: `${subject} may still finish: ${last.nodeName} has not confirmed the cancellation`,
       next: howToCheck(operation),
+      isOutcomeUnknown: true,
     });
   // The operation may have failed for its own reason, after it had changed the data.
   if (operation.problem !== undefined && operation.isCancelled !== true)

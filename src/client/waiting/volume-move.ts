@@ -85,7 +85,8 @@ async function followed(
       throw new CommandFailure({
         code: "timeout",
         message: `the node ${fromName}, which has the volume's data, does not respond`,
-        next: `the move finishes or is cancelled when ${fromName} is back; muster volume ls then shows where the data is`,
+        next: `the move may still finish when ${fromName} is back; muster volume ls then shows where the data is`,
+        isOutcomeUnknown: true,
       });
   }
   return { view, stoppedAt };

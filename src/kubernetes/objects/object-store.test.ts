@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, expect, test } from "bun:test";
+import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
@@ -12,6 +12,7 @@ import { openObjectStore } from "./object-store.ts";
 import { reconcile } from "./reconcile.ts";
 import { documentKeyOf, formatRecord } from "./records.ts";
 import { readNamespace } from "./snapshot.ts";
+import { ProblemError, withUnknownOutcome } from "../../model/problems/problem.ts";
 
 let node: MemoryNode;
 let client: MusterClient;
@@ -180,6 +181,44 @@ test("the field paused pauses and resumes updates", async () => {
   expect((await web("paused")).rollout?.status).toBe("paused");
   await put("paused", deployment());
   expect((await web("paused")).rollout?.status).not.toBe("paused");
+});
+
+test.each([
+  [false, 2],
+  [true, 1],
+])(
+  "a write with a lost response reports the doubt (cumulative: %p, attempts: %d)",
+  async (isCumulative, attempts) => {
+    const lossy = new MusterClient(node.socketPath);
+    const store = open(lossy);
+    const object = objectOf(`doubt-${attempts}`, secret("a"));
+    const send = lossy.documents.put.bind(lossy.documents);
+    spyOn(lossy.documents, "put").mockImplementationOnce(async (...request) => {
+      await send(...request);
+      throw new ProblemError(withUnknownOutcome({ code: "no-steward", message: "no response" }));
+    });
+    let runs = 0;
+    const create = (current: unknown) => {
+      runs += 1;
+      if (current !== undefined) throw new Error("already exists");
+      return { object };
+    };
+    await expect(store.write(keyOf(object), create, { isCumulative })).rejects.toMatchObject({
+      problem: { isOutcomeUnknown: true },
+    });
+    expect(runs).toBe(attempts);
+    await store.close();
+  },
+);
+
+test("a write whose client has left stores nothing", async () => {
+  const store = open();
+  const object = objectOf("left", secret("a"));
+  await expect(
+    store.write(keyOf(object), () => ({ object }), { signal: AbortSignal.abort() }),
+  ).rejects.toThrow("aborted");
+  expect(await client.documents.get(documentKeyOf(keyOf(object)))).toBeUndefined();
+  await store.close();
 });
 
 test("a deleted workload can be created again at once", async () => {

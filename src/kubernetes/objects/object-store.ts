@@ -3,7 +3,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { Leases } from "./leases.ts";
 import { defined } from "../../model/assert.ts";
 import { unknownProblem } from "../../model/deployment/listed-deployment.ts";
-import { ignoreRefusal, hasCode, ProblemError } from "../../model/problems/problem.ts";
+import { ignoreRefusal, hasCode, ProblemError, hasUnknownOutcome } from "../../model/problems/problem.ts";
 import { keyOf, type Diagnostic, type ObjectKey } from "../object.ts";
 import { isWorkload } from "../resources.ts";
 import { planChanges, type DocumentChange, type PlannedChanges } from "./changes.ts";
@@ -75,11 +75,11 @@ class FleetObjectStore implements ObjectStore {
   async write(
     key: ObjectKey,
     update: (current: StoredObject | undefined, isReplaceable?: boolean) => ObjectRecord,
-    { dryRun = false }: WriteOptions = {},
+    { dryRun = false, ...options }: WriteOptions = {},
   ): Promise<ObjectWrite> {
     if (key.kind === "Lease") return this.#leases.write(key, update, { dryRun });
     if (isWorkload(key) && !dryRun) await this.#awaitDeletion(key);
-    return this.#attempt(key, async (read, queue) => {
+    return this.#attempt(key, options, async (read, queue) => {
       const snapshot = dryRun ? read : await this.#updateClaims(key, read, queue);
       const current = snapshot.get(key);
       const { isReleasePending, createdWorkloads } = queue;
@@ -95,6 +95,7 @@ class FleetObjectStore implements ObjectStore {
       const [document] = isWorkload(key) ? [] : planned.documents;
       const workload = planned.deployments.find((one) => isWorkload(key) && one.key.name === key.name);
       if (!dryRun) {
+        options.signal?.throwIfAborted();
         if (isHelmRelease(key))
           queue.isReleasePending = record.object.metadata.labels?.["status"]?.startsWith("pending") === true;
         else queue.markDirty();
@@ -124,7 +125,7 @@ class FleetObjectStore implements ObjectStore {
 
   delete(key: ObjectKey, options: DeleteOptions = {}): Promise<ObjectWrite | undefined> {
     if (key.kind === "Lease") return this.#leases.delete(key, options);
-    return this.#attempt(key, async (read, queue) => {
+    return this.#attempt(key, options, async (read, queue) => {
       const isNamespace = key.kind === "Namespace";
       const snapshot = isNamespace ? await readNamespace(this.#client, key.name) : read;
       const context = await readChangeContext(this.#client, []);
@@ -138,6 +139,7 @@ class FleetObjectStore implements ObjectStore {
       const planned = planChanges(snapshot, { put: [], remove }, context);
       await checkRemoval(this.#client, remove, { snapshot, context });
       if (options.dryRun !== true) {
+        options.signal?.throwIfAborted();
         if (!isHelmRelease(key)) queue.markDirty();
         if (isNamespace) queue.snapshot = undefined;
         for (const one of remove) await this.#remove(one, snapshot, context);
@@ -197,21 +199,26 @@ class FleetObjectStore implements ObjectStore {
   /** Runs a read-modify-write in the namespace's queue, and again after a concurrent write or a failover. */
   #attempt<Result>(
     key: ObjectKey,
+    { isCumulative = false }: WriteOptions,
     change: (snapshot: NamespaceSnapshot, queue: NamespaceQueue) => Promise<Result>,
   ): Promise<Result> {
     const queue = this.#queueOf(documentKeyOf(key).namespace);
     return queue.run(async () => {
       const untilMs = performance.now() + retryMsMax;
+      /** A later refusal, such as AlreadyExists, may be the effect of the attempt that failed with this error. */
+      let doubt: unknown;
       for (let attempt = 1; ; attempt++) {
         try {
           return await change(await this.#readFor(key, queue), queue);
         } catch (error) {
           queue.snapshot = undefined;
+          if (hasUnknownOutcome(error)) doubt = error;
+          if (doubt !== undefined && isCumulative) throw doubt;
           // The pending reconciliation may release the port or the quota that this write needs.
           const mayBeReleased = error instanceof InvalidObject || hasCode(error, "unplaceable", "over-quota");
           if (attempt === 1 && mayBeReleased && (await queue.reconcilePending())) continue;
           const isTransient = isConcurrentWrite(error) || hasCode(error, "no-steward", "no-quorum");
-          if (!isTransient || performance.now() > untilMs) throw error;
+          if (!isTransient || performance.now() > untilMs) throw doubt ?? error;
           await Bun.sleep(50 * attempt);
         }
       }

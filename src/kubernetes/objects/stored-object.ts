@@ -45,6 +45,10 @@ export class InvalidObject extends Error {
 }
 
 export interface WriteOptions {
+  /** Drops the change if it aborts before the first write, for example because the client has disconnected. */
+  readonly signal?: AbortSignal;
+  /** Set if a second run of the change would apply it twice, as with a JSON patch that appends. */
+  readonly isCumulative?: boolean;
   readonly dryRun?: boolean;
 }
 

@@ -67,7 +67,7 @@ export function withUnknownOutcome(problem: Problem): Problem {
 export function afterUnknownAttempt(problem: Problem, attempt = "an earlier attempt"): Problem {
   if (problem.isOutcomeUnknown === true) return problem;
   const message = problem.message
-    .replace(/[;,] (and )?nothing was changed/, "")
+    .replace(/[;,] (and )?nothing was (changed|removed)/, "")
     .replace(/ was not (created|removed)/, " may not have been $1");
   const next = `${attempt} may have been applied, or may still take effect: check before you retry`;
   return { ...withNext(problem, next), message, isOutcomeUnknown: true };
@@ -94,6 +94,11 @@ export class ProblemError extends Error {
 /** Returns whether a caught value is a `ProblemError` with one of the codes. */
 export function hasCode(error: unknown, ...codes: readonly ProblemCode[]): boolean {
   return error instanceof ProblemError && codes.includes(error.problem.code);
+}
+
+/** Returns whether a caught value is a `ProblemError` whose change may have taken effect. */
+export function hasUnknownOutcome(error: unknown): boolean {
+  return error instanceof ProblemError && error.problem.isOutcomeUnknown === true;
 }
 
 /** A `catch` handler that rethrows every error except the problem `not-found`. */

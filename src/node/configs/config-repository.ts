@@ -12,7 +12,7 @@ import {
   type ConfigVersion,
 } from "../../model/storage/config.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problems/problem.ts";
+import { afterUnknownAttempt, type Problem } from "../../model/problems/problem.ts";
 import type { ValueView } from "../../model/storage/store.ts";
 import { countSchema, millisSchema } from "../../wire/schemas/scalars.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
@@ -20,6 +20,7 @@ import type { ConfigValues, Stale } from "./config-values.ts";
 import type { EmbeddedConfig } from "../../model/storage/sources.ts";
 import { KeyedRequest, type Operation } from "./keyed-request.ts";
 import type { SecretKeys } from "../fleet/trust/secret-keys.ts";
+import type { WriteOptions } from "../../api/writes.ts";
 
 type AsyncOutcome<T> = Promise<Outcome<T, Problem>>;
 
@@ -94,10 +95,10 @@ export class ConfigRepository {
   async add(
     namespace: string,
     { name, version, content, ...head }: StoredConfigVersion,
-    requestId: string,
+    options: WriteOptions,
   ): AsyncOutcome<boolean> {
     const bytes = Buffer.from(`${JSON.stringify(head)}\n${content}`);
-    const added = await this.#values.add(namespace, `${name}@${version}`, bytes, requestId);
+    const added = await this.#values.add(namespace, `${name}@${version}`, bytes, options);
     // Remove versions beyond `configVersionsMax`. If the removal fails, the next write repeats it.
     if (added.ok && added.value && version > configVersionsMax)
       await this.remove({ namespace, name }, version - configVersionsMax);
@@ -120,14 +121,17 @@ export class ConfigRepository {
     if (earlier.value !== undefined) return ok(undefined);
     const numberOf = ({ key }: ValueView): number => Number(key.slice(name.length + 1));
     const values = listed.value.filter((value) => numberOf(value) <= upTo);
-    for (const value of values.toSorted((a, b) => numberOf(a) - numberOf(b))) {
+    for (const [at, value] of values.toSorted((a, b) => numberOf(a) - numberOf(b)).entries()) {
       const isLast = numberOf(value) === upTo;
       const removed = await this.#values.remove(
         namespace,
         value,
         isLast ? request?.idOf(upTo, 1) : undefined,
       );
-      if (!removed.ok) return removed;
+      if (!removed.ok)
+        return at === 0
+          ? removed
+          : refused(afterUnknownAttempt(removed.error, "the removal of older versions"));
       if (removed.value && isLast) return ok(undefined);
     }
     // Another request has removed the last version.

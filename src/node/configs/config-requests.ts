@@ -33,7 +33,7 @@ import {
 } from "../../model/container/file-content.ts";
 import { byField } from "../../model/cohort/event.ts";
 import { ok, refused } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problems/problem.ts";
+import { givenUpProblem, type Problem } from "../../model/problems/problem.ts";
 import { isKnown, unknownProblem, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { replacementProblem, type PromisesOn } from "./data-loss-check.ts";
@@ -158,7 +158,7 @@ export class ConfigRequests implements ConfigsApi {
     return this.#write(key, { ...contentIn(found), restores: found.version }, false, { ...options, request });
   }
 
-  async remove(key: KindedKey, { requestId, isConfined }: WriteOptions): ConfigResult<undefined> {
+  async remove(key: KindedKey, { requestId, isConfined, isGivenUp }: WriteOptions): ConfigResult<undefined> {
     const request = this.#ports.repository.request(key, requestId, { kind: "remove" });
     const earlier = await request.earlier();
     if (!earlier.ok) return earlier;
@@ -176,7 +176,7 @@ export class ConfigRequests implements ConfigsApi {
         message: `the ${formatKey(key)} is used by ${users.join(", ")}; nothing was removed`,
         next: `remove the ${key.kind} from the listed deployments, or delete those deployments first`,
       });
-    const unknown = unknownUserProblem(views, key);
+    const unknown = (await isGivenUp?.()) === true ? givenUpProblem : unknownUserProblem(views, key);
     return unknown === undefined
       ? this.#ports.repository.remove(key, versions.value[0]?.version ?? 0, request)
       : refused(unknown);
@@ -240,7 +240,10 @@ export class ConfigRequests implements ConfigsApi {
           ? undefined
           : await replacementProblem(this.#ports.promisesOn, views, next, formatKey(key));
       if (loss !== undefined) return refused(loss);
-      const added = await repository.add(key.namespace, next, request.idOf(next.version, attempt));
+      const added = await repository.add(key.namespace, next, {
+        requestId: request.idOf(next.version, attempt),
+        isGivenUp: options.isGivenUp,
+      });
       if (!added.ok) return added;
       if (added.value) return ok({ version: next.version, changed: true, users: await deliver(next) });
     }

@@ -10,6 +10,7 @@ import { ok, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import type { ReadOptions } from "../../api/reads.ts";
+import type { WriteOptions } from "../../api/writes.ts";
 
 type AsyncOutcome<T> = Promise<Outcome<T, Problem>>;
 
@@ -60,9 +61,9 @@ export class ConfigValues {
    * Creates a value, or returns false if the key exists. The caller seals secrets itself, because the store
    * would decrypt a value marked `secret` for any reader.
    */
-  async add(namespace: string, key: string, bytes: Uint8Array, requestId: string): AsyncOutcome<boolean> {
+  async add(namespace: string, key: string, bytes: Uint8Array, options: WriteOptions): AsyncOutcome<boolean> {
     const value = { key, bytes, secret: false };
-    const put = await this.#stores.put({ namespace, name }, value, { ifAbsent: true }, { requestId });
+    const put = await this.#stores.put({ namespace, name }, value, { ifAbsent: true }, options);
     if (put.ok) return ok(true);
     return put.error.code === "changed" ? ok(false) : put;
   }

@@ -12,6 +12,9 @@ import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { requireRunOf, type ChosenContainer } from "./chosen-container.ts";
 import { openSession, serveSession } from "./session-relay.ts";
 import { awakeSession } from "./keep-awake.ts";
+import { TransportError } from "../../ports/transport.ts";
+import { asUnreachable, problemFrom } from "./failures.ts";
+import { failedChange } from "../peers/deadlines.ts";
 
 export interface SessionsPorts {
   readonly peers: Peers;
@@ -125,10 +128,18 @@ export class Sessions {
     const { peers } = this.#ports;
     if (node === peers.self) return this.#openLocal(promise, container, local);
     const header = { promise, container, ...remote.header };
-    return openSession(
-      this.#ports.clock,
-      await peers.open(node, remote.method, header, openTimeoutMs),
-      nodeName,
-    );
+    try {
+      return await openSession(
+        this.#ports.clock,
+        await peers.open(node, remote.method, header, openTimeoutMs),
+        nodeName,
+      );
+    } catch (error) {
+      if (!(error instanceof TransportError)) throw error;
+      const problem = problemFrom(asUnreachable("the request", nodeName, error));
+      throw new ProblemError(
+        failedChange(error, problem, { next: "check whether the command ran before you repeat it" }),
+      );
+    }
   }
 }

@@ -1,12 +1,13 @@
 import { expect, test } from "bun:test";
 import type * as v from "valibot";
 import type { Clock } from "../../ports/clock.ts";
-import type { Transport } from "../../ports/transport.ts";
+import type { Transport, Duplex } from "../../ports/transport.ts";
 import { decode, encode } from "../../wire/encoding/codec.ts";
 import { timingOf } from "../../wire/rpc/deadlines.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { mayBeApplied } from "./deadlines.ts";
 import { Peers } from "./peers.ts";
+import { execMethod } from "../../wire/rpc/streams.ts";
 
 const method = methods.availability;
 const request = { availability: "cordoned" } as const;
@@ -37,7 +38,13 @@ class Pair {
   beforeAction = (): void => {};
   deliver = (name: string, payload: Uint8Array): Promise<Uint8Array> =>
     this.receiver.receive("a", name, payload);
-  readonly #calls: Pick<Transport, "call"> = {
+  readonly #calls: Pick<Transport, "call" | "open"> = {
+    open: async (_to, name, header) => {
+      this.beforeDelivery(name);
+      const stream = { abort: () => {} } as Duplex;
+      this.receiver.receiveStream("a", name, header, stream);
+      return stream;
+    },
     call: (_to, name, payload) => {
       this.sent.push({ name, payload });
       this.beforeDelivery(name);
@@ -57,6 +64,7 @@ class Pair {
       { self: "b", run },
     );
     peers.handle(methods.clock, () => ({ wallMs: 0 }));
+    peers.handleStream(execMethod, () => (this.applied += 1));
     peers.handle(method, (_from, _request, deadline) => {
       this.beforeAction();
       deadline.check();
@@ -110,6 +118,15 @@ test("a change that expires inside its handler is dropped", async () => {
   pair.beforeAction = () => pair.pass(timeoutMs);
   expect(await pair.send()).toBe("dropped");
   expect(pair.applied).toBe(0);
+});
+
+test("a command starts only if its stream opens in time", async () => {
+  const pair = new Pair();
+  await pair.caller.open("b", execMethod, {}, timeoutMs);
+  expect(pair.applied).toBe(1);
+  pair.beforeDelivery = (name) => pair.pass(name === execMethod ? timeoutMs : 0);
+  await pair.caller.open("b", execMethod, {}, timeoutMs);
+  expect(pair.applied).toBe(1);
 });
 
 test("a caller that was paused while it read the clock sends no change", async () => {

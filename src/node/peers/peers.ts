@@ -12,7 +12,13 @@ import { TransportError, type Duplex, type PeerAddress, type Transport } from ".
 import { checkedAs, decodeAs, encode, decode } from "../../wire/encoding/codec.ts";
 import { withTimeout } from "../turn/with-timeout.ts";
 import type { AddressCache } from "./address-cache.ts";
-import { timedRequestSchema, timedResponseSchema, timingOf, type RunTime } from "../../wire/rpc/deadlines.ts";
+import {
+  timedRequestSchema,
+  timedResponseSchema,
+  timingOf,
+  timedStreams,
+  type RunTime,
+} from "../../wire/rpc/deadlines.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { Deadline, DeadlinePassed, NotApplied, PeerClocks } from "./deadlines.ts";
 import type { WaitingClient } from "../../api/writes.ts";
@@ -222,7 +228,7 @@ export class Peers {
       if (leftMs <= 0 || clock.now() >= startedAt + timeoutMs) break;
       startedAt = clock.now();
       const deadline = this.#clocks.after(to, leftMs);
-      const payload = () => encode(Object.assign({}, body, deadline && { deadline }));
+      const payload = () => encode(withDeadline(body, deadline));
       const { fields, isExpired } = await this.#sendTimed(to, name, payload, timeoutMs);
       if (!isExpired) return fields;
     }
@@ -260,7 +266,14 @@ export class Peers {
   async open(to: NodeId, name: string, header: unknown, timeoutMs: number): Promise<Duplex> {
     const { transport, fleet } = this.#ports;
     const options = { timeoutMs: timeoutMs + fleet.leewayMs(to) };
-    return this.#reach(to, options.timeoutMs, (peer) => transport.open(peer, name, encode(header), options));
+    const sent = timedStreams.has(name) ? await this.#withDeadline(to, header, options.timeoutMs) : header;
+    return this.#reach(to, options.timeoutMs, (peer) => transport.open(peer, name, encode(sent), options));
+  }
+
+  /** Always reads the clock, because an expired stream gets no second attempt. */
+  async #withDeadline(to: NodeId, header: unknown, timeoutMs: number): Promise<unknown> {
+    await this.#readClock(to, timeoutMs);
+    return withDeadline(header, this.#clocks.after(to, timeoutMs));
   }
 
   post(to: NodeId, channel: string, message: unknown): void {
@@ -287,7 +300,8 @@ export class Peers {
 
   receiveStream(from: NodeId, method: string, header: Uint8Array, stream: Duplex): void {
     const handler = this.#streams.get(method);
-    if (handler === undefined) stream.abort();
+    const sent = timedStreams.has(method) ? decodeAs(timedRequestSchema, header).deadline : undefined;
+    if (handler === undefined || (sent !== undefined && this.#deadlineOf(sent).leftMs <= 0)) stream.abort();
     else handler(from, header, stream);
   }
 
@@ -311,4 +325,8 @@ export class Peers {
       unreachable("was not found in time"),
     ).then(attempt);
   }
+}
+
+function withDeadline(request: unknown, deadline: RunTime | undefined): unknown {
+  return Object.assign({}, request, deadline && { deadline });
 }

@@ -5,7 +5,7 @@ import type * as v from "valibot";
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { Caller } from "../../model/permissions/caller.ts";
 import type { Outcome } from "../../model/outcome.ts";
-import { ProblemError, type Problem } from "../../model/problems/problem.ts";
+import { ProblemError, withUnknownOutcome, type Problem } from "../../model/problems/problem.ts";
 import {
   bodyBytesMax,
   checked,
@@ -39,7 +39,9 @@ export function withErrorResponses(handle: Handle): Handle {
       server.timeout(request, idleTimeoutSeconds);
       return await handle(request, server);
     } catch (error) {
-      return problemResponse(problemOf(error));
+      // An unexpected exception can interrupt a write at any step.
+      const isInDoubt = request.method !== "GET" && !(error instanceof ProblemError);
+      return problemResponse(isInDoubt ? withUnknownOutcome(problemOf(error)) : problemOf(error));
     }
   };
 }

@@ -2,6 +2,7 @@
 import * as v from "valibot";
 import { countSchema, millisSchema } from "../schemas/scalars.ts";
 import { methods } from "./methods.ts";
+import { attachMethod, execMethod } from "./streams.ts";
 
 /** An instant on the monotonic clock of an agent. Each run of the agent has its own origin. */
 const runTimeSchema = v.object({ run: countSchema, atMs: millisSchema });
@@ -129,6 +130,9 @@ export const timings: Readonly<Record<keyof typeof methods, Timing>> = {
   secretKeys: "none",
   takeBackInvite: "none",
 };
+
+/** The streams whose header starts a user's command, and so has a deadline. */
+export const timedStreams: ReadonlySet<string> = new Set([execMethod, attachMethod]);
 
 const byKey: ReadonlyMap<string, Timing> = new Map(Object.entries(timings));
 const byName = new Map(Object.entries(methods).map(([key, { name }]) => [String(name), byKey.get(key)]));

@@ -132,7 +132,7 @@ async function remove(deletion: Deletion): Promise<Removal | undefined> {
   const { session, target, preconditions, dryRun } = deletion;
   const key = keyIn(target);
   const check = (current: StoredObject): void => checkPreconditions(target, preconditions, current);
-  const deleted = await session.store.delete(key, { dryRun, check });
+  const deleted = await session.store.delete(key, { dryRun, check, signal: deletion.request.signal });
   let removal: Removal | undefined = deleted && {
     uid: deleted.stored.object.metadata.uid,
     diagnostics: deleted.diagnostics,

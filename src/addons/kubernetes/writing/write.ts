@@ -180,12 +180,15 @@ function rated(
 }
 
 function writeToStore(
-  { session, target, dryRun }: WriteRequest,
+  { session, target, dryRun, request }: WriteRequest,
   change: (current: StoredObject | undefined, isReplaceable?: boolean) => ObjectRecord,
 ): Promise<ObjectWrite> {
-  return session.store.write(keyIn(target), change, { dryRun }).catch((error: unknown) => {
-    throw error instanceof InvalidObject ? invalid(keyIn(target), error.diagnostics) : error;
-  });
+  const isCumulative = request.headers.get("content-type")?.includes("json-patch") === true;
+  return session.store
+    .write(keyIn(target), change, { dryRun, signal: request.signal, isCumulative })
+    .catch((error: unknown) => {
+      throw error instanceof InvalidObject ? invalid(keyIn(target), error.diagnostics) : error;
+    });
 }
 
 /** Stores the result of `change`, and responds with the object as a read would show it. */

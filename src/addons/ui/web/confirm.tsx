@@ -1,7 +1,7 @@
 /** The dialog that confirms a change, sends it, and shows a refusal. */
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
-import type { Problem } from "../../../model/problems/problem.ts";
+import { ProblemError, withUnknownOutcome, type Problem } from "../../../model/problems/problem.ts";
 import { problemOf } from "./connection.ts";
 import { Dialog } from "./dialog.tsx";
 import { formatProblemSentences } from "./sentences.ts";
@@ -27,7 +27,7 @@ export function Confirm({ title, verb, isLoading = false, send, onClose, childre
     setBusy(true);
     setProblem(undefined);
     send().then(onClose, (error: unknown) => {
-      setProblem(problemOf(error));
+      setProblem(error instanceof ProblemError ? error.problem : withUnknownOutcome(problemOf(error)));
       setBusy(false);
     });
   }
