@@ -26,6 +26,7 @@ import { Proposals } from "./leader/proposals.ts";
 import { pauseNote } from "./versions/apply-rollout.ts";
 import { outageWarning } from "./versions/outage.ts";
 import type { CohortState, RequestOutcome } from "./state.ts";
+import { outageMs } from "./leader/number-gap.ts";
 import { CohortLeader } from "./leader/cohort-leader.ts";
 import { earlier, type GroupConfig, type LeaderStep } from "./leader/leader-step.ts";
 import { RunTimers } from "./jobs/run-timers.ts";
@@ -64,6 +65,8 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   #wallOffsetMs: number;
   #fleet: KnownFleet | undefined;
   #config: GroupConfig | undefined;
+  /** The last time at which this member is known to have had a leader. */
+  #leaderLostAt: Instant = -Infinity;
   #leader: CohortLeader | undefined;
   #leaderId: NodeId | undefined;
   /**
@@ -144,7 +147,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   #take(input: CohortInput, now: Instant): void {
     switch (input.kind) {
       case "role":
-        return this.#takeRole(input);
+        return this.#takeRole(input, now);
       case "committed":
         return this.#takeCommitted(input, now);
       case "restored":
@@ -199,9 +202,11 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     }
   }
 
-  #takeRole(input: Extract<CohortInput, { kind: "role" }>): void {
+  #takeRole(input: Extract<CohortInput, { kind: "role" }>, now: Instant): void {
     const votersWithLostLog = [...this.#votersWithLostLog];
     this.#votersWithLostLog.clear();
+    const isAfterOutage = this.#leaderId === undefined && now - this.#leaderLostAt >= outageMs;
+    if (this.#leaderId !== undefined) this.#leaderLostAt = now;
     this.#leaderId = input.role === "leader" ? this.#self : input.leader;
     const isSame = input.role === "leader" ? this.#leader?.term === input.term : this.#leader === undefined;
     if (isSame) return;
@@ -211,7 +216,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     this.#leader = undefined;
     if (input.role === "follower") return;
     this.#leader = new CohortLeader(
-      { self: this.#self, term: input.term, hasSentFirstAwards: this.#hasSentFirstAwards },
+      { self: this.#self, term: input.term, hasSentFirstAwards: this.#hasSentFirstAwards, isAfterOutage },
       {
         policy: this.#policy,
         calendar: this.#calendar,

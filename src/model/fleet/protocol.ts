@@ -52,6 +52,9 @@ export const epochFencesSince = 6;
 /** The protocol version that records a conflict for the changes that a disk rollback has discarded. */
 export const discardedChangesSince = 6;
 
+/** The protocol version that added `gap` in a `steward` entry. */
+export const numberGapsSince = 6;
+
 /** The protocol version whose backup add-on has `keep=all`, and the daily, weekly and monthly rules. */
 export const retentionRulesSince = 6;
 

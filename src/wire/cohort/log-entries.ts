@@ -270,6 +270,7 @@ export const cohortCommandSchema = byKind([
     node: idSchema,
     term: countSchema,
     chain: v.exactOptional(checkpointSchema),
+    gap: v.exactOptional(v.picklist(["fences", "all"])),
   }),
   v.object({
     ...stamp,

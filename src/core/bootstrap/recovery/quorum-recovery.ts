@@ -200,6 +200,8 @@ export class QuorumRecovery {
     responses: readonly VoterResponse[],
   ): boolean {
     const empty = remains.filter(({ node, log }) => voters.includes(node) && log === undefined);
+    // Only a user may give up all values of a store.
+    if (newest === undefined && isStore(record)) return false;
     if (responses.includes("silent") || empty.length < voters.length / 2) return false;
     const others = remains.flatMap(({ log }) =>
       log === undefined || log.group === record.group ? [] : log.group,

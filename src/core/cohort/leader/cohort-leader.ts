@@ -39,6 +39,7 @@ import { earlier, type Controller, type GroupConfig, type LeaderStep } from "./l
 import { VoterController } from "./voter-controller.ts";
 import { HeldUpdateController } from "../versions/held-update-controller.ts";
 import { Autoscaler } from "../load/autoscaler.ts";
+import { gapField } from "./number-gap.ts";
 import { OneOffExpiry } from "./one-off-expiry.ts";
 import { UnknownNodes } from "./unknown-nodes.ts";
 import { formatSleep } from "../../../model/deployment/sleep.ts";
@@ -77,6 +78,7 @@ export class CohortLeader {
   /** The order matters: a controller sees the proposals and queued calls of the controllers before it. */
   readonly #controllers: readonly Controller[];
   readonly #hasSentFirstAwards: boolean;
+  readonly #isAfterOutage: boolean;
   #isSettled = false;
   #inquiriesEndAt: Instant | undefined;
   #publishedVersion = 0;
@@ -84,7 +86,7 @@ export class CohortLeader {
   #deadline: Instant | undefined;
 
   constructor(
-    who: { readonly self: NodeId; readonly term: number; readonly hasSentFirstAwards: boolean },
+    who: { readonly self: NodeId; readonly term: number; readonly hasSentFirstAwards: boolean; readonly isAfterOutage: boolean },
     ports: {
       readonly policy: PlacementPolicy;
       readonly calendar: Calendar;
@@ -98,6 +100,7 @@ export class CohortLeader {
     this.self = who.self;
     this.term = who.term;
     this.#hasSentFirstAwards = who.hasSentFirstAwards;
+    this.#isAfterOutage = who.isAfterOutage && who.term > bootstrapTerm;
     this.#options = options;
     this.#proposals = ports.proposals;
     this.#unknown = new UnknownNodes(who.self);
@@ -358,7 +361,7 @@ export class CohortLeader {
     if (!this.isActive(step.state)) {
       const chain = chainHead(step.state) && { chain: chainBase(step.state) };
       if (!step.isInFlight("steward"))
-        step.propose({ kind: "steward", node: this.self, term: this.term, ...chain });
+        step.propose({ kind: "steward", node: this.self, term: this.term, ...chain, ...(this.#isAfterOutage && gapField(step)) });
       return;
     }
     this.#leases.begin(step, this.term);

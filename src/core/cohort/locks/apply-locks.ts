@@ -27,7 +27,7 @@ const secondsMax = 3e9;
  * Returns a token above those of all earlier epochs. The clock only orders the uses of one epoch, as after two
  * restores of the same backup.
  */
-function fenceOfEpoch(epoch: number, atMs: number): number {
+export function fenceOfEpoch(epoch: number, atMs: number): number {
   const seconds = Math.min(Math.floor(atMs / 1_000), secondsMax);
   return firstEpochFence + Math.min(epoch, epochsMax) * fencesPerEpoch + seconds;
 }

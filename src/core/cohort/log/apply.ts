@@ -3,6 +3,7 @@
  * function is deterministic and accepts every entry.
  */
 import { causeText, joinCauses, type Cause } from "../../../model/causes/cause.ts";
+import { applyGap } from "../leader/number-gap.ts";
 import { applyLocks } from "../locks/apply-locks.ts";
 import { helpsField } from "../../../model/problems/advice.ts";
 import { unreachable } from "../../../model/assert.ts";
@@ -101,6 +102,7 @@ function applyLeader(draft: Draft, change: LeaderChange): void {
       if (change.term <= draft.stewardTerm) return;
       draft.steward = change.node;
       draft.stewardTerm = change.term;
+      if (change.gap !== undefined) applyGap(draft, change.gap);
       return note(draft, leaderEvent(change.node, change.term));
     case "award":
       return applyAward(draft, change);

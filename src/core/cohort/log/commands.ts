@@ -4,6 +4,7 @@
  *
  * Commands are plain data without Maps, undefined values or class instances, so any codec can encode them.
  */
+import type { NumberGap } from "../leader/number-gap.ts";
 import type { Discarded } from "../lineages/discarded-changes.ts";
 import type { Generation } from "../../../model/storage/replication.ts";
 import type { Cause } from "../../../model/causes/cause.ts";
@@ -173,6 +174,7 @@ export type LeaderChange =
       readonly term: number;
       /** A member whose history has no hashes computes them from this checkpoint. */
       readonly chain?: Checkpoint;
+      readonly gap?: NumberGap;
     }
   /**
    * New promises, which get their IDs when the entry is applied. An award is ignored if its slot is occupied

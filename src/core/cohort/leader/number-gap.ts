@@ -1,0 +1,37 @@
+/**
+ * The gap that a new leader leaves in fences, value versions and fencing tokens after an outage. A restored disk and
+ * a lagging voter can elect a leader that lacks entries, and that leader must not issue their numbers again (rule C12
+ * in docs/internals/protocols/consensus.md).
+ */
+import { numberGapsSince } from "../../../model/fleet/protocol.ts";
+import { isStore } from "../../../model/storage/store.ts";
+import { outdatedNodeNames } from "../fleet.ts";
+import { fenceOfEpoch } from "../locks/apply-locks.ts";
+import type { Draft } from "../log/draft.ts";
+import { emptyStore, nextVersion } from "../store/state.ts";
+import type { LeaderStep } from "./leader-step.ts";
+import { usesLeases } from "./leases.ts";
+
+/** Users see versions and tokens, so `all` is used only while a member is absent. */
+export type NumberGap = "fences" | "all";
+
+/** A member that knows no leader for this long may have missed a rollback. An ordinary failover is faster. */
+export const outageMs = 3_000;
+const gap = 1_000;
+
+/** Returns the field for the `steward` entry of a leader that was elected after an outage. */
+export function gapField({ state, fleet, config }: LeaderStep): { readonly gap?: NumberGap } {
+  if (!usesLeases(state) || outdatedNodeNames(fleet, numberGapsSince).length > 0) return {};
+  const members = [...state.voters, ...(config?.learners ?? [])];
+  return { gap: members.every((node) => fleet.alive.has(node)) ? "fences" : "all" };
+}
+
+export function applyGap(draft: Draft, kind: NumberGap): void {
+  const { locks, epoch, atMs, store = emptyStore } = draft;
+  // The clock helps if the lost entries contain a gap too.
+  if (locks?.epoch === epoch)
+    draft.locks = { ...locks, fence: Math.max(locks.fence, fenceOfEpoch(epoch, atMs)) + gap };
+  if (kind === "fences") return;
+  if (isStore(draft.spec)) draft.store = { ...store, version: nextVersion(store, epoch) + gap };
+  else draft.nextOrdinal += gap;
+}
