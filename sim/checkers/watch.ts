@@ -142,6 +142,10 @@ export class WatchChecker {
    * abandoned lineage does not survive.
    */
   readonly #left = new Set<string>();
+  /** By lineage, the highest index that a member has applied, and the terms of its leaders. */
+  readonly #logs = new Map<string, { index: number; readonly terms: Set<number> }>();
+  /** Lineages that have had a new leader without some applied entries, as only a disk rollback allows. */
+  readonly #rolledBack = new Set<string>();
 
   constructor(world: World) {
     this.#world = world;
@@ -258,17 +262,31 @@ export class WatchChecker {
       return;
     }
     const next = defined(parseVersion(line.version), "a version").position;
-    if (previous?.lineage === next.lineage && next.index < previous.index)
+    if (
+      previous?.lineage === next.lineage &&
+      next.index < previous.index &&
+      !this.#rolledBack.has(next.lineage)
+    )
       addViolation(`W2: the index went back from ${previous.index}`);
     if (previous !== undefined && previous.lineage !== next.lineage && next.firstEpoch < previous.firstEpoch)
       this.#left.add(previous.lineage);
   }
 
+  #noteLog({ group, index, stewardTerm }: CohortState, isLeader: boolean): void {
+    const log = this.#logs.get(lineageIn(group)) ?? { index, terms: new Set<number>() };
+    this.#logs.set(lineageIn(group), log);
+    if (isLeader && !log.terms.has(stewardTerm) && index < log.index) this.#rolledBack.add(lineageIn(group));
+    log.terms.add(stewardTerm);
+    log.index = Math.max(log.index, index);
+  }
+
   #note(): void {
     for (const { agent } of this.#world.live)
-      for (const { state } of agent?.cohorts() ?? []) {
+      for (const member of agent?.cohorts() ?? []) {
+        const { state } = member;
         if (state === undefined || this.#noted.has(state)) continue;
         this.#noted.add(state);
+        this.#noteLog(state, member.isCurrentLeader);
         const name = deploymentName(state.spec);
         this.#lineages.set(name, (this.#lineages.get(name) ?? new Set<string>()).add(state.group));
         if (state.index > bootstrapIndex) this.#created.add(name);

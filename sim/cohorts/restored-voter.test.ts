@@ -8,7 +8,9 @@ import { defined } from "../../src/model/assert.ts";
 import { fencingToken } from "../../src/model/cohort/lease.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { seeds } from "../../test/rounds.ts";
+import { WatchClient } from "../checkers/watch.ts";
 import { key, OneVolume, plainSpec, replicatedSpec } from "../storage/one-volume.ts";
+import { isolate } from "../workloads/exclusive.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 
 let requests = 0;
@@ -29,6 +31,21 @@ async function tryPut(world: World, node: SimulatedNode, name: string): Promise<
 async function put(world: World, node: SimulatedNode, ...keys: readonly string[]): Promise<void> {
   for (const name of keys) expect(await tryPut(world, node, name)).toMatchObject({ ok: true });
   await world.run(2_000);
+}
+
+/** Acquires and releases a lock, and returns its fence. */
+async function nextFence(world: World, node: SimulatedNode): Promise<number> {
+  const reading = new AbortController();
+  const request = { lock: "turn", by: node.name, keep: false, signal: reading.signal };
+  const acquire = async (): Promise<number | undefined> => {
+    const lines = await defined(node.agent, "an agent").stores.lock(key, request);
+    if (lines.ok) for await (const line of lines.value) if (line.held) return line.fence;
+    return undefined;
+  };
+  const fence = await world.settle(acquire(), 30_000);
+  reading.abort();
+  await world.run(1_000);
+  return defined(fence, "a fence");
 }
 
 /** Returns the leader's node, and then the others. */
@@ -249,3 +266,68 @@ test.each(seeds(4, 12))(
     expect(conflictsIn(state)).toEqual([expect.stringContaining("1 acknowledged change may be lost")]);
   },
 );
+
+test.each(["boots", "was cut off"])(
+  "fences, versions and tokens rise after a restored voter and one that %s outvote the third, with clocks in 1970",
+  async (laggingFate) => {
+    await using fleet = await started(3);
+    const { world } = fleet;
+    const spec: DeploymentSpec = { ...plainSpec([]), guarantee: "exclusive" };
+    await put(world, world.node(1), "first");
+    await nextFence(world, world.node(1));
+    await fleet.apply(spec);
+    const [restored, absent, lagging] = leaderFirst(world);
+    const numbers = async (stopTimeoutMs: number): Promise<readonly number[]> => {
+      await put(world, restored, `key${stopTimeoutMs}`);
+      const fence = await nextFence(world, restored);
+      const template = { ...spec.template, stopTimeoutMs };
+      const options = { requestId: `w${++requests}`, createOnly: false };
+      await world.settle(
+        defined(restored.agent, "an agent").deployments.declare({ ...spec, template }, options),
+        10_000,
+      );
+      const states = () => restored.agent?.cohorts().flatMap(({ state }) => state ?? []) ?? [];
+      await fleet.until("the new replica", () =>
+        states().some(
+          ({ promises, templateHash, spec: applied }) =>
+            applied.template.stopTimeoutMs === stopTimeoutMs &&
+            promises.get(fleet.replica?.promise ?? "")?.templateHash === templateHash,
+        ),
+      );
+      const id = defined(fleet.replica?.promise, "a replica");
+      const version = states().find(({ store }) => store !== undefined)?.store?.version ?? 0;
+      return [fence, version, Number(fencingToken({ id, epoch: 1 }))];
+    };
+    await world.run(2_000);
+    const restore = snapshot(world, restored);
+    if (laggingFate === "boots") world.powerOff(lagging);
+    else isolate(world, lagging);
+    await world.run(3_000);
+    const before = await numbers(1_001);
+    restore();
+    world.powerOff(absent);
+    world.net.healAll();
+    for (const node of [restored, lagging]) node.skewMs = -world.clock.wallMs();
+    for (const node of [restored, lagging]) if (!node.isPowered) await world.startAgent(node);
+    await world.run(5_000);
+    const after = await numbers(1_002);
+    expect(after.map((number, at) => number > (before[at] ?? Infinity))).toEqual([true, true, true]);
+  },
+);
+
+test("a watch follows a one-node fleet that returns with an older disk", async () => {
+  await using fleet = await started(1);
+  const { world } = fleet;
+  await fleet.apply(plainSpec([]));
+  const restore = snapshot(world, world.node(1));
+  for (const replicas of [2, 3, 4, 5]) await fleet.declare({ ...plainSpec([]), replicas });
+  await fleet.until("five replicas", () => world.running().length === 5);
+  const client = new WatchClient(world).moveTo(world.node(1));
+  const desired = (): number | undefined => client.states.get("default/db")?.is.desired;
+  await fleet.until("the newest state", () => desired() === 5);
+  restore();
+  await world.startAgent(world.node(1));
+  client.moveTo(world.node(1));
+  await fleet.until("the restored state", () => desired() === 1 && client.unsure?.length === 0, 20_000);
+  client.leave();
+});

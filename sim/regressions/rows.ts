@@ -18,6 +18,7 @@ import { reads } from "./reads.ts";
 import { recovery } from "./recovery.ts";
 import type { Regression } from "./regression.ts";
 import { replicatedVolumes } from "./replicated-volumes.ts";
+import { restoredVoters } from "./restored-voters.ts";
 import { retries } from "./retries.ts";
 import { returningNodes } from "./returning-nodes.ts";
 import { reusedNames } from "./reused-names.ts";
@@ -47,6 +48,7 @@ export const regressions: readonly Regression[] = [
   ...reads,
   ...recovery,
   ...replicatedVolumes,
+  ...restoredVoters,
   ...retries,
   ...returningNodes,
   ...reusedNames,

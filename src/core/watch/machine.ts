@@ -225,7 +225,12 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
       if (subject?.startLookup(now) !== true) continue;
       if (subject.isClaim) this.#claims += 1;
       this.#lookups += 1;
-      this.#effects.push({ kind: "ask", name });
+      // A leader's state that is withheld may be current, after a disk rollback.
+      const isWithheld = subject.leaderlessSince !== undefined || heldBack.includes(name);
+      const leader = isWithheld
+        ? subject.updates.findLast(({ statusUpdate }) => statusUpdate.isSteward)
+        : undefined;
+      this.#effects.push({ kind: "ask", name, leader });
     }
   }
 

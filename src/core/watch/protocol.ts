@@ -9,7 +9,7 @@ import type { UsageView } from "../../model/usage/usage.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { Bookmark, StatusUpdate, Excerpt } from "../../model/watch/status-update.ts";
 import type { KnownVersions, WatchKind, WatchLine } from "../../model/watch/stream.ts";
-import type { Origin } from "./position.ts";
+import type { Origin, Position } from "./position.ts";
 import { documentPrefix } from "../../model/storage/document.ts";
 
 export const watchTimes = {
@@ -66,6 +66,8 @@ export interface DirectoryLookup {
   /** True if a directory node did not respond, or a member of this node's view is suspect or dead. */
   readonly mayBePartitioned?: boolean;
   readonly voters?: readonly NodeId[] | undefined;
+  /** The log index of a leader that a quorum has confirmed during the lookup. */
+  readonly confirmed?: Pick<Position, "lineage" | "index"> | undefined;
 }
 
 /**
@@ -125,7 +127,8 @@ export type WatchInput =
 export type WatchEffect =
   /** Send messages to a watch client. Emitted at most once per `ready` input. */
   | { readonly kind: "tell"; readonly reader: ReaderId; readonly lines: readonly WatchLine[] }
-  | { readonly kind: "ask"; readonly name: DeploymentName }
+  /** Look the name up. With `leader`, also have that leader confirm its log index. */
+  | { readonly kind: "ask"; readonly name: DeploymentName; readonly leader?: MemberUpdate | undefined }
   | { readonly kind: "read"; readonly read: HistoryRead }
   /** A deployment was created or deleted. */
   | { readonly kind: "names-changed" };

@@ -6,7 +6,7 @@ import type { DeploymentName } from "../../model/ids.ts";
 import type { DeploymentLine, DocumentLine } from "../../model/watch/stream.ts";
 import type { Instant } from "../machine.ts";
 import { isCoveredByTombstone, parseVersion, versionOf } from "./position.ts";
-import { positionOf, type HeldPosition, type WatchedDeployment } from "./watched-deployment.ts";
+import { heldAfter, positionOf, type HeldPosition, type WatchedDeployment } from "./watched-deployment.ts";
 import { isDocumentCohort } from "./protocol.ts";
 
 export class StateFeed {
@@ -23,7 +23,7 @@ export class StateFeed {
   constructor(have: readonly (readonly [DeploymentName, string])[], now: Instant) {
     for (const [name, version] of have) {
       const parsed = parseVersion(version);
-      this.#has.set(name, parsed && { ...parsed, since: now });
+      this.#has.set(name, parsed && { ...parsed, since: now, reachedAt: now });
     }
   }
 
@@ -55,7 +55,7 @@ export class StateFeed {
     const position = positionOf(shown);
     if (had !== undefined && !subject.mayFollow(position, had)) return holdBack();
     const same = had?.position.lineage === position.lineage ? had : undefined;
-    this.#has.set(name, { position, digest: shown.digest, since: same?.since ?? now });
+    this.#has.set(name, { ...heldAfter(had, position, now), digest: shown.digest });
     if (same?.digest === shown.digest) return undefined;
     const version = versionOf(position, shown.digest);
     if (isDocumentCohort(name)) return shown.document && { document: name, version, is: shown.document };

@@ -20,11 +20,22 @@ export function positionOf({ firstEpoch, epoch, group, index }: StatusUpdate): P
 
 /**
  * The position of a deployment state that this node or a watch client has. `since` is the time when the
- * holder first had a state of that lineage.
+ * holder first had a state of that lineage, and `reachedAt` the time when it first had this position.
  */
 export interface HeldPosition {
   readonly position: Position;
   readonly since: Instant;
+  readonly reachedAt: Instant;
+}
+
+/** Returns the position that follows `had`, with its times. */
+export function heldAfter(had: HeldPosition | undefined, position: Position, now: Instant): HeldPosition {
+  if (had?.position.lineage !== position.lineage) return { position, since: now, reachedAt: now };
+  return {
+    position,
+    since: had.since,
+    reachedAt: had.position.index === position.index ? had.reachedAt : now,
+  };
 }
 
 export class WatchedDeployment {
@@ -35,6 +46,7 @@ export class WatchedDeployment {
   #named:
     | { readonly lineage: string; readonly requestedAt: Instant; readonly mayBePartitioned: boolean }
     | undefined;
+  #confirmed: (Pick<Position, "lineage" | "index"> & { readonly requestedAt: Instant }) | undefined;
   #isListed = false;
   #listedVoters: readonly NodeId[] = [];
   /** The status update that the current state comes from, if that update was sent by a leader. */
@@ -126,16 +138,23 @@ export class WatchedDeployment {
 
   /**
    * Returns true if `next` may replace `had`. `next` must not be older than `had`, unless a majority of the
-   * directory nodes has confirmed the lineage of `next` since `had.since` (invariant W2 in
+   * directory nodes has confirmed the lineage of `next` since `had.since`, or the lineage has lost `had` (invariant W2 in
    * docs/internals/protocols/watch.md).
    */
   mayFollow(next: Position, had: HeldPosition): boolean {
     const order = comparePositions(next, had.position);
-    if (next.lineage === had.position.lineage) return order >= 0;
+    if (next.lineage === had.position.lineage) return order >= 0 || this.#isLost(had);
     if (order > 0) return true;
     if (this.#named?.lineage !== next.lineage || this.#named.requestedAt < had.since) return false;
     // A deployment that was created again beyond a partition will win, even against a majority on this side.
     return next.firstEpoch === had.position.firstEpoch || !this.#named.mayBePartitioned;
+  }
+
+  /** Returns true if a leader has since confirmed a lower index, which only a disk rollback can cause. */
+  #isLost({ position, reachedAt }: HeldPosition): boolean {
+    const confirmed = this.#confirmed;
+    if (confirmed?.lineage !== position.lineage) return false;
+    return confirmed.requestedAt > reachedAt && confirmed.index < position.index;
   }
 
   receiveUpdate(memberUpdate: MemberUpdate, now: Instant): void {
@@ -180,10 +199,14 @@ export class WatchedDeployment {
     return true;
   }
 
-  found({ record, isMajority, mayBePartitioned = false, voters }: DirectoryLookup, now: Instant): void {
+  found(
+    { record, isMajority, mayBePartitioned = false, voters, confirmed }: DirectoryLookup,
+    now: Instant,
+  ): void {
     this.#listedVoters = voters ?? this.#listedVoters;
     const requestedAt = this.#requestedAt ?? -Infinity;
     this.#requestedAt = undefined;
+    this.#confirmed = confirmed && { ...confirmed, requestedAt };
     this.#wasRequested = true;
     this.#requestAt = now + this.#retryDelayMs;
     this.#retryDelayMs = Math.min(2 * this.#retryDelayMs, watchTimes.maxRetryDelayMs);
@@ -250,9 +273,7 @@ export class WatchedDeployment {
   }
 
   #show(statusUpdate: StatusUpdate, now: Instant): void {
-    const position = positionOf(statusUpdate);
-    const since = this.#shown?.position.lineage === position.lineage ? this.#shown.since : now;
-    this.#shown = { statusUpdate, position, since };
+    this.#shown = { statusUpdate, ...heldAfter(this.#shown, positionOf(statusUpdate), now) };
     this.#tombstone = undefined;
   }
 

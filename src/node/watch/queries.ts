@@ -1,12 +1,18 @@
 /** The queries that the watch state machine sends to the directory and to cohort members. */
 import { withoutFreed } from "../../core/directory/kinds/namespaces.ts";
-import { originOf } from "../../core/watch/position.ts";
-import { namespaceIn, type DirectoryLookup, type HistoryRead } from "../../core/watch/protocol.ts";
+import { lineageIn, originOf } from "../../core/watch/position.ts";
+import {
+  namespaceIn,
+  type DirectoryLookup,
+  type HistoryRead,
+  type MemberUpdate,
+} from "../../core/watch/protocol.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import type { Excerpt } from "../../model/watch/status-update.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { deploymentIdOf } from "../../wire/encoding/digest.ts";
+import { requestView } from "../cohorts/routing/view-request.ts";
 import { documentIndexRefOf, indexRefOf, namespacesRef } from "../fleet/directory/cohort-records.ts";
 import type { Directory, LookedUp } from "../fleet/directory/directory.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
@@ -65,7 +71,7 @@ export class WatchQueries {
   }
 
   /** Looks a deployment up in the directory. Never rejects. */
-  async find(name: DeploymentName): Promise<DirectoryLookup> {
+  async find(name: DeploymentName, leader?: MemberUpdate): Promise<DirectoryLookup> {
     const { directory, discovery, membership } = this.#ports;
     const namespace = namespaceIn(name);
     const id = deploymentIdOf(namespace, name.slice(namespace.length + 1));
@@ -77,7 +83,18 @@ export class WatchQueries {
     const mayBePartitioned =
       isAnyDown || witnessesOf(discovery, id, read).some((one) => !read.respondents.includes(one.id));
     const origin = record && { ...originOf(record, record.ancestry?.first), isDeleted: record.deleted };
-    return { record: origin, isMajority, mayBePartitioned, voters: record?.voters };
+    // A leader of 0.4.0 responds without a quorum, and may be the deposed one beyond a partition.
+    const confirmed = isMajority && leader !== undefined ? await this.#confirm(leader) : undefined;
+    return { record: origin, isMajority, mayBePartitioned, voters: record?.voters, confirmed };
+  }
+
+  async #confirm({ node, statusUpdate: { group } }: MemberUpdate): Promise<DirectoryLookup["confirmed"]> {
+    const request = { group, what: "cohort", isConfirmed: true } as const;
+    const response = await requestView(this.#ports.peers, node, request, queryTimeoutMs).catch(
+      () => undefined,
+    );
+    if (response?.kind !== "done") return undefined;
+    return { lineage: lineageIn(group), index: response.value.freshness.index };
   }
 
   /** Fetches part of a deployment's history, or returns undefined if the call fails. Never rejects. */

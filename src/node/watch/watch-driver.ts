@@ -291,8 +291,8 @@ export class WatchDriver {
         return this.#readers.get(effect.reader)?.deliver(effect.lines);
       case "ask":
         return void this.#queries
-          .find(effect.name)
-          .then((finding) => this.#feed({ ...effect, kind: "found", finding }));
+          .find(effect.name, effect.leader)
+          .then((finding) => this.#feed({ kind: "found", name: effect.name, finding }));
       case "read":
         return void this.#queries
           .read(effect.read)

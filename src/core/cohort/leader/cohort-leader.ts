@@ -86,7 +86,12 @@ export class CohortLeader {
   #deadline: Instant | undefined;
 
   constructor(
-    who: { readonly self: NodeId; readonly term: number; readonly hasSentFirstAwards: boolean; readonly isAfterOutage: boolean },
+    who: {
+      readonly self: NodeId;
+      readonly term: number;
+      readonly hasSentFirstAwards: boolean;
+      readonly isAfterOutage: boolean;
+    },
     ports: {
       readonly policy: PlacementPolicy;
       readonly calendar: Calendar;
@@ -361,7 +366,13 @@ export class CohortLeader {
     if (!this.isActive(step.state)) {
       const chain = chainHead(step.state) && { chain: chainBase(step.state) };
       if (!step.isInFlight("steward"))
-        step.propose({ kind: "steward", node: this.self, term: this.term, ...chain, ...(this.#isAfterOutage && gapField(step)) });
+        step.propose({
+          kind: "steward",
+          node: this.self,
+          term: this.term,
+          ...chain,
+          ...(this.#isAfterOutage && gapField(step)),
+        });
       return;
     }
     this.#leases.begin(step, this.term);

@@ -1,0 +1,81 @@
+/** Bugs after a voter's disk was restored from a snapshot. */
+import type { Regression } from "./regression.ts";
+
+const testFile = "./sim/cohorts/restored-voter.test.ts";
+
+function row(bug: string, testName: string, file: string, original: string, replacement: string): Regression {
+  return { bug, patches: [{ file, original, replacement }], testFile, testName };
+}
+
+export const restoredVoters: readonly Regression[] = [
+  row(
+    "a restored voter repeats a term, and its learner mixes two logs",
+    "mixes no logs",
+    "node/cohorts/cohort-member.ts",
+    "termRng: createRng(~options.seed),",
+    "",
+  ),
+  row(
+    "a restored sole voter erases its learner's later writes",
+    "if the learner stays up",
+    "node/cohorts/raft/sole-voter-check.ts",
+    "if (!isLonger && !lacksAny(committed, own)) return false;",
+    "return false;",
+  ),
+  row(
+    "a restored sole voter accepts a write before it has asked its learner",
+    "if the learner stays up",
+    "node/cohorts/cohort-member.ts",
+    "mayLead && this.#isSoleVoter",
+    "false",
+  ),
+  row(
+    "a restarted learner cannot prove that its last entry is committed",
+    "if the learner loses power too",
+    "node/cohorts/cohort-member.ts",
+    'command.actor === "user"',
+    "false",
+  ),
+  row(
+    "a restored voter's own writes are discarded without a conflict",
+    "own writes become a conflict",
+    "core/cohort/lineages/discarded-changes.ts",
+    "if (count === 0) return;",
+    "return;",
+  ),
+  row(
+    "a restored voter and a lagging one outvote a third that is up",
+    "do not outvote",
+    "core/consensus/raft.ts",
+    "withdrawIfOutdated(raft, message);",
+    "",
+  ),
+  row(
+    "a node with only a promise starts no recovery of a forgotten cohort",
+    "no disk has a log of",
+    "node/promises/reporter.ts",
+    "unknownCount >= voters.length / 2",
+    "false",
+  ),
+  row(
+    "an exclusive replica keeps its old token after an automatic recovery",
+    "recovers by itself from its learner",
+    "node/bootstrap/recover-cohort.ts",
+    "isAutomatic && usesLeases(kept)",
+    "false",
+  ),
+  row(
+    "a fence, a version and a token are issued again after a lost entry",
+    "fences, versions and tokens rise",
+    "core/cohort/log/apply.ts",
+    "change.gap !== undefined",
+    "false",
+  ),
+  row(
+    "a watch stays stale after the only node returns with an older disk",
+    "a watch follows",
+    "core/watch/watched-deployment.ts",
+    " || this.#isLost(had)",
+    "",
+  ),
+];
