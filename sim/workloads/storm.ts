@@ -324,6 +324,7 @@ class Storm {
   /** Runs `muster recover` for each deployment whose voters have lost too much to elect a leader. */
   async #recoverByHand(): Promise<void> {
     const world = this.#world;
+    if (world.options.recoverAfterMs !== undefined) return;
     const leaderless = (): readonly string[] => {
       this.#runChecks();
       return this.#deployments.filter((name) => this.#needsRecovery(name));
