@@ -26,7 +26,7 @@ import { Proposals } from "./leader/proposals.ts";
 import { pauseNote } from "./versions/apply-rollout.ts";
 import { outageWarning } from "./versions/outage.ts";
 import type { CohortState, RequestOutcome } from "./state.ts";
-import { outageMs } from "./leader/number-gap.ts";
+import { outageMs } from "./log/number-gap.ts";
 import { CohortLeader } from "./leader/cohort-leader.ts";
 import { earlier, type GroupConfig, type LeaderStep } from "./leader/leader-step.ts";
 import { RunTimers } from "./jobs/run-timers.ts";

@@ -39,7 +39,7 @@ import { earlier, type Controller, type GroupConfig, type LeaderStep } from "./l
 import { VoterController } from "./voter-controller.ts";
 import { HeldUpdateController } from "../versions/held-update-controller.ts";
 import { Autoscaler } from "../load/autoscaler.ts";
-import { gapField } from "./number-gap.ts";
+import { gapField } from "../log/number-gap.ts";
 import { OneOffExpiry } from "./one-off-expiry.ts";
 import { UnknownNodes } from "./unknown-nodes.ts";
 import { formatSleep } from "../../../model/deployment/sleep.ts";
@@ -371,7 +371,7 @@ export class CohortLeader {
           node: this.self,
           term: this.term,
           ...chain,
-          ...(this.#isAfterOutage && gapField(step)),
+          ...(this.#isAfterOutage && gapField(step.state, step.fleet, step.config?.learners)),
         });
       return;
     }

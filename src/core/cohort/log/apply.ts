@@ -3,7 +3,7 @@
  * function is deterministic and accepts every entry.
  */
 import { causeText, joinCauses, type Cause } from "../../../model/causes/cause.ts";
-import { applyGap } from "../leader/number-gap.ts";
+import { applyGap } from "./number-gap.ts";
 import { applyLocks } from "../locks/apply-locks.ts";
 import { helpsField } from "../../../model/problems/advice.ts";
 import { unreachable } from "../../../model/assert.ts";

@@ -4,7 +4,7 @@
  *
  * Commands are plain data without Maps, undefined values or class instances, so any codec can encode them.
  */
-import type { NumberGap } from "../leader/number-gap.ts";
+import type { NumberGap } from "./number-gap.ts";
 import type { Discarded } from "../lineages/discarded-changes.ts";
 import type { Generation } from "../../../model/storage/replication.ts";
 import type { Cause } from "../../../model/causes/cause.ts";

@@ -4,13 +4,13 @@
  * in docs/internals/protocols/consensus.md).
  */
 import { numberGapsSince } from "../../../model/fleet/protocol.ts";
+import type { NodeId } from "../../../model/ids.ts";
 import { isStore } from "../../../model/storage/store.ts";
-import { outdatedNodeNames } from "../fleet.ts";
+import { outdatedNodeNames, type KnownFleet } from "../fleet.ts";
 import { fenceOfEpoch } from "../locks/apply-locks.ts";
-import type { Draft } from "../log/draft.ts";
+import type { Draft } from "./draft.ts";
 import { emptyStore, nextVersion } from "../store/state.ts";
-import type { LeaderStep } from "./leader-step.ts";
-import { usesLeases } from "./leases.ts";
+import type { CohortState } from "../state.ts";
 
 /** Users see versions and tokens, so `all` is used only while a member is absent. */
 export type NumberGap = "fences" | "all";
@@ -20,9 +20,13 @@ export const outageMs = 3_000;
 const gap = 1_000;
 
 /** Returns the field for the `steward` entry of a leader that was elected after an outage. */
-export function gapField({ state, fleet, config }: LeaderStep): { readonly gap?: NumberGap } {
-  if (!usesLeases(state) || outdatedNodeNames(fleet, numberGapsSince).length > 0) return {};
-  const members = [...state.voters, ...(config?.learners ?? [])];
+export function gapField(
+  state: CohortState,
+  fleet: KnownFleet,
+  learners: readonly NodeId[] = [],
+): { readonly gap?: NumberGap } {
+  if (state.spec.guarantee === undefined || outdatedNodeNames(fleet, numberGapsSince).length > 0) return {};
+  const members = [...state.voters, ...learners];
   return { gap: members.every((node) => fleet.alive.has(node)) ? "fences" : "all" };
 }
 
