@@ -144,7 +144,7 @@ export const staleState: readonly Regression[] = [
     patches: [
       {
         file: "node/cohorts/cohort-members.ts",
-        original: "isOverruled && state !== undefined",
+        original: 'reason === "overruled" && state !== undefined',
         replacement: "false",
       },
     ],

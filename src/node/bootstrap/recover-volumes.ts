@@ -5,7 +5,7 @@ import { hasCopies } from "../../core/cohort/storage/records.ts";
 import { recoverCopies, type SlotRecovery } from "../../core/cohort/storage/recover-copies.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { commandOf } from "../../model/problems/advice-text.ts";
+import { advise, commandOf } from "../../model/problems/advice-text.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { surveyCopies } from "../cohorts/copy-survey.ts";
@@ -52,7 +52,7 @@ export async function recoverVolumes(
     return refused({
       code: "conflict",
       message: "an unreachable machine may have the latest copy of a replicated volume",
-      next: "start that machine, or run muster recover to continue from the surviving copy",
+      ...advise`start that machine, or continue from the surviving copy: ${{ kind: "recover-exclusive", deployment: deploymentName(known.spec) }}`,
     });
   return ok({ state, notes: slots.map((slot) => formatSlot(ports, known, slot)) });
 }

@@ -308,7 +308,7 @@ export class CohortMember {
         ...this.#ports,
         outdated,
         newestState: () => this.remains()?.state,
-        isElected: () => !this.isClosed && this.status().leader === this.#options.self,
+        isElected: () => this.status().leader === this.#options.self && !this.isClosed,
       },
       { self: this.#options.self, group: this.id, lastIndex },
     );

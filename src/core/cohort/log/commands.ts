@@ -4,7 +4,6 @@
  *
  * Commands are plain data without Maps, undefined values or class instances, so any codec can encode them.
  */
-import type { NumberGap } from "./number-gap.ts";
 import type { Discarded } from "../lineages/discarded-changes.ts";
 import type { Generation } from "../../../model/storage/replication.ts";
 import type { Cause } from "../../../model/causes/cause.ts";
@@ -162,6 +161,9 @@ export function protocolOfChange(change: UserChange): number {
   if (change.kind === "restore-data") return snapshotsSince;
   return change.kind === "declare" ? protocolOfSpec(change.spec) : baseSpecProtocol;
 }
+
+/** See `number-gap.ts`. Users see versions and tokens, so `all` is used only while a member is absent. */
+export type NumberGap = "fences" | "all";
 
 export type LeaderChange =
   | DueChange

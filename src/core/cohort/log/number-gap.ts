@@ -8,12 +8,10 @@ import type { NodeId } from "../../../model/ids.ts";
 import { isStore } from "../../../model/storage/store.ts";
 import { outdatedNodeNames, type KnownFleet } from "../fleet.ts";
 import { fenceOfEpoch } from "../locks/apply-locks.ts";
+import type { NumberGap } from "./commands.ts";
 import type { Draft } from "./draft.ts";
 import { emptyStore, nextVersion } from "../store/state.ts";
 import type { CohortState } from "../state.ts";
-
-/** Users see versions and tokens, so `all` is used only while a member is absent. */
-export type NumberGap = "fences" | "all";
 
 /** A member that knows no leader for this long may have missed a rollback. An ordinary failover is faster. */
 export const outageMs = 3_000;
