@@ -156,6 +156,8 @@ test("a learner mixes no logs when its restored sole voter repeats an election a
   await world.run(5_000);
   const state = await agreed(fleet);
   expect(state.spec.replicas).toBe(3);
+  // Log indexes were reused, so subscribers need a new epoch.
+  expect(state.epoch).toBeGreaterThan(1);
   expect(conflictsIn(state)).toEqual([]);
 });
 

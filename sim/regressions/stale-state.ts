@@ -148,8 +148,8 @@ export const staleState: readonly Regression[] = [
         replacement: "false",
       },
     ],
-    testFile: "./sim/cohorts/old-disk.test.ts",
-    testName: "after the only voter loses entries",
+    testFile: "./sim/cohorts/restored-voter.test.ts",
+    testName: "mixes no logs",
   },
   {
     bug: "a subscriber requests a delta against the endpoints of an earlier epoch",
