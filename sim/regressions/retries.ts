@@ -13,6 +13,7 @@ export const retries: readonly Regression[] = [
     ],
     testFile: "./sim/retries/routes.test.ts",
     testName: "a repeat of PUT /v1/secrets",
+    isNameGenerated: true,
   },
   {
     bug: "a repeated request that changed nothing restores a replaced secret",
@@ -31,12 +32,14 @@ export const retries: readonly Regression[] = [
     patches: [{ file: inherited, original: "one === requestId", replacement: "false" }],
     testFile: cohorts,
     testName: "neither recreates a deleted document",
+    isNameGenerated: true,
   },
   {
     bug: "a repeated deletion deletes a new object of the same name",
     patches: [{ file: inherited, original: "...refusals, ", replacement: "" }],
     testFile: "./sim/retries/routes.test.ts",
     testName: "a repeat of DELETE /v1/deployments",
+    isNameGenerated: true,
   },
   {
     bug: "a quota refuses the repeat of an applied request",
