@@ -63,7 +63,6 @@ const leaderNode = () =>
 /** Writes the value `old` on a new fleet, and returns the leader of the idle cohort. */
 async function idleLeader(kind: Kind, nodes = 3): Promise<SimulatedNode> {
   await bootWorld({ seed: 1, nodes });
-  await kind.write(agent(), "first");
   await kind.write(agent(), "old");
   await world.run(6_000);
   return leaderNode();
@@ -105,6 +104,7 @@ test.each(cases)(
     await replaceValue(kind, leader);
     // The request has waited at the socket of a paused agent, so it comes before the other nodes' messages.
     const early = leader.agent && kind.read(leader.agent);
+    await world.run(1);
     await end();
     const reads = Promise.all([early ?? "new", kind.read(agentOf(leader))]);
     // Only the read of a deployment is too impatient for an election.
@@ -145,6 +145,14 @@ test.each(["document", "config"] as const)(
     expect(await world.settle(kinds[name].read(agentOf(follower)), 10_000)).toBe("new");
   },
 );
+
+test("an exclusive deployment without log entries gets a new leader in a fleet that is seconds old", async () => {
+  const leader = await idleLeader(kinds.deployment);
+  leader.life.stop();
+  await replaceValue(kinds.deployment, leader);
+  const reads = Promise.all(othersOf(leader).map((node) => kinds.deployment.read(agentOf(node))));
+  expect(await world.settle(reads, 5_000)).toEqual(["new", "new"]);
+});
 
 test("a listing confirms an idle cohort in one round of heartbeats, without waiting for a tick", async () => {
   const leader = await idleLeader(kinds.deployment);

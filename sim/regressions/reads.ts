@@ -74,4 +74,12 @@ export const reads: readonly Regression[] = [
     testFile: staleAnswers,
     testName: "apply neither prunes nor reports",
   },
+  {
+    bug: "the voters of a new exclusive deployment wait for a lost witness, although its bootstrap has succeeded",
+    patches: [
+      { file: "node/cohorts/cohort-member.ts", original: "if (isBootstrapped)", replacement: "if (false)" },
+    ],
+    testFile: currentReads,
+    testName: "without log entries gets a new leader",
+  },
 ];

@@ -32,7 +32,7 @@ export type Standing =
   | { readonly kind: "set-aside"; readonly reason: string };
 
 export type StandingEvent =
-  /** The member's log has a leader's command, committed or not. */
+  /** The member's log has a leader's command, committed or not, or its bootstrap is known to have succeeded. */
   | "written"
   /** A leader has contacted the member, or the directory has allowed the member to lead. */
   | "vouched-for"

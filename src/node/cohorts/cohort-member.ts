@@ -59,6 +59,7 @@ import { Confirmations } from "./leader/confirmations.ts";
 import type { CohortMemberOptions } from "./cohort-member-options.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
 import { DeadlinePassed, type Deadline } from "../peers/deadlines.ts";
+import { bootstrapTerm } from "../../core/cohort/bootstrap.ts";
 
 /** An RPC that the leader sends to another node. The response is fed back through the member's methods. */
 export type PendingCall = Extract<CohortEffect, { readonly to: NodeId }>;
@@ -361,6 +362,9 @@ export class CohortMember {
     for (const message of messages) {
       if (isFromLeader(message)) {
         this.peers.recordLeaderContact();
+        // The first term has a leader only after the bootstrap has succeeded (F6).
+        const isBootstrapped = message.term === bootstrapTerm && this.state?.spec.guarantee === "exclusive";
+        if (isBootstrapped) this.learn("written");
         this.learn("vouched-for");
       }
       this.#consensusLane.feedWith(() =>
