@@ -254,7 +254,7 @@ export class CohortMember {
 
   /** Resolves to true if `state` includes every write that was acknowledged before the call. */
   async confirmRead(timeoutMs?: number): Promise<boolean> {
-    // Nobody can replace a sole voter, so its reads need not wait for its disk.
+    // A sole voter cannot be replaced, so its reads need not wait for its disk.
     if (this.#isSoleVoter) return this.servesReads;
     return this.servesReads && (await this.confirmations.confirmLeadership(timeoutMs)) && this.servesReads;
   }
