@@ -121,6 +121,7 @@ export const timings: Readonly<Record<keyof typeof methods, Timing>> = {
   advanceCopy: "none",
   verifyCopy: "none",
   discardCopy: "none",
+  markDiverged: "none",
   findLoadedImage: "none",
   copyLoadedImage: "none",
   readDocuments: "none",
