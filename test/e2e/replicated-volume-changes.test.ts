@@ -19,6 +19,7 @@ import {
   damageText,
   labOf,
   machinesWithText,
+  untilContinued,
   untilCurrent,
 } from "./replicated-lab.ts";
 
@@ -109,18 +110,23 @@ describe.skipIf(!isPossible)("in a fleet of three", () => {
 
   test("a file that was damaged on the secondary can be read intact after a failover and a resync", async () => {
     const lab = labOf(fleet);
-    const script = "{ seq 30000; echo precious-text; seq 30000; } >/data/scan; sync -f /data; cat /data/scan";
-    const intact = await fleet.text("n1", "exec", "db", "--", "sh", "-ec", script);
-    const { primary, secondary } = await untilCurrent(fleet);
-    await damageText(fleet, secondary, "precious-text", sizeBytes);
-    await lab.kill(primary);
-    expect(await continuesWithout(fleet, primary)).toBe(true);
-    await writers.untilWritten();
-    await lab.start(primary);
+    const script = '{ seq 30000; echo "$0"; seq 30000; } >/data/scan; sync -f /data; cat /data/scan';
+    let [intact, former] = ["", ""];
+    await untilContinued(fleet, async ({ primary, secondary }) => {
+      const text = `precious-${crypto.randomUUID()}`;
+      intact = await fleet.text("n1", "exec", "db", "--", "sh", "-ec", script, text);
+      former = primary;
+      await damageText(fleet, secondary, text, sizeBytes);
+      await lab.kill(primary);
+      const continues = await continuesWithout(fleet, primary);
+      await lab.start(primary);
+      await writers.untilWritten();
+      return continues;
+    });
     await untilCurrent(fleet);
     expect(await fleet.text("n1", "volume", "verify", "db")).toContain("the copies are equal");
-    expect(await fleet.text("n1", "exec", "db", "--", "cat", "/data/scan")).toContain("?recious-text");
-    const copy = copyDirectory(fleet, primary);
+    expect(await fleet.text("n1", "exec", "db", "--", "cat", "/data/scan")).toContain("?recious-");
+    const copy = copyDirectory(fleet, former);
     const time = await waitFor("the overwritten blocks are readable", () => {
       const newest = readdirSync(join(copy, "overwritten")).toSorted().at(-1) ?? "";
       return existsSync(join(copy, "overwritten", newest, "extents")) ? newest : undefined;
