@@ -28,6 +28,14 @@ const withImage = (image: string) => ({ ...spec, template: singleContainer({ ima
 async function boot(nodes: number): Promise<void> {
   fleet = new Fleet(nodes, Number(process.env["SEED"] ?? 5));
   ({ world } = fleet);
+  for (const name of ["minority", "majority"])
+    world.registry.publish(name, {
+      entrypoint: ["/web"],
+      command: [],
+      env: [],
+      workingDirectory: "/",
+      user: "",
+    });
   await world.boot();
   await world.run(2_000);
 }
@@ -144,6 +152,28 @@ test.each(rows([[3, "the leader stalls for 3 s"]]))(
   },
 );
 
+test.each([
+  { isChanged: true, stallMs: 0, wins: "majority" },
+  { isChanged: true, stallMs: 3_000, wins: "majority" },
+  { isChanged: false, stallMs: 0, wins: "minority" },
+])(
+  "only a change of the quorum wins over a deletion and a new creation: %j",
+  async ({ isChanged, stallMs, wins }) => {
+    await boot(3);
+    await fleet.write("declare");
+    const { leader, isolated } = await partition();
+    await fleet.write("delete", isolated);
+    await world.run(5_000);
+    await fleet.write("declare", isolated, withImage("minority"));
+    if (isChanged) await fleet.write("declare", leader, withImage("majority"));
+    await stall(leader, stallMs);
+    expect((await fleet.settled()).spec.template.containers[0]?.image).toBe(wins);
+    expect((await conflicts()).join().includes("minority")).toBe(isChanged);
+    expect(world.logged("discarded-by-deletion")).toEqual([]);
+    await fleet.whole(3, 30_000);
+  },
+);
+
 test.each(["the leader stalls for 3 s", "the leader's agent restarts"] as const)(
   "the quorum keeps its history and its replicas without a change of the spec if %s",
   async (heal) => {
@@ -161,6 +191,41 @@ test.each(["the leader stalls for 3 s", "the leader's agent restarts"] as const)
     expect(onFollower().map(({ container }) => container)).toContain(defined(oldest, "a replica").container);
   },
 );
+
+test("the quorum's last voter wins although its leader stays away for good", async () => {
+  await boot(3);
+  await fleet.write("declare");
+  const sides = await partition();
+  await fleet.write(4, sides.isolated);
+  await fleet.write(2, sides.leader);
+  await heals["the leader is destroyed"](sides);
+  await world.run(8_000);
+  expect((await fleet.view(sides.isolated))?.spec.replicas).toBe(2);
+  await fleet.write(1, sides.isolated);
+  expect((await fleet.settled()).spec.replicas).toBe(1);
+  expect(await conflicts()).toHaveLength(1);
+  const metrics = await settled(agentOf(sides.follower).fleet.metrics());
+  expect(metrics.find(({ name }) => name === "muster_discarded_changes_total")?.samples).toMatchObject([
+    { value: 1 },
+  ]);
+});
+
+test("an update that waits for a dependency on the losing side is reported", async () => {
+  await boot(3);
+  await fleet.write("declare");
+  const { isolated } = await partition();
+  const update = { ...withImage("minority"), after: { "default/db": "ready" } } as const;
+  const afterVersions = { "default/db": { templateHash: "0".repeat(64), epoch: 1, index: 9 } };
+  const held = agentOf(isolated).deployments.declare(update, {
+    ...options(),
+    createOnly: false,
+    afterVersions,
+  });
+  expect(await settled(held)).toMatchObject({ ok: true });
+  world.net.healAll();
+  expect(await world.until(() => world.logged("discarded-by-conflict").length > 0, 15_000)).toBe(true);
+  expect(world.logged("discarded-by-conflict")).toMatchObject([{ images: "minority" }]);
+});
 
 test("the quorum wins over both parts of a minority that has split again, while its leader stalls", async () => {
   await boot(5);
@@ -190,7 +255,6 @@ test("voters that return after a real outage yield, although the survivor had mi
   await world.startAgent(survivor);
   await world.run(10_000);
   expect(await settled(agentOf(survivor).deployments.recover(key, false))).toMatchObject({ ok: true });
-  await world.run(1_000);
   await fleet.write(4, survivor);
   for (const node of others) await world.startAgent(node);
   expect((await fleet.settled()).spec.replicas).toBe(4);

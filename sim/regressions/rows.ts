@@ -10,6 +10,7 @@ import { deadlines } from "./deadlines.ts";
 import { fleetState } from "./fleet-state.ts";
 import { growth } from "./growth.ts";
 import { lostChanges } from "./lost-changes.ts";
+import { healing } from "./healing.ts";
 import { merges } from "./merges.ts";
 import { namespaces } from "./namespaces.ts";
 import { nodeStartup } from "./node-startup.ts";
@@ -40,6 +41,7 @@ export const regressions: readonly Regression[] = [
   ...deadlines,
   ...fleetState,
   ...growth,
+  ...healing,
   ...merges,
   ...lostChanges,
   ...namespaces,

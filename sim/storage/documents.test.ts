@@ -63,7 +63,7 @@ async function declare(node: SimulatedNode, path: string, document: string): Pro
   ).toMatchObject({ ok: true });
 }
 
-test.each(isLong ? seeds : [1, 2, 6])(
+test.each(isLong ? seeds : [1, 2, 18])(
   "seed %d: one of two concurrent writers wins, and every node sees its write",
   async (seed) => {
     await boot([3, 2, 7][seed % 3] ?? 3, seed);

@@ -285,6 +285,7 @@ export class Modules {
     };
     cohortMembers.register({
       send: (...sent) => this.requests.raftTransport.send(...sent),
+      sendWake: (group, node) => this.requests.raftTransport.wakeNotices.send(group, node),
       pendingCall: (member, call) => void runPendingCall(callPorts, member, call),
       confirm: async (member) => recovery.confirm(member),
       overruled: (known) => recovery.overruled(known),

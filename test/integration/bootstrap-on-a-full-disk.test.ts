@@ -48,6 +48,7 @@ test("a create that fails on a full disk leaves nothing behind once space is ava
   );
   groups.register({
     send: () => {},
+    sendWake: () => undefined,
     pendingCall: () => {},
     overruled: () => {},
     forgotten: () => {},

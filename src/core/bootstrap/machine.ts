@@ -239,7 +239,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
    */
   #cohortRecordOf(voters: readonly NodeId[], participants: number): CohortRecord {
     const declared = defined(this.#declared, "a declaration");
-    const { deployment, namespace, name, epoch, random, ancestry, declaration } = declared;
+    const { deployment, namespace, name, epoch, random, ancestry, declaration, priorLine } = declared;
     const lineage =
       (participantsMax - Math.min(participants, participantsMax)).toString(16) + random.slice(1);
     const group = groupIdOf(deployment, epoch, lineage);
@@ -256,7 +256,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
       deleted: false,
       // Equals the record version that the cohort's first leader will compute.
       version: 1 + (declaration?.specVersion ?? 0),
-      ...omitUndefined({ series, ancestry, declaration, documentName: declared.documentName }),
+      ...omitUndefined({ series, priorLine, ancestry, declaration, documentName: declared.documentName }),
     };
   }
 

@@ -15,6 +15,7 @@ export interface Declared {
   readonly epoch: number;
   /** See `Succession`. */
   readonly series?: Succession["series"];
+  readonly priorLine?: Succession["priorLine"];
   /**
    * Eight random hex digits for the lineage ID, so that a retried bootstrap never collides with the state of
    * an earlier attempt.

@@ -7,6 +7,8 @@ export interface Succession {
   readonly epoch: number;
   /** As in `CohortRecord`, or "new" to begin a series after epoch 1. */
   readonly series?: readonly GroupId[] | "new" | undefined;
+  /** As in `CohortRecord`. */
+  readonly priorLine?: CohortRecord["priorLine"] | undefined;
   /** The `longestLeaseMs` of the predecessor's tombstone. */
   readonly priorLeaseMs?: number | undefined;
   /** The `requests` of the predecessor's tombstone. */
@@ -19,10 +21,16 @@ export function successionAfter(tombstone: CohortRecord | undefined, evictedEpoc
     return {
       epoch: tombstone.epoch + 1,
       series: seriesAfter(tombstone),
+      priorLine: priorLineAfter(tombstone),
       priorLeaseMs: tombstone.longestLeaseMs,
       priorRequests: tombstone.requests,
     };
   return evictedEpoch === 0 ? { epoch: 1 } : { epoch: evictedEpoch + 1, series: "new" };
+}
+
+function priorLineAfter({ ancestry, priorLine }: CohortRecord): CohortRecord["priorLine"] {
+  const line = ancestry?.line.filter(({ isComplete }) => isComplete) ?? [];
+  return line.length > 0 ? line : priorLine;
 }
 
 export function successionOfRestore(deployment: DeploymentId, epoch: number): Succession {

@@ -105,6 +105,6 @@ function cohortRecordOf(state: CohortState): CohortRecord {
     founder: state.founder,
     voters: state.voters,
     deleted: state.status !== "active",
-    ...omitUndefined({ series: state.series }),
+    ...omitUndefined({ series: state.series, priorLine: state.priorLine }),
   };
 }

@@ -164,6 +164,8 @@ export interface CohortState {
   readonly priorLeaseMs?: number;
   /** As in `CohortRecord`. */
   readonly series?: readonly GroupId[];
+  /** As in `CohortRecord`. */
+  readonly priorLine?: Relations["line"];
   /** With `ordinals: ordered`: the slots that have had their turn to start. See `ordered-slots.ts`. */
   readonly startedSlots?: readonly number[];
   /** With `update.partition`: the version of the slots below the partition. `templates` has its template. */

@@ -43,6 +43,11 @@ export interface CohortRecord {
    * records of 0.4.0.
    */
   readonly series?: readonly GroupId[];
+  /**
+   * The ancestors of a deleted predecessor that was recovered during a partition. They may have kept their quorum,
+   * and never have seen the deletion.
+   */
+  readonly priorLine?: readonly Ancestor[];
   /** Set if the cohort was recovered from the surviving members of an earlier cohort. */
   readonly ancestry?: Ancestry;
   /**

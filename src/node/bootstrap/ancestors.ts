@@ -3,7 +3,12 @@
  * ancestor has raised its epoch, the directory names the cohort that is going to lose (rule R4 in
  * docs/internals/protocols/bootstrap.md).
  */
-import { Absences, hasKeptQuorum, type Descendant } from "../../core/bootstrap/recovery/kept-quorum.ts";
+import {
+  Absences,
+  descendantsOf,
+  hasKeptQuorum,
+  type Descendant,
+} from "../../core/bootstrap/recovery/kept-quorum.ts";
 import { usesLeases } from "../../core/cohort/leader/leases.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import type { Instant } from "../../core/machine.ts";
@@ -63,12 +68,13 @@ export class Ancestors {
   }
 
   /** Returns the record of the ancestor that has kept its quorum, if a live voter knows of one. Never rejects. */
-  async withQuorum({ founder, deleted, ancestry }: CohortRecord): Promise<CohortRecord | undefined> {
-    for (const ancestor of ancestry?.line ?? []) {
+  async withQuorum(cohort: CohortRecord): Promise<CohortRecord | undefined> {
+    for (const descendant of descendantsOf(cohort)) {
+      const { ancestor } = descendant;
       const responses = (ancestor.voters ?? [])
         .filter((node) => !this.#formerVoters.has(`${ancestor.group}/${node}`))
         .filter((node) => this.#ports.discovery.known(node)?.status === "alive")
-        .map(async (node) => (await this.ask(node, { founder, deleted, ancestor })) ?? Promise.reject());
+        .map(async (node) => (await this.ask(node, descendant)) ?? Promise.reject());
       // A stalled voter must not delay the request.
       const record = responses.length === 0 ? undefined : await Promise.any(responses).catch(() => undefined);
       if (record !== undefined) return record;

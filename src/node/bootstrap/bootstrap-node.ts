@@ -131,6 +131,7 @@ class BootstrapNode {
       name,
       epoch,
       series: left?.state.series ?? this.#request.series,
+      priorLine: left?.state.priorLine ?? this.#request.priorLine,
       random,
       isExclusive: spec.guarantee === "exclusive",
       ...ancestry,

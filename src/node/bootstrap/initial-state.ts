@@ -229,7 +229,7 @@ export function initialState(
     {
       ...withInheritedRequests(base, priorRequests),
       ...(hadCopies && { hadCopies }),
-      ...omitUndefined({ priorLeaseMs, series: record.series }),
+      ...omitUndefined({ priorLeaseMs, series: record.series, priorLine: record.priorLine }),
     },
     omitUndefined({ left, hasBegun }),
   );

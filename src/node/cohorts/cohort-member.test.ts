@@ -86,6 +86,7 @@ function started(
       policy: createSpreadPolicy(createRng(1)),
       send: (_group, messages) => sent.push(...messages),
       peers: { call: () => Promise.reject(new Error("no network")) },
+      sendWake: () => undefined,
       pendingCall: () => {},
       publishRecord: () => {},
       retire: () => {},
@@ -255,6 +256,7 @@ describe("data written by a newer release", () => {
     );
     cohortMembers.register({
       send: () => {},
+      sendWake: () => undefined,
       pendingCall: () => {},
       overruled: () => {},
       forgotten: () => {},

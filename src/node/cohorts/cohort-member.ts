@@ -82,6 +82,7 @@ export interface CohortMemberPorts {
   readonly peers: SoleVoterCheckPorts["peers"];
   /** With `isUrgent`, heartbeats do not wait for the next batch. */
   readonly send: (group: GroupId, messages: readonly Message[], isUrgent: boolean) => void;
+  readonly sendWake: (group: GroupId, node: NodeId) => void;
   readonly pendingCall: (member: CohortMember, pendingCall: PendingCall) => void;
   readonly publishRecord: (record: CohortRecord) => void;
   readonly retire: (member: CohortMember) => void;
@@ -154,7 +155,12 @@ export class CohortMember {
       member: this,
       confirm: () => this.#confirm(),
     });
-    this.peers = new GroupPeers({ ...ports, consensus: this.#consensus, lane: () => this.#consensusLane });
+    this.peers = new GroupPeers({
+      ...ports,
+      consensus: this.#consensus,
+      lane: () => this.#consensusLane,
+      sendWake: (node) => ports.sendWake(this.id, node),
+    });
     this.#consensusLane = new MachineLane(ports, {
       machine: this.#consensus,
       timeout: { kind: "timeout" },
@@ -337,6 +343,7 @@ export class CohortMember {
   /** Stops the member and notifies its peers, which may be quiescent and would not notice otherwise. */
   #stop(): void {
     this.#send(this.#consensus.shutdownMessages());
+    this.peers.stopped();
     this.#role.end();
     this.#consensusLane.close();
     this.#cohortLane.close();
@@ -358,7 +365,7 @@ export class CohortMember {
   receive(from: NodeId, messages: readonly Message[]): void {
     if (!this.#mayExchangeWith(from)) return;
     if (!this.#isSoleVoter) this.#soleVoterCheck = undefined;
-    if (this.isLeader) this.peers.recordLeaderContact();
+    if (this.isLeader) this.peers.recordFollowerContact();
     for (const message of messages) {
       if (isFromLeader(message)) {
         this.peers.recordLeaderContact();

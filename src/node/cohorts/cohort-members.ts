@@ -33,7 +33,7 @@ export interface CohortMembersPorts extends Omit<
 /** The functions that cohort members need from the modules that are built on them. */
 export interface MemberHandlers extends Pick<
   CohortMemberPorts,
-  "send" | "pendingCall" | "confirm" | "discarded"
+  "send" | "sendWake" | "pendingCall" | "confirm" | "discarded"
 > {
   /** Called when a majority of the cohort's voters have lost state that this node had. */
   readonly overruled: (known: CohortState) => void;
@@ -163,6 +163,11 @@ export class CohortMembers {
     for (const member of this.#members.of(deployment))
       if (newest === undefined || compareCohortRecords(member.record, newest.record) > 0) newest = member;
     return newest;
+  }
+
+  /** Returns this node's members of all lineages of the deployment. */
+  allOf(deployment: DeploymentId): readonly CohortMember[] {
+    return this.#members.of(deployment);
   }
 
   /** Like `of`, but waits for pending creations first. */

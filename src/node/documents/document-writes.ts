@@ -170,8 +170,14 @@ export class DocumentWrites {
     });
     // In a small fleet, a bootstrap does not wait for the directory (rule F2). Lists and the last surviving
     // machine depend on the index, so wait for it here.
-    const member = created.ok ? await this.#ports.cohortMembers.createdOf(request.deployment) : undefined;
-    if (member?.record.epoch === succession.epoch) await this.#ports.directory.confirm(member.record);
+    if (!created.ok) return created;
+    const { cohortMembers, directory, peers } = this.#ports;
+    await cohortMembers.createdOf(request.deployment);
+    // This node may also be a voter of a concurrent creation, which is being refused.
+    const member = cohortMembers
+      .allOf(request.deployment)
+      .find(({ record }) => record.epoch === succession.epoch && record.founder === peers.self);
+    if (member !== undefined) await directory.confirm(member.record);
     return created;
   }
 

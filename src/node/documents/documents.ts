@@ -138,7 +138,8 @@ export class Documents implements DocumentsApi {
   async #read(record: CohortRecord, part: Part, options?: ReadOptions): Promise<MemberRead | undefined> {
     const first = await readFromCohort(this.#ports, record, part);
     if (first?.isDeleted === false && !first.isStale) return first;
-    const next = await this.#ports.directory.cohortRecordOf(record.deployment);
+    const published = await this.#ports.directory.cohortRecordOf(record.deployment);
+    const next = published && ((await this.#ports.ancestors.withQuorum(published)) ?? published);
     const isSucceeded = next?.deleted === false && next.group !== record.group;
     const later = isSucceeded ? await readFromCohort(this.#ports, next, part) : first;
     const read = later ?? (first?.isDeleted === false ? first : undefined);

@@ -6,6 +6,7 @@ import { ImageError, type ImageExchange, type ImageStore } from "../../ports/ima
 import type { Store } from "../../ports/store.ts";
 import { agentMetrics } from "./agent-metrics.ts";
 import { Histogram } from "./histogram.ts";
+import type { Logger } from "../../ports/logger.ts";
 import { Meters } from "./meters.ts";
 import { RestartCount } from "./restart-count.ts";
 
@@ -92,9 +93,12 @@ const store = (commit: Store["commit"]): Store => ({
   close: async () => {},
 });
 
+const logger: Logger = { error() {}, warn() {}, info() {}, debug() {}, child: () => logger };
+
 test("a pull is counted with its bytes only if it downloaded data, and a cancelled pull is not a failure", async () => {
   let next: (options: Parameters<ImageStore["ensure"]>[1]) => Promise<Image> = async () => image;
   const meters = new Meters({
+    logger,
     store: store(async () => {}),
     images: imagesWith((_reference, options) => next(options)),
     clock: { now: () => 0 },
@@ -121,6 +125,7 @@ test("commit durations and failures are recorded", async () => {
   let nowMs = 0;
   let fails = false;
   const meters = new Meters({
+    logger,
     store: store(async () => {
       nowMs += 3;
       if (fails) throw new Error("full");

@@ -471,6 +471,7 @@ export const cohortStateSchema = v.object({
   copies: v.exactOptional(v.array(v.tuple([countSchema, slotCopiesSchema]))),
   hadCopies: v.exactOptional(v.literal(true)),
   series: v.exactOptional(seriesSchema),
+  priorLine: v.exactOptional(lineSchema),
   priorLeaseMs: v.exactOptional(leaseMsSchema),
   closed: v.exactOptional(v.array(countSchema)),
   replacements: v.exactOptional(v.array(v.tuple([countSchema, countSchema]))),

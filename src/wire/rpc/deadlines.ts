@@ -75,6 +75,7 @@ export const timings: Readonly<Record<keyof typeof methods, Timing>> = {
   abandon: "none",
   remains: "none",
   keptQuorum: "none",
+  wake: "none",
   lead: "none",
   history: "none",
   runs: "none",

@@ -251,6 +251,8 @@ const remainsResponseSchema = v.object({
   held: heldSchema,
 });
 
+export const wakeGroupsMax = 512;
+
 /** A request that only names a Raft group, such as the request to discard a group whose bootstrap failed. */
 const groupRequestSchema = v.object({ group: groupIdSchema });
 
@@ -384,6 +386,14 @@ export const methods = {
       v.object({ kind: v.literal("kept"), charter: cohortRecordSchema }),
       v.object({ kind: v.picklist(["unproven", "unknown-group"]) }),
     ]),
+  },
+  /** Wakes the members that follow the caller in these groups, or in any group. */
+  wake: {
+    name: "cohort.wake",
+    request: v.object({
+      groups: v.exactOptional(v.pipe(v.array(groupIdSchema), v.maxLength(wakeGroupsMax))),
+    }),
+    response: emptySchema,
   },
   lead: { name: "cohort.lead", request: groupRequestSchema, response: emptySchema },
   view: { name: "cohort.view", request: viewRequestSchema, response: viewResponseSchema },

@@ -327,6 +327,7 @@ export const cohortRecordSchema = v.object({
   deleted: v.boolean(),
   requests: v.exactOptional(v.pipe(v.array(requestIdSchema), v.maxLength(tombstoneRequestsMax))),
   series: v.exactOptional(seriesSchema),
+  priorLine: v.exactOptional(lineSchema),
   ancestry: v.exactOptional(
     v.object({
       first: v.exactOptional(lineageSchema),

@@ -2,7 +2,7 @@
  * Decides whether a cohort had its quorum while another node recovered it. Such a cohort wins the merge even if it
  * has no leader at that moment (rule R4 in docs/internals/protocols/bootstrap.md).
  */
-import type { Ancestor } from "../../../model/cohort/cohort-record.ts";
+import type { Ancestor, CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { keepNewest } from "../../../model/keep-newest.ts";
 import type { Instant } from "../../machine.ts";
@@ -13,6 +13,19 @@ export interface Descendant {
   readonly founder: NodeId;
   readonly deleted: boolean;
   readonly ancestor: Ancestor;
+}
+
+/** Returns the cohort as each of its ancestors sees it. To the ancestors of its predecessor, it is a deletion. */
+export function descendantsOf({
+  founder,
+  deleted,
+  ancestry,
+  priorLine = [],
+}: CohortRecord): readonly Descendant[] {
+  return [
+    ...priorLine.map((ancestor) => ({ founder, deleted: true, ancestor })),
+    ...(ancestry?.line ?? []).map((ancestor) => ({ founder, deleted, ancestor })),
+  ];
 }
 
 /** The knowledge of one member of the ancestor. */

@@ -22,6 +22,7 @@ import {
 import {
   compareCohortRecords,
   isDeposedBy,
+  isDescendant,
   rankOfRecord,
   type CohortRecord,
 } from "../../../model/cohort/cohort-record.ts";
@@ -29,7 +30,7 @@ import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { SendRequest, RecoveryContext } from "./context.ts";
 import type { QuorumRecovery } from "./quorum-recovery.ts";
-import type { Descendant } from "./kept-quorum.ts";
+import { descendantsOf, type Descendant } from "./kept-quorum.ts";
 import type { Hold, LocalCohortState, LineageChange, LineageState, Member } from "./protocol.ts";
 import { isForgottenBy, anyHasLeader, mayWin, countUnknownGroup } from "./voter-responses.ts";
 
@@ -276,15 +277,18 @@ export function outranks(state: LineageState, other: CohortRecord): boolean {
  * replicated volumes it need not, because a user has chosen its copy.
  */
 export function asDescendant(
-  { founder, deleted, ancestry, declaration }: CohortRecord,
+  holding: CohortRecord,
   group: GroupId,
   member: Member | undefined,
 ): Descendant | undefined {
-  const ancestor = ancestry?.line.find((one) => one.group === group);
-  const hasCopies = [member?.applied?.spec, declaration?.spec].some(
-    (spec) => spec?.template.copies !== undefined,
-  );
-  return ancestor === undefined || hasCopies ? undefined : { founder, deleted, ancestor };
+  const state = member?.applied;
+  const descendant = descendantsOf(holding).find(({ ancestor }) => ancestor.group === group);
+  if ([state?.spec, holding.declaration?.spec].some((spec) => spec?.template.copies !== undefined))
+    return undefined;
+  if (descendant === undefined || state === undefined || isDescendant(holding, group)) return descendant;
+  // The descendant was deleted and created again. Only a change of the spec wins over that (rule R5).
+  const isChanged = state.status === "active" && state.specVersion > descendant.ancestor.specVersion;
+  return isChanged && state.spec.guarantee !== "exclusive" ? descendant : undefined;
 }
 
 /** Starts from the higher of the two epochs, because the cohort in `holding` can take precedence even with a lower one. */
@@ -339,7 +343,7 @@ function versionIn({ member }: LocalCohortState): number | undefined {
  * Returns true if the local spec changed after the lineages diverged. A deletion in the rival lineage
  * discards that change.
  */
-function hasDiscardedSpec(state: LineageState, { group, ancestry }: CohortRecord): boolean {
-  const theirs = { group, specVersion: Infinity, line: ancestry?.line ?? [] };
+function hasDiscardedSpec(state: LineageState, { group, ancestry, priorLine = [] }: CohortRecord): boolean {
+  const theirs = { group, specVersion: Infinity, line: [...priorLine, ...(ancestry?.line ?? [])] };
   return state.status === "active" && state.specVersion > commonVersion(branchOf(state), theirs);
 }

@@ -36,7 +36,7 @@ export function declaredState(record: CohortRecord): CohortState | undefined {
     ...state,
     ...(declaration.fallback === undefined ? {} : onTrial(state, declaration.fallback)),
     ...(spec.ordinals === "ordered" && { startedSlots: wantedSlots(state) }),
-    ...omitUndefined({ series: record.series }),
+    ...omitUndefined({ series: record.series, priorLine: record.priorLine }),
     specVersion,
     job: declaration.job ?? state.job,
     requests: new Map(),

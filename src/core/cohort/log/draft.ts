@@ -206,7 +206,7 @@ export function closeDraft(draft: Draft): CohortState {
     ...(draft.store === undefined || draft.status !== "active" ? {} : { store: draft.store }),
     history: history.length === 0 ? base.history : [...base.history, ...history].slice(-historyMax),
     historyCount: base.historyCount + history.length,
-    ...omitUndefined({ historyOrigin: base.historyOrigin, series: base.series }),
+    ...omitUndefined({ historyOrigin: base.historyOrigin, series: base.series, priorLine: base.priorLine }),
   };
 }
 

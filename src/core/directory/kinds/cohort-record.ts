@@ -38,6 +38,7 @@ function text({
   programNames: _programNames,
   longestLeaseMs: _longestLeaseMs,
   series: _series,
+  priorLine: _priorLine,
   requests: _requests,
   ...rest
 }: CohortRecord): string {

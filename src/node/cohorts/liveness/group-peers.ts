@@ -24,6 +24,8 @@ export interface GroupPeersPorts {
   readonly clock: Clock;
   readonly consensus: Pick<ConsensusMachine, "isQuiesced">;
   readonly lane: () => { feed(input: ConsensusInput): void };
+  /** Makes sure that the member on `node` wakes, although the group sends it no more messages. */
+  readonly sendWake: (node: NodeId) => void;
 }
 
 export class GroupPeers {
@@ -31,6 +33,8 @@ export class GroupPeers {
   #ids: readonly NodeId[] = [];
   #health: PeerHealth | undefined;
   #isQuiescent = false;
+  /** True once this member has led, so that a quiesced peer may still follow it. */
+  #hasLed = false;
   /** Time of the last message from the leader or to it, or of the end of quiescence. */
   #lastLeaderContactAt: number;
 
@@ -55,7 +59,29 @@ export class GroupPeers {
   }
 
   changed({ voters, votersOutgoing, learners, learnersNext }: ConfState): void {
-    this.#ids = [...new Set([...voters, ...votersOutgoing, ...learners, ...learnersNext])];
+    const ids = new Set([...voters, ...votersOutgoing, ...learners, ...learnersNext]);
+    this.#wakeAll(this.#ids.filter((id) => !ids.has(id)));
+    this.#ids = [...ids];
+  }
+
+  /** Called when the local member stops. */
+  stopped(): void {
+    this.#wakeAll(this.#ids);
+  }
+
+  #wakeAll(ids: readonly NodeId[]): void {
+    if (this.#hasLed) for (const id of ids) this.#ports.sendWake(id);
+  }
+
+  /** Wakes the local member, whose leader has stopped or has removed it. */
+  wake(): void {
+    this.#ports.lane().feed({ kind: "leader-suspected" });
+  }
+
+  /** Called when the local member receives a message as the leader. */
+  recordFollowerContact(): void {
+    this.#hasLed = true;
+    this.recordLeaderContact();
   }
 
   recordLeaderContact(): void {

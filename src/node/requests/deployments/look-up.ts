@@ -31,7 +31,7 @@ export interface LookUpPorts {
 /** Returns the record of the cohort that serves a deployment. As a partition heals, that is the side with the quorum. */
 export async function lookUp(ports: LookUpPorts, deployment: DeploymentId): Promise<LookedUp> {
   const found = await lookUpHighest(ports, deployment);
-  const ancestor = found.record?.ancestry && (await ports.ancestors.withQuorum(found.record));
+  const ancestor = found.record && (await ports.ancestors.withQuorum(found.record));
   return ancestor === undefined ? found : { ...found, record: ancestor };
 }
 
@@ -47,12 +47,12 @@ async function lookUpHighest(ports: LookUpPorts, deployment: DeploymentId): Prom
   if (member?.leader !== undefined && isLiving(member)) return { record: member.record, respondents: [] };
   const published = await ports.directory.lookUp(deployment);
   const { record } = published;
-  if (record !== undefined && !record.deleted) return published;
   // The directory nodes may be unreachable or not updated yet. So if this node is in the cohort, prefer its
   // own copy of the record when the directory has none, or has only the tombstone of an earlier deployment
-  // with the same name.
+  // with the same name, or has yet to learn of a recovery.
   const own = await ports.cohortMembers.createdOf(deployment);
   if (own?.state === undefined) return published;
+  if (record?.deleted === false && own.record.ancestry?.first === undefined) return published;
   if (record !== undefined && compareCohortRecords(own.record, record) <= 0) return published;
   if (isLiving(own)) return { ...published, record: own.record };
   const tombstone = { ...own.record, deleted: true, requests: requestsToInherit(own.state) };

@@ -9,11 +9,13 @@ import {
   beatsChannel,
   type HeartbeatBatcherPorts,
 } from "../../cohorts/liveness/heartbeat-batcher.ts";
+import { WakeNotices } from "../../cohorts/liveness/wake-notices.ts";
 import { ConsensusInbox, type HandlerPorts } from "./handlers.ts";
 
 const consensusChannel = "consensus";
 
 export class RaftTransport {
+  readonly wakeNotices: WakeNotices;
   readonly #ports: HandlerPorts;
   readonly #inbox: ConsensusInbox;
   readonly #beats: HeartbeatBatcher;
@@ -21,6 +23,7 @@ export class RaftTransport {
   constructor(ports: HandlerPorts & Pick<HeartbeatBatcherPorts, "membership">) {
     const { clock } = ports;
     this.#ports = ports;
+    this.wakeNotices = new WakeNotices(ports);
     this.#inbox = new ConsensusInbox({ ...ports, now: () => clock.now() });
     this.#beats = new HeartbeatBatcher({
       ...ports,

@@ -1,0 +1,105 @@
+/** Bugs at the moment when a partition heals, and in the lookups and wake-ups that follow a cohort's end. */
+import type { Regression } from "./regression.ts";
+
+const merge = "core/bootstrap/recovery/lineage-merge.ts";
+const rule = "core/bootstrap/recovery/kept-quorum.ts";
+const peers = "node/cohorts/liveness/group-peers.ts";
+
+function row(bug: string, file: string, original: string, replacement: string, testName: string): Regression {
+  return {
+    bug,
+    patches: [{ file, original, replacement }],
+    testFile: "./sim/cohorts/healing.test.ts",
+    testName,
+  };
+}
+
+export const healing: readonly Regression[] = [
+  row(
+    "a follower takes a stalled leader for none, and yields to the minority",
+    "node/cohorts/routing/poll-voters.ts",
+    "(await kept) !== undefined",
+    "false",
+    "wins over a deletion on",
+  ),
+  row(
+    "the last voter of the side with the quorum waits in vain for its leader",
+    merge,
+    "return this.#recoverAbove(round);",
+    "return again();",
+    "stays away for good",
+  ),
+  row(
+    "a side without a change of the spec loses its cohort when its leader stalls",
+    rule,
+    "absence === undefined ||",
+    "absence === undefined || true ||",
+    "keeps its history and its replicas",
+  ),
+  row(
+    "a restart makes the only voter yield to the minority",
+    rule,
+    "isChanged && ancestor.isComplete === true",
+    "false",
+    "the quorum's spec wins",
+  ),
+  row(
+    "an old change of returning voters replaces the survivor's later one",
+    rule,
+    " && ancestor.isComplete === true",
+    "",
+    "after a real outage",
+  ),
+  row(
+    "the minority wins by deleting a deployment and creating it again",
+    "core/bootstrap/succession.ts",
+    "priorLineAfter(tombstone),",
+    "undefined,",
+    "a deletion and a new creation",
+  ),
+  row(
+    "requests follow the minority's record as a partition heals",
+    "node/requests/deployments/look-up.ts",
+    "return ancestor === undefined ?",
+    "return true ?",
+    "never cut off",
+  ),
+  row(
+    "a member takes an entry for safe that its leader never synced",
+    "node/cohorts/raft/surviving-state.ts",
+    "branchOf(state).specVersion > committedVersion",
+    "false",
+    "only a follower has stored",
+  ),
+  row(
+    "a merge drops a held update silently",
+    "node/bootstrap/recovery-queries.ts",
+    'if (reply === "taken") reportHeld',
+    "if (false) reportHeld",
+    "waits for a dependency",
+  ),
+  {
+    bug: "the creator of a document publishes the record of a concurrent creation",
+    patches: [
+      {
+        file: "node/documents/document-writes.ts",
+        original: "record.founder === peers.self",
+        replacement: "record.founder !== peers.self",
+      },
+    ],
+    testFile: "./sim/storage/documents.test.ts",
+    testName: "one of two concurrent writers wins",
+  },
+  {
+    bug: "a quiesced follower that missed the end of its group keeps its state for good",
+    patches: [{ file: peers, original: "this.#wakeAll(this.#ids);", replacement: "" }],
+    testFile: "./sim/cohorts/missed-wake-up.test.ts",
+    testName: "missed a deletion",
+  },
+  {
+    bug: "a quiesced follower that missed its removal keeps its state for good",
+    patches: [{ file: peers, original: "!ids.has(id)", replacement: "false" }],
+    testFile: "./sim/cohorts/missed-wake-up.test.ts",
+    testName: "missed its own removal",
+  },
+];
