@@ -8,6 +8,20 @@ const node = "node/replication";
 
 const rows: readonly Row[] = [
   [
+    "a restart switches to the other side of a split",
+    "stays on its side",
+    `${node}/promotion.ts`,
+    "isLogBehind && !isSplit",
+    "isLogBehind",
+  ],
+  [
+    "a new deployment switches to the other side of a split",
+    "stays on its side",
+    "core/replication/start.ts",
+    "if (isSplit === true) return false;",
+    "",
+  ],
+  [
     "a resync overwrites a copy on an unknown branch",
     "after 1 restarts",
     rule,

@@ -53,13 +53,14 @@ async function sweep({ world }: OneVolume, node: SimulatedNode): Promise<void> {
  * The primary writes the file `later` alone, and goes off. The third machine is restored, so that the log lists the
  * outdated copy as current, and the replica starts on that.
  */
-async function startOnOutdatedCopy(fleet: OneVolume) {
+async function startOnOutdatedCopy(fleet: OneVolume, restartsAlone = 0) {
   const { world } = fleet;
   await world.run(10_000);
   const [intact, outdated, third] = rolesOf(fleet);
   const restore = snapshotOf(world, third);
   world.powerOff(outdated);
   await fleet.write("later");
+  await restart(fleet, restartsAlone);
   world.powerOff(intact);
   restore();
   for (const node of [outdated, third]) await world.startAgent(node);
@@ -79,6 +80,19 @@ test.each([0, 1])(
     expect([copyKindsOn(intact), hasFile(intact, "later")]).toEqual([["copy"], true]);
   },
 );
+
+test("a replica stays on its side of a split through a restart and a deletion, also beside a later generation", async () => {
+  await using fleet = await start();
+  const { intact } = await startOnOutdatedCopy(fleet, 4);
+  await fleet.world.startAgent(intact);
+  await differs(fleet);
+  await restart(fleet);
+  expect(fleet.files()).toEqual(["first", "other"]);
+  await fleet.delete();
+  await fleet.apply(replicatedSpec());
+  await differs(fleet);
+  expect([fleet.files(), copyKindsOn(intact)]).toEqual([["first", "other"], ["copy"]]);
+});
 
 test("ps and volume ls show a split history, and the advised command continues from the intact copy", async () => {
   await using fleet = await start();

@@ -88,3 +88,9 @@ export function splitOf(
 export function descendsFrom(source: Descendant, other: ReportedCopy): boolean {
   return source.generation.lineage === other.generation.lineage && splitOf(source, other) === undefined;
 }
+
+/** Returns whether `other` has at least the generation of `own`, and yet lacks some of its writes. */
+export function lacksWritesOf(other: ReportedCopy | undefined, own: ReportedCopy | undefined): boolean {
+  if (own === undefined || other?.generation.lineage !== own.generation.lineage) return false;
+  return other.generation.number >= own.generation.number && splitOf(other, own) !== undefined;
+}

@@ -71,6 +71,8 @@ export interface Witness {
   readonly atMs: number;
   /** The node's data was removed, or a user has abandoned it. */
   readonly isGone: boolean;
+  /** The node's copy lacks writes of the asking node's copy, whatever their generations say (V12). */
+  readonly isSplit?: boolean;
   /** Undefined if the node does not respond. */
   readonly report?: {
     readonly isPrimary: boolean;
@@ -107,7 +109,8 @@ export function adoptionOf(
   // Only this node or its peer can have begun the next generation, and would have stored it before mounting.
   const peer = witnesses.find(({ node }) => node === own?.peer);
   const peerCopy = peer?.report?.copy;
-  const isConfirmed = usable !== undefined && (usable.peer === undefined || isCoveredBy(peerCopy, usable));
+  const isCovered = peer?.isSplit === true || isCoveredBy(peerCopy, usable);
+  const isConfirmed = usable !== undefined && (usable.peer === undefined || isCovered);
   const pairAtMs = Math.max(ownAtMs, peer?.isGone === false ? peer.atMs : 0);
   // While the second copy moved, a third node may have become current.
   const thirds = [usable, peerCopy].flatMap((copy) =>
@@ -148,12 +151,13 @@ function isCoveredBy(
   );
 }
 
-function hasLaterData({ node, isGone, report }: Witness, own: CopyMetadata | undefined): boolean {
+function hasLaterData({ node, isGone, isSplit, report }: Witness, own: CopyMetadata | undefined): boolean {
   const { copy, plainSinceMs } = report ?? {};
   const hasNone = own === undefined || own.state === "inconsistent";
   // A node has plain volumes beside a copy, or in its place, only if they are the later data.
   if (plainSinceMs !== undefined && !isGone) return hasNone || node === own.peer;
   if (copy === undefined || copy.state === "inconsistent") return false;
   if (hasNone || isChosenOver(copy, own)) return !isGone;
+  if (isSplit === true) return false;
   return copy.generation.lineage === own.generation.lineage && copy.generation.number > own.generation.number;
 }

@@ -1,4 +1,5 @@
 /** The search for the latest data of a slot that has no record in the log. */
+import { lacksWritesOf } from "../../core/replication/ancestry.ts";
 import { adoptionOf, type Adoption, type WaitReason, type Witness } from "../../core/replication/start.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -110,7 +111,8 @@ export class DataSearch {
       const response = await peers
         .call(witness.node, methods.inspectCopy, call, queryTimeoutMs)
         .catch(() => undefined);
-      return response?.ok === true ? { ...witness, report: response.value } : witness;
+      if (response?.ok !== true) return witness;
+      return { ...witness, report: response.value, isSplit: lacksWritesOf(response.value.copy, own) };
     };
     return Promise.all(known.filter(({ node, isGone }) => isGone || node !== peers.self).map(ask));
   }

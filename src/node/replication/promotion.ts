@@ -1,6 +1,6 @@
 /** One attempt to make this node's copy the primary (V3), and to mount or export it. */
 import { causeText } from "../../model/causes/cause.ts";
-import { ancestryOf } from "../../core/replication/ancestry.ts";
+import { ancestryOf, lacksWritesOf } from "../../core/replication/ancestry.ts";
 import { timing, type OwnFault } from "../../core/replication/protocol.ts";
 import { checkpointOf } from "../../core/replication/secondary.ts";
 import { copyFault, isChosenOver, isSolePrimary, provesRestore } from "../../core/replication/start.ts";
@@ -201,7 +201,10 @@ export class Promotion {
     const report =
       node === undefined ? undefined : { node, ...(await this.#askPeer(node, record, found.metadata)) };
     const theirs = report?.copy?.state === "inconsistent" ? undefined : report?.copy?.generation;
-    const isCurrent = record?.current.includes(node ?? "") ?? isSameGeneration(theirs, generation);
+    // After a split, the replica stays on its history until a user chooses one.
+    const isSplit = lacksWritesOf(report?.copy, found.metadata);
+    const isCurrent =
+      record?.current.includes(node ?? "") ?? (isSameGeneration(theirs, generation) && !isSplit);
     if (isCurrent) this.#other = report;
     else if (record === undefined) this.#unrecorded = generation;
     if (record === undefined && report?.health === "unknown" && !this.#ports.keyring.isForgotten(report.node))
@@ -212,7 +215,7 @@ export class Promotion {
     const isLogBehind =
       theirs?.lineage === generation.lineage && theirs.number > (record?.generation ?? generation).number;
     const isRejected = record !== undefined && isChosenOver(report?.copy, found.metadata);
-    if (isLogBehind || isRejected || (isRestored && !isCurrent))
+    if ((isLogBehind && !isSplit) || isRejected || (isRestored && !isCurrent))
       return this.#stale(record, `${nameOf(node ?? "")} has a later copy than the deployment's record says`);
     if (isRestored)
       return this.#unusable({
