@@ -9,6 +9,7 @@ import {
   type MemoryImage,
 } from "../../src/adapters/replicated-disks/memory-image.ts";
 import type { SimulatedNode } from "../world/world.ts";
+import { MachineSnapshots, undetectableSnapshots } from "./machine-snapshots.ts";
 import type { ObservedFleet } from "./observed-fleet.ts";
 
 export const damageKinds = [
@@ -39,8 +40,8 @@ export interface Damage {
 
 /** Longer than the interval at which the copies exchange their revisions. */
 const snapshotEveryMs = 3_000;
-/** Muster cannot detect a revert to one of the latest snapshots. */
-const undetectableSnapshots = 2;
+/** The time in which a restored machine gets the log from its leader. */
+const catchUpMs = 10_000;
 /** The time between a node's last check of its image and the log entry that relies on the check. */
 export const checkToCommitMs = 1_000;
 /** The same time for a `begin` that follows a probe, and then waits for an election. */
@@ -53,31 +54,28 @@ export class ImageDamage {
   readonly probedAt = new Map<SimulatedNode, number>();
   readonly #fleet: ObservedFleet;
   readonly #snapshots = new WeakMap<MemoryImage, readonly MemoryCopy[]>();
+  readonly #machines: MachineSnapshots;
   #snapshotAt = 0;
 
   constructor(fleet: ObservedFleet) {
     this.#fleet = fleet;
+    this.#machines = new MachineSnapshots(fleet);
   }
 
-  /** Damages one of the node's copies, if the fleet can do without it. */
+  /** Damages one of the node's copies, or restores its whole machine, if the fleet can do without that data. */
   inject(kind: DamageKind, node: SimulatedNode, forMs: number): void {
+    if (kind === "restored machine") return this.#restoreMachine(node, forMs);
     const fleet = this.#fleet;
     const { world, checker } = fleet;
     const copies = [...node.disks.copies.values()].filter((copy) => this.#isDispensable(node, copy));
     if (copies.length === 0) return;
     const { id, image, metadata } = fleet.pick(copies);
     const mount = node.disks.mounts.get(id);
-    if (kind === "reverted image" || kind === "restored machine") {
+    if (kind === "reverted image") {
       const snapshots = this.#snapshots.get(image)?.slice(0, -undetectableSnapshots) ?? [];
       if (snapshots.length === 0) return;
       const snapshot = fleet.pick(snapshots.slice(-3));
       this.#snapshots.delete(image);
-      if (kind === "restored machine") {
-        if (node.isPowered) world.powerOff(node);
-        fleet.restarts.set(node, world.clock.now() + forMs);
-        node.disks.copies.set(id, { ...snapshot, image });
-        image.resyncLog = snapshot.image.resyncLog;
-      }
       image.overwrite(snapshot.image);
     } else if (kind === "deleted image") image.file = "deleted";
     else if (kind === "truncated image") image.overwrite();
@@ -92,13 +90,36 @@ export class ImageDamage {
     }
     world.occurred.add(kind);
     world.trace(`damage: ${kind} of db/${metadata.replica} on ${node.name}`);
-    checker.damaged.set(image, { mount, isRestored: kind === "restored machine" });
-    const at = world.clock.now();
+    checker.damaged.set(image, { mount });
+    this.#record(metadata.replica, kind, node);
+  }
+
+  /** A machine without a copy may still be a voter, so its restore concerns every slot. */
+  #restoreMachine(node: SimulatedNode, forMs: number): void {
+    const fleet = this.#fleet;
+    const { world, checker, state } = fleet;
+    const slots = [...(state?.copies.keys() ?? [])];
+    if (state?.spec.template.copies === undefined || slots.length === 0) return;
+    if (!slots.every((replica) => this.#hasOtherCopy(node, replica)) || !checker.canDoWithout(node)) return;
+    if (!this.#machines.restore(node)) return;
+    fleet.restarts.set(node, world.clock.now() + forMs);
+    checker.disruptedUntil = Math.max(checker.disruptedUntil, world.clock.now() + forMs);
+    world.occurred.add("restored machine");
+    world.trace(`damage: ${node.name} is restored from a snapshot`);
+    for (const { image } of node.disks.copies.values()) checker.damaged.set(image, { mount: undefined });
+    for (const replica of slots) {
+      checker.restored.add(replica);
+      this.#record(replica, "restored machine", node);
+    }
+  }
+
+  #record(replica: number, kind: DamageKind, node: SimulatedNode): void {
+    const at = this.#fleet.world.clock.now();
     const pendingMs = Math.max(
       checkToCommitMs,
       (this.probedAt.get(node) ?? -Infinity) + probeToCommitMs - at,
     );
-    this.unrepaired.set(metadata.replica, { kind, node, at, pendingMs });
+    this.unrepaired.set(replica, { kind, node, at, pendingMs });
   }
 
   /** Takes snapshots, and notices repairs. */
@@ -113,10 +134,15 @@ export class ImageDamage {
       if (first === undefined || second === undefined || record?.difference !== undefined) continue;
       if (fleet.checker.acknowledgedAt(replica) < at || !Bun.deepEquals(first.blocks, second.blocks))
         continue;
+      const silentAt = fleet.checker.silentAt.get(node) ?? 0;
+      if (fleet.checker.restored.has(replica) && now < silentAt + catchUpMs) continue;
+      fleet.checker.restored.delete(replica);
       fleet.world.trace(`db/${replica} has two intact copies again`);
       for (const image of [first, second]) fleet.checker.damaged.delete(image);
       this.unrepaired.delete(replica);
     }
+    // A snapshot has no plain volumes.
+    if (fleet.state !== undefined && fleet.state.spec.template.copies === undefined) this.#machines.clear();
     if (now - this.#snapshotAt >= snapshotEveryMs) this.#takeSnapshots(now);
   }
 
@@ -126,18 +152,27 @@ export class ImageDamage {
     const since = this.#snapshotAt;
     this.#snapshotAt = now;
     if (fleet.checker.disruptedUntil > since || fleet.world.nodes.some(({ disks }) => disks.isSick)) return;
+    let written = 0;
     for (const replica of fleet.state?.copies.keys() ?? []) {
       const copies = fleet.intactHolders(replica).flatMap((node) => fleet.copyOn(node, replica) ?? []);
       if (copies.length < 2 || fleet.checker.acknowledgedAt(replica) < since) continue;
+      written += 1;
       for (const copy of copies) {
         const earlier = this.#snapshots.get(copy.image) ?? [];
         this.#snapshots.set(copy.image, [...earlier, { ...copy, image: copy.image.snapshot() }]);
       }
     }
+    if (written > 0 && written === fleet.state?.spec.replicas && this.unrepaired.size === 0)
+      this.#machines.take();
   }
 
   #isDispensable(node: SimulatedNode, { metadata: { replica }, setAsideMs }: MemoryCopy): boolean {
-    if (setAsideMs !== undefined || this.unrepaired.has(replica)) return false;
-    return this.#fleet.intactHolders(replica).some((other) => other !== node);
+    return setAsideMs === undefined && this.#hasOtherCopy(node, replica);
+  }
+
+  #hasOtherCopy(node: SimulatedNode, replica: number): boolean {
+    return (
+      !this.unrepaired.has(replica) && this.#fleet.intactHolders(replica).some((other) => other !== node)
+    );
   }
 }

@@ -8,6 +8,7 @@
  * - R7: a transaction is acknowledged only when it is durable on every current copy.
  * - R8: the durable part of a copy is corrupt only while its metadata says `inconsistent`.
  * - R9: some intact copy always has every acknowledged transaction. Old copies and undo logs count.
+ * - R14: a copy with writes that a replica has lost in a restore is reported, unless it is an old copy.
  */
 import type { MemoryCopy } from "../../src/adapters/replicated-disks/memory-disk-host.ts";
 import {
@@ -17,7 +18,12 @@ import {
 } from "../../src/adapters/replicated-disks/memory-image.ts";
 import type { MemoryMount } from "../../src/adapters/replicated-disks/memory-mount.ts";
 import type { NodeId } from "../../src/model/ids.ts";
-import { isSameGeneration, type Generation, type SlotCopies } from "../../src/model/storage/replication.ts";
+import {
+  isDiverged,
+  isSameGeneration,
+  type Generation,
+  type SlotCopies,
+} from "../../src/model/storage/replication.ts";
 import type { CopyId } from "../../src/ports/replicated-disks.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import { emptyDatabase, includes, Transactions, type ReadFile, type Transaction } from "./transactions.ts";
@@ -53,18 +59,19 @@ interface Slot {
 interface DamagedImage {
   /** The mount that used the image at the time of the damage. */
   readonly mount: MemoryMount | undefined;
-  /** The metadata was reverted too, so only the peer can notice. */
-  readonly isRestored: boolean;
 }
 
 /** The time from a node's last attempt to reach its peer until the replica's process runs. */
 const startMsMax = 15_000;
+const beforeRestore = "before the restore";
 
 export class DataChecker {
   readonly transactions = new Transactions();
   readonly violations: string[] = [];
   /** The images that a fault has changed. R7 and R8 do not apply to them. */
   readonly damaged = new Map<MemoryImage, DamagedImage>();
+  /** The slots whose copy or log may have returned to a snapshot, until they have two intact copies again. */
+  readonly restored = new Set<number>();
   acknowledged = 0;
   /** The end of the faults that can stop an agent or cost a quorum. */
   disruptedUntil = 0;
@@ -105,7 +112,7 @@ export class DataChecker {
     // No check before a mount can prevent damage after it. The process gets I/O errors.
     if (!isComplete && damage !== undefined && damage.mount === mount) return undefined;
     if (head === undefined) return void this.#fail("R1", writer, "starts on corrupt files");
-    if (!isComplete && this.#usesRestoredCopy(writer)) this.#forkIfPeerWasSilent(writer, head);
+    if (!isComplete && this.restored.has(writer.replica)) this.#forkIfPeerWasSilent(writer, head);
     const history = this.#historyOf(writer);
     if (!includes(head, history.acknowledged))
       this.#fail("R2", writer, `starts at transaction ${head.id}, without ${history.acknowledged.id}`);
@@ -153,33 +160,62 @@ export class DataChecker {
   }
 
   checkAbandonedCopies(): void {
-    const heads = this.#world.nodes.flatMap(({ disks }) =>
+    for (const { id } of this.#abandonedOutside(this.#world.nodes))
+      this.report(`R4: no copy keeps the abandoned transaction ${id}`);
+  }
+
+  /** Returns the nodes that violate R14. */
+  get unreportedNodes(): readonly SimulatedNode[] {
+    const isUnreported = (copy: MemoryCopy): boolean => {
+      if (copy.setAsideMs !== undefined || isDiverged(copy.metadata)) return false;
+      const { history, abandoned } = this.#slot(copy.metadata.replica);
+      const head = this.#headOf(copy) ?? emptyDatabase;
+      const lost = abandoned.filter(({ lineage }) => lineage === beforeRestore);
+      const isSameLineage =
+        (history.lineage ?? copy.metadata.generation.lineage) === copy.metadata.generation.lineage;
+      return isSameLineage && lost.some(({ acknowledged }) => includes(head, acknowledged));
+    };
+    return this.#world.nodes.filter(
+      ({ disks, isGone }) => !isGone && disks.copies.values().some(isUnreported),
+    );
+  }
+
+  /** Returns whether the other nodes keep all abandoned transactions. */
+  canDoWithout(node: SimulatedNode): boolean {
+    return this.#abandonedOutside(this.#world.nodes.filter((other) => other !== node)).length === 0;
+  }
+
+  /** Returns the last transaction of each abandoned history that none of these nodes keeps. */
+  #abandonedOutside(nodes: readonly SimulatedNode[]): readonly Transaction[] {
+    const heads = nodes.flatMap(({ disks }) =>
       [...disks.copies.values()]
         .filter(({ expires }) => expires !== true)
         .flatMap((copy) => this.#headOf(copy) ?? []),
     );
-    for (const [replica, { abandoned }] of this.#slots)
-      for (const { acknowledged } of abandoned)
-        if (!heads.some((head) => includes(head, acknowledged)))
-          this.report(`R4: no copy of db/${replica} keeps the abandoned transaction ${acknowledged.id}`);
+    return [...this.#slots.values()]
+      .flatMap(({ abandoned }) => abandoned.map(({ acknowledged }) => acknowledged))
+      .filter((last) => !heads.some((head) => includes(head, last)));
   }
 
-  #usesRestoredCopy({ node, replica, copy }: Writer): boolean {
-    return node.disks.copies.values().some(({ id, image, metadata }) => {
-      const isSource = copy === undefined ? metadata.conversion === "exported" : id === copy;
-      return isSource && metadata.replica === replica && this.damaged.get(image)?.isRestored === true;
-    });
-  }
-
-  /** A restored copy may run if its peer does not respond. R4 then requires that the later writes are kept. */
+  /**
+   * After a restore, a replica may start without the later writes if no machine that has them responds. R4 then
+   * requires that those writes are kept.
+   */
   #forkIfPeerWasSilent({ node, replica }: Writer, head: Transaction): void {
     const since = this.#world.clock.now() - startMsMax;
-    if (![...this.silentAt].some(([other, at]) => other !== node && at > since)) return;
-    this.#world.trace(`db/${replica} continues from a restored copy`);
+    const responds = (other: SimulatedNode): boolean => (this.silentAt.get(other) ?? 0) <= since;
+    const isHolder = ({ disks }: SimulatedNode): boolean =>
+      disks.copies
+        .values()
+        .some(
+          (copy) => copy.metadata.replica === replica && copy.setAsideMs === undefined && this.isIntact(copy),
+        );
+    if (this.#world.nodes.some((other) => other !== node && isHolder(other) && responds(other))) return;
+    this.#world.trace(`db/${replica} continues without its later writes after a restore`);
     const slot = this.#slot(replica);
     const { history } = slot;
     slot.history = { ...history, acknowledged: head };
-    history.lineage = "before the restore";
+    history.lineage = beforeRestore;
     slot.abandoned.push(history);
   }
 
@@ -243,10 +279,12 @@ export class DataChecker {
     }
   }
 
-  /** Returns the slot's record from every running member of the cohort. */
+  /** Returns the slot's record from every running member. After a restore, only a leader's log still counts. */
   #records({ replica }: Writer): readonly SlotCopies[] {
     const members = this.#world.nodes.flatMap(({ agent }) => agent?.cohorts() ?? []);
-    return members.flatMap(({ state }) => state?.copies.get(replica) ?? []);
+    return members
+      .filter(({ isLeader }) => isLeader || !this.restored.has(replica))
+      .flatMap(({ state }) => state?.copies.get(replica) ?? []);
   }
 
   #headOf({ image, metadata }: MemoryCopy): Transaction | undefined {

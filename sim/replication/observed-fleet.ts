@@ -8,7 +8,7 @@ export interface ObservedFleet {
   readonly world: World;
   readonly checker: DataChecker;
   readonly state: CohortState | undefined;
-  readonly drained: ReadonlySet<string>;
+  readonly drained: Set<string>;
   readonly restarts: Map<SimulatedNode, number>;
   pick<T>(items: readonly T[]): T;
   copyOn(node: SimulatedNode, replica: number): MemoryCopy | undefined;

@@ -84,6 +84,12 @@ const profiles: readonly Profile[] = [
   },
   { name: "planned work", faults: [], actions: planned, lateCalls: 0 },
   { name: "interrupted resync", faults: temporary, actions: [], loss: interruptResync },
+  {
+    name: "restored log",
+    faults: ["power cut", "agent kill", "link reset", "daemon kill"],
+    actions: ["restart", "update", "stop and start", "move", "delete and create"],
+    loss: restoreBesideAbsentPrimary,
+  },
 ];
 
 export const replicationFaults: readonly FaultName[] = [...new Set(anyFault)];
@@ -100,6 +106,8 @@ export function profileWith(names: readonly string[]): Profile {
 }
 
 const rounds = 6;
+/** After an export, the next sweep of a node checks the other copies. Sweeps are 5 minutes apart. */
+const reportMsMax = 400_000;
 
 export interface ReplicationStormOptions extends Omit<FleetOptions, "nodes"> {
   readonly nodes?: number;
@@ -164,7 +172,13 @@ export async function replicationStorm(options: ReplicationStormOptions): Promis
   const faultsEndedAt = world.clock.now();
   world.trace("faults have ended");
   await user.finish();
-  if (await converge(fleet, user)) checker.checkAbandonedCopies();
+  const hasConverged = await converge(fleet, user);
+  const convergedMs = world.clock.now() - faultsEndedAt;
+  if (hasConverged) {
+    if (!(await fleet.run(reportMsMax, () => checker.unreportedNodes.length === 0)))
+      checker.report(`R14: nothing reports the lost writes on ${checker.unreportedNodes[0]?.name}`);
+    checker.checkAbandonedCopies();
+  }
   return {
     seed,
     nodes,
@@ -172,7 +186,7 @@ export async function replicationStorm(options: ReplicationStormOptions): Promis
     problems: [...checker.violations, ...new HistoryChecker(world).finish(), ...world.failures],
     acknowledged: checker.acknowledged,
     faults: injector.count,
-    convergedMs: world.clock.now() - faultsEndedAt,
+    convergedMs,
     traceHash: world.traceHash,
   };
 }
@@ -196,6 +210,21 @@ async function loseCopy(fleet: Fleet): Promise<void> {
   powerOff(fleet, node, rng.int(5_000));
   copies.clear();
   for (const copy of older) copies.set(copy.id, copy);
+}
+
+/** Restores another machine while the primary, which has often continued alone, is off for a minute or more. */
+async function restoreBesideAbsentPrimary(fleet: Fleet, user: User, injector: FaultInjector): Promise<void> {
+  const { world, rng, checker } = fleet;
+  await fleet.run(12_000);
+  const [primary, secondary] = [fleet.pick(fleet.primaries), fleet.pick(fleet.secondaries)];
+  const offMs = 60_000 + rng.int(30_000);
+  checker.disruptedUntil = injector.endsAt = world.clock.now() + 10_000 + offMs;
+  if (rng.int(3) > 0) powerOff(fleet, secondary, 11_000);
+  await fleet.run(10_000);
+  fleet.damage.inject("restored machine", fleet.pick(world.nodes.filter((node) => node !== primary)), 1_000);
+  powerOff(fleet, primary, offMs);
+  await fleet.run(45_000, () => world.running().length > 0);
+  if (rng.int(2) === 0) await user.actions.restart();
 }
 
 /** Loses the primary, often after it has continued alone, and continues without it. The node then returns. */

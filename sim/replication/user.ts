@@ -23,7 +23,6 @@ export class User {
   #version = 0;
   #storageBytes = gibibyte;
   #requests = 0;
-  #hasChosenCopy = false;
   #deletedAt = -Infinity;
 
   readonly actions = {
@@ -58,8 +57,6 @@ export class User {
       return this.request((agent) => agent.moves.begin({ ...key, replica, to }, {}));
     },
     "delete and create": async () => {
-      // Without a record, Muster waits for a user to choose between two lineages.
-      if (this.#hasChosenCopy && this.#fleet.damage.unrepaired.size > 0) return false;
       await this.request((agent, requestId) => agent.deployments.delete(key, { requestId }));
       this.#deletedAt = this.#fleet.world.clock.now();
       return this.#declareLater();
@@ -124,7 +121,6 @@ export class User {
       const [intact] = fleet.intactHolders(replica);
       if (record?.difference !== undefined && intact !== undefined) {
         const choice = { replica, node: intact.name, mayLoseWrites: true };
-        this.#hasChosenCopy = true;
         fleet.world.trace(`user: keep ${intact.name}`);
         await this.request((agent, requestId) => agent.deployments.keepCopy(key, choice, { requestId }));
       } else if (damage === undefined) continue;
