@@ -199,7 +199,7 @@ export class QuorumRecovery {
     { record, voters, remains, newest }: SurvivingState,
     responses: readonly VoterResponse[],
   ): boolean {
-    const empty = remains.filter(({ node, log }) => voters.includes(node) && log === undefined);
+    const empty = remains.filter(({ node, log }) => voters.includes(node) && log?.group !== record.group);
     // Only a user may give up all values of a store.
     if (newest === undefined && isStore(record)) return false;
     if (responses.includes("silent") || empty.length < voters.length / 2) return false;
