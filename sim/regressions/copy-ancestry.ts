@@ -8,6 +8,13 @@ const node = "node/replication";
 
 const rows: readonly Row[] = [
   [
+    "a voter that has only an earlier lineage's log blocks the automatic recovery",
+    "before an earlier recovery",
+    "core/bootstrap/recovery/quorum-recovery.ts",
+    "log?.group !== record.group",
+    "log === undefined",
+  ],
+  [
     "a restart switches to the other side of a split",
     "stays on its side",
     `${node}/promotion.ts`,

@@ -63,7 +63,8 @@ interface DamagedImage {
 
 /** The time from a node's last attempt to reach its peer until the replica's process runs. */
 const startMsMax = 15_000;
-const beforeRestore = "before the restore";
+/** These replace the lineage of a history that a replica has left because of a restore. */
+const [beforeRestore, afterRestore] = ["before the restore", "after the restore"];
 
 export class DataChecker {
   readonly transactions = new Transactions();
@@ -112,7 +113,8 @@ export class DataChecker {
     // No check before a mount can prevent damage after it. The process gets I/O errors.
     if (!isComplete && damage !== undefined && damage.mount === mount) return undefined;
     if (head === undefined) return void this.#fail("R1", writer, "starts on corrupt files");
-    if (!isComplete && this.restored.has(writer.replica)) this.#forkIfPeerWasSilent(writer, head);
+    if (!isComplete && this.restored.has(writer.replica) && !this.#returnsToIntact(writer, head))
+      this.#forkIfPeerWasSilent(writer, head);
     const history = this.#historyOf(writer);
     if (!includes(head, history.acknowledged))
       this.#fail("R2", writer, `starts at transaction ${head.id}, without ${history.acknowledged.id}`);
@@ -170,7 +172,7 @@ export class DataChecker {
       if (copy.setAsideMs !== undefined || isDiverged(copy.metadata)) return false;
       const { history, abandoned } = this.#slot(copy.metadata.replica);
       const head = this.#headOf(copy) ?? emptyDatabase;
-      const lost = abandoned.filter(({ lineage }) => lineage === beforeRestore);
+      const lost = abandoned.filter(({ lineage }) => lineage === beforeRestore || lineage === afterRestore);
       const isSameLineage =
         (history.lineage ?? copy.metadata.generation.lineage) === copy.metadata.generation.lineage;
       return isSameLineage && lost.some(({ acknowledged }) => includes(head, acknowledged));
@@ -195,6 +197,21 @@ export class DataChecker {
     return [...this.#slots.values()]
       .flatMap(({ abandoned }) => abandoned.map(({ acknowledged }) => acknowledged))
       .filter((last) => !heads.some((head) => includes(head, last)));
+  }
+
+  /** A recovery from the intact machine's log ends a fork. R4 and R14 then apply to the writes since the restore. */
+  #returnsToIntact({ replica }: Writer, head: Transaction): boolean {
+    const slot = this.#slot(replica);
+    const intact = slot.abandoned.find(
+      ({ lineage, acknowledged }) => lineage === beforeRestore && includes(head, acknowledged),
+    );
+    if (intact === undefined) return false;
+    this.#world.trace(`db/${replica} returns to its history from before the restore`);
+    slot.abandoned.splice(slot.abandoned.indexOf(intact), 1, slot.history);
+    intact.lineage = slot.history.lineage;
+    slot.history.lineage = afterRestore;
+    slot.history = intact;
+    return true;
   }
 
   /**

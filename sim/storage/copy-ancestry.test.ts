@@ -83,7 +83,10 @@ test.each([0, 1])(
 
 test("a replica stays on its side of a split through a restart and a deletion, also beside a later generation", async () => {
   await using fleet = await start();
-  const { intact } = await startOnOutdatedCopy(fleet, 4);
+  const { intact } = await startOnOutdatedCopy(fleet, 3);
+  // Otherwise the deployment is recovered from the longer log of the returning machine.
+  for (let hours = 1; hours < 60; hours++)
+    await fleet.declare({ ...replicatedSpec(), verifyEveryMs: hours * 3_600_000 });
   await fleet.world.startAgent(intact);
   await differs(fleet);
   await restart(fleet);
@@ -92,6 +95,19 @@ test("a replica stays on its side of a split through a restart and a deletion, a
   await fleet.apply(replicatedSpec());
   await differs(fleet);
   expect([fleet.files(), copyKindsOn(intact)]).toEqual([["first", "other"], ["copy"]]);
+});
+
+test("a recovery from the intact machine's log keeps the writes of both sides", async () => {
+  await using fleet = await start();
+  const { intact, outdated } = await startOnOutdatedCopy(fleet, 4);
+  await fleet.world.startAgent(intact);
+  await fleet.until("the intact copy", () => fleet.replica?.node === intact);
+  await differs(fleet);
+  expect([fleet.files(), copyKindsOn(outdated), hasFile(outdated, "other")]).toEqual([
+    ["first", "later"],
+    ["copy"],
+    true,
+  ]);
 });
 
 test("ps and volume ls show a split history, and the advised command continues from the intact copy", async () => {
@@ -165,6 +181,27 @@ test.each(["two clean restarts", "a resync"])(
     expect([copyKindsOn(secondary), hasFile(secondary, "later")]).toEqual([["copy"], true]);
   },
 );
+
+test("a fleet of two recovers after its voter is restored to a state from before an earlier recovery", async () => {
+  await using fleet = await start(2);
+  const { world } = fleet;
+  await world.run(10_000);
+  const restores = new Map(world.nodes.map((node) => [node, snapshotOf(world, node)]));
+  for (const file of ["second", "third"]) {
+    await restart(fleet);
+    await fleet.write(file);
+    await fleet.hasCurrent(2);
+    await world.run(10_000);
+    const voter = world.nodes.find(({ agent }) => agent?.cohorts().some(({ isLeader }) => isLeader));
+    const node = defined(voter, "the voter");
+    defined(restores.get(node), "an unused snapshot")();
+    restores.delete(node);
+    const before = fleet.replica?.promise;
+    await world.startAgent(node);
+    await fleet.replaced(before);
+  }
+  expect(fleet.files()).toEqual(["first", "second", "third"]);
+});
 
 test("a copy that was away for more restarts than the list holds is resynced without a difference", async () => {
   await using fleet = await start();
