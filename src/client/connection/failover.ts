@@ -136,8 +136,8 @@ function localFailure(connection: AgentConnection, idempotency: Idempotency, err
   const mayBeResent = idempotency === "keyed" && used.has(connection);
   if (!mayBeResent && ["ENOENT", "ECONNREFUSED", "EACCES"].includes(errorCode(error.cause) ?? ""))
     return error;
-  const hint = error.problem.next?.replace(/(, then )?try again.*/, "") ?? "";
-  const next = [hint, "check the result before you repeat the request"].filter(Boolean).join("; ");
+  const next =
+    "once muster status shows that the agent responds, check the result before you repeat the request";
   const problem = withUnknownOutcome(withNext(error.problem, next));
   const Failure = error instanceof AgentUnreachable ? AgentUnreachable : AgentUnresponsive;
   return new Failure(problem, { cause: error.cause });

@@ -66,9 +66,8 @@ export function withUnknownOutcome(problem: Problem): Problem {
  */
 export function afterUnknownAttempt(problem: Problem, attempt = "an earlier attempt"): Problem {
   if (problem.isOutcomeUnknown === true) return problem;
-  const message = problem.message
-    .replace(/[;,] (and )?nothing was (changed|removed)/, "")
-    .replace(/ was not (created|removed)/, " may not have been $1");
+  const reason = problem.message.replace(/[;,] (and )?nothing was (changed|removed)/, "");
+  const message = reason.replace(/ was not (created|removed)/, " may not have been $1");
   const next = `${attempt} may have been applied, or may still take effect: check before you retry`;
   return { ...withNext(problem, next), message, isOutcomeUnknown: true };
 }

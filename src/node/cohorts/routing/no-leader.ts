@@ -61,7 +61,7 @@ export function noLeaderProblem(
     code,
     message:
       code === "no-quorum"
-        ? `${record.namespace}/${record.name} ${mayBeDone ? "has no quorum" : "cannot be changed"}: ${up} of its ${record.voters.length} voters ${up === 1 ? "is" : "are"} up, and a quorum needs ${needed} (${formatVoters(record, view)})`
+        ? `${record.namespace}/${record.name} cannot be changed: ${up} of its ${record.voters.length} voters ${up === 1 ? "is" : "are"} up, and a quorum needs ${needed} (${formatVoters(record, view)})`
         : `no leader of ${record.namespace}/${record.name} responded in time${reasons === "" ? "" : ` (${reasons})`}`,
     ...(code === "no-quorum"
       ? advise`bring a voter back, or ${recover}; ${mayBeDone ? check : "existing replicas keep running"}`
