@@ -218,6 +218,11 @@ test("a change is not sent for a client that left while the agent prepared it", 
       from.containers.restart(key, 0, undefined, gone),
       outcomeOf(from.fleet.labelsAndTaints.change(node.name, label, gone)),
       outcomeOf(from.fleet.availabilities.set(node.name, "cordoned", gone)),
+      outcomeOf(from.access.add({ name: "ann", role: "viewer" }, { by: "root", ...gone })),
+      outcomeOf(from.quotas.set(key.namespace, { replicas: 9 }, gone)),
+      outcomeOf(from.namespaces.set(key.namespace, true, gone)),
+      outcomeOf(from.deployments.recover(key, false, gone)),
+      from.configs.set({ ...web, kind: "config" }, { content: "a", again: false }, { ...id(), ...gone }),
       outcomeOf(from.fleet.leave(node.name, { force: true, forget: false, ...gone })),
     ];
     for (const result of await settled(Promise.all(results))) expectDefinite(result);

@@ -10,7 +10,7 @@ import type { SpecVersion } from "../model/deployment/spec-version.ts";
 import type { DeploymentSpec } from "../model/deployment/spec.ts";
 import type { DeclaredOrder } from "../model/deployment/update-order.ts";
 import type { CohortView, DeploymentView } from "../model/views.ts";
-import type { WriteResponse, WriteOptions } from "./writes.ts";
+import type { WriteResponse, WriteOptions, WaitingClient } from "./writes.ts";
 import type { Checkpoint } from "../model/history/chain.ts";
 import type { Verification } from "../model/history/verification.ts";
 import type { KeepCopyRequest, KeptCopyView, VerifyResponse } from "./volumes.ts";
@@ -99,7 +99,7 @@ export interface DeploymentsApi {
   recover(
     key: DeploymentKey,
     mayRunTwice: boolean,
-    confinement?: Confinement,
+    caller?: Confinement & WaitingClient,
   ): Promise<Outcome<WriteResponse, Problem>>;
   delete(key: DeploymentKey, options: WriteOptions): Promise<Outcome<WriteResponse, Problem>>;
   /**

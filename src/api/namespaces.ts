@@ -4,6 +4,7 @@ import type { Outcome } from "../model/outcome.ts";
 import type { Problem } from "../model/problems/problem.ts";
 import type { Intent, Quota } from "../model/quota/quota.ts";
 import type { QuotaOrder } from "../model/quota/verdict.ts";
+import type { WaitingClient } from "./writes.ts";
 
 export interface NamespacesApi {
   /** Lists the namespaces that have a deployment or are open (see `set`). Rejects with ProblemError. */
@@ -12,7 +13,7 @@ export interface NamespacesApi {
    * Opens or closes a namespace. Replicas in open namespaces can connect to each other. Other nodes apply the
    * change within `propagationMs`. Rejects with ProblemError.
    */
-  set(namespace: string, isOpen: boolean): Promise<Outcome<NamespaceChange, Problem>>;
+  set(namespace: string, isOpen: boolean, client?: WaitingClient): Promise<Outcome<NamespaceChange, Problem>>;
 }
 
 export interface QuotasApi {
@@ -26,7 +27,7 @@ export interface QuotasApi {
    */
   wildcards(namespace: string): Promise<readonly string[]>;
   /** Replaces the quota. An empty quota removes it. Running replicas are not stopped. */
-  set(namespace: string, quota: Quota): Promise<Outcome<NamespaceChange, Problem>>;
+  set(namespace: string, quota: Quota, client?: WaitingClient): Promise<Outcome<NamespaceChange, Problem>>;
   /**
    * Returns an order in which the changes of `intent` can be applied without exceeding the quota. Changes
    * nothing.

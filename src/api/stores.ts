@@ -12,7 +12,7 @@ import type {
   ValuesView,
   ValueWritten,
 } from "../model/storage/store.ts";
-import type { WriteOptions } from "./writes.ts";
+import type { WriteOptions, WaitingClient } from "./writes.ts";
 import type { ReadOptions } from "./reads.ts";
 
 export interface StoreReadOptions {
@@ -78,5 +78,5 @@ export interface StoresApi {
     options: StoreReadOptions,
   ): StoreResult<{ readonly store: SavedStore; readonly isStale: boolean }>;
   /** Recovers the store after quorum loss, from the newest surviving log. */
-  recover(store: StoreKey, consent: RecoveryConsent): StoreResult<StoreView>;
+  recover(store: StoreKey, consent: RecoveryConsent & WaitingClient): StoreResult<StoreView>;
 }

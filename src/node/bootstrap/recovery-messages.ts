@@ -9,7 +9,7 @@ import type {
 import { advise, brieflyForEach } from "../../model/problems/advice-text.ts";
 import { unreachable } from "../../model/assert.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
-import type { Problem } from "../../model/problems/problem.ts";
+import { withUnknownOutcome, type Problem } from "../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { formatImages } from "../../model/deployment/template.ts";
 import type { LogFields, Logger } from "../../ports/logger.ts";
@@ -60,11 +60,11 @@ export function refusalProblem(
         ...advise`make sure that these machines are off, then: ${{ kind: "recover-exclusive", deployment: name }}`,
       };
     case "failed":
-      return {
+      return withUnknownOutcome({
         code: "internal",
-        message: `${name} was not recovered: ${refusal.error}`,
+        message: `the recovery of ${name} failed: ${refusal.error}`,
         next: "run the command again on another node",
-      };
+      });
     default:
       return unreachable(refusal);
   }

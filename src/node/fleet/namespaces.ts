@@ -23,7 +23,7 @@ import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Problem } from "../../model/problems/problem.ts";
+import { withUnknownOutcome, type Problem } from "../../model/problems/problem.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
 import { knownNamespacesSchema, type KnownNamespaces } from "../../wire/cohort/directory.ts";
@@ -40,6 +40,8 @@ import { isDeployment } from "../../model/deployment/workload.ts";
 import { FleetRecord, type Confirmations, type FleetRecordPorts } from "./directory/fleet-record.ts";
 import { inBatches } from "./directory/forwarder.ts";
 import { isHolderName } from "../../format/volume-names.ts";
+import type { WaitingClient } from "../../api/writes.ts";
+import { checkClient } from "../peers/deadlines.ts";
 
 /** Maximum time until all nodes have a change: one poll interval plus the response time. */
 export const propagationMs = 10_000;
@@ -292,8 +294,13 @@ export class Namespaces implements NamespacesApi {
     );
   }
 
-  async set(namespace: string, isOpen: boolean): Promise<Outcome<NamespaceChange, Problem>> {
+  async set(
+    namespace: string,
+    isOpen: boolean,
+    client: WaitingClient = {},
+  ): Promise<Outcome<NamespaceChange, Problem>> {
     await this.#read();
+    await checkClient(client);
     let confirmations: Confirmations | undefined;
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const entry = this.#known.get(namespace);
@@ -312,11 +319,13 @@ export class Namespaces implements NamespacesApi {
       // A concurrent change may win, so the next iteration checks the result.
       confirmations = await this.#change(toggled(entry));
     }
-    return refused({
-      code: "conflict",
-      message: `other requests are changing the network isolation of the namespace ${namespace} at the same time`,
-      ...advise`check its current state with ${{ kind: "list-namespaces" }}`,
-    });
+    return refused(
+      withUnknownOutcome({
+        code: "conflict",
+        message: `other requests are changing the network isolation of the namespace ${namespace} at the same time`,
+        ...advise`check its current state with ${{ kind: "list-namespaces" }}`,
+      }),
+    );
   }
 
   #knows(namespace: string): boolean {

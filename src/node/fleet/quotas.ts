@@ -19,6 +19,8 @@ import { FleetRecord, type Confirmations, type FleetRecordPorts } from "./direct
 import type { RemovalRules } from "./directory/known-entries.ts";
 import type { Namespaces } from "./namespaces.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
+import type { WaitingClient } from "../../api/writes.ts";
+import { checkClient } from "../peers/deadlines.ts";
 
 export interface QuotasPorts extends FleetRecordPorts {
   readonly namespaces: Pick<Namespaces, "admit">;
@@ -93,11 +95,16 @@ export class Quotas {
   }
 
   /** Replaces the namespace's quota. An empty quota removes it. */
-  async set(name: string, quota: Quota): Promise<Outcome<QuotaWriteResult, Problem>> {
+  async set(
+    name: string,
+    quota: Quota,
+    client: WaitingClient = {},
+  ): Promise<Outcome<QuotaWriteResult, Problem>> {
     const record = this.#record;
     const problem = record.unsettled();
     if (problem !== undefined) return refused(problem);
     await Promise.all([record.read(), this.#storage.read()]);
+    await checkClient(client);
     const before = this.#quotaOf(name);
     const isNew = isEmptyQuota(before);
     // A repeated removal is sent again, so that its response names the nodes that still lack it.

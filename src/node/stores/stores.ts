@@ -34,6 +34,8 @@ import { locatedView } from "../cohorts/views/located-view.ts";
 import type { WithDeadline } from "../cohorts/routing/write-deadline.ts";
 import { writeToLeader } from "../cohorts/routing/cohort-write.ts";
 import type { SecretKeys } from "../fleet/trust/secret-keys.ts";
+import { checkClient } from "../peers/deadlines.ts";
+import { afterUnknownAttempt } from "../../model/problems/problem.ts";
 
 export type StoresPorts = StoreRoutePorts &
   StoreMembersPorts & {
@@ -143,18 +145,25 @@ export class Stores implements StoresApi {
     return response.value.ok ? ok({ changed: response.value.value.changed }) : response.value;
   }
 
-  readonly recover: StoresApi["recover"] = async (store, { lostAreOff = false, evenEmpty = false }) => {
+  readonly recover: StoresApi["recover"] = async (
+    store,
+    { lostAreOff = false, evenEmpty = false, isGivenUp },
+  ) => {
     const lost = await this.route.cohortRecordOf(store);
     if (!lost.ok) return lost;
     // Require a node that still has the store's values, because the cohort record alone would recreate an
     // empty store (invariant V8 in docs/internals/protocols/stores.md).
     if (!evenEmpty && !(await this.route.read(lost.value, { withContents: false }, true)).ok)
       return refused(noCopy(lost.value, await locatedView(this.#ports, lost.value.voters)));
-    const created = await this.route.creations.run(lost.value.deployment, async () =>
-      this.#ports.recovery.recoverManually(lost.value, lostAreOff),
-    );
-    const record = created.ok ? await this.route.cohortRecordOf(store) : created;
-    return record.ok ? ok(await this.#viewOf(record.value)) : record;
+    const created = await this.route.creations.run(lost.value.deployment, async () => {
+      await checkClient({ isGivenUp });
+      return this.#ports.recovery.recoverManually(lost.value, lostAreOff);
+    });
+    if (!created.ok) return created;
+    const record = await this.route.cohortRecordOf(store);
+    return record.ok
+      ? ok(await this.#viewOf(record.value))
+      : refused(afterUnknownAttempt(record.error, "the recovery"));
   };
 
   readonly saved: StoresApi["saved"] = async (store, { stale = false }) => {

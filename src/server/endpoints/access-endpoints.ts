@@ -35,7 +35,8 @@ export const accessEndpoints = [
       }),
     ),
     response: json("accessChange", { status: 201 }),
-    handle: async ({ api, caller, given }) => valueOf(await api.access.add(given, { by: caller.name })),
+    handle: async ({ api, caller, given, isGivenUp }) =>
+      valueOf(await api.access.add(given, { by: caller.name, isGivenUp })),
   }),
   endpoint({
     method: "DELETE",
@@ -44,6 +45,6 @@ export const accessEndpoints = [
     summary: "Revoke all access of a user",
     takes: query(closedObject({ name: text })),
     response: json("accessChange"),
-    handle: async ({ api, given }) => valueOf(await api.access.remove(given.name)),
+    handle: async ({ api, given, isGivenUp }) => valueOf(await api.access.remove(given.name, { isGivenUp })),
   }),
 ] as const;

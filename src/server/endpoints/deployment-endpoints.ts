@@ -228,7 +228,8 @@ export const deploymentEndpoints = [
     summary: "Recover a deployment after quorum loss; an exclusive deployment requires mayRunTwice",
     takes: body(recoverySchema),
     response: json("write"),
-    handle: async ({ api, key, given }) => valueOf(await api.deployments.recover(key, given.mayRunTwice)),
+    handle: async ({ api, key, given, isGivenUp }) =>
+      valueOf(await api.deployments.recover(key, given.mayRunTwice, { isGivenUp })),
   }),
   endpoint({
     method: "PUT",

@@ -40,8 +40,12 @@ export const networkEndpoints = [
     summary: "Open a namespace to other open namespaces, close it, or replace its quota",
     takes: body(namespaceSchema),
     response: json("namespaceChange"),
-    handle: async ({ api, given: { name, isOpen, quota = {} } }) =>
-      valueOf(await (isOpen === undefined ? api.quotas.set(name, quota) : api.namespaces.set(name, isOpen))),
+    handle: async ({ api, given: { name, isOpen, quota = {} }, isGivenUp }) =>
+      valueOf(
+        await (isOpen === undefined
+          ? api.quotas.set(name, quota, { isGivenUp })
+          : api.namespaces.set(name, isOpen, { isGivenUp })),
+      ),
   }),
   endpoint({
     method: "POST",

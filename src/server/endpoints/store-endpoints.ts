@@ -148,7 +148,8 @@ export const storeEndpoints = [
       }),
     ),
     response: json("store"),
-    handle: async ({ api, key, given }) => valueOf(await api.stores.recover(key, given)),
+    handle: async ({ api, key, given, isGivenUp }) =>
+      valueOf(await api.stores.recover(key, { ...given, isGivenUp })),
   }),
   endpoint({
     method: "GET",

@@ -203,7 +203,8 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
     steer: (key, change, options) => guarded(key, () => api.steer(key, change, { ...options, ...confined })),
     runs: (key, options) => withCallerErrors(caller, api.runs(key, options)),
     steerRun: (key, change, options) => written(api.steerRun(key, change, { ...options, ...confined })),
-    recover: (key, mayRunTwice) => guarded(key, () => api.recover(key, mayRunTwice, confined)),
+    recover: (key, mayRunTwice, client) =>
+      guarded(key, () => api.recover(key, mayRunTwice, { ...client, ...confined })),
     delete: (key, options) => written(api.delete(key, { ...options, ...confined })),
     forgetData: (key, node, options) =>
       guarded(key, () => api.forgetData(key, node, { ...options, ...confined })),

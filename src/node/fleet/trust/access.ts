@@ -35,6 +35,8 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
 import { caughtUpWithinMs, FleetRecord, type FleetRecordPorts } from "../directory/fleet-record.ts";
 import { Lifetimes } from "./lifetimes.ts";
+import type { WaitingClient } from "../../../api/writes.ts";
+import { checkClient } from "../../peers/deadlines.ts";
 
 /** Maximum delay before token expiry is rechecked, because the wall clock may be adjusted in the meantime. */
 const expiryRecheckMs = 60_000;
@@ -137,7 +139,10 @@ export class Access implements AccessApi {
     await this.#record.save();
   }
 
-  async add(given: GrantRequest, options: { readonly by: string }): Promise<Outcome<AccessChange, Problem>> {
+  async add(
+    given: GrantRequest,
+    options: { readonly by: string } & WaitingClient,
+  ): Promise<Outcome<AccessChange, Problem>> {
     const { name, role } = given;
     const namespaces = given.namespaces && [...new Set(given.namespaces)].toSorted();
     const right = { role, ...omitUndefined({ namespaces }) };
@@ -146,6 +151,7 @@ export class Access implements AccessApi {
     if (fault !== undefined) return refused(fault);
     await this.#record.read();
     await this.#compact();
+    await checkClient(options);
     const before = this.#grantOf(name);
     const nowMs = Math.floor(this.#ports.clock.wallMs());
     const problem = this.#limitProblem(name, nowMs) ?? tokenProblem(given, before, nowMs);
@@ -174,7 +180,7 @@ export class Access implements AccessApi {
   }
 
   /** Revokes a user's access. A revocation is never blocked, even if a machine runs an older release. */
-  async remove(name: string): Promise<Outcome<AccessChange, Problem>> {
+  async remove(name: string, client: WaitingClient = {}): Promise<Outcome<AccessChange, Problem>> {
     const fault = nameProblem(name) ?? this.#record.unsettled();
     if (fault !== undefined) return refused(fault);
     await this.#record.read();
@@ -186,6 +192,7 @@ export class Access implements AccessApi {
       if (this.#record.get(name) === undefined && !(mayHave && this.#record.entries.length < accessNamesMax))
         return refused(this.#unknown(name));
     }
+    await checkClient(client);
     const change = await this.#change(name, "taken-back", this.#newestCount());
     return ok({ ...change, changed: change.before !== undefined });
   }

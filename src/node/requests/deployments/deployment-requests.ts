@@ -13,7 +13,7 @@ import type {
   AbandonedView,
   ForgetDataOptions,
 } from "../../../api/deployments.ts";
-import type { WriteResponse, WriteOptions } from "../../../api/writes.ts";
+import type { WriteResponse, WriteOptions, WaitingClient } from "../../../api/writes.ts";
 import type { RunsView, RunChange } from "../../../model/jobs/job.ts";
 import type { UserChange } from "../../../core/cohort/log/commands.ts";
 import { refusalOfRepeat } from "../../../core/cohort/lineages/inherited-requests.ts";
@@ -92,6 +92,7 @@ import { reserveStop } from "../../cohorts/reserve-stop.ts";
 import type { SecretKeys } from "../../fleet/trust/secret-keys.ts";
 import { hasSecrets } from "../../../model/container/secret-file.ts";
 import type { ReadOptions } from "../../../api/reads.ts";
+import { checkClient } from "../../peers/deadlines.ts";
 
 interface OwnPorts
   extends
@@ -357,7 +358,7 @@ export class DeploymentRequests implements DeploymentsApi {
   async recover(
     key: DeploymentKey,
     mayRunTwice: boolean,
-    { isConfined }: Confinement = {},
+    { isConfined, isGivenUp }: Confinement & WaitingClient = {},
   ): Promise<Written> {
     const living = await liveRecord(this.#ports, key);
     if (!living.ok) return living;
@@ -367,7 +368,10 @@ export class DeploymentRequests implements DeploymentsApi {
       const denial = spec === undefined ? unknownReachProblem(deploymentName(key)) : specProblem(spec);
       if (denial !== undefined) return refused(denial);
     }
-    return this.#bootstraps.run(record.deployment, async () => this.#ports.recover(record, mayRunTwice));
+    return this.#bootstraps.run(record.deployment, async () => {
+      await checkClient({ isGivenUp });
+      return this.#ports.recover(record, mayRunTwice);
+    });
   }
 
   scale(key: DeploymentKey, replicas: number, options: WriteOptions): Promise<Written> {

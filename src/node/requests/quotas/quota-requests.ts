@@ -12,6 +12,7 @@ import { caughtUpWithinMs } from "../../fleet/directory/fleet-record.ts";
 import type { Namespaces } from "../../fleet/namespaces.ts";
 import type { Quotas } from "../../fleet/quotas.ts";
 import type { QuotaGate } from "./quota-gate.ts";
+import type { WaitingClient } from "../../../api/writes.ts";
 
 export interface QuotaRequestsPorts {
   readonly quotas: Pick<Quotas, "of" | "wildcards" | "all" | "set" | "restore">;
@@ -47,9 +48,9 @@ export class QuotaRequests implements QuotasApi {
     return this.#ports.quotas.wildcards(namespace);
   }
 
-  async set(name: string, quota: Quota): Promise<Outcome<NamespaceChange, Problem>> {
+  async set(name: string, quota: Quota, client?: WaitingClient): Promise<Outcome<NamespaceChange, Problem>> {
     const { namespaces, quotas, gate } = this.#ports;
-    const entered = await quotas.set(name, quota);
+    const entered = await quotas.set(name, quota, client);
     if (!entered.ok) return entered;
     const bounds = isEmptyQuota(quota) ? {} : { quota, use: await gate.use(name, quota) };
     const isOpen = namespaces.open?.includes(name) ?? false;
