@@ -161,27 +161,28 @@ test("a learner mixes no logs when its restored sole voter repeats an election a
   expect(conflictsIn(state)).toEqual([]);
 });
 
-test("an exclusive deployment recovers by itself from its learner, with a higher token and never twice", async () => {
+test("an exclusive deployment recovers by itself from its learner, with new tokens and never twice", async () => {
   await using fleet = await started(2);
   const { world } = fleet;
-  const spec: DeploymentSpec = { ...plainSpec([]), guarantee: "exclusive" };
+  const spec: DeploymentSpec = { ...plainSpec([]), guarantee: "exclusive", place: { perNode: 1 } };
   await fleet.apply(spec);
   await world.run(2_000);
   const [voter] = leaderFirst(world);
   const restore = snapshot(world, voter);
-  await fleet.apply({ ...spec, template: { ...spec.template, stopTimeoutMs: 1_234 } });
-  const before = await agreed(fleet);
-  const lastToken = fencingToken({ id: defined(fleet.replica?.promise, "a replica"), epoch: before.epoch });
+  await fleet.declare({ ...spec, replicas: 2 });
+  await fleet.until("both replicas", () => world.running().length === 2);
   await world.run(2_000);
+  const before = await agreed(fleet);
   restore();
   await world.startAgent(voter);
   const after = await agreed(fleet, ({ group }) => {
-    expect(world.running().length).toBeLessThan(2);
-    return group !== before.group && fleet.replica?.promise.startsWith(group) === true;
+    const running = world.running();
+    expect(new Set(running.map(({ replica }) => replica)).size).toBe(running.length);
+    // The promises of the new cohort have the tokens of its epoch.
+    return group !== before.group && running.filter(({ promise }) => promise.startsWith(group)).length === 2;
   });
   expect(after.spec).toEqual(before.spec);
-  const token = fencingToken({ id: defined(fleet.replica?.promise, "a replica"), epoch: after.epoch });
-  expect(Number(token)).toBeGreaterThan(Number(lastToken));
+  expect(after.epoch).toBeGreaterThan(before.epoch);
 });
 
 test("a replicated volume continues by itself after its sole voter's database is restored", async () => {
