@@ -9,7 +9,7 @@ import { ProblemError } from "../../src/model/problems/problem.ts";
 import { rounds } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, run } from "./binary.ts";
-import { Fleet } from "./fleet.ts";
+import { Fleet, retried } from "./fleet.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
@@ -160,6 +160,23 @@ describe.skipIf(missing.length > 0)("a lab of two", () => {
     fleet = await Fleet.up("stores", 2);
   });
   afterAll(async () => fleet?.down());
+
+  test("when the voter returns with an older database, the store keeps the other machine's later write", async () => {
+    const { stores } = fleet.client("n1");
+    await stores.put(store, "password", Buffer.from("old"), {});
+    const voter = (await stores.list())[0]?.voters[0] ?? "";
+    const path = join(fleet.dataDirectory(voter), "muster.db");
+    await fleet.lab("kill", voter);
+    const saved = [path, `${path}-wal`].map((file) => [file, readFileSync(file)] as const);
+    await fleet.lab("start", voter);
+    await waitFor("the write", () => stores.put(store, "password", Buffer.from("new"), {}).catch(retried));
+    await fleet.lab("kill", voter);
+    for (const [file, bytes] of saved) writeFileSync(file, bytes);
+    await fleet.lab("start", voter);
+    const value = await waitFor("the store", () => stores.get(store, "password", {}).catch(retried));
+    expect(textOf(value.bytes)).toBe("new");
+    await fleet.untilAllAlive();
+  });
 
   test("when the voter dies, values stay readable and the command suggested by a failed write restores the store", async () => {
     await fleet.client("n1").stores.put(store, "commit", Buffer.from("abc"), {});
