@@ -138,19 +138,21 @@ test.each([
   await fleet.whole(3, 30_000);
 });
 
-test.each(rows([[3, "the leader stalls for 3 s"]]))(
-  "the quorum's change wins over a deletion on %d nodes if %s",
-  async (nodes, heal) => {
-    await boot(nodes);
-    await fleet.write("declare");
-    const sides = await partition();
-    await fleet.write("delete", sides.isolated);
-    await fleet.write(2, sides.leader);
-    await heals[heal](sides);
-    expect((await fleet.settled()).spec.replicas).toBe(2);
-    await fleet.whole(2, 30_000);
-  },
-);
+test.each(
+  rows([
+    [3, "the leader stalls for 3 s"],
+    [3, "the leader stays cut off"],
+  ]),
+)("the quorum's change wins over a deletion on %d nodes if %s", async (nodes, heal) => {
+  await boot(nodes);
+  await fleet.write("declare");
+  const sides = await partition();
+  await fleet.write("delete", sides.isolated);
+  await fleet.write(2, sides.leader);
+  await heals[heal](sides);
+  expect((await fleet.settled()).spec.replicas).toBe(2);
+  await fleet.whole(2, 30_000);
+});
 
 test.each([
   { isChanged: true, stallMs: 0, wins: "majority" },
@@ -187,7 +189,7 @@ test.each(["the leader stalls for 3 s", "the leader's agent restarts"] as const)
     await heals[heal](sides);
     await fleet.settled();
     const founders = (await fleet.history()).flatMap(({ kind, actor }) => (kind === "founded" ? actor : []));
-    expect(founders.slice(1)).not.toContain(sides.isolated.id);
+    expect(founders).not.toContain(sides.isolated.id);
     expect(onFollower().map(({ container }) => container)).toContain(defined(oldest, "a replica").container);
   },
 );

@@ -3,15 +3,18 @@ import { afterEach, expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import type { NodeId } from "../../src/model/ids.ts";
 import type { Transport } from "../../src/ports/transport.ts";
+import { encode } from "../../src/wire/encoding/codec.ts";
 import { agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
 import type { SimulatedNode } from "../world/world.ts";
 
 const key = { namespace: "default", name: "notes" };
 /** The node that receives no Raft messages. */
 let deaf: NodeId | undefined;
+const transports = new Map<SimulatedNode, Transport>();
 afterEach(closeWorld);
 
-function lossy(transport: Transport): Transport {
+function lossy(transport: Transport, node: SimulatedNode): Transport {
+  transports.set(node, transport);
   const post: Transport["post"] = (to, channel, payload) => {
     const isRaft = channel === "consensus" || channel === "beats";
     if (!isRaft || to.id !== deaf) transport.post(to, channel, payload);
@@ -56,6 +59,13 @@ test("a follower that missed its own removal drops its member", async () => {
   await world.startAgent(world.addNode());
   await world.run(5_000);
   deaf = follower.id;
+  // Another shared cohort would cause these keepalives, so the leader's node stays healthy for the follower.
+  const keepAlive = (): void => {
+    const to = { id: follower.id, addresses: [follower.address] };
+    transports.get(leader)?.post(to, "beats", encode({ beats: [], answers: [] }));
+    world.clock.at(world.clock.now() + 400, keepAlive);
+  };
+  keepAlive();
   await world.settle(agentOf(follower).fleet.availabilities.set(follower.name, "draining"), 10_000);
   const isRemoved = (): boolean => memberOn(leader)?.peers.ids.includes(follower.id) === false;
   expect(await world.until(isRemoved, 60_000)).toBe(true);

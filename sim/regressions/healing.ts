@@ -78,6 +78,13 @@ export const healing: readonly Regression[] = [
     "if (false) reportHeld",
     "waits for a dependency",
   ),
+  row(
+    "a follower that has not learned of a commit yields to a deletion",
+    "node/bootstrap/ancestors.ts",
+    "newestOf(member) ?? state",
+    "state",
+    "wins over a deletion on",
+  ),
   {
     bug: "the creator of a document publishes the record of a concurrent creation",
     patches: [

@@ -31,8 +31,8 @@ export const merges: readonly Regression[] = [
     patches: [
       {
         file: "core/bootstrap/recovery/lineage-merge.ts",
-        original: "member?.newest ?? member?.applied",
-        replacement: "member?.applied",
+        original: "member?.newest ?? member?.applied;\n  return",
+        replacement: "member?.applied;\n  return",
       },
     ],
     testFile: "./src/core/bootstrap/recovery/machine.test.ts",

@@ -23,6 +23,7 @@ import type { CohortMembers } from "../cohorts/cohort-members.ts";
 import { pollTimeoutMs } from "../cohorts/routing/poll-voters.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Peers } from "../peers/peers.ts";
+import { newestOf } from "./recovery-inputs.ts";
 
 export interface AncestorsPorts {
   readonly clock: Clock;
@@ -104,7 +105,7 @@ export class Ancestors {
     const evidence = {
       isCurrentLeader,
       ledAt: member.peers.ledAt,
-      specVersion: branchOf(state).specVersion,
+      specVersion: branchOf(newestOf(member) ?? state).specVersion,
       isExclusive: usesLeases(state),
       absence: this.#absences.of(descendant.founder),
       queriedAt: this.#queriedAt.get(member)?.get(descendant.founder),

@@ -102,7 +102,7 @@ export function memberOf(member: CohortMember): Member {
  * throws. An entry from a newer release may be unreadable, and recovery must still be able to inspect the
  * member.
  */
-function newestOf(member: CohortMember): CohortState | undefined {
+export function newestOf(member: CohortMember): CohortState | undefined {
   try {
     return member.remains()?.state;
   } catch {

@@ -33,7 +33,7 @@ export interface QuorumEvidence {
   readonly isCurrentLeader: boolean;
   /** The last contact with a leader, or as the leader with a follower. Starts as the member's creation time. */
   readonly ledAt: Instant;
-  /** The last committed spec version. */
+  /** The newest spec version in the log. A follower or a restarted member may not know that it is committed. */
   readonly specVersion: number;
   readonly isExclusive: boolean;
   /** The last period in which this node considered the founder dead. */

@@ -281,7 +281,7 @@ export function asDescendant(
   group: GroupId,
   member: Member | undefined,
 ): Descendant | undefined {
-  const state = member?.applied;
+  const state = member?.newest ?? member?.applied;
   const descendant = descendantsOf(holding).find(({ ancestor }) => ancestor.group === group);
   if ([state?.spec, holding.declaration?.spec].some((spec) => spec?.template.copies !== undefined))
     return undefined;
