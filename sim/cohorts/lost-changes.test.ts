@@ -28,7 +28,7 @@ const memberOn = (node: SimulatedNode) => agentOf(node).cohorts()[0];
 
 /** Sends a write, and cuts the power of the nodes at the moment of its acknowledgement. */
 async function writeAndLosePower(nodes: readonly SimulatedNode[], requestId: string): Promise<void> {
-  const spec = { ...key, application: requestId, replicas: 1, template: templateOf("web", 0) };
+  const spec = { ...key, application: requestId, replicas: 2, template: templateOf("web", 0) };
   ledger.sent(requestId, "web", "declare", requestId);
   const { deployments } = agentOf(defined(nodes[0], "a node"));
   const response = deployments.declare(spec, { requestId, createOnly: false }).then((outcome) => {
