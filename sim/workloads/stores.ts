@@ -10,6 +10,8 @@ import type { Agent } from "../../src/node/agent.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { pause } from "../../src/ports/clock.ts";
 import { awaitVoters } from "../checkers/voters.ts";
+import { FailedWriteChecker } from "../checkers/failed-writes.ts";
+import { LogReader } from "../checkers/logs.ts";
 import { StoreChecker } from "../checkers/stores.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 import { injectFault, type FleetShape } from "./exclusive.ts";
@@ -24,11 +26,13 @@ export class StoreClients {
   static readonly cohort = cohortKeyOf(store).name;
   readonly world: World;
   readonly rng: Rng;
+  readonly failedWrites: FailedWriteChecker;
   readonly checker = new StoreChecker();
   readonly stopped = new AbortController();
   readonly #served = new WeakSet<Agent>();
 
-  constructor(world: World, rng: Rng) {
+  constructor(world: World, rng: Rng, failedWrites: FailedWriteChecker) {
+    this.failedWrites = failedWrites;
     this.world = world;
     this.rng = rng;
   }
@@ -89,7 +93,7 @@ export async function storeStorm(seed: number, slowest = 0.9, shape: FleetShape 
     recoverAfterMs: 5_000,
     ...shape,
   });
-  const clients = new StoreClients(world, rng);
+  const clients = new StoreClients(world, rng, new FailedWriteChecker(world, new LogReader(world)));
   try {
     await world.boot();
     for (let round = 0; round < 30; round++) {
@@ -105,6 +109,7 @@ export async function storeStorm(seed: number, slowest = 0.9, shape: FleetShape 
         ...(await clients.awaitProgress()),
         ...(await awaitVoters(world)),
         ...clients.checker.violations,
+        ...clients.failedWrites.violations,
         ...new HistoryChecker(world).finish(),
         ...world.failures,
       ],
@@ -156,6 +161,7 @@ async function hold(clients: StoreClients, node: SimulatedNode, agent: Agent): P
       const requestId = `f${rng.int(2 ** 30)}`;
       const response = agent.stores.put(store, value, conditions, { requestId });
       void checkDeadline(world, node, requestId, response);
+      clients.failedWrites.follow(node, requestId, response);
       void response.then((written) => {
         if (written.ok && written.value.changed) checker.fenced(fence, written.value.version);
       }, ignore);
@@ -168,7 +174,7 @@ async function hold(clients: StoreClients, node: SimulatedNode, agent: Agent): P
 }
 
 async function count(
-  { world, rng, checker }: StoreClients,
+  { world, rng, checker, failedWrites }: StoreClients,
   node: SimulatedNode,
   agent: Agent,
 ): Promise<void> {
@@ -182,6 +188,7 @@ async function count(
   const requestId = `c${rng.int(2 ** 30)}`;
   const response = agent.stores.put(store, value, conditions, { requestId });
   if (node.agent === agent) void checkDeadline(world, node, requestId, response);
+  if (node.agent === agent) failedWrites.follow(node, requestId, response);
   if ((await response).ok) checker.counted(seen + 1);
 }
 

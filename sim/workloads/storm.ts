@@ -190,7 +190,7 @@ class Storm {
     const { features } = profile;
     this.#exclusive = features.has("exclusive deployment") ? new ExclusiveChecker(world) : undefined;
     this.#store = features.has("store clients")
-      ? new StoreClients(world, randomStream(world.options.seed, "store clients"))
+      ? new StoreClients(world, randomStream(world.options.seed, "store clients"), this.#ledger.failedWrites)
       : undefined;
     this.#documents = features.has("documents") ? new DocumentUsers(world, this.#ledger) : undefined;
     this.#faults = new Faults(world, this.#ledger, profile);
