@@ -133,3 +133,37 @@ test("a creation that has begun to yield continues if the other creation is dele
   await write(world.node(1), "r4", "scale");
   expect(ledger.activeCohort("web")?.spec).toMatchObject({ application: "r2", replicas: 2 });
 });
+
+test.each([0, 1])(
+  "a voter that missed its quorum's deletion does not undo it if the other side deleted too, and %d voters are off",
+  async (off) => {
+    await boot(4);
+    await write(world.node(1), "r1", "declare");
+    const isolated = defined(
+      world.nodes.find((node) => memberOn(node)?.isLeader === false),
+      "a follower",
+    );
+    const quorum = world.nodes.filter((node) => node !== isolated);
+    isolate(world, isolated);
+    await world.run(15_000);
+    const leader = defined(
+      quorum.find((node) => memberOn(node)?.isLeader === true),
+      "a leader",
+    );
+    const lagging = defined(
+      quorum.find((node) => node !== leader),
+      "a follower",
+    );
+    await write(leader, "r2", "scale");
+    world.killAgent(lagging);
+    await write(leader, "r3", "delete");
+    await write(isolated, "r4", "delete");
+    world.net.healAll();
+    expect(await world.until(() => world.live.every((node) => !memberOn(node)), 90_000, 1_000)).toBe(true);
+    if (off === 1) world.powerOff(leader);
+    await world.startAgent(lagging);
+    expect(await world.until(() => memberOn(lagging) === undefined, 60_000, 1_000)).toBe(true);
+    expect(ledger.activeCohort("web")).toBeUndefined();
+    expect(await lostWrites()).toEqual([]);
+  },
+);

@@ -76,4 +76,12 @@ export const lostChanges: readonly Regression[] = [
     testFile,
     testName: "has begun to yield",
   },
+  {
+    bug: "a lagging voter brings back a deployment that both sides have deleted",
+    patches: [
+      { file: "core/bootstrap/recovery/lineage-merge.ts", original: " && !mayBeDeleted", replacement: "" },
+    ],
+    testFile,
+    testName: "missed its quorum's deletion",
+  },
 ];

@@ -147,9 +147,16 @@ export class LineageMerger {
     const voters = member?.voters ?? cohortRefs[0]?.voters ?? [];
     const descendant = asDescendant(holding, group, member);
     send({ kind: "poll", cohort: { group, voters }, descendant }, (now, { responses }) => {
-      if (responses[voters.indexOf(this.#self)] === "kept-quorum" && !anyHasLeader(responses))
+      // R5: if both sides have deleted the deployment, only one tombstone remains, and this member may have missed
+      // the other. The only trace of that deletion is a voter on this side that has dropped its member.
+      const mayBeDeleted =
+        descendant?.deleted === true &&
+        voters.some((voter, at) => responses[at] === "unknown-group" && !isOnSideOf(holding, voter));
+      const isGivenUp = descendant?.deleted === true && isForgottenBy(responses);
+      const hasKeptQuorum = responses[voters.indexOf(this.#self)] === "kept-quorum";
+      if (hasKeptQuorum && !anyHasLeader(responses) && !mayBeDeleted && !isGivenUp)
         return this.#recoverAbove(round);
-      if (mayWin(responses)) return again();
+      if (mayWin(responses) && !isGivenUp) return again();
       // Only the other voters can confirm that this cohort was deleted too. Otherwise the member keeps its data
       // for a later leader (rule R5).
       const mayLeadAgain = countUnknownGroup(responses) < voters.length / 2;
@@ -307,6 +314,10 @@ export function holdAfter(epoch: number): Hold {
  */
 export function epochAbove(tombstone: { readonly epoch: number }): number {
   return tombstone.epoch + 1;
+}
+
+function isOnSideOf({ founder, voters }: CohortRecord, node: NodeId): boolean {
+  return node === founder || voters.includes(node);
 }
 
 function isActiveAndUnrelated(member: Member | undefined, holding: CohortRecord): boolean {
