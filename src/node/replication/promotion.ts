@@ -368,7 +368,7 @@ export class Promotion {
     } as const;
     // A kept copy may take over, and must then know this copy's branch. Two copies of 0.4.0 have none yet.
     const hasBranch = [before, this.#other?.copy].some((copy) => copy && ancestryOf(copy));
-    // Of the three commands that start a lineage, only `volume verify --keep` leaves a `verification`.
+    // Three commands start a lineage. Only `volume verify --keep` leaves a `verification`.
     const isChoice = generation.lineage !== stored.lineage && after.verification !== undefined;
     const rejected = isChoice ? [stored.lineage, basis?.lineage ?? stored.lineage] : [];
     if (kept !== undefined && hasBranch) await this.#copies.update(this.#id, change);
