@@ -57,7 +57,7 @@ interface StormKind {
   readonly runs: readonly (readonly string[])[];
 }
 
-/** Runs the storms. In the long run, also checks that every permitted pair has occurred. */
+/** Runs the storms. In the long run, also checks that every pair has occurred. */
 async function runStorms({ name, flags, pairs, runs }: StormKind): Promise<boolean> {
   const coverage = `${compiled}-${name}.jsonl`;
   const run = (more: readonly string[]): Promise<boolean> =>
@@ -75,9 +75,7 @@ async function runStorms({ name, flags, pairs, runs }: StormKind): Promise<boole
       );
   const left = await missing(pairs);
   for (const [one, other] of left) console.log(`no ${name} storm had both "${one}" and "${other}"`);
-  console.log(
-    `${name} storms: ${pairs.length - left.length} of ${pairs.length} permitted pairs have occurred`,
-  );
+  console.log(`${name} storms: ${pairs.length - left.length} of ${pairs.length} pairs have occurred`);
   return left.length === 0 && outcomes.every(Boolean);
 }
 

@@ -154,6 +154,16 @@ test.each(seeds(3, 8))(
   },
 );
 
+test.each(seeds(2, 12))(
+  "seed %d: two machines keep their store and their exclusive replicas when one is restored",
+  async (seed) => {
+    const features = new Set(["restored machine", "store clients", "exclusive deployment"] as const);
+    const { problems, occurred } = await storm({ seed, profile: { features, nodes: 2 } });
+    expect(problems).toEqual([]);
+    expect(occurred).toContain("restored machine");
+  },
+);
+
 test("replicas restart when their node returns with an older disk before its absence was detected", async () => {
   const world = new World({ seed: 1, nodes: 8, link: lanLink, runtimeFailures: 0, log: logDefaults });
   try {

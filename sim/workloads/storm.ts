@@ -346,8 +346,7 @@ class Storm {
     const world = this.#world;
     if (this.#ledger.activeCohort(name) !== undefined) return false;
     const isRunning = world.running().some(({ deployment }) => deployment === `default/${name}`);
-    if (memberWithoutLeader(world, name) !== undefined)
-      return !this.#profile.features.has("automatic recovery");
+    if (memberWithoutLeader(world, name) !== undefined) return true;
     // Without a member, no node notices that the voters have lost the cohort.
     const configured = world.live.flatMap(({ routes }) => [
       ...routes.privateDeployments,
