@@ -399,6 +399,10 @@ class Storm {
       .some(({ promises }) => promises.values().some(({ ready, sleep }) => ready && sleep !== "asleep"));
   }
 
+  #isUpdating(): boolean {
+    return this.#deployments.some((name) => this.#ledger.activeCohort(name)?.rollout?.isUnderWay === true);
+  }
+
   /** An update that waits for capacity keeps its old replicas, even those that restart again and again. */
   #keepsFailingReplica(): boolean {
     return this.#deployments
@@ -420,6 +424,8 @@ class Storm {
     await world.run(settleMs);
     // The leader records a new reason when the refusal ends, even if the replica still has no room.
     await world.until(() => !isRefusedAfterFailure(world), failureMs, stepMs);
+    // An update that waits for capacity counts as converged, but may continue after the leader's next attempt.
+    await world.until(() => !this.#isUpdating(), failureMs, stepMs);
     // A replica with an init container takes seconds to move, and the load already looks even meanwhile.
     await world.until(() => this.#hasConverged(), moveMs, stepMs);
     // A replica that has just moved is awake until its idle time has passed.
