@@ -23,6 +23,15 @@ test("many notes are cut and counted, and do not displace a warning", () => {
   expect(header.length).toBeLessThan(warningLimits.bytes + 200);
 });
 
+test.each(["changed", "not-found", "too-many-requests"] as const)(
+  "the error %s with an unknown outcome is neither a refusal nor marked for retry",
+  (code) => {
+    const error = new ProblemError({ code, message: "refused", isOutcomeUnknown: true });
+    const { status, headers } = errorResponse(error, new Request("http://muster", { method: "PUT" }));
+    expect([status, headers.has("retry-after")]).toEqual([503, false]);
+  },
+);
+
 test("without a quorum, only a read is marked for retry", () => {
   const error = new ProblemError({ code: "no-quorum", message: "no quorum" });
   const responses = ["GET", "POST"].map((method) =>

@@ -39,9 +39,11 @@ export function statusOf(error: unknown): StatusError["status"] {
   if (error instanceof StatusError) return { ...error.status, message: sanitize(error.message) };
   if (error instanceof PatchError) return statusOf(new StatusError("Invalid", error.message));
   if (error instanceof ProblemError || error instanceof AgentUnreachable) {
-    const { code, message, places = [], next } = error.problem;
+    const { code, message, places = [], next, isOutcomeUnknown } = error.problem;
+    // Clients take a status of 4xx to mean that nothing was changed.
+    const reason = isOutcomeUnknown === true ? "ServiceUnavailable" : reasons[code];
     const details = places.map(({ path, message }) => (path === undefined ? message : `${path}: ${message}`));
-    return statusOf(new StatusError(reasons[code], [message, ...details, next].filter(Boolean).join("; ")));
+    return statusOf(new StatusError(reason, [message, ...details, next].filter(Boolean).join("; ")));
   }
   const reason = error instanceof Interrupted ? "ServiceUnavailable" : "InternalError";
   return statusOf(new StatusError(reason, errorMessage(error)));
