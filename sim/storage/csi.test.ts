@@ -88,7 +88,7 @@ test("no replica mounts a volume whose removal was interrupted", async () => {
   fleet.onCall = (_node, call) => {
     if (call === "delete") throw new CsiError("unknown", "timeout");
   };
-  expect(await remove(fleet)).toContain("timeout");
+  expect(await remove(fleet)).toContain("timeout; the change may have been applied");
   await fleet.declare(dbSpec());
   await fleet.world.run(20_000);
   expect(await fleet.status()).toContain("its removal has begun");

@@ -2,6 +2,7 @@
 import { afterEach, expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
+import { outcomeOf } from "../../src/model/problems/problem.ts";
 import { documentsMax, type DocumentConditions } from "../../src/model/storage/document.ts";
 import { isLong } from "../../test/rounds.ts";
 import type { SimulatedNode } from "../world/world.ts";
@@ -150,6 +151,24 @@ test.each(["kept", "deleted"])(
       expect(await contents(node)).toEqual(choice === "kept" ? { "shop/a": "large" } : {});
   },
 );
+
+test("the deletion of a document without members has an unknown outcome if the disk stalls", async () => {
+  await boot(5);
+  await put(world.node(1), "shop/a", `large${padding}`);
+  await world.run(1_000);
+  for (const member of world.nodes) if (agentOf(member).cohorts().length > 0) world.powerOff(member);
+  await world.run(30_000);
+  const node = defined(world.live[0], "a live node");
+  const { syncMs } = node;
+  // The deletion checks its client directly before it writes the tombstone.
+  const isGivenUp = async (): Promise<boolean> => ((node.syncMs = [20_000, 20_000]), false);
+  const deletion = agentOf(node).documents.delete(keyOf("shop/a"), { ...options(), isGivenUp });
+  const result = await settled(outcomeOf(deletion));
+  node.syncMs = syncMs;
+  await world.run(40_000);
+  expect(await contents(node)).toEqual({});
+  expect(result).toMatchObject({ error: { isOutcomeUnknown: true } });
+});
 
 test("a document survives when its machines leave one by one", async () => {
   await boot(4);

@@ -3,7 +3,7 @@ import type { DeploymentKey } from "../../api/deployments.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { removeVolumeCommand } from "../../model/problems/advice-text.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ProblemError, withUnknownOutcome, type Problem } from "../../model/problems/problem.ts";
 import {
   csiStoreName,
   type CsiAttachment,
@@ -109,15 +109,9 @@ export class CsiRequests implements CsiVolumesApi {
       if (record !== undefined) await this.#remove(at, record);
       return true;
     } catch (error) {
-      const next = "run the command again, on a machine where the driver works";
-      const problem = error instanceof ProblemError ? error.problem : ({ code: "conflict", next } as const);
-      throw new ProblemError(
-        {
-          ...problem,
-          message: `cannot remove volume ${volume} of ${key.namespace}/${key.name}: ${errorMessage(error)}`,
-        },
-        { cause: error },
-      );
+      const problem = removalProblem(error);
+      const message = `cannot remove volume ${volume} of ${key.namespace}/${key.name}: ${problem.message}`;
+      throw new ProblemError({ ...problem, message }, { cause: error });
     }
   }
 
@@ -179,8 +173,8 @@ export class CsiRequests implements CsiVolumesApi {
           ignoreNotFound(error);
         });
     } catch (error) {
-      if (!mayBeDeleted)
-        await ports.records.update(at, (now) => (now?.usedAtMs === usedAtMs ? withoutDeletion(now) : now));
+      if (mayBeDeleted) throw new ProblemError(withUnknownOutcome(removalProblem(error)), { cause: error });
+      await ports.records.update(at, (now) => (now?.usedAtMs === usedAtMs ? withoutDeletion(now) : now));
       throw error;
     }
     await ports.records.update(at, (current) => (current?.isDeleting === true ? undefined : current));
@@ -234,4 +228,10 @@ function viewOf(
       storageName: creation?.name,
     }),
   };
+}
+
+function removalProblem(error: unknown): Problem {
+  if (error instanceof ProblemError) return error.problem;
+  const next = "run the command again, on a machine where the driver works";
+  return { code: "conflict", message: errorMessage(error), next };
 }

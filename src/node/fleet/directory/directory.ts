@@ -26,7 +26,7 @@ import { createRng } from "../../../core/rng.ts";
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { isUp, type MemberRecord } from "../../../model/fleet/member.ts";
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";
-import { ProblemError } from "../../../model/problems/problem.ts";
+import { ProblemError, withUnknownOutcome, type Problem } from "../../../model/problems/problem.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Store } from "../../../ports/store.ts";
 import { directoryMessageSchemaOf } from "../../../wire/cohort/directory.ts";
@@ -416,7 +416,8 @@ export class Directory {
   }
 
   #putHere(copy: Copy): Promise<PutDone | undefined> {
-    return this.#request(this.#puts, (requestId) => this.#lane.feed({ kind: "put", requestId, ...copy }));
+    const send = (requestId: number): void => this.#lane.feed({ kind: "put", requestId, ...copy });
+    return this.#request(this.#puts, send, { isWrite: true });
   }
 
   #claimHere(record: DirectoryRecord): Promise<ClaimOutcome> {
@@ -426,6 +427,7 @@ export class Directory {
   async #request<Reply>(
     waiting: Map<number, (reply: Reply) => void>,
     send: (requestId: number) => void,
+    { isWrite } = { isWrite: false },
   ): Promise<Reply> {
     const { leewayMs } = this.#ports.peers;
     if (leewayMs !== this.#leewayMs) this.#lane.feed({ kind: "leeway", leewayMs });
@@ -440,11 +442,13 @@ export class Directory {
     const timeoutMs = turn.failure === undefined ? responseTimeoutMs + leewayMs : stuckTimeoutMs;
     return withTimeout(clock, timeoutMs, pendingReply, () => {
       waiting.delete(requestId);
-      return new ProblemError({
+      const problem: Problem = {
         code: "internal",
         message: `this node cannot serve the request: ${turn.failure ?? "it is overloaded, or its disk is too slow"}`,
         next: "check this node's load and the disk of its data directory, and use another node in the meantime",
-      });
+      };
+      // A record stays in the queue, and is published once the disk responds.
+      return new ProblemError(isWrite ? withUnknownOutcome(problem) : problem);
     });
   }
 
