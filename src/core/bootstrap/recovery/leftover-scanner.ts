@@ -138,7 +138,8 @@ export class LeftoverScanner {
     if (living?.deleted === true && living.group === record.group && state?.status === "active") {
       if (state.record.version >= living.version)
         this.#context.emitEvent({ kind: "declared-in-vain", spec: state.spec });
-      const reminder = { kind: "remind", record: living, requestId: `deleted/${living.version}` } as const;
+      const requestId = `deleted/${record.group.slice(-12)}/${living.version}`;
+      const reminder = { kind: "remind", record: living, requestId } as const;
       if (member.isCurrentLeader) return this.#requesterFor(record.group)(reminder, () => this.#next());
     }
     switch (verdict) {
