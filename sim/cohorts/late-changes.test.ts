@@ -1,12 +1,14 @@
 /** Changes that reach their node after the caller has given up, and errors whose outcome is unknown. */
-import { describe, expect, spyOn, test } from "bun:test";
+import { describe, expect, mock, spyOn, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { refused, type Outcome } from "../../src/model/outcome.ts";
 import { outcomeOf, type Problem } from "../../src/model/problems/problem.ts";
 import type { Agent } from "../../src/node/agent.ts";
 import { pause } from "../../src/ports/clock.ts";
+import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
 import { TransportError, type Transport } from "../../src/ports/transport.ts";
 import { methods } from "../../src/wire/rpc/methods.ts";
+import { copyMethod } from "../../src/wire/rpc/streams.ts";
 import { agentOf } from "../storage/harness.ts";
 import { key, OneVolume, plainSpec } from "../storage/one-volume.ts";
 import { isolate } from "../workloads/exclusive.ts";
@@ -175,6 +177,72 @@ test("a restore does not replace newer data after its node was paused beyond the
   await fleet.write("newer");
   await world.run(40_000);
   expect(fleet.files()).toContain("newer");
+});
+
+test("a file copy does not begin after its node was paused beyond the timeout", async () => {
+  const copyIn = mock<ContainerRuntime["copyIn"]>(async () => {});
+  const transport = (real: Transport): Transport => ({
+    ...real,
+    open(...stream) {
+      if (stream[1] === copyMethod) scene.world.stopAgent(node, 10_000);
+      return real.open(...stream);
+    },
+  });
+  const runtime = (real: ContainerRuntime): ContainerRuntime => Object.assign(real, { copyIn });
+  await using scene: Scene = await start(3, { doubles: { transport, runtime } });
+  const node = scene.fleet.primary;
+  const archive = new Blob(["late"]).stream();
+  const result = await scene.settled(scene.besides(node).containers.copyIn(key, {}, { path: "/", archive }));
+  await scene.world.run(15_000);
+  expect(copyIn).not.toHaveBeenCalled();
+  expectUnknown(result);
+});
+
+test("a paused follower does not forward an old change over a newer one", async () => {
+  await using scene = await start(3);
+  const { world, hooks, settled, leaderOf } = scene;
+  const leader = leaderOf(web.name);
+  const [from, follower] = world.live.filter((node) => node !== leader);
+  hooks.hook = (send, [to, name]) => {
+    if (name !== methods.change.name) return send();
+    if (to.id === leader.id)
+      return Promise.reject(new TransportError("refused", { code: "refused", peer: to.id }));
+    if (to.id === follower?.id && !follower.life.isStopped) world.stopAgent(follower, 8_000);
+    return send();
+  };
+  expectUnknown(await settled(changes.scale.send(agentOf(defined(from, "a follower")))));
+  hooks.hook = undefined;
+  expect(follower?.life.isStopped).toBe(true);
+  expect(await settled(agentOf(leader).deployments.scale(web, 2, id()))).toMatchObject({ ok: true });
+  await world.run(10_000);
+  expect(await settled(agentOf(leader).deployments.inspect(web))).toMatchObject({ value: { desired: 2 } });
+});
+
+test("a config is not removed for a client that left during the last lookup", async () => {
+  await using scene = await start(3);
+  const { world, hooks, settled, besides, leaderOf } = scene;
+  const config = { ...web, kind: "config" } as const;
+  await settled(agentOf(world.node(1)).configs.set(config, { content: "a", again: false }, id()));
+  await world.run(3_000);
+  const { configs } = besides(leaderOf("config"));
+  let lookups = 0;
+  hooks.hook = (send, [, name]) => ((lookups += Number(name === methods.appliedRequests.name)), send());
+  expectDefinite(await settled(configs.remove(config, { ...id(), isGivenUp: async () => lookups >= 2 })));
+  expect(await settled(configs.content(config, undefined))).toMatchObject({ ok: true });
+});
+
+test("the data of a deleted deployment is not abandoned for a client that has left", async () => {
+  await using scene = await start(3);
+  const { fleet, world, settled } = scene;
+  const node = fleet.primary;
+  await fleet.delete();
+  world.destroy(node);
+  await world.run(20_000);
+  const { deployments } = scene.besides(node);
+  const forget = (isGone: boolean): Promise<Result> =>
+    deployments.forgetData(key, node.name, { ...id(), isGivenUp: async () => isGone });
+  expectDefinite(await settled(outcomeOf(forget(true))));
+  expect(await settled(forget(false))).toMatchObject({ ok: true });
 });
 
 test("a change that expires behind a slow disk write is not proposed", async () => {

@@ -72,6 +72,26 @@ test.each(Object.entries(kinds))(
   },
 );
 
+test("concurrent requests with one key start one run of a job", async () => {
+  await using fleet = await ApiFleet.start();
+  const job = {
+    schedule: "@yearly",
+    timeZone: "UTC",
+    tries: 1,
+    overlap: "replace",
+    completions: 1,
+    parallel: 1,
+  } as const;
+  const template = singleContainer({ image: "web" }, { restart: "never" });
+  await fleet.accepted(declare(specOf("web", { job, template })));
+  await fleet.state();
+  const begin = call("POST /v1/deployments/:namespace/:name/runs", { key });
+  await fleet.settle(Promise.all(fleet.world.live.map((node) => fleet.begin(begin, { id: "run", node }))));
+  await fleet.state();
+  const listed = await fleet.accepted(call("GET /v1/deployments/:namespace/:name/runs", { key }));
+  expect(listed.body["runs"]).toHaveLength(1);
+});
+
 test("the deliveries of a secret push no key out of a tombstone", async () => {
   await using fleet = await ApiFleet.start({ nodes: 1 });
   await fleet.accepted(setSecret("first"));

@@ -20,7 +20,7 @@ import type { ConfigValues, Stale } from "./config-values.ts";
 import type { EmbeddedConfig } from "../../model/storage/sources.ts";
 import { KeyedRequest, type Operation } from "./keyed-request.ts";
 import type { SecretKeys } from "../fleet/trust/secret-keys.ts";
-import type { WriteOptions } from "../../api/writes.ts";
+import type { WaitingClient, WriteOptions } from "../../api/writes.ts";
 
 type AsyncOutcome<T> = Promise<Outcome<T, Problem>>;
 
@@ -112,7 +112,7 @@ export class ConfigRepository {
   async remove(
     { namespace, name }: ConfigKey,
     upTo: number,
-    request?: KeyedRequest,
+    { request, isGivenUp }: WaitingClient & { readonly request?: KeyedRequest } = {},
   ): AsyncOutcome<undefined> {
     const listed = await this.#values.list(namespace, `${name}@`);
     if (!listed.ok) return listed;
@@ -123,11 +123,8 @@ export class ConfigRepository {
     const values = listed.value.filter((value) => numberOf(value) <= upTo);
     for (const [at, value] of values.toSorted((a, b) => numberOf(a) - numberOf(b)).entries()) {
       const isLast = numberOf(value) === upTo;
-      const removed = await this.#values.remove(
-        namespace,
-        value,
-        isLast ? request?.idOf(upTo, 1) : undefined,
-      );
+      const requestId = isLast ? request?.idOf(upTo, 1) : undefined;
+      const removed = await this.#values.remove(namespace, value, requestId, isGivenUp);
       if (!removed.ok)
         return at === 0
           ? removed

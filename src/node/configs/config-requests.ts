@@ -33,7 +33,7 @@ import {
 } from "../../model/container/file-content.ts";
 import { byField } from "../../model/cohort/event.ts";
 import { ok, refused } from "../../model/outcome.ts";
-import { givenUpProblem, type Problem } from "../../model/problems/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import { isKnown, unknownProblem, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { replacementProblem, type PromisesOn } from "./data-loss-check.ts";
@@ -176,9 +176,9 @@ export class ConfigRequests implements ConfigsApi {
         message: `the ${formatKey(key)} is used by ${users.join(", ")}; nothing was removed`,
         next: `remove the ${key.kind} from the listed deployments, or delete those deployments first`,
       });
-    const unknown = (await isGivenUp?.()) === true ? givenUpProblem : unknownUserProblem(views, key);
+    const unknown = unknownUserProblem(views, key);
     return unknown === undefined
-      ? this.#ports.repository.remove(key, versions.value[0]?.version ?? 0, request)
+      ? this.#ports.repository.remove(key, versions.value[0]?.version ?? 0, { request, isGivenUp })
       : refused(unknown);
   }
 

@@ -80,12 +80,13 @@ export class ConfigValues {
     namespace: string,
     { key, version }: ValueView,
     requestId = this.#entropy.bytes(16).toHex(),
+    isGivenUp?: WriteOptions["isGivenUp"],
   ): AsyncOutcome<boolean> {
     const removed = await this.#stores.remove(
       { namespace, name },
       key,
       { ifVersion: version },
-      { requestId },
+      { requestId, isGivenUp },
     );
     if (removed.ok) return ok(true);
     return removed.error.code === "changed" ? ok(false) : removed;

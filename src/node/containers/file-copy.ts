@@ -1,6 +1,6 @@
 /** Copies tar archives into and out of containers on any node. */
 import * as v from "valibot";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ProblemError, withUnknownOutcome } from "../../model/problems/problem.ts";
 import type { ContainerRuntime } from "../../ports/container-runtime.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Duplex } from "../../ports/transport.ts";
@@ -50,11 +50,16 @@ export class FileCopy {
   }
 
   async in(chosen: ChosenContainer, path: string, archive: AsyncIterable<Uint8Array>): Promise<void> {
-    const { promise, node } = chosen.replica;
+    const { promise, node, nodeName } = chosen.replica;
     if (node === this.#ports.peers.self) return this.#localIn(promise, chosen.container, path, archive);
     const duplex = await this.#open(chosen, "in", path);
     try {
       await sendAll(new MessageStream(duplex), archive);
+    } catch (error) {
+      const { code, message } = problemFrom(asUnreachable("the copy", nodeName, error));
+      if (code !== "unreachable") throw error;
+      const next = "check the files in the container before you repeat the copy";
+      throw new ProblemError(withUnknownOutcome({ code, message, next }), { cause: error });
     } finally {
       duplex.abort();
     }

@@ -2,7 +2,7 @@
 import * as v from "valibot";
 import { countSchema, millisSchema } from "../schemas/scalars.ts";
 import { methods } from "./methods.ts";
-import { attachMethod, execMethod } from "./streams.ts";
+import { attachMethod, copyMethod, execMethod } from "./streams.ts";
 
 /** An instant on the monotonic clock of an agent. Each run of the agent has its own origin. */
 const runTimeSchema = v.object({ run: countSchema, atMs: millisSchema });
@@ -133,8 +133,8 @@ export const timings: Readonly<Record<keyof typeof methods, Timing>> = {
   takeBackInvite: "none",
 };
 
-/** The streams whose header starts a user's command, and so has a deadline. */
-export const timedStreams: ReadonlySet<string> = new Set([execMethod, attachMethod]);
+/** The streams whose header starts a user's command or a file copy, and so has a deadline. */
+export const timedStreams: ReadonlySet<string> = new Set([execMethod, attachMethod, copyMethod]);
 
 const byKey: ReadonlyMap<string, Timing> = new Map(Object.entries(timings));
 const byName = new Map(Object.entries(methods).map(([key, { name }]) => [String(name), byKey.get(key)]));

@@ -20,6 +20,7 @@ import type { Logger } from "../../../ports/logger.ts";
 import { requestIdLengthMax } from "../../../wire/schemas/scalars.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
 import { hasDataAmong, hasOnly, lostData, type NamedVolume, type LostData } from "./lost-data.ts";
+import { checkClient } from "../../peers/deadlines.ts";
 import { missingVolumes } from "./missing-volumes.ts";
 import { copyNodeNamed, lostCopies, type LostCopiesPorts } from "./lost-copies.ts";
 import { usesCopies } from "../../../model/storage/replication.ts";
@@ -62,8 +63,8 @@ export class DataAbandonment {
   ): Promise<Outcome<AbandonedView, Problem>> {
     const { isDryRun = false } = options;
     if (isDryRun) await this.#authorize(key, options);
-    const forget = (): Promise<boolean> =>
-      this.#ports.csiVolumes.requests.forget(key, node, () => this.#authorize(key, options), isDryRun);
+    const admit = (): Promise<void> => this.#authorize(key, options).then(() => checkClient(options));
+    const forget = (): Promise<boolean> => this.#ports.csiVolumes.requests.forget(key, node, admit, isDryRun);
     return forgetAttachments(forget, node, await this.#forgetLocalData(key, node, options));
   }
 
@@ -107,6 +108,7 @@ export class DataAbandonment {
     if (missing !== undefined) {
       await this.#authorize(key, options);
       await this.#authorizeSharers(key.namespace, missing.shared, options);
+      await checkClient(options);
       return options.isDryRun === true ? ok({ notes: missing.notes }) : missing.forget();
     }
     if (record !== undefined && replicated !== undefined) {
@@ -125,7 +127,8 @@ export class DataAbandonment {
     if (!lost.ok) return lost;
     if (options.isDryRun === true) return ok({ notes: await this.#previewPlain(record, lost.value) });
     const change = { kind: "forget-data", node: lost.value.node } as const;
-    if (record !== undefined) {
+    if (record === undefined) await checkClient(options);
+    else {
       const outcome = await this.#ports.change(record, options, change);
       if (!outcome.ok) return outcome;
     }
