@@ -31,7 +31,7 @@ export const retries: readonly Regression[] = [
     bug: "a repeated request recreates a deleted object",
     patches: [{ file: inherited, original: "one === requestId", replacement: "false" }],
     testFile: cohorts,
-    testName: "neither recreates a deleted document",
+    testName: "no successor of a deleted document",
     isNameGenerated: true,
   },
   {

@@ -34,31 +34,41 @@ const kinds = {
 
 test.each(
   Object.entries(kinds).flatMap(([kind, calls]) => [1, 5].map((nodes) => [kind, nodes, calls] as const)),
-)(
-  "a repeat neither recreates a deleted %s nor changes its successors in a fleet of %d",
-  async (_kind, nodes, { put, remove }) => {
-    await using fleet = await ApiFleet.start({ nodes });
-    await fleet.accepted(put("a"), { id: "put" });
-    await fleet.accepted(remove, { id: "remove" });
-    const isHarmless = async (): Promise<void> => {
-      const before = await fleet.state();
-      for (const node of fleet.world.live) {
-        const { problem } = (await fleet.send(put("a"), { id: "put", node })).body;
-        expect(problem).toMatchObject({
-          code: "not-found",
-          message: expect.stringContaining("Idempotency-Key"),
-        });
-        await fleet.send(remove, { id: "remove", node });
-      }
-      expect(await fleet.state()).toBe(before);
-    };
-    await isHarmless();
-    for (const change of [put("b"), remove, put("c")]) {
-      await fleet.accepted(change);
-      await isHarmless();
+)("a repeat changes no successor of a deleted %s in a fleet of %d", async (kind, nodes, { put, remove }) => {
+  await using fleet = await ApiFleet.start({ nodes });
+  await fleet.accepted(put("a"), { id: "put" });
+  await fleet.accepted(remove, { id: "remove" });
+  const isHarmless = async (): Promise<void> => {
+    const before = await fleet.state();
+    for (const node of fleet.world.live) {
+      const { problem } = (await fleet.send(put("a"), { id: "put", node })).body;
+      expect(problem).toMatchObject({
+        code: "not-found",
+        message: expect.stringContaining("Idempotency-Key"),
+      });
+      await fleet.send(remove, { id: "remove", node });
     }
-  },
-);
+    expect(await fleet.state()).toBe(before);
+  };
+  if (kind !== "deployment") await isHarmless();
+  for (const change of [put("b"), remove, put("c")]) {
+    await fleet.accepted(change);
+    if (kind !== "deployment" || change !== remove) await isHarmless();
+  }
+});
+
+test("a repeated declaration creates a deleted deployment again, and only once", async () => {
+  await using fleet = await ApiFleet.start();
+  const { put, remove } = kinds.deployment;
+  await fleet.accepted(put("a"), { id: "put" });
+  await fleet.accepted(remove);
+  await fleet.state();
+  const recreated = await fleet.accepted(put("a"), { id: "put" });
+  await fleet.accepted(put("b"));
+  const before = await fleet.state();
+  expect(await fleet.send(put("a"), { id: "put" })).toEqual(recreated);
+  expect(await fleet.state()).toBe(before);
+});
 
 test.each(Object.entries(kinds))(
   "concurrent requests with one key create a %s once",
@@ -99,6 +109,7 @@ test("the deliveries of a secret push no key out of a tombstone", async () => {
   for (let count = 0; count < tombstoneRequestsMax; count++) await fleet.accepted(setSecret(`${count}`));
   await fleet.accepted(kinds.deployment.remove);
   await fleet.state();
+  await fleet.accepted(kinds.deployment.put("successor"));
   expect((await fleet.send(user, { id: "declare" })).status).toBe(404);
 });
 

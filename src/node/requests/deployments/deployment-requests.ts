@@ -16,7 +16,6 @@ import type {
 import type { WriteResponse, WriteOptions, WaitingClient } from "../../../api/writes.ts";
 import type { RunsView, RunChange } from "../../../model/jobs/job.ts";
 import type { UserChange } from "../../../core/cohort/log/commands.ts";
-import { refusalOfRepeat } from "../../../core/cohort/lineages/inherited-requests.ts";
 import { orFirstResponse } from "./first-response.ts";
 import { withNodeCount } from "../../cohorts/find-nodes.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -201,8 +200,6 @@ export class DeploymentRequests implements DeploymentsApi {
       },
       ifAbsent: async ({ offerResults, ...lookedUp }) => {
         if (basis !== undefined) return refused(absenceProblem(this.#ports, spec, lookedUp));
-        const repeat = refusalOfRepeat(lookedUp.record, requestId);
-        if (repeat !== undefined) return repeat;
         const prepared = await prepareSpec(this.#ports, spec, "absent", options);
         if (!prepared.ok) return prepared;
         const creation = { deployment, ...prepared.value, requestId, offerResults, deadline };
