@@ -13,7 +13,7 @@ import {
 import { outdatedNodeNames, type KnownFleet } from "../fleet.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
-import type { RequestStamp, UserChange } from "./commands.ts";
+import type { CohortCommand, RequestStamp, UserChange } from "./commands.ts";
 import type { LocksChange } from "../locks/apply-locks.ts";
 import { withoutRotation } from "../lineages/rotated-configs.ts";
 import { hasUnknownEnd, type CohortState } from "../state.ts";
@@ -73,4 +73,11 @@ export function withLockFlags(
 ): LocksChange {
   const isFlagged = locks?.epoch !== epoch && outdatedNodeNames(fleet, epochFencesSince).length === 0;
   return isFlagged ? { ...change, fencesByEpoch: true } : change;
+}
+
+/** Returns true if 0.4.0, which drops a field of the entry, would compute another state from it after a downgrade. */
+export function needsSnapshot(command: CohortCommand): boolean {
+  if (command.kind === "steward") return command.gap !== undefined;
+  if (command.kind === "locks") return command.fencesByEpoch === true;
+  return command.kind === "hold" && command.discarded !== undefined;
 }

@@ -24,8 +24,8 @@ export function gapField(
   learners: readonly NodeId[] = [],
 ): { readonly gap?: NumberGap } {
   if (state.spec.guarantee === undefined || outdatedNodeNames(fleet, numberGapsSince).length > 0) return {};
-  const members = [...state.voters, ...learners];
-  return { gap: members.every((node) => fleet.alive.has(node)) ? "fences" : "all" };
+  if (![...state.voters, ...learners].every((node) => fleet.alive.has(node))) return { gap: "all" };
+  return isStore(state.spec) ? { gap: "fences" } : {};
 }
 
 export function applyGap(draft: Draft, kind: NumberGap): void {

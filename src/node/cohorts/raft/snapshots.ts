@@ -47,6 +47,11 @@ export class Snapshots {
     } else if (this.#appliedSinceLast >= this.#entriesPerSnapshot) this.take();
   }
 
+  /** Makes the next call of `applied` take a snapshot. */
+  makeDue(): void {
+    this.#appliedSinceLast = this.#entriesPerSnapshot;
+  }
+
   restored({ index }: Snapshot): void {
     this.#appliedIndex = index;
   }
