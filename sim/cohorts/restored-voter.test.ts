@@ -7,8 +7,12 @@ import type { CohortState } from "../../src/core/cohort/state.ts";
 import { defined } from "../../src/model/assert.ts";
 import { fencingToken } from "../../src/model/cohort/lease.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
+import { commandOf } from "../../src/node/cohorts/raft/log-encoding.ts";
+import { entrySchema } from "../../src/wire/cohort/consensus.ts";
+import { decodeAs, encode } from "../../src/wire/encoding/codec.ts";
 import { seeds } from "../../test/rounds.ts";
 import { WatchClient } from "../checkers/watch.ts";
+import { Jobs } from "../deployments/jobs-fleet.ts";
 import { key, OneVolume, plainSpec, replicatedSpec } from "../storage/one-volume.ts";
 import { isolate } from "../workloads/exclusive.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
@@ -317,6 +321,99 @@ test.each(["boots", "was cut off"])(
     expect(after.map((number, at) => number > (before[at] ?? Infinity))).toEqual([true, true, true]);
   },
 );
+
+test("versions and fences stay after a downgrade that drops the new fields of the stored entries", async () => {
+  await using fleet = await started(2);
+  const { world } = fleet;
+  await put(world, world.node(1), "first");
+  const [voter, learner] = leaderFirst(world);
+  const downgrade = async (): Promise<void> => {
+    const { store, locks } = await agreed(fleet);
+    world.killAgent(learner);
+    for (const log of learner.disk.logs.values())
+      for (const [index, bytes] of log) {
+        const entry = decodeAs(entrySchema, bytes);
+        const fields = Object.entries(commandOf(entry) ?? {});
+        const known = fields.filter(([name]) => name !== "gap" && name !== "fencesByEpoch");
+        if (known.length > 0) log.set(index, encode({ ...entry, data: encode(Object.fromEntries(known)) }));
+      }
+    await world.startAgent(learner);
+    await world.run(3_000);
+    expect(learner.agent?.cohorts()[0]?.state).toMatchObject({ store, locks });
+  };
+  await nextFence(world, voter);
+  await downgrade();
+  for (const node of [learner, voter]) world.powerOff(node);
+  await world.startAgent(voter);
+  await put(world, voter, "later");
+  await world.startAgent(learner);
+  await world.run(3_000);
+  await downgrade();
+});
+
+test("a store is not recovered from a lagging learner while its sole voter is quarantined", async () => {
+  await using fleet = await started(2);
+  const { world } = fleet;
+  await put(world, world.node(1), "first");
+  const [voter, learner] = leaderFirst(world);
+  world.powerOff(learner);
+  await world.run(15_000);
+  await put(world, voter, "later");
+  voter.agent?.cohorts()[0]?.setAside(new Error("an unreadable entry"));
+  await world.startAgent(learner);
+  await world.run(30_000);
+  expect(await tryPut(world, learner, "refused")).toMatchObject({ ok: false });
+  expect(world.failures.splice(0)).toEqual([expect.stringContaining("group quarantined")]);
+  world.killAgent(voter);
+  await world.startAgent(voter);
+  expect(keysIn(await agreed(fleet))).toEqual(["first", "later"]);
+});
+
+test.each([0, 1])(
+  "a document keeps the content that its restored sole voter has lost, after %d writes on that voter alone",
+  async (writesAlone) => {
+    await using fleet = await started(2);
+    const { world } = fleet;
+    const write = async (node: SimulatedNode, content: string): Promise<void> => {
+      const writing = defined(node.agent, "an agent").documents.put(
+        { ...key, content },
+        { requestId: content },
+      );
+      expect(await world.settle(writing, 40_000)).toMatchObject({ ok: true });
+      await world.run(2_000);
+    };
+    await write(world.node(1), "first");
+    const [voter, learner] = leaderFirst(world);
+    const restore = snapshot(world, voter);
+    await write(voter, "later");
+    restore();
+    world.powerOff(learner);
+    await world.startAgent(voter);
+    if (writesAlone > 0) await write(voter, "alone");
+    await world.startAgent(learner);
+    await agreed(fleet, (state) => state.epoch > 1 && conflictsIn(state).length === writesAlone);
+    const read = await world.settle(defined(voter.agent, "an agent").documents.get(key), 10_000);
+    expect(read).toMatchObject({ value: { content: "later" } });
+  },
+);
+
+test.each([2, 3])("a job repeats no run after its leader is restored, in a fleet of %d", async (nodes) => {
+  const jobs = new Jobs(1, nodes);
+  const { world } = jobs;
+  await world.boot();
+  await jobs.declare("report", { schedule: "* * * * *", tries: 1 }, [0, 3_000], { guarantee: "exclusive" });
+  await world.run(12_000);
+  const [leader] = leaderFirst(world);
+  const restore = snapshot(world, leader);
+  await world.run(60_000);
+  restore();
+  await world.startAgent(leader);
+  await world.run(60_000);
+  expect((await jobs.runs("report")).map(({ result }) => result)).toEqual(["ok", "ok"]);
+  expect(jobs.begun).toHaveLength(2);
+  await world.close();
+  expect(world.failures).toEqual([]);
+});
 
 test("a watch follows a one-node fleet that returns with an older disk", async () => {
   await using fleet = await started(1);

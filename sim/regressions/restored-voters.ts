@@ -72,6 +72,20 @@ export const restoredVoters: readonly Regression[] = [
     "false",
   ),
   row(
+    "versions and fences go back after a downgrade",
+    "after a downgrade",
+    "node/cohorts/cohort-member.ts",
+    "needsSnapshot(command)",
+    "false",
+  ),
+  row(
+    "a store loses the writes that only its quarantined voter has",
+    "is quarantined",
+    "core/bootstrap/recovery/quorum-recovery.ts",
+    "isQuarantined === true",
+    "false",
+  ),
+  row(
     "a watch stays stale after the only node returns with an older disk",
     "a watch follows",
     "core/watch/watched-deployment.ts",

@@ -32,8 +32,8 @@ export async function gatherLocated(
       .call(node, methods.remains, { deployment, group }, gatherTimeoutMs)
       .catch(() => {});
     if (response === undefined) return void silent.push(node);
-    const { newest, held } = response;
-    remains.push({ node, log: newest && { decided: 0, ...newest }, held });
+    const { newest, ...rest } = response;
+    remains.push({ node, log: newest && { decided: 0, ...newest }, ...rest });
     const state = newest && stateIn(newest.state);
     if (state !== undefined) await Promise.all([...state.voters, ...nodesOf(state)].map(query));
   };

@@ -123,6 +123,10 @@ export class CohortMembers {
     return this.#members.get(group);
   }
 
+  isQuarantined(group: GroupId): boolean {
+    return this.#unreadable.has(group) || this.#members.get(group)?.standing.kind === "set-aside";
+  }
+
   isCreating(group: GroupId): boolean {
     return this.#joining.has(group);
   }

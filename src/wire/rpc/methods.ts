@@ -248,6 +248,8 @@ const remainsResponseSchema = v.object({
       state: v.instance(Uint8Array),
     }),
   ),
+  /** The node has a log of the requested group, but cannot use it in this agent run. */
+  isQuarantined: v.exactOptional(v.literal(true)),
   held: heldSchema,
 });
 

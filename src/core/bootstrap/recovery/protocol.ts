@@ -73,6 +73,8 @@ export interface NodeRemains {
   readonly node: NodeId;
   readonly log:
     (KeptLog & Omit<NewestLog, "node"> & { readonly group: GroupId; readonly term: number }) | undefined;
+  /** The node has a log that it may be able to use after a restart. */
+  readonly isQuarantined?: true;
   readonly held: readonly HeldInstance[];
 }
 

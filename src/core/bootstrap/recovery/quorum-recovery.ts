@@ -202,6 +202,7 @@ export class QuorumRecovery {
     const empty = remains.filter(({ node, log }) => voters.includes(node) && log?.group !== record.group);
     // Only a user may give up all values of a store.
     if (newest === undefined && isStore(record)) return false;
+    if (remains.some(({ isQuarantined }) => isQuarantined === true)) return false;
     if (responses.includes("silent") || empty.length < voters.length / 2) return false;
     const others = remains.flatMap(({ log }) =>
       log === undefined || log.group === record.group ? [] : log.group,

@@ -208,6 +208,8 @@ function installCohortHandlers(ports: HandlerPorts): void {
     if (member !== undefined && member.id === (group ?? member.id)) ports.ancestors.queried(member, from);
     const left = member?.remains();
     const held = [...heldOf(ports.promiseTable, deployment)];
+    if (group !== undefined && cohortMembers.isQuarantined(group))
+      return { held, isQuarantined: true } as const;
     if (member === undefined || left === undefined) return { held };
     return { held, newest: { group: member.id, ...left, state: snapshotDataOf(left.state) } };
   });
