@@ -234,7 +234,7 @@ test("a replica's node recovers a deployment that no disk has a log of", async (
 });
 
 test.each(seeds(3, 12))(
-  "seed %d: a restored voter and a lagging one do not outvote a third that is up",
+  "seed %d: a restored voter and a lagging one do not outvote a third that is up, behind a slow link",
   async (seed) => {
     await using fleet = await started(3, seed);
     const { world } = fleet;
@@ -245,6 +245,7 @@ test.each(seeds(3, 12))(
     await put(world, restored, "later");
     restore();
     world.powerOff(intact);
+    for (const { id } of [restored, lagging]) world.net.congest(intact.id, id, 50);
     await Promise.all([restored, lagging, intact].map(async (node) => world.startAgent(node)));
     expect(keysIn(await agreed(fleet))).toEqual(["first", "later"]);
   },

@@ -51,6 +51,13 @@ export const restoredVoters: readonly Regression[] = [
     "",
   ),
   row(
+    "an election ends before the rejection of the intact voter arrives",
+    "do not outvote",
+    "node/cohorts/cohort-member.ts",
+    "lateVoteTicks: 3,",
+    "",
+  ),
+  row(
     "a node with only a promise starts no recovery of a forgotten cohort",
     "no disk has a log of",
     "node/promises/reporter.ts",

@@ -52,6 +52,8 @@ export interface ConsensusOptions {
   readonly tailEntries: number;
   /** See `RaftOptions.termRng`. */
   readonly termRng?: Rng;
+  /** See `RaftOptions.lateVoteTicks`. */
+  readonly lateVoteTicks?: number;
 }
 
 /**

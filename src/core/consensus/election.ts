@@ -23,9 +23,18 @@ export function campaign(raft: RaftState, reason: CampaignReason): void {
     return;
   }
   raft.campaignReason = reason;
+  // An ordinary failover starts while the former leader is still known, and does not wait.
+  raft.awaitsAllVoters = reason === "timeout" && raft.leader === undefined;
   // A leadership transfer skips the pre-vote, because the current leader itself asked for this election.
   if (raft.options.preVote && reason !== "transfer") requestVotes(raft, "pre-vote");
   else requestVotes(raft, "vote");
+}
+
+/** Starts the vote if a pre-vote has waited for its last voters, and otherwise a new campaign. */
+export function handleElectionTimeout(raft: RaftState): void {
+  const { role, tracker, isLeaderSuspected } = raft;
+  if (role === "pre-candidate" && tracker.tally(tracker.votes) === "won") requestVotes(raft, "vote");
+  else campaign(raft, isLeaderSuspected ? "leader-dead" : "timeout");
 }
 
 /**
@@ -192,11 +201,18 @@ function handleVoteResponse(raft: RaftState, response: VoteResponse): void {
   // Ignore a delayed grant from an earlier pre-vote. A grant for this campaign carries the next term, not the
   // current one.
   if (raft.role === "pre-candidate" && !response.rejected && response.term !== raft.term + 1) return;
+  const { lateVoteTicks } = raft.options;
   const verdict = raft.tracker.recordVote(response.from, !response.rejected);
   if (verdict === "pending") return;
   if (verdict === "lost") raft.becomeFollower(raft.term, undefined);
-  else if (raft.role === "pre-candidate") requestVotes(raft, "vote");
-  else assumeLeadership(raft);
+  else if (raft.role === "candidate") assumeLeadership(raft);
+  else if (lateVoteTicks !== undefined && raft.awaitsAllVoters && hasSilentVoter(raft))
+    raft.electionElapsed = Math.max(raft.electionElapsed, raft.electionTimeout - lateVoteTicks);
+  else requestVotes(raft, "vote");
+}
+
+function hasSilentVoter({ tracker, dead }: RaftState): boolean {
+  return tracker.voters.some((voter) => !tracker.votes.has(voter) && !dead.has(voter));
 }
 
 function assumeLeadership(raft: RaftState): void {

@@ -58,6 +58,8 @@ export interface RaftOptions {
    * docs/internals/protocols/consensus.md). Its seed must not come from the disk. Without it, the step is 1.
    */
   readonly termRng?: Rng;
+  /** After an outage, a pre-candidate with a majority waits this long for the other voters (invariant C17). */
+  readonly lateVoteTicks?: number;
 }
 
 /** Terms stay below 2^53 for at least 2^33 elections. */
@@ -111,6 +113,8 @@ export class RaftState {
   dead: ReadonlySet<MemberId> = new Set();
   /** The reason for the current campaign. */
   campaignReason: CampaignReason = "timeout";
+  /** True if `lateVoteTicks` applies to the current campaign. */
+  awaitsAllVoters = false;
   transferTarget: MemberId | undefined;
   /** Index of the last configuration change in the log that may still be unapplied. */
   pendingConfIndex = 0;

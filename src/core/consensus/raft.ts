@@ -9,6 +9,7 @@
  */
 import { validateMessage, conflictsWithSecondLeader, acksBeyondLog } from "./message-check.ts";
 import {
+  handleElectionTimeout,
   handleVoteRequest,
   campaign,
   learnCommit,
@@ -41,7 +42,7 @@ export function tick(raft: RaftState): void {
     return wakeLeader(raft);
   }
   raft.electionElapsed = 0;
-  campaign(raft, raft.isLeaderSuspected ? "leader-dead" : "timeout");
+  handleElectionTimeout(raft);
 }
 
 /**

@@ -146,6 +146,7 @@ export class CohortMember {
         votersLearnFirst: true,
         isResumed: this.#isResumed,
         termRng: createRng(~options.seed),
+        lateVoteTicks: 3,
       },
       stored,
       createRng(options.seed),

@@ -105,6 +105,11 @@ export class Tracker {
     this.#votes.clear();
   }
 
+  /** The responses in the current election. */
+  get votes(): ReadonlyMap<MemberId, boolean> {
+    return this.#votes;
+  }
+
   /** Records a vote and returns the election's result so far. Only a voter's first response counts. */
   recordVote(voter: MemberId, granted: boolean): VoteResult {
     if (!this.#votes.has(voter)) this.#votes.set(voter, granted);
