@@ -256,7 +256,10 @@ test.each(["removes it", "continues from it"])(
     world.skip(oldCopyKeptMs + 60_000);
     await sweep(fleet, outdated);
     await world.startAgent(intact);
-    await sweep(fleet, outdated);
+    // An agent's first sweep may run before the agent knows the other machines, so wait for a regular one.
+    await world.run(30_000);
+    world.skip(5 * 60_000);
+    await world.run(20_000);
     await sweep(fleet, intact);
     expect(await muster(fleet, "ps")).toContain(`warning: ${intact.name} has a copy`);
     expect(await muster(fleet, "volume ls")).toContain("copy: diverged");
