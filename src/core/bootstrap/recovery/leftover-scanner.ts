@@ -16,6 +16,7 @@ import type { QuorumRecovery } from "./quorum-recovery.ts";
 import {
   isRemovedFromCohort,
   isFailedBootstrap,
+  isUnpublished,
   judgeMember,
   mayBeForgotten,
   mayHaveEnded,
@@ -131,7 +132,11 @@ export class LeftoverScanner {
   }
 
   #judge(member: Member, living: CohortRecord | undefined): void {
-    const { record } = member;
+    const { record, applied } = member;
+    if (applied !== undefined && isUnpublished(applied.record, member, living))
+      return this.#requesterFor(record.group)({ kind: "publish", record: applied.record }, () =>
+        this.#next(),
+      );
     const verdict = judgeMember(member, living, this.#self);
     const state = member.newest;
     // R5: a user can delete a document whose members are all unreachable. Their log then lacks the deletion.

@@ -3,16 +3,19 @@
  * such cohorts. A node that was unreachable is not told that a cohort has ended. Each node therefore scans
  * for stale state (leftover-scanner.ts), and uses this file to decide what to do.
  *
- * The rules L1, L2, L4, F9 and A9 are in docs/internals/protocols/bootstrap.md.
+ * The rules L1, L2, L4, L5, F9 and A9 are in docs/internals/protocols/bootstrap.md.
  */
 import {
   compareCohortRecords,
+  rankOfRecord,
+  compareRanks,
   isDeposedBy,
   isOtherThan,
   type CohortRecord,
   type Rank,
 } from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
+import { descendantsOf } from "./kept-quorum.ts";
 
 /** A local Raft member's view of its cohort. */
 export interface KeptMember {
@@ -55,6 +58,20 @@ export function judgeMember(member: KeptMember, living: CohortRecord | undefined
   if (!isLeaderless && !isOtherHalf) return "keep";
   if (living.deleted) return "drop";
   return living.voters.includes(self) ? "keep" : "ask-leader";
+}
+
+/**
+ * L5: returns true if the leader failed before it published a committed deletion or epoch. `committed` is the record
+ * of the member's applied state. The cohort may never elect another leader.
+ */
+export function isUnpublished(
+  committed: CohortRecord,
+  { isLeaderless }: KeptMember,
+  living: CohortRecord | undefined,
+): boolean {
+  if (!isLeaderless || living === undefined) return false;
+  const groups = [living.group, ...descendantsOf(living).map(({ ancestor }) => ancestor.group)];
+  return groups.includes(committed.group) && compareRanks(rankOfRecord(committed), rankOfRecord(living)) > 0;
 }
 
 /**
