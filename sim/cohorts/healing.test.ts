@@ -2,6 +2,7 @@
 import { afterEach, expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
+import type { CohortMember } from "../../src/node/cohorts/cohort-member.ts";
 import { isLong } from "../../test/rounds.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import { cut, Fleet, key, spec } from "./recovery-fleet.ts";
@@ -210,6 +211,101 @@ test("the quorum's last voter wins although its leader stays away for good", asy
   expect(metrics.find(({ name }) => name === "muster_discarded_changes_total")?.samples).toMatchObject([
     { value: 1 },
   ]);
+});
+
+test("the quorum's deletion wins if its leader is destroyed before it has published the tombstone", async () => {
+  await boot(3);
+  await fleet.write("declare");
+  const { leader, isolated } = await partition();
+  await fleet.write(4, isolated);
+  const deletion = agentOf(leader).deployments.delete(key, options());
+  expect(await settled(deletion.finally(() => world.destroy(leader)))).toMatchObject({ ok: true });
+  world.net.healAll();
+  await fleet.whole(0, 30_000);
+  await world.run(15_000);
+  expect(await fleet.view()).toBeUndefined();
+  expect(world.logged("discarded-by-deletion")[0]).toMatchObject({ replicas: 4 });
+});
+
+test("the quorum's spec wins if its leader is destroyed before it has published the new epoch", async () => {
+  await boot(3);
+  await fleet.write("declare");
+  const { leader, isolated } = await partition();
+  await fleet.write(4, isolated);
+  await fleet.write(2, leader);
+  world.net.healAll();
+  expect(await world.until(() => agentOf(leader).cohorts()[0]?.state?.epoch !== 1, 20_000, 0.02)).toBe(true);
+  world.destroy(leader);
+  await world.run(10_000);
+  expect((await fleet.settled()).spec.replicas).toBe(2);
+  expect(await conflicts()).toHaveLength(1);
+});
+
+test.each([0, 3_000])(
+  "the quorum wins if both sides have deleted the deployment and created it again, and its leader stalls for %d ms",
+  async (stallMs) => {
+    await boot(3);
+    await fleet.write("declare");
+    const { leader, isolated, minority } = await partition();
+    for (const node of [isolated, leader]) await fleet.write("delete", node);
+    await world.run(5_000);
+    await fleet.write("declare", isolated, withImage("minority"));
+    await fleet.write("declare", leader, withImage("majority"));
+    await world.run(3_000);
+    const quorum = world.nodes.filter((node) => !minority.includes(node));
+    const leads = ({ isCurrentLeader, state }: CohortMember) => isCurrentLeader && state?.status === "active";
+    const next = quorum.find((node) => agentOf(node).cohorts().some(leads));
+    await stall(defined(next, "a leader"), stallMs);
+    await world.run(30_000);
+    expect((await fleet.settled()).spec.template.containers[0]?.image).toBe("majority");
+    expect(await conflicts()).toEqual([expect.stringContaining("minority")]);
+  },
+);
+
+test.each([
+  { recovers: "the minority", writes: true, warnings: 1 },
+  { recovers: "the minority", writes: false, warnings: 0 },
+  { recovers: "a survivor", writes: true, warnings: 2 },
+  { recovers: "a survivor", writes: false, warnings: 0 },
+])("a store's losing side reports its own writes: %j", async ({ recovers, writes, warnings }) => {
+  await boot(3);
+  await world.run(12_000);
+  const put = async (node: SimulatedNode): Promise<void> => {
+    const value = { key: `k${++requests}`, bytes: new Uint8Array(1), secret: false };
+    expect(await settled(agentOf(node).stores.put(key, value, {}, options()))).toMatchObject({ ok: true });
+  };
+  const [first, second, isolated] = [world.node(1), world.node(2), world.node(3)];
+  const lost = recovers === "a survivor" ? [first, second] : [];
+  await put(first);
+  await world.run(1_000);
+  cut(world, [isolated]);
+  await world.run(8_000);
+  if (writes || lost.length === 0) await put(first);
+  for (const node of lost) world.powerOff(node);
+  expect(await settled(agentOf(isolated).stores.recover(key, { lostAreOff: true }))).toMatchObject({
+    ok: true,
+  });
+  if (writes || lost.length > 0) await put(isolated);
+  world.net.healAll();
+  for (const node of lost) await world.startAgent(node);
+  await world.run(30_000);
+  expect(world.logged("discarded-by-conflict")).toHaveLength(warnings);
+});
+
+test("a pause on the losing side is reported, unless both sides know of it", async () => {
+  await boot(3);
+  await fleet.write("declare");
+  const steer = (node: SimulatedNode, kind: "pause" | "resume") =>
+    settled(agentOf(node).deployments.steer(key, { kind }, options()));
+  await steer(world.node(1), "pause");
+  await steer(world.node(1), "resume");
+  await partition();
+  world.net.healAll();
+  await fleet.settled();
+  expect(world.logged("discarded-by-conflict")).toEqual([]);
+  await steer((await partition()).isolated, "pause");
+  world.net.healAll();
+  expect(await world.until(() => world.logged("discarded-by-conflict").length > 0, 15_000)).toBe(true);
 });
 
 test("an update that waits for a dependency on the losing side is reported", async () => {

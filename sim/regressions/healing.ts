@@ -16,6 +16,20 @@ function row(bug: string, file: string, original: string, replacement: string, t
 
 export const healing: readonly Regression[] = [
   row(
+    "a deletion or an epoch is lost with the leader that had yet to publish it",
+    "core/bootstrap/recovery/leftovers.ts",
+    "if (!isLeaderless || living === undefined) return false;",
+    "if (!isLeaderless || living !== null) return false;",
+    "before it has published",
+  ),
+  row(
+    "the minority wins if both sides delete a deployment and create it again",
+    merge,
+    "hasRecovered(holding) && !hasRecovered(own)",
+    "false",
+    "both sides have deleted",
+  ),
+  row(
     "a follower takes a stalled leader for none, and yields to the minority",
     "node/cohorts/routing/poll-voters.ts",
     "(await kept) !== undefined",
@@ -74,8 +88,8 @@ export const healing: readonly Regression[] = [
   row(
     "a merge drops a held update silently",
     "node/bootstrap/recovery-queries.ts",
-    'if (reply === "taken") reportHeld',
-    "if (false) reportHeld",
+    "if (request.winner !== undefined) reportUnmerged",
+    "if (false) reportUnmerged",
     "waits for a dependency",
   ),
   row(

@@ -75,6 +75,8 @@ export interface Ancestor {
   readonly group: GroupId;
   /** The newest spec version of this ancestor that the next lineage knows. */
   readonly specVersion: number;
+  /** For a store: the version of the last write that the next lineage knows. Absent in the records of 0.4.0. */
+  readonly storeVersion?: number;
   /** The voters at the time of the recovery. Absent in the records of 0.4.0. */
   readonly voters?: readonly NodeId[];
   /**

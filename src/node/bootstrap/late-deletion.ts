@@ -6,7 +6,7 @@ import { lateDeletionOf } from "../../core/cohort/lineages/declared-state.ts";
 import { retryMinMs } from "../../core/bootstrap/recovery/lineage-merge.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { pause } from "../../ports/clock.ts";
-import { proposeTo, type RecoveryQueryPorts } from "./recovery-queries.ts";
+import { deletionRequestId, proposeTo, type RecoveryQueryPorts } from "./recovery-queries.ts";
 
 const attemptsMax = 5;
 
@@ -18,7 +18,7 @@ export async function deliverLateDeletion(
 ): Promise<void> {
   const change = lateDeletionOf(loser, winner, ports.peers.self);
   if (change === undefined) return;
-  const request = { requestId: `deleted/${loser.group.slice(-12)}`, change };
+  const request = { requestId: deletionRequestId(loser.group), change };
   for (let attempt = 0; attempt < attemptsMax; attempt++) {
     if ((await proposeTo(ports, winner, request).catch(() => "not-taken")) !== "not-taken") return;
     await pause(ports.clock, retryMinMs * 2 ** attempt);

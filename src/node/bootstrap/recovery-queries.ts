@@ -26,9 +26,7 @@ import type { Membership } from "../fleet/membership/membership.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { heldOf } from "../promises/lineage-handover.ts";
 import { gatherSurvivingState, readNewest, type RecoverCohortPorts } from "./recover-cohort.ts";
-import type { CohortState } from "../../core/cohort/state.ts";
-import { waitingUpdate } from "../../core/cohort/versions/held-update.ts";
-import { discardedSpecFields } from "./recovery-messages.ts";
+import { reportUnmerged } from "./unmerged-changes.ts";
 import { gatherLocated } from "./gather-located.ts";
 
 export interface RecoveryQueryPorts extends RecoverCohortPorts {
@@ -88,6 +86,7 @@ export async function runRecoveryQuery(
       return { kind, isTaken: outcome?.ok === true };
     }
     case "drop":
+      if (request.winner !== undefined) reportUnmerged(ports, group, request.winner);
       await cohortMembers.drop(group);
       return { kind };
     case "report-again":
@@ -144,28 +143,15 @@ async function handOver(ports: RecoveryQueryPorts, group: GroupId, to: CohortAdd
   const from = isRecovered ? { ...branch, specVersion: committedVersion } : branch;
   const digest = sha256Hex(canonicalJson([branch.specVersion, spec, templateHash, declared.isDeleted]));
   const handover = { digest, committedVersion };
-  const reply = await proposeTo(ports, to, { requestId, change: { ...met, from, declared, handover } });
-  if (reply === "taken") reportHeldUpdate(ports, state, to.group);
-  return reply;
+  return proposeTo(ports, to, {
+    requestId: declared.isDeleted ? deletionRequestId(group) : requestId,
+    change: { ...met, from, declared, handover },
+  });
 }
 
-/** An update that waits for its dependencies is not part of the spec yet, so the merge does not carry it. */
-function reportHeldUpdate(
-  { cohortMembers, logger }: RecoveryQueryPorts,
-  state: CohortState,
-  winner: GroupId,
-): void {
-  const held = waitingUpdate(state);
-  const other = cohortMembers.get(winner)?.state;
-  if (held === undefined || [other, other?.heldUpdate].some((one) => one?.templateHash === held.templateHash))
-    return;
-  logger.warn(
-    "conflict: an update that was waiting for its dependencies on this side of a partition may have been discarded",
-    {
-      logCode: "discarded-by-conflict",
-      ...discardedSpecFields(held.spec),
-    },
-  );
+/** Both the members and the directory nodes deliver a lineage's deletion. The common ID makes that one conflict. */
+export function deletionRequestId(group: GroupId): string {
+  return `deleted/${group.slice(-12)}`;
 }
 
 export async function proposeTo(

@@ -306,6 +306,7 @@ export const ancestorSchema = v.object({
   specVersion: countSchema,
   voters: v.exactOptional(v.pipe(v.array(idSchema), v.maxLength(64))),
   isComplete: v.exactOptional(v.literal(true)),
+  storeVersion: v.exactOptional(countSchema),
 });
 /** A list of lineages, such as a cohort's ancestors, each with its latest known `specVersion`. */
 export const lineSchema = v.pipe(v.array(ancestorSchema), v.maxLength(64));

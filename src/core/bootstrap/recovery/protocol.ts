@@ -135,8 +135,8 @@ export type RecoveryRequest =
     }
   /** Propose a change through the group's local member, which is the leader. */
   | { readonly kind: "propose"; readonly requestId: string; readonly change: LineageChange }
-  /** Delete the group's local member, including its data on disk. */
-  | { readonly kind: "drop" }
+  /** Delete the group's local member, including its data on disk. `winner` is set at the end of a merge. */
+  | { readonly kind: "drop"; readonly winner?: CohortRecord }
   | { readonly kind: "report-again" }
   | { readonly kind: "check-link" }
   /**

@@ -84,6 +84,8 @@ export function lateDeletionOf(
   if (!tombstone.deleted || winner.deleted || !isSameOrSuccessor(tombstone, winner)) return undefined;
   const { namespace, name, group, ancestry: { line } = { line: [] } } = tombstone;
   const known = [...line, ...(winner.ancestry?.line ?? [])].map(({ specVersion }) => specVersion);
+  // A record's version exceeds its spec version, and so every change that the winner has merged from that lineage.
+  if (group !== winner.group) known.push(tombstone.version);
   const from = { group, specVersion: Math.max(0, ...known) + 1, line };
   // A tombstone has no spec, and the merge of a deletion uses only the name.
   const spec = { namespace, name, replicas: 0, template: singleContainer({ image: "deleted" }) };

@@ -12,6 +12,9 @@ import { decodeState, encodeState } from "../state-codec.ts";
 import type { CohortState } from "../state.ts";
 import { specOf } from "../testing/harness.ts";
 import { branchOf, commonVersion } from "../../../model/cohort/ancestry.ts";
+import { recordWithDeclaration } from "../cohort-record.ts";
+import { defined } from "../../../model/assert.ts";
+import { lateDeletionOf } from "./declared-state.ts";
 import { recoveredState } from "./recovered-state.ts";
 import { sleepDefaults } from "../../../model/deployment/sleep.ts";
 
@@ -375,4 +378,12 @@ test.each([
   };
   const merged = met(winner, other, ["old/2"], { hasFlags });
   expect([merged.spec.replicas, merged.promises.has("old/2")]).toEqual([replicas, replicas === 2]);
+});
+
+test("a tombstone is a conflict although the winner has merged an earlier change of its lineage", () => {
+  const other = scaled(recovered(state()), 4);
+  const winner = met(state(), other);
+  const tombstone = recordWithDeclaration(after(other, { kind: "delete" }));
+  const deletion = defined(lateDeletionOf(tombstone, recordWithDeclaration(winner), "c"), "a deletion");
+  expect(conflicts(after(winner, deletion))).toHaveLength(1);
 });

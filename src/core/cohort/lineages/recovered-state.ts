@@ -33,10 +33,11 @@ export interface RecoveryParams {
 
 /** Returns the ancestry of the cohort that succeeds `left`. */
 export function ancestryAfter(left: CohortState, fork?: Fork): Required<Ancestry> {
-  const { relations, group, epoch, founder, specVersion, voters } = left;
+  const { relations, group, epoch, founder, specVersion, voters, store } = left;
+  const known = { specVersion, ...(store && { storeVersion: store.version }), voters, ...fork };
   return {
     first: relations?.first ?? { group, epoch, founder },
-    line: lineAfter({ group, specVersion, voters, ...fork, line: relations?.line ?? [] }),
+    line: lineAfter({ group, ...known, line: relations?.line ?? [] }),
   };
 }
 
