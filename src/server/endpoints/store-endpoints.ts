@@ -111,7 +111,11 @@ export const storeEndpoints = [
     summary: "List the stores of one namespace or all namespaces",
     takes: query(closedObject({ namespace: v.exactOptional(nameSchema) })),
     response: json("stores"),
-    handle: async ({ api, given }) => ({ stores: await api.stores.list(given.namespace) }),
+    async handle({ api, given, onStale }) {
+      const stores = await api.stores.list(given.namespace);
+      if (stores.some(({ freshness }) => freshness?.source !== "steward")) onStale();
+      return { stores };
+    },
   }),
   endpoint({
     method: "DELETE",

@@ -38,10 +38,12 @@ export function markStale(request: Request): void {
 export function withStaleHeader(route: string, api: Pick<NodeApi, "fleet">, handle: Handle): Handle {
   if (!route.startsWith("GET ") || local.has(route)) return handle;
   return async (request, server) => {
+    // The answer may date from before the partition healed, or before a starting agent found its fleet.
+    const wasInMinority = api.fleet.isInMinority();
     const response = await handle(request, server);
     if (response === undefined || (!response.ok && response.status !== 404)) return response;
     const isConfirmed = response.ok && ofOneStore.has(route);
-    if (unconfirmed.has(request) || (!isConfirmed && api.fleet.isInMinority()))
+    if (unconfirmed.has(request) || (!isConfirmed && (wasInMinority || api.fleet.isInMinority())))
       response.headers.set(staleHeader, "true");
     return response;
   };

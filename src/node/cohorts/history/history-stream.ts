@@ -68,8 +68,8 @@ const reopenPauseMs = 100;
 
 /**
  * Opens the history from this node's cohort member if that is current, otherwise from the leader. Without a
- * leader, any member serves it. With `follow`, the stream reconnects to another member whenever its source ends, until the
- * deployment is deleted. Returns undefined if the deployment does not exist.
+ * leader, any member serves it. With `follow`, the stream reconnects to another member whenever its source
+ * ends, until the deployment is deleted. Returns undefined if the deployment does not exist.
  */
 export async function openHistory(
   ports: HistoryPorts,

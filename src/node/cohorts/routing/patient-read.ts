@@ -12,7 +12,10 @@ const patienceMs = 8_000;
 const searchPollMs = 20;
 
 /** Waits while a starting node looks for its fleet. Until then, its lookups find only its own old records. */
-export async function awaitFleet(ports: { readonly clock: Clock; readonly isSearching: () => boolean }) {
+export async function awaitFleet(ports: {
+  readonly clock: Clock;
+  readonly isSearching: () => boolean;
+}): Promise<void> {
   const end = ports.clock.now() + patienceMs;
   while (ports.isSearching() && ports.clock.now() < end) await pause(ports.clock, searchPollMs);
 }
