@@ -157,6 +157,9 @@ export function viewModelOf(state: DashboardState, localNowMs: number): FleetVie
     ended.length === 0 ? undefined : `the backups of ${shortList(ended, 3)} have ended: see muster ps -A`,
   ].filter((problem) => problem !== undefined);
   const storeText = storeProblems.map((problem) => `${capitalized(sanitize(problem))}. `).join("");
+  // A minority recovers its own leaders, so its rows are not marked as unsure.
+  const isInMinority = away.length > 0 && 2 * away.length >= nodeCount;
+  const staleText = isInMinority ? "This view may be stale. " : "";
   return {
     ...healthViewModel(isSynced ? rows : [], rated),
     isSynced,
@@ -164,7 +167,9 @@ export function viewModelOf(state: DashboardState, localNowMs: number): FleetVie
     endedBackups: state.endedBackups.map(formatEndedBackups),
     connectedNode: connectedNode === undefined ? undefined : sanitize(connectedNode),
     nowMs,
-    headline: isSynced ? storeText + headlineOf(rows, unresponsiveText) : "Connecting to the fleet…",
+    headline: isSynced
+      ? staleText + storeText + headlineOf(rows, unresponsiveText)
+      : "Connecting to the fleet…",
     runningText:
       running.length === 0
         ? `No replicas run on ${counted(nodeCount, "node")}${asleepText}`
