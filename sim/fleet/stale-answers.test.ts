@@ -1,14 +1,19 @@
 /** The answers of the API and of commands on a machine that is cut off. */
-import { afterEach, expect, test } from "bun:test";
+import { afterEach, expect, spyOn, test } from "bun:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { DashboardState } from "../../src/addons/ui/state/dashboard-state.ts";
+import { viewModelOf } from "../../src/addons/ui/state/view-model.ts";
 import { staleHeader } from "../../src/api/reads.ts";
 import { staleNote } from "../../src/cli/stale-note.ts";
 import { runAgainst } from "../../src/cli/testing/cli-harness.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";
+import { watchFleet } from "../../src/client/streams/watch-fleet.ts";
 import { defined } from "../../src/model/assert.ts";
 import { rootCaller, type Caller } from "../../src/model/permissions/caller.ts";
+import { createFleet } from "../../src/node/identity/bootstrap-fleet.ts";
+import { saveIdentity } from "../../src/node/identity/identity.ts";
 import { endpoints } from "../../src/server/routes.ts";
 import { InProcess } from "../backups/in-process.ts";
 import { agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
@@ -43,12 +48,17 @@ function fileOf(name: string, ...manifests: readonly object[]): string {
 const web = { name: "web", image: "web", replicas: 3, env: { PASSWORD: { from: "password" } } };
 const job = { name: "nightly", image: "web", job: { schedule: "0 0 1 1 *" } };
 
-/** Starts three machines with an object of each kind, and returns the first and the last. */
-async function boot(options: Partial<WorldOptions> = {}) {
+/** Starts three machines by default, and returns the first and the last. */
+async function bootEmpty(options: Partial<WorldOptions>) {
   directory = mkdtempSync(join(tmpdir(), "muster-stale-"));
   await bootWorld({ seed: 1, nodes: 3, ...options });
   process = new InProcess([world]);
-  const [first, last] = [world.node(1), world.node(3)];
+  return { first: world.node(1), last: world.node(world.nodes.length) };
+}
+
+/** Like `bootEmpty`, and creates an object of each kind. */
+async function boot(options: Partial<WorldOptions> = {}) {
+  const { first, last } = await bootEmpty(options);
   await must(first, "secret set password", "hunter-old");
   await must(first, "config set mode", "old");
   await must(first, "store set flags mode old");
@@ -62,6 +72,20 @@ async function boot(options: Partial<WorldOptions> = {}) {
 async function isolate(node: SimulatedNode): Promise<void> {
   for (const other of world.nodes) if (other !== node) world.net.cut(node.id, other.id);
   await process.run(4_000);
+}
+
+/** Runs `muster backup`. A simulated agent has no keys on disk, so it reports the ID of other keys. */
+async function backUp(node: SimulatedNode, flags = "") {
+  const data = mkdtempSync(join(directory, "data-"));
+  const { id } = saveIdentity(data, await createFleet({ name: "muster" }));
+  const { fleet } = agentOf(node);
+  const status = spyOn(fleet, "status").mockReturnValue({ ...fleet.status(), id });
+  const ran = await muster(
+    node,
+    `--socket ${socketOf(node)} --data-dir ${data} backup ${join(data, "fleet.backup")}${flags}`,
+  );
+  status.mockRestore();
+  return ran;
 }
 
 /** A request for each reading route about the fleet. */
@@ -126,7 +150,7 @@ test("a machine in the majority marks the answers of a cohort without a quorum, 
   await process.run(3_000);
   expect(agentOf(first).fleet.isInMinority()).toBe(false);
   const ofCohorts = reads.filter(
-    (path) => /^(stores\/|secrets|configs|documents|deployments)/.test(path) && !/backup|verify/.test(path),
+    (path) => /^(stores|secrets|configs|documents|deployments)/.test(path) && !/backup|verify/.test(path),
   );
   const editor: Caller = { ...rootCaller, name: "ann", role: "editor" };
   expect(await markedOf(first, ofCohorts, editor)).toEqual(ofCohorts);
@@ -163,11 +187,67 @@ test("a leader that a minority has recovered says that the others may have later
   );
   expect(freshness).toMatchObject({ source: "steward", note: expect.stringContaining("at most half") });
   expect(await markedOf(last, ["documents/default/notes"])).toHaveLength(1);
-  const backup = await muster(last, `backup ${join(directory, "fleet.backup")}`);
-  expect(backup.errors).toContain("no backup was written: the store default/config has no quorum");
+  const dashboard = new DashboardState();
+  const watch = async (): Promise<void> => {
+    for await (const line of watchFleet(
+      new MusterClient(socketOf(last)),
+      { kinds: ["deployment", "node"] },
+      { signal: new AbortController().signal },
+    )) {
+      dashboard.apply(line);
+      if (dashboard.isSynced) return;
+    }
+  };
+  await process.settle(watch());
+  expect(viewModelOf(dashboard, 0).headline).toStartWith("This view may be stale.");
 });
 
-test("apply neither prunes nor reports an unchanged object from a member's copy", async () => {
+test("a list is marked if the partition heals while the list is read", async () => {
+  const { last } = await bootEmpty({});
+  await isolate(last);
+  world.net.healAll();
+  const client = new MusterClient(socketOf(last));
+  let isMarked = false;
+  client.onStale = () => (isMarked = true);
+  // A slow disk or a lost leader delays a response in the same way.
+  spyOn(agentOf(last).deployments, "list").mockImplementation(() => Bun.sleep(10_000).then(() => []));
+  await process.settle(client.deployments("default"));
+  expect([agentOf(last).fleet.isInMinority(), isMarked]).toEqual([false, true]);
+});
+
+test("a minority writes a backup only with --partial, because it may not know every store", async () => {
+  const { first, last } = await bootEmpty({});
+  // New machines are in no quorum for ten seconds.
+  await process.run(15_000);
+  await isolate(last);
+  await must(first, "store set flags mode new");
+  expect(await backUp(last)).toMatchObject({ code: 1, errors: expect.stringContaining("--partial") });
+  expect((await backUp(last, " --partial")).out).toMatch(/not included: .*\(n1, n2\)/);
+  expect(await backUp(first)).toMatchObject({ errors: "", out: expect.not.stringContaining("not included") });
+});
+
+test.each([1, 2])(
+  "n%d, the last machine of two, applies, prunes, undoes and writes a backup",
+  async (index) => {
+    const { first } = await bootEmpty({ nodes: 2, recoverAfterMs: 3_000 });
+    const plain = { name: "web", image: "web" };
+    await must(first, `apply --application app --wait -f ${fileOf("app", plain, job)}`);
+    await process.run(6_000);
+    const [survivor, lost] = [world.node(index), world.node(3 - index)];
+    world.powerOff(lost);
+    await process.run(10_000);
+    await must(
+      survivor,
+      `apply --application app --prune --wait -f ${fileOf("app", { ...plain, replicas: 2 })}`,
+    );
+    expect((await muster(survivor, "ps")).out).not.toContain("nightly");
+    await must(survivor, "rollout undo --application app");
+    expect((await muster(survivor, "ps")).out).toContain("nightly");
+    expect(await backUp(survivor)).toMatchObject({ code: 0, out: expect.stringContaining(`(${lost.name})`) });
+  },
+);
+
+test("apply and undo do not take a member's copy for current", async () => {
   const { first, last } = await boot();
   const settings = (mode: string) => ({
     apiVersion: "v1",
@@ -182,6 +262,8 @@ test("apply neither prunes nor reports an unchanged object from a member's copy"
   expect(unchanged.errors).toContain("its current content is not known");
   const pruned = await muster(last, `apply --application app --prune -f ${fileOf("app", web)}`);
   expect(pruned.errors).toContain("cannot determine whether it should be pruned");
+  const undone = await muster(last, "rollout undo --application app --to 0");
+  expect(undone.errors).toContain("its current content is not known");
 });
 
 test("an isolated machine starts its replica with the secret that it has, also after a reboot", async () => {

@@ -53,7 +53,7 @@ export const reads: readonly Regression[] = [
     patches: [
       {
         file: "server/http/stale-reads.ts",
-        original: "!isConfirmed && api.fleet.isInMinority()",
+        original: "wasInMinority || api.fleet.isInMinority()",
         replacement: "false",
       },
     ],
@@ -72,7 +72,19 @@ export const reads: readonly Regression[] = [
       { file: "client/documents-client.ts", original: "document?.isStale !== true", replacement: "true" },
     ],
     testFile: staleAnswers,
-    testName: "apply neither prunes nor reports",
+    testName: "do not take a member's copy for current",
+  },
+  {
+    bug: "a list from before a partition healed has no mark",
+    patches: [{ file: "server/http/stale-reads.ts", original: "wasInMinority || ", replacement: "" }],
+    testFile: staleAnswers,
+    testName: "heals while the list is read",
+  },
+  {
+    bug: "a minority's backup omits a store without saying so",
+    patches: [{ file: "cli/machine/backup/machines.ts", original: "!isInMinority && ", replacement: "" }],
+    testFile: staleAnswers,
+    testName: "only with --partial",
   },
   {
     bug: "the voters of a new exclusive deployment wait for a lost witness, although its bootstrap has succeeded",

@@ -11,7 +11,7 @@ export const staleNote =
  */
 const readingVerbs: ReadonlySet<string> = new Set(["ls", "get", "history", "inspect", "show", "quota"]);
 const readingCommands: ReadonlySet<string> = new Set([
-  ...["ps", "events", "runs", "nodes", "promises", "plan", "backup"],
+  ...["ps", "events", "runs", "nodes", "promises", "plan"],
   ...["whoami", "net", "resolve", "stats", "ingress", "gitops"],
 ]);
 

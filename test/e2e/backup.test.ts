@@ -205,10 +205,10 @@ describe.skipIf(missing.length > 0)("a backup", () => {
         const { alive } = (await fleet.json<StatusView>(left, "status")).members;
         return alive === 1 || notYet(`${alive} alive`);
       });
-      // The machine cannot create a backup until it leads all deployments.
+      // The backup has a member's copy of a deployment until the machine has recovered that deployment.
       await waitFor("the surviving machine creates a backup", async () => {
-        const { code, errors } = await backup(left, last);
-        return code === 0 || notYet(errors);
+        const { code, out, errors } = await backup(left, last, "--partial", "--force");
+        return (code === 0 && !/out of date|not included: (?!anything)/.test(out)) || notYet(out + errors);
       });
       await fleet.text(left, "down");
       const directory = fleet.dataDirectory(left);

@@ -14,7 +14,6 @@ import {
 import { dirname, resolve } from "node:path";
 import type { AccessView } from "../../../model/permissions/access.ts";
 import { pinsField } from "../../../model/images/pin.ts";
-import { formatUnreached } from "../../../model/fleet/listing.ts";
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import type { NamedQuota } from "../../../model/quota/quota.ts";
 import { issuerOf, loadIdentity } from "../../../node/identity/identity.ts";
@@ -25,6 +24,7 @@ import { connect, dataDirectoryOf, show, type Program } from "../../root.ts";
 import type { CliContext, Remote } from "../../terminal/console.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import { usageFailure } from "../../terminal/failure.ts";
+import { listMachines } from "./machines.ts";
 import { readPassphrase } from "./passphrase.ts";
 import type { SavedStore } from "../../../model/storage/store.ts";
 import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
@@ -74,7 +74,7 @@ export function registerBackup(program: Program, context: CliContext): void {
     .option("--force", "overwrite the file if it exists")
     .option(
       "--partial",
-      "continue if a deployment's leader does not respond: use a member's last known copy, or omit the deployment",
+      "continue if a leader or most of the fleet does not respond: use a member's last known copy, or omit the deployment",
     )
     .addHelpText(
       "after",
@@ -94,16 +94,13 @@ export function registerBackup(program: Program, context: CliContext): void {
           ? undefined
           : await readPassphrase(options.passphraseFile, context.console.interrupted);
       const client = connect(flags, context);
-      const { nodes, coverage } = await client.listNodes({});
-      const content = await collectContent(client, options.partial === true, coverage);
+      const { members, hidden } = await listMachines(client, options.partial === true);
+      const content = await collectContent(client, options.partial === true, hidden);
       // The keys are read last, so that they include a rotation that happened meanwhile.
       const fleet = await (context.remote === undefined
         ? keysOf(client, dataDirectoryOf(flags, context))
         : remoteKeysOf(context.remote));
       if (options.partial !== true) checkSecretKeys({ fleet, ...content });
-      const members = nodes
-        .filter(({ status }) => status !== "left")
-        .map(({ name, addresses }) => ({ name, addresses }));
       const users = await usersOf(client);
       const bytes = writeBackup(
         { fleet, members, ...content, ...(users && { people: users }) },
@@ -198,19 +195,8 @@ interface BackupContent {
 async function collectContent(
   client: MusterClient,
   isPartial: boolean,
-  coverage = 1,
+  hidden: readonly string[],
 ): Promise<BackupContent> {
-  // The lists below omit, without an error, whatever only the hidden machines know.
-  const hidden =
-    coverage < 1
-      ? [`anything known only to the machines that did not respond (${formatUnreached(coverage)})`]
-      : [];
-  if (coverage < 1 && !isPartial)
-    throw new ProblemError({
-      code: "unreachable",
-      message: `nothing was written: ${formatUnreached(coverage)} did not respond, so the backup could omit deployments`,
-      next: "try again when those machines are reachable, or add --partial",
-    });
   // Every command loads this file, and most need no Kubernetes code.
   const { withoutSavedDeletion } = await import("../../../kubernetes/claims/stored-claims.ts");
   const content = await collectSpecs(client, isPartial);
