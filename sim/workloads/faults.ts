@@ -402,10 +402,11 @@ export class Faults {
   #restoreMachine(rng: Rng): boolean {
     if (this.restored !== undefined) return false;
     const world = this.#world;
+    const { logs } = this.#ledger;
     const nodes = rng.int(2) === 0 ? this.#pickQuorum(rng) : shuffled(world.live, rng).slice(0, 1);
     const snapshot = this.#snapshots.find(({ node }) => node === nodes[0] && node.agent !== undefined);
-    this.#snapshots = world.live.map((node) => takeSnapshot(world, node));
-    this.restored = snapshot && new RestoredDisk(world, snapshot, () => this.#powerOffAll(nodes));
+    this.#snapshots = world.live.map((node) => takeSnapshot(world, logs, node));
+    this.restored = snapshot && new RestoredDisk(world, logs, snapshot, () => this.#powerOffAll(nodes));
     return this.restored !== undefined;
   }
 

@@ -5,9 +5,10 @@
 import type { CohortState } from "../../src/core/cohort/state.ts";
 import type { DeploymentId } from "../../src/model/ids.ts";
 import type { CohortMember } from "../../src/node/cohorts/cohort-member.ts";
+import type { LogReader } from "../checkers/logs.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 
-/** A member's state and Raft voters at one moment. */
+/** The state at the end of a member's stored log, and its Raft voters. */
 interface Position {
   readonly state: CohortState;
   readonly voters: readonly string[];
@@ -29,8 +30,8 @@ export interface Snapshot {
   readonly positions: Positions;
 }
 
-export function takeSnapshot(world: World, node: SimulatedNode): Snapshot {
-  return { node, takenAt: world.clock.now(), image: node.disk.image(), positions: positionsOf(node) };
+export function takeSnapshot(world: World, logs: LogReader, node: SimulatedNode): Snapshot {
+  return { node, takenAt: world.clock.now(), image: node.disk.image(), positions: positionsOf(logs, node) };
 }
 
 /**
@@ -39,6 +40,7 @@ export function takeSnapshot(world: World, node: SimulatedNode): Snapshot {
  */
 export class RestoredDisk {
   readonly #world: World;
+  readonly #logs: LogReader;
   readonly node: SimulatedNode;
   #pending: readonly Loss[];
   /** The time of the snapshot. Earlier writes are never exempt. */
@@ -46,11 +48,19 @@ export class RestoredDisk {
   readonly exempt: CohortState[] = [];
 
   /** Restores the snapshot. `powerOff` cuts the power of its machine, and possibly of others. */
-  constructor(world: World, { node, takenAt, image, positions }: Snapshot, powerOff: () => void) {
+  constructor(
+    world: World,
+    logs: LogReader,
+    { node, takenAt, image, positions }: Snapshot,
+    powerOff: () => void,
+  ) {
     this.#world = world;
+    this.#logs = logs;
     this.node = node;
     this.takenAt = takenAt;
-    this.#pending = [...positionsOf(node)].flatMap(([id, now]) => this.#lossOf(now, positions.get(id)) ?? []);
+    this.#pending = [...positionsOf(logs, node)].flatMap(
+      ([id, now]) => this.#lossOf(now, positions.get(id)) ?? [],
+    );
     powerOff();
     world.trace(`disk of ${node.name} is restored to ${takenAt.toFixed(0)} ms`);
     node.disk.restore(image);
@@ -70,10 +80,11 @@ export class RestoredDisk {
 
   #lossOf({ state, voters }: Position, before: Position | undefined): Loss | undefined {
     if (before?.state.group === state.group && before.state.index === state.index) return undefined;
-    const holders = this.#world.live.filter((node) => {
-      const own = positionsOf(node).get(state.deployment)?.state;
-      return node !== this.node && own?.group === state.group && own.index >= state.index;
-    });
+    const hasEntries = ({ group, index }: CohortState): boolean =>
+      group === state.group && index >= state.index;
+    const holders = this.#world.nodes.filter(
+      (node) => node !== this.node && !node.isGone && this.#logs.statesOn(node).some(hasEntries),
+    );
     const hasSameVoters = before === undefined || before.voters.join() === voters.join();
     if (hasSameVoters && holders.filter(({ id }) => voters.includes(id)).length > voters.length / 2)
       return undefined;
@@ -99,10 +110,12 @@ function hasOtherLeader({ leader }: CohortMember, node: SimulatedNode): boolean 
   return leader !== undefined && leader !== node.id;
 }
 
-function positionsOf({ agent }: SimulatedNode): Positions {
+/** The applied state would not do, because a member that has just restarted has not applied its whole log. */
+function positionsOf(logs: LogReader, node: SimulatedNode): Positions {
+  const stored = logs.statesOn(node);
   return new Map(
-    (agent?.cohorts() ?? []).flatMap((member) => {
-      const { state } = member;
+    (node.agent?.cohorts() ?? []).flatMap((member) => {
+      const state = stored.find(({ group }) => group === member.id);
       return state === undefined ? [] : [[state.deployment, { state, voters: member.status().voters }]];
     }),
   );
