@@ -98,6 +98,7 @@ export async function callLeader<T>(
   const tried = new Map<NodeId, string>();
   let mayBeDone = false;
   let hasTimedOut = false;
+  let timeoutMs = attemptTimeoutMs;
   const timeLeftMs = (): number =>
     baseDeadline + leewayMs + extensionMs({ tried, hasTimedOut }) - ports.clock.now();
   for (;;) {
@@ -110,7 +111,7 @@ export async function callLeader<T>(
       queried.add(node);
       const leftMs = timeLeftMs();
       if (leftMs <= 0) return { ok: false, error: { tried, isStale: false, mayBeDone } };
-      const response = await send(node, Math.min(leftMs, attemptTimeoutMs + leewayMs));
+      const response = await send(node, Math.min(leftMs, timeoutMs + leewayMs));
       if (response.kind === "done") return { ok: true, value: response.value };
       if (response.kind === "unknown-group") unknownGroupCount += 1;
       if (response.kind === "not-steward" && response.steward !== undefined) queue.unshift(response.steward);
@@ -120,6 +121,8 @@ export async function callLeader<T>(
     }
     if (unknownGroupCount === queried.size) return { ok: false, error: { tried, isStale: true, mayBeDone } };
     if (timeLeftMs() <= retryPauseMs) return { ok: false, error: { tried, isStale: false, mayBeDone } };
+    // A sole voter has no alternative, and drops each change that expires while it waits for a slow disk.
+    if (hasTimedOut && record.voters.length === 1) timeoutMs = Math.min(2 * timeoutMs, userDeadlineMs);
     await pause(ports.clock, retryPauseMs);
   }
 }
