@@ -428,7 +428,7 @@ describe("restart and stop", () => {
     expect((await muster(["restart", "nginx/2", "-c", "main"])).out).toBe(
       "default/nginx/2: being restarted\n",
     );
-    expect(restarting.mock.calls.map(([, ...choice]) => choice)).toEqual([
+    expect(restarting.mock.calls.map(([, replica, container]) => [replica, container])).toEqual([
       [2, undefined],
       [2, "main"],
     ]);
