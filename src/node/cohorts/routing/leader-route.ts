@@ -122,7 +122,8 @@ export async function callLeader<T>(
     if (unknownGroupCount === queried.size) return { ok: false, error: { tried, isStale: true, mayBeDone } };
     if (timeLeftMs() <= retryPauseMs) return { ok: false, error: { tried, isStale: false, mayBeDone } };
     // A sole voter has no alternative, and drops each change that expires while it waits for a slow disk.
-    if (hasTimedOut && record.voters.length === 1) timeoutMs = Math.min(2 * timeoutMs, userDeadlineMs);
+    const isWaitedFor = hasTimedOut && extensionMs({ tried, hasTimedOut }) > 0;
+    if (isWaitedFor && record.voters.length === 1) timeoutMs = Math.min(2 * timeoutMs, userDeadlineMs);
     await pause(ports.clock, retryPauseMs);
   }
 }
