@@ -92,6 +92,18 @@ export const restoredVoters: readonly Regression[] = [
     "isQuarantined === true",
     "false",
   ),
+  {
+    bug: "a starting agent recovers a cohort whose log it has not loaded yet",
+    patches: [
+      {
+        file: "node/cohorts/cohort-members.ts",
+        original: "#isLoaded = false",
+        replacement: "#isLoaded = true",
+      },
+    ],
+    testFile: "./sim/cohorts/slow-start.test.ts",
+    testName: "slow to load",
+  },
   row(
     "a watch stays stale after the only node returns with an older disk",
     "a watch follows",

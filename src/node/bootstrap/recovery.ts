@@ -78,7 +78,7 @@ export class Recovery {
   }
 
   deposed(group: GroupId, holding: CohortRecord): void {
-    this.#feed({ kind: "deposed", group, holding });
+    if (this.#ports.cohortMembers.isLoaded) this.#feed({ kind: "deposed", group, holding });
   }
 
   overruled({
@@ -91,7 +91,7 @@ export class Recovery {
   }
 
   forgotten({ deployment, group }: CohortRecord): void {
-    this.#feed({ kind: "forgotten", deployment, group });
+    if (this.#ports.cohortMembers.isLoaded) this.#feed({ kind: "forgotten", deployment, group });
   }
 
   discarded(state: CohortState): void {

@@ -56,6 +56,7 @@ export class CohortMembers {
    * Members whose data on disk cannot be decoded. Recreating such a member would lose acknowledged log entries.
    */
   readonly #unreadable = new Set<GroupId>();
+  #isLoaded = false;
   readonly #stepListeners: ((member: CohortMember) => void)[] = [];
   readonly #runAges: RunAges;
   #handlers: MemberHandlers | undefined;
@@ -101,6 +102,12 @@ export class CohortMembers {
         }
       }
     }
+    this.#isLoaded = true;
+  }
+
+  /** Until this is true, a missing member does not mean that the node has lost the group. */
+  get isLoaded(): boolean {
+    return this.#isLoaded;
   }
 
   async #read(group: GroupId, value: Uint8Array): Promise<StoredState> {
