@@ -84,10 +84,12 @@ test("machines that join, run a replica and leave, leave only tables with a limi
     await done(defined(world.node(1).agent, "an agent").deployments.declare(web, options()));
   };
   const allowed = {
+    "core/bootstrap/recovery/kept-quorum.ts": 2, // 256 absences
     "core/cohort/leader/report-batcher.ts": Infinity, // 100 removed promises
     "core/cohort/leader/returning-nodes.ts": 1, // 256 unknown nodes
     "core/endpoints/subscriber.ts": 2, // 4,096 absent nodes
     "node/fleet/membership/membership.ts": 2, // 8,192 known nodes
+    "node/peers/deadlines.ts": 2, // 1,024 clock readings
   };
   expect(await growingFiles(round, allowed)).toEqual([]);
 });
