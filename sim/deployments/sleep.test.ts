@@ -136,7 +136,7 @@ describe.each([...sleepModes])("with sleep: %s", (mode) => {
       sleep: policyOf(mode),
       template: server({ files: [{ path: "/key", mode: 0o400, from: "web", reload: "SIGHUP" }] }),
     });
-    await world.run(10_000);
+    await world.run(12_000);
     await set("new");
     await expectAsleep();
     await expectServed(200);
