@@ -12,7 +12,9 @@ export class LostStateChecker {
   readonly #world: World;
   /** The names of the nodes that were seen with each cohort's state. */
   readonly #holders = new Map<GroupId, Set<string>>();
-  /** The causes of the recoveries that blame only voters that never had the state. */
+  /** The cohorts from which a recovery has continued. */
+  readonly #recovered = new Set<GroupId>();
+  /** The causes of the recoveries that blame only voters that never had the state, or have handed it over. */
   readonly #excused = new Set<string>();
 
   constructor(world: World) {
@@ -26,8 +28,11 @@ export class LostStateChecker {
       const ancestor = state.relations?.line.at(-1);
       if (holders !== undefined || ancestor === undefined) continue;
       const cause = state.history.findLast(({ kind }) => kind === "founded")?.cause ?? "";
-      if (!blamedIn(cause).some((voter) => this.#holders.get(ancestor.group)?.has(voter)))
-        this.#excused.add(cause);
+      const hadState = blamedIn(cause).some((voter) => this.#holders.get(ancestor.group)?.has(voter));
+      // R4: a voter that proves its cohort's quorum recovers the cohort, even if the others have already handed their
+      // state over to an earlier recovery.
+      if (!hadState || this.#recovered.has(ancestor.group)) this.#excused.add(cause);
+      this.#recovered.add(ancestor.group);
     }
   }
 
