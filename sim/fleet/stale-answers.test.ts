@@ -178,6 +178,22 @@ test("commands on an isolated machine print a note, and do not deny that a new c
     expect((await muster(last, words)).errors).toContain("cannot determine whether");
 });
 
+test("a new machine that has not reached its fleet does not deny that a store exists, and marks its answers", async () => {
+  await boot();
+  const joining = world.addNode();
+  await isolate(joining);
+  await process.settle(world.startAgent(joining));
+  await process.run(20_000);
+  const read = await muster(joining, "store get flags mode");
+  expect(read.errors).toContain("cannot determine whether the store default/flags exists");
+  const paths = ["deployments", "stores"];
+  expect(await markedOf(joining, paths)).toEqual(paths);
+  world.net.healAll();
+  await process.run(20_000);
+  expect(await muster(joining, "store get flags mode")).toMatchObject({ code: 0, out: "old" });
+  expect(await markedOf(joining, paths)).toEqual([]);
+});
+
 test("a leader that a minority has recovered says that the others may have later changes", async () => {
   const { last } = await boot({ recoverAfterMs: 3_000 });
   await isolate(last);

@@ -75,6 +75,7 @@ export interface FleetRequestsPorts extends UsagePorts {
     | "former"
     | "deaths"
     | "isSearching"
+    | "newcomer"
   >;
   readonly reachability: Pick<Reachability, "lacksRelay">;
   readonly witnessList: WitnessList;
@@ -150,7 +151,7 @@ export class FleetRequests implements FleetApi {
 
   isInMinority(): boolean {
     const { discovery, membership, witnessList } = this.#ports;
-    if (membership.isSearching || discovery.isIsolated) return true;
+    if (membership.isSearching || membership.newcomer.isCutOff || discovery.isIsolated) return true;
     const members = discovery.sample().filter(({ status }) => status !== "left");
     const alive = members.filter(({ status }) => status === "alive");
     return 2 * alive.length <= members.length + witnessList.dropped().length;

@@ -45,6 +45,7 @@ import {
   tooManyStores,
   noResponseProblem,
   unknownStore,
+  unknownToNewNode,
 } from "./store-messages.ts";
 import { locatedView } from "../cohorts/views/located-view.ts";
 import { inBatches } from "../fleet/directory/forwarder.ts";
@@ -132,6 +133,7 @@ export class StoreRoute {
       compareCohortRecords(own, published) > 0;
     const record = isNewer ? own : published;
     if (record !== undefined) return record.deleted ? refused(noStore(store)) : ok(record);
+    if (this.#ports.membership.newcomer.isCutOff) return refused(unknownToNewNode(store));
     const silent = missingDirectoryNodes(this.#ports.discovery, id, read);
     return refused(silent.length === 0 ? noStore(store) : unknownStore(store, silent));
   }

@@ -64,6 +64,11 @@ export class Newcomer {
     return this.#expectsOlderMembers;
   }
 
+  /** True if this new machine knows none of its fleet's older members, and so knows nothing about the fleet. */
+  get isCutOff(): boolean {
+    return this.#expectsOlderMembers && !this.#ports.others().some(isOlder);
+  }
+
   get isNew(): boolean {
     return this.#isNew;
   }
@@ -126,7 +131,6 @@ export class Newcomer {
     const { clock, neighbours } = this.#ports;
     const now = clock.now();
     this.#trackOlderMembers();
-    const isCutOff = this.#expectsOlderMembers && this.#older === undefined;
     const met = neighbours();
     // The check for a quorum covers the dead, because only the witness lists show which of them still count.
     const olderMembers = met.filter((member) => isOlder(member) && member.status !== "dead");
@@ -135,7 +139,7 @@ export class Newcomer {
         status === "alive" && condition !== "stalled" && condition !== "lost",
     );
     const hasHealthyMajority =
-      healthy.length > olderMembers.length / 2 || (!met.some(isOlder) && met.length > 0 && !isCutOff);
+      healthy.length > olderMembers.length / 2 || (!met.some(isOlder) && met.length > 0 && !this.isCutOff);
     const isCheckDue = hasHealthyMajority && (this.#since === undefined || now - this.#since >= catchUpMs);
     const isRefused = isCheckDue && !(await this.#hasQuorum());
     if (this.#isClosed) return;
