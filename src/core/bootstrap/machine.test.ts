@@ -116,6 +116,22 @@ test("F1: a create request is not accepted until the directory responds, and is 
   expect(beaten.feed({ kind: "record-seen", record: winner })).toEqual(["abandon", "refuse rival"]);
 });
 
+test.each([
+  [1, false],
+  [2, true],
+])("a winner in epoch %d may be a successor of the refused cohort: %p", (epoch, isLater) => {
+  const beaten = new Harness();
+  beaten.establish();
+  beaten.wait();
+  beaten.feed(durable(a), durable(b));
+  beaten.claimed(true, { isCertain: false });
+  const record = { ...beaten.known(), epoch, group: `${deployment}.${epoch}.00000000` };
+  expect(beaten.machine.step({ kind: "record-seen", record }, beaten.now)).toContainEqual({
+    kind: "refuse",
+    obstacle: { kind: "rival", isLater },
+  });
+});
+
 test("F2: the response precedes publishing only if every node is a voter and all directory nodes agree", () => {
   const outcomeOf = (more: Parameters<Harness["claimed"]>[1]) => {
     const bootstrapNode = new Harness();

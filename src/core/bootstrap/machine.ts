@@ -337,7 +337,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
     if (claim?.record.group === record.group) {
       this.#stage = { kind: "publishing", record, lead };
       this.#effects.push({ kind: "publish", record });
-    } else if (claim !== undefined) this.#rollBack(record, { kind: "rival" });
+    } else if (claim !== undefined) this.#loseTo(claim.record, record);
     else if (this.#elected === undefined) this.#rollBack(record, { kind: "unanswered" });
     else this.#scheduleRetry(record, now);
   }
@@ -356,7 +356,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
       this.#stage = { kind: "over" };
       this.#begin(lead);
       this.#effects.push({ kind: "accept", record });
-    } else this.#rollBack(record, { kind: "rival" });
+    } else this.#loseTo(seen, record);
   }
 
   #scheduleRetry(record: CohortRecord, now: Instant): void {
@@ -370,6 +370,10 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
   #begin(lead: NodeId): void {
     if (lead === this.#self && this.#elected === undefined) this.#effects.push({ kind: "award" });
     this.#effects.push({ kind: "lead", node: lead });
+  }
+
+  #loseTo(winner: CohortRecord, record: CohortRecord): void {
+    this.#rollBack(record, { kind: "rival", isLater: winner.epoch > record.epoch });
   }
 
   #rollBack(record: CohortRecord, obstacle: BootstrapFailure): void {

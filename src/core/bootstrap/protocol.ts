@@ -98,8 +98,8 @@ export type BootstrapFailure =
     }
   /** The directory nodes did not report whether the deployment exists. */
   | { readonly kind: "unanswered" }
-  /** Another bootstrap of the same deployment was first. */
-  | { readonly kind: "rival" };
+  /** Another cohort has the name. With `isLater`, the voters may have finished this bootstrap before that cohort. */
+  | { readonly kind: "rival"; readonly isLater?: boolean };
 
 export type BootstrapEffect =
   /** Respond with `fleet-met` once this node is in contact with its fleet. */

@@ -331,8 +331,9 @@ class BootstrapNode {
   #refuse(obstacle: BootstrapFailure): void {
     this.#driver.close();
     const { directoryError } = this.#driver;
-    // A voter that misses the rollback may finish the bootstrap (rule F6), unless a rival has the name.
-    const isInDoubt = this.#initialState !== undefined && obstacle.kind !== "rival";
+    // A voter that misses the rollback may finish the bootstrap (rule F6), unless a rival was first.
+    const isInDoubt =
+      this.#initialState !== undefined && (obstacle.kind !== "rival" || obstacle.isLater === true);
     const marked = (problem: Problem): Problem => (isInDoubt ? withUnknownOutcome(problem) : problem);
     if (obstacle.kind === "unanswered" && directoryError !== undefined)
       return this.#result.reject(
