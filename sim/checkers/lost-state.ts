@@ -12,8 +12,7 @@ export class LostStateChecker {
   readonly #world: World;
   /** The names of the nodes that were seen with each cohort's state. */
   readonly #holders = new Map<GroupId, Set<string>>();
-  /** The cohorts from which a recovery has continued. */
-  readonly #recovered = new Set<GroupId>();
+  readonly #cohorts = new Map<GroupId, Pick<CohortState, "deployment" | "epoch">>();
   /** The causes of the recoveries that blame only voters that never had the state, or have handed it over. */
   readonly #excused = new Set<string>();
 
@@ -25,14 +24,12 @@ export class LostStateChecker {
     for (const { name, state } of this.#states()) {
       const holders = this.#holders.get(state.group);
       this.#holders.set(state.group, (holders ?? new Set<string>()).add(name));
+      this.#cohorts.set(state.group, { deployment: state.deployment, epoch: state.epoch });
       const ancestor = state.relations?.line.at(-1);
       if (holders !== undefined || ancestor === undefined) continue;
       const cause = state.history.findLast(({ kind }) => kind === "founded")?.cause ?? "";
       const hadState = blamedIn(cause).some((voter) => this.#holders.get(ancestor.group)?.has(voter));
-      // R4: a voter that proves its cohort's quorum recovers the cohort, even if the others have already handed their
-      // state over to an earlier recovery.
-      if (!hadState || this.#recovered.has(ancestor.group)) this.#excused.add(cause);
-      this.#recovered.add(ancestor.group);
+      if (!hadState || this.#hasRival(ancestor.group, state)) this.#excused.add(cause);
     }
   }
 
@@ -42,6 +39,15 @@ export class LostStateChecker {
       .flatMap(({ state }) => state.history.map(({ cause = "" }) => cause))
       .filter((cause) => blamedIn(cause).length > 0 && !this.#excused.has(cause))
       .filter((cause) => restored === undefined || !blamedIn(cause).includes(restored));
+  }
+
+  /** Voters give up their state for a concurrent creation or an earlier recovery, which may then lose (F6, R4). */
+  #hasRival(ancestor: GroupId, { group, deployment }: CohortState): boolean {
+    const epoch = this.#cohorts.get(ancestor)?.epoch ?? Infinity;
+    return [...this.#cohorts].some(
+      ([id, other]) =>
+        id !== ancestor && id !== group && other.deployment === deployment && other.epoch >= epoch,
+    );
   }
 
   #states(): readonly { readonly name: string; readonly state: CohortState }[] {
