@@ -534,6 +534,8 @@ export class Membership {
     // Other modules know such a member only if it is cached, and then count it as a suspect.
     if (event.kind === "member-already-gone" && !this.#remembered.has(event.id)) return;
     if (event.kind === "self-paused" && event.lateMs > longPauseMs) this.#resumedAt = this.#ports.clock.now();
+    // The search ends if a member was reached by gossip alone and has died, or routes to that member would stay.
+    if (event.kind === "member-dead") this.#hasMet = true;
     this.eventCount += 1;
     logMembership(this.#ports.logger, event, (id) => this.#machine.member(id)?.name ?? id);
     if ("member" in event) this.outdated.note(event.member);
