@@ -15,6 +15,7 @@ import type { DeploymentId, NodeId } from "../../src/model/ids.ts";
 import type { CohortMember } from "../../src/node/cohorts/cohort-member.ts";
 import { keepaliveIntervalMs } from "../../src/node/cohorts/liveness/peer-monitor.ts";
 import { pollIntervalMs as recordPollMs } from "../../src/node/fleet/directory/fleet-record.ts";
+import { refusedPauseMsMax } from "../../src/node/fleet/membership/newcomer.ts";
 import { heartbeatMs as relayHeartbeatMs } from "../../src/node/peers/heartbeats.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import { pingIntervalMs as routingPingMs } from "../../src/core/routing/machine.ts";
@@ -41,6 +42,7 @@ function budget(world: World, node: SimulatedNode): Readonly<Record<string, Row>
   const leased = world.running().filter((one) => one.node === node && one.token !== undefined);
   const viewSize = agent?.discovery.sample().length ?? 0;
   const isPartial = agent?.discovery.isPartial === true;
+  const isNew = agent?.discovery.known(id)?.meta.isNew === true;
   const ownReads = recordsReadBy(node).length;
   const reads = ownReads + readsServedBy(world, id);
   return {
@@ -69,6 +71,7 @@ function budget(world: World, node: SimulatedNode): Readonly<Record<string, Row>
       calls: new Set(leased.map(({ promise }) => promise)).size,
       posts: sum(exclusive, (member) => promiseCount(member) * heartbeatPartners(member, id).length),
     },
+    witnessSurveys: { periodMs: refusedPauseMsMax, calls: isNew ? 2 * viewSize : 0 },
     reserve: { periodMs: 1_000, datagrams: isPartial ? 1 : 0, posts: 1, calls: 1 },
   };
 }

@@ -24,7 +24,7 @@ const pollIntervalMs = 1_000;
 /** Time allowed for the directory records to arrive. Their senders retry every second. */
 const catchUpMs = 10_000;
 /** The pause after a check that found no quorum doubles up to this time. */
-const refusedPauseMsMax = 8_000;
+export const refusedPauseMsMax = 8_000;
 
 export class Newcomer {
   readonly #ports: NewcomerPorts;
