@@ -113,7 +113,7 @@ function slotsDifference(world: World, state: CohortState): string | undefined {
  * Returns whether a run-once replica may already have run on a node that is gone, and so must not be
  * replaced.
  */
-function isLeftAlone(world: World, state: CohortState, promise: PromiseRecord): boolean {
+export function isLeftAlone(world: World, state: CohortState, promise: PromiseRecord): boolean {
   return isSpent(state, promise) && world.live.every(({ id }) => id !== promise.node);
 }
 

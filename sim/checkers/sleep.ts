@@ -8,6 +8,7 @@ import { createRng, type Rng } from "../../src/core/rng.ts";
 import { promiseLabel } from "../../src/model/container/labels.ts";
 import type { Listener } from "../../src/ports/fabric.ts";
 import type { Doubles, SimulatedNode, World } from "../world/world.ts";
+import { isLeftAlone } from "./convergence.ts";
 
 export interface Client {
   readonly node: SimulatedNode;
@@ -104,9 +105,11 @@ export class SleepChecker {
     for (const [{ endpointId, node }, exists] of this.#clients)
       if (exists() && !node.isGone) this.violations.push(`Z2: a client of ${endpointId} is still held`);
     const led = world.live.flatMap(({ agent }) => agent?.cohorts().filter(({ isLeader }) => isLeader) ?? []);
-    for (const { spec, promises } of led.flatMap(({ state }) => state ?? []))
-      for (const { id, node, stage, ready, sleep, containers } of promises.values()) {
-        if (stage !== "promised" || !ready) continue;
+    for (const state of led.flatMap((member) => member.state ?? []))
+      for (const promise of state.promises.values()) {
+        const { id, node, stage, ready, sleep, containers } = promise;
+        const { spec } = state;
+        if (stage !== "promised" || !ready || isLeftAlone(world, state, promise)) continue;
         const own =
           world.nodes
             .find((one) => one.id === node)

@@ -17,6 +17,7 @@ import { watchSilenceMs, type WatchedDeployment, type WatchLine } from "../../sr
 import { pause } from "../../src/ports/clock.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import type { NodeView } from "../../src/model/views.ts";
+import { isLeftAlone } from "./convergence.ts";
 
 /** A watch client and the state that it accumulates from the stream, across any number of nodes. */
 export class WatchClient {
@@ -212,7 +213,11 @@ export class WatchChecker {
     if (unsure?.length !== forgotten.size) found.push(`W1: unsure of ${unsure?.join() ?? "all"}`);
     for (const [name, state] of leading) {
       const { version = "", is } = states.get(name) ?? {};
-      const promises = [...state.promises.values()].filter(({ stage }) => stage !== "broken");
+      // An unfinished run-once replica of a destroyed node stays in the log, and is shown as broken.
+      const promises = [...state.promises.values()].filter(
+        (one) =>
+          one.stage !== "broken" && (one.phase === "completed" || !isLeftAlone(this.#world, state, one)),
+      );
       const shown = is?.replicas.filter(({ phase }) => phase !== "broken").map(({ promise }) => promise);
       const isSame =
         parseVersion(version)?.position.lineage === lineageIn(state.group) &&
