@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { isRelated, isSameOrSuccessor, seriesAfter } from "./ancestry.ts";
-import { seriesMax, type CohortRecord } from "./cohort-record.ts";
+import { creationEpochOf, seriesMax, type CohortRecord } from "./cohort-record.ts";
 
 const lineage = (epoch: number) => ({ group: `d.${epoch}.a`, epoch, founder: "n" });
 const line = (...epochs: readonly number[]) => epochs.map((epoch) => ({ ...lineage(epoch), specVersion: 1 }));
@@ -37,4 +37,9 @@ test("a series is bounded, and covers its old predecessors but no recent rival",
   expect(all.filter((one) => !isSameOrSuccessor(last, one))).toEqual([]);
   expect(isSameOrSuccessor(last, { group: "d.15.b", series: ["d.1.a", "d.14.a"] })).toBe(false);
   expect(isSameOrSuccessor(last, { group: "d.2.b", series: ["d.1.b"] })).toBe(false);
+});
+
+test("a recovered lineage keeps the creation epoch, even if its ancestor had raised its epoch", () => {
+  const ancestry = { first: { ...lineage(1), epoch: 3 }, line: line(1) };
+  expect(creationEpochOf({ group: "d.4.a", ancestry })).toBe(1);
 });

@@ -184,7 +184,8 @@ export function firstOf(record: CohortRecord): Lineage {
  */
 export function creationEpochOf(one: Pick<CohortRecord, "group" | "ancestry">): number {
   const { first, line = [] } = one.ancestry ?? {};
-  return first?.epoch ?? epochOf(line[0]?.group ?? one.group);
+  // `first.epoch` is too high if the first cohort had won against another lineage.
+  return epochOf(first?.group ?? line[0]?.group ?? one.group);
 }
 
 /** Returns whether the cohort was recovered from `group`, directly or through other recoveries. */
