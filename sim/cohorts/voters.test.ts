@@ -100,3 +100,16 @@ test.each(seeds(2, 60))(
     expect(await isWritable()).toBe(true);
   },
 );
+
+test("a restarted sole voter replaces a learner that died before the restart", async () => {
+  await bootWithStore(2);
+  const [voter, learner] = world.nodes.toSorted(
+    (a, b) => Number(agentOf(b).cohorts()[0]?.isLeader) - Number(agentOf(a).cohorts()[0]?.isLeader),
+  ) as [SimulatedNode, SimulatedNode];
+  world.powerOff(learner);
+  world.killAgent(voter);
+  await world.startAgent(voter);
+  for (const node of [world.addNode(), world.addNode()]) await world.startAgent(node);
+  await world.until(() => missingVoters(world) === undefined, 60_000);
+  expect(missingVoters(world)).toBeUndefined();
+});

@@ -1,5 +1,5 @@
 /**
- * Tracks voters, replica nodes and data nodes that are unknown to the membership protocol. They will never be declared
+ * Tracks members, replica nodes and data nodes that are unknown to the membership protocol. They will never be declared
  * dead, so they count as lost after a grace period.
  */
 import { expiryWaitMs } from "../../../model/cohort/lease.ts";
@@ -29,7 +29,7 @@ export class UnknownNodes {
 
   advance(step: LeaderStep): void {
     const { state, fleet, config, now } = step;
-    const relevant = new Set(config?.voters);
+    const relevant = new Set([...(config?.voters ?? []), ...(config?.learners ?? [])]);
     for (const promise of state.promises.values()) if (isOccupying(promise)) relevant.add(promise.node);
     // After a restore, no member may remember a node with data. The slot must still report why it waits.
     const dataOnly = new Set(state.homes.values()).difference(relevant);
