@@ -9,6 +9,7 @@ import { writesPerSecond } from "../src/model/storage/store.ts";
 import { binaryPath } from "../test/e2e/binary.ts";
 import { Fleet } from "../test/e2e/fleet.ts";
 import { waitFor } from "../test/wait-for.ts";
+import { labOf } from "../test/e2e/replicated-lab.ts";
 import { median } from "./node/measure.ts";
 
 const { values } = parseArgs({
@@ -59,10 +60,12 @@ async function failOver(fleet: Fleet, step: number, isLeaderLost: boolean): Prom
   const lost = defined(fleet.containers(name)[0], "a container").machine;
   // The fault must not follow the phase of the failure detector's probes.
   await Bun.sleep(1_000 + 600 * Math.random());
-  await fleet.lab("kill", lost);
   const lostAt = performance.now();
+  // The lab may need longer to clean up than the fleet needs to fail over.
+  const killing = labOf(fleet).kill(lost);
   while (fleet.containers(name).every(({ machine }) => machine === lost)) await Bun.sleep(5);
   const elapsedMs = performance.now() - lostAt;
+  await killing;
   await fleet.lab("start", lost);
   await fleet.untilAllAlive();
   await fleet.text(other, "delete", name, "--wait");
