@@ -233,6 +233,8 @@ part_of() {
 
 # Repeats the timeout of test/preload.ts, which applies only to the first test file in each process.
 bun_test=(bun test --timeout $((${LONG:-0} > 0 ? 2400000 * LONG : 600000)))
+# At its low priority, a simulation may get little CPU for many minutes.
+bun_simulate=(bun test --timeout $((2400000 * (${LONG:-0} > 0 ? LONG : 1))))
 
 # Prints the files of test/smoke.txt that are in the given folder.
 smoke_files() { grep "^$1/" test/smoke.txt; }
@@ -289,7 +291,7 @@ run() {
     # In short tests, the last tier of the JIT compiler costs more time than it saves.
     unit) BUN_JSC_useFTLJIT=$((${LONG:-0} > 0)) suite unit "${bun_test[@]}" $reporter --parallel${unit_workers:+=$unit_workers} --no-isolate ./src ./examples ;;
     house) suite house "${bun_test[@]}" $reporter ./test/*.test.ts ./test/releases ;;
-    simulation) in_background suite simulation "${bun_test[@]}" --aot ./sim ;;
+    simulation) in_background suite simulation "${bun_simulate[@]}" --aot ./sim ;;
     fleets) in_background step fleets bun --no-orphans scripts/fleets.ts ;;
     years) in_background step years bun --no-orphans scripts/years.ts ;;
     # Each file boots several systems, so the files run one at a time.

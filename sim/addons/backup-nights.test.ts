@@ -1,5 +1,5 @@
 /** Ninety nights of backups, between which users change their fleets. `TRACE=1` prints each command. */
-import { expect, test, setDefaultTimeout } from "bun:test";
+import { expect, test } from "bun:test";
 import { createRng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
 import { seeds } from "../../test/rounds.ts";
@@ -9,9 +9,6 @@ import { contentOf, Ledger } from "../backups/ledger.ts";
 import { MemoryRestic } from "../backups/memory-restic.ts";
 import { Shop } from "../backups/shop.ts";
 import { Site } from "../backups/site.ts";
-
-// The full run gives the simulations a low priority, so this test may get little CPU for many minutes.
-setDefaultTimeout(2_400_000);
 
 const nightsMax = 90;
 const dayMs = 86_400_000;
