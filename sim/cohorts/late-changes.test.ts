@@ -161,22 +161,46 @@ describe.each(Object.entries<Change>(changes))("a %s", (_name, { method, target,
   });
 });
 
-test("a restore does not replace newer data after its node was paused beyond the timeout", async () => {
+test.each([
+  ["beyond the timeout", 40_000, 60_000],
+  ["until after its connection was reset", 15_000, 5_000],
+])("a restore does not replace newer data after its node was paused %s", async (_when, pauseMs, resetMs) => {
   await using scene = await start(3);
   const { fleet, world, hooks, settled, besides } = scene;
   const node = fleet.primary;
   const { snapshots } = besides(node);
   const { id: taken } = await settled(snapshots.take({ of: key }, {}));
   await world.run(5_000);
-  hooks.hook = (send, [, name]) => {
-    if (name === methods.restoreSnapshot.name) world.stopAgent(node, 40_000);
-    return send();
+  hooks.hook = (send, [to, name]) => {
+    if (name !== methods.restoreSnapshot.name) return send();
+    world.stopAgent(node, pauseMs);
+    const reset = new TransportError("reset", { code: "unreachable", peer: to.id });
+    return Promise.race([send(), pause(world.clock, resetMs).then(() => Promise.reject(reset))]);
   };
   const snapshot = { namespace: key.namespace, node: node.id, id: taken };
   expectUnknown(await settled(outcomeOf(snapshots.restore({ snapshot, into: key, replace: true }, {}))));
   await fleet.write("newer");
   await world.run(40_000);
   expect(fleet.files()).toContain("newer");
+});
+
+test.each(["has exited", "has restarted"])("a restore fails at once if its node's agent %s", async (fate) => {
+  await using scene = await start(3);
+  const { fleet, world, hooks, settled, besides } = scene;
+  const node = fleet.primary;
+  const { snapshots } = besides(node);
+  const { id: taken } = await settled(snapshots.take({ of: key }, {}));
+  await world.run(5_000);
+  hooks.hook = async (send, [to, name]) => {
+    if (name !== methods.restoreSnapshot.name) return send();
+    world.killAgent(node);
+    if (fate === "has restarted") await world.startAgent(node);
+    throw new TransportError("reset", { code: "unreachable", peer: to.id });
+  };
+  const snapshot = { namespace: key.namespace, node: node.id, id: taken };
+  const startedAt = world.clock.now();
+  expectUnknown(await settled(outcomeOf(snapshots.restore({ snapshot, into: key, replace: true }, {}))));
+  expect(world.clock.now() - startedAt).toBeLessThan(2_000);
 });
 
 test("a file copy does not begin after its node was paused beyond the timeout", async () => {

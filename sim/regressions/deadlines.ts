@@ -17,6 +17,12 @@ export const deadlines: readonly Regression[] = [
     testName: "a restore does not replace newer data",
   },
   {
+    bug: "a restore begins after the reset of its connection has failed the call",
+    patches: [{ file: "node/peers/peers.ts", original: "if (!hasEnded)", replacement: "if (false)" }],
+    testFile,
+    testName: "until after its connection was reset",
+  },
+  {
     bug: "a change that has timed out behind a slow disk write is proposed",
     patches: [
       {

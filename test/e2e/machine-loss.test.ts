@@ -101,7 +101,7 @@ describe.skipIf(missing.length > 0)("the loss of a machine", () => {
     expect((await fleet.text(watcher, "logs", "count/0", "--tail", "3")).trim().split("\n").length).toBe(3);
   });
 
-  test("a paused agent drops a restore whose deadline has passed, and a change whose client has left", async () => {
+  test("a paused agent drops a restore that has failed, and a change whose client has left", async () => {
     const { snapshots } = fleet.client("n1");
     const dataOf = (name: string) => ({ namespace: "default", name });
     const take = async (name: string) => {
@@ -122,13 +122,10 @@ describe.skipIf(missing.length > 0)("the loss of a machine", () => {
     await take("target");
     const pids = fleet.agentPids("n2");
     for (const pid of pids) process.kill(pid, "SIGSTOP");
-    const deadlineAt = performance.now() + 30_000;
     const [restore, cordon] = await Promise.allSettled([
       snapshots.restore({ snapshot, into: dataOf("target"), replace: true }),
       fleet.client("n2").withTimeout(500).setAvailability("n3", "cordoned"),
     ]);
-    // A reset of the silent connection can fail the call before its deadline.
-    await Bun.sleep(Math.max(0, deadlineAt - performance.now()));
     for (const pid of pids) process.kill(pid, "SIGCONT");
     await fleet.untilAllAlive();
     await waitFor(

@@ -7,7 +7,7 @@
  */
 import type * as v from "valibot";
 import type { NodeId } from "../../model/ids.ts";
-import type { Clock } from "../../ports/clock.ts";
+import { pause, type Clock } from "../../ports/clock.ts";
 import { TransportError, type Duplex, type PeerAddress, type Transport } from "../../ports/transport.ts";
 import { checkedAs, decodeAs, encode, decode } from "../../wire/encoding/codec.ts";
 import { withTimeout } from "../turn/with-timeout.ts";
@@ -207,7 +207,7 @@ export class Peers {
     const fields = decode(await this.#send(to, name, payload, timeoutMs));
     const { clock, isExpired = false } = checkedAs(timedResponseSchema, fields);
     this.#clocks.record(to, clock);
-    return { fields, isExpired };
+    return { fields, isExpired, run: clock?.run };
   }
 
   async #sendChange(
@@ -229,15 +229,41 @@ export class Peers {
       startedAt = clock.now();
       const deadline = this.#clocks.after(to, leftMs);
       const payload = () => encode(withDeadline(body, deadline));
-      const { fields, isExpired } = await this.#sendTimed(to, name, payload, timeoutMs);
+      const sending = this.#sendTimed(to, name, payload, timeoutMs);
+      const { fields, isExpired } = await this.#failAfterDeadline(to, sending, deadline, leftMs);
       if (!isExpired) return fields;
     }
     throw this.#expired(to, timeoutMs);
   }
 
+  /**
+   * A request can outlive its connection, for example in the socket buffer of a paused agent. The error of a
+   * broken connection therefore waits until the deadline has passed, or the receiver's run has ended.
+   */
+  async #failAfterDeadline<T>(
+    to: NodeId,
+    sending: Promise<T>,
+    deadline: RunTime | undefined,
+    leftMs: number,
+  ): Promise<T> {
+    const { clock } = this.#ports;
+    const endsAt = clock.now() + leftMs;
+    try {
+      return await sending;
+    } catch (error) {
+      if (deadline === undefined || !hasCode(error, "unreachable") || clock.now() >= endsAt) throw error;
+      const hasEnded = await this.#sendTimed(to, methods.clock.name, noFields, endsAt - clock.now()).then(
+        ({ run }) => run !== deadline.run,
+        (cause: unknown) => hasCode(cause, "refused"),
+      );
+      if (!hasEnded) await pause(clock, endsAt - clock.now());
+      throw error;
+    }
+  }
+
   async #readClock(to: NodeId, timeoutMs: number): Promise<void> {
     try {
-      await this.#sendTimed(to, methods.clock.name, () => encode({}), timeoutMs);
+      await this.#sendTimed(to, methods.clock.name, noFields, timeoutMs);
     } catch (cause) {
       if (!(cause instanceof TransportError)) throw cause;
       throw new NotApplied(cause.message, cause.info, { cause });
@@ -266,14 +292,13 @@ export class Peers {
   async open(to: NodeId, name: string, header: unknown, timeoutMs: number): Promise<Duplex> {
     const { transport, fleet } = this.#ports;
     const options = { timeoutMs: timeoutMs + fleet.leewayMs(to) };
-    const sent = timedStreams.has(name) ? await this.#withDeadline(to, header, options.timeoutMs) : header;
-    return this.#reach(to, options.timeoutMs, (peer) => transport.open(peer, name, encode(sent), options));
-  }
-
-  /** Always reads the clock, because an expired stream gets no second attempt. */
-  async #withDeadline(to: NodeId, header: unknown, timeoutMs: number): Promise<unknown> {
-    await this.#readClock(to, timeoutMs);
-    return withDeadline(header, this.#clocks.after(to, timeoutMs));
+    const open = (sent: unknown): Promise<Duplex> =>
+      this.#reach(to, options.timeoutMs, (peer) => transport.open(peer, name, encode(sent), options));
+    if (!timedStreams.has(name)) return open(header);
+    // Always read the clock, because an expired stream gets no second attempt.
+    await this.#readClock(to, options.timeoutMs);
+    const deadline = this.#clocks.after(to, options.timeoutMs);
+    return this.#failAfterDeadline(to, open(withDeadline(header, deadline)), deadline, options.timeoutMs);
   }
 
   post(to: NodeId, channel: string, message: unknown): void {
@@ -325,6 +350,14 @@ export class Peers {
       unreachable("was not found in time"),
     ).then(attempt);
   }
+}
+
+function noFields(): Uint8Array {
+  return encode({});
+}
+
+function hasCode(error: unknown, code: TransportError["info"]["code"]): boolean {
+  return error instanceof TransportError && error.info.code === code;
 }
 
 function withDeadline(request: unknown, deadline: RunTime | undefined): unknown {
