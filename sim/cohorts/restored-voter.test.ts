@@ -211,6 +211,23 @@ test("a replicated volume continues by itself after its sole voter's database is
   expect(fleet.files()).toContain("later");
 });
 
+test("a store continues after its sole voter is restored to a time when it was the learner", async () => {
+  await using fleet = await started(2);
+  const { world } = fleet;
+  await put(world, world.node(1), "first");
+  const [formerVoter, voter] = leaderFirst(world);
+  const restore = snapshot(world, voter);
+  await fleet.request((agent) => agent.fleet.availabilities.set(formerVoter.name, "draining"));
+  await agreed(fleet, ({ voters }) => voters.join() === voter.id);
+  await put(world, voter, "later");
+  restore();
+  await world.startAgent(voter);
+  // Each log now names the other machine as the only voter.
+  await agreed(fleet);
+  await put(world, voter, "next");
+  expect(keysIn(await agreed(fleet))).toEqual(["first", "later", "next"]);
+});
+
 test("a replica's node recovers a deployment that no disk has a log of", async () => {
   await using fleet = await started(2);
   const { world } = fleet;

@@ -23,6 +23,13 @@ export const restoredVoters: readonly Regression[] = [
     "return false;",
   ),
   row(
+    "a sole voter that is restored as a learner waits for its own learner",
+    "when it was the learner",
+    "core/bootstrap/recovery/quorum-recovery.ts",
+    "commitIndex !== undefined",
+    "false",
+  ),
+  row(
     "a restored sole voter accepts a write before it has asked its learner",
     "keeps the last write",
     "node/cohorts/cohort-member.ts",

@@ -89,6 +89,13 @@ export async function runRecoveryQuery(
       if (request.winner !== undefined) reportUnmerged(ports, group, request.winner);
       await cohortMembers.drop(group);
       return { kind };
+    case "reset": {
+      const member = cohortMembers.get(group);
+      // The log may have grown since the nodes were queried.
+      const { index = Infinity } = member?.remains() ?? {};
+      if (index < request.commitIndex) member?.resetAsSoleVoter(request.commitIndex, index);
+      return { kind };
+    }
     case "report-again":
       await ports.promiseTable.reportAgain(group);
       return { kind };

@@ -307,10 +307,8 @@ export class CohortMember {
     const lastIndex = this.#consensus.dumpLog().index;
     const outdated = (acknowledged: number): void => {
       // The group may have gained voters since the check began.
-      if (!this.#isSoleVoter || this.#soleVoterCheck === undefined || this.isClosed) return;
-      const event = { kind: "self-forgot", acknowledged, lastIndex } as const;
-      logConsensus(this.#ports.logger, this.#cohortRecord, event, true);
-      this.#ports.resetMember(this, "sole-voter");
+      if (this.#isSoleVoter && this.#soleVoterCheck !== undefined && !this.isClosed)
+        this.resetAsSoleVoter(acknowledged, lastIndex);
     };
     return new SoleVoterCheck(
       {
@@ -321,6 +319,13 @@ export class CohortMember {
       },
       { self: this.#options.self, group: this.id, lastIndex },
     );
+  }
+
+  /** Discards a rolled-back log that ends at `lastIndex`, in favor of another member's. */
+  resetAsSoleVoter(acknowledged: number, lastIndex: number): void {
+    const event = { kind: "self-forgot", acknowledged, lastIndex } as const;
+    logConsensus(this.#ports.logger, this.#cohortRecord, event, true);
+    this.#ports.resetMember(this, "sole-voter");
   }
 
   async #confirm(): Promise<boolean> {

@@ -137,6 +137,8 @@ export type RecoveryRequest =
   | { readonly kind: "propose"; readonly requestId: string; readonly change: LineageChange }
   /** Delete the group's local member, including its data on disk. `winner` is set at the end of a merge. */
   | { readonly kind: "drop"; readonly winner?: CohortRecord }
+  /** Reset the group's local member, which is the sole voter, if its log ends before `commitIndex` (C15). */
+  | { readonly kind: "reset"; readonly commitIndex: number }
   | { readonly kind: "report-again" }
   | { readonly kind: "check-link" }
   /**
@@ -171,6 +173,7 @@ export type RecoveryResponse =
   | { readonly kind: "ask-leader"; readonly reply: LeaderReply }
   | { readonly kind: "propose"; readonly isTaken: boolean }
   | { readonly kind: "drop" }
+  | { readonly kind: "reset" }
   | { readonly kind: "report-again" }
   /** `isLinked` is true if this machine's link is up and its gateway responds. */
   | { readonly kind: "check-link"; readonly isLinked: boolean }

@@ -276,6 +276,7 @@ export class RecoverySimulation {
       case "look":
       case "meet-fleet":
       case "report-again":
+      case "reset":
         return { kind };
       case "look-up":
         return {
