@@ -186,6 +186,7 @@ describe.skipIf(missing.length > 0)("a lab of two", () => {
     await fleet.lab("kill", voter);
     await fleet.untilDead(other, voter);
     expect(textOf((await stores.get(store, "commit", { stale: true }))?.bytes)).toBe("abc");
+    expect((await fleet.on(other, "store", "get", store.name, "commit")).errors).toContain("add --stale");
     const write = () => stores.put(store, "next", Buffer.from("def"), {});
     const refusal = await write().catch((error: unknown) => error);
     expect(refusal).toMatchObject({ problem: { code: "no-quorum" } });

@@ -104,7 +104,8 @@ function registerReads(store: StoreCommand, context: CliContext): void {
         const isNamed = command.getOptionValueSourceWithGlobals("namespace") === "cli";
         return show(context, flags, await stores.list(isNamed ? flags.namespace : undefined), formatStores);
       }
-      const view = await stores.values(storeTarget(name, flags.namespace), { prefix, stale });
+      const target = storeTarget(name, flags.namespace);
+      const view = await stores.values(target, { prefix, stale }).catch(suggestStale(stale));
       await show(context, flags, view, formatValues);
     });
   store
@@ -119,7 +120,7 @@ function registerReads(store: StoreCommand, context: CliContext): void {
       const { console } = context;
       const target = storeTarget(name, flags.namespace);
       const { stores } = connect(flags, context);
-      const value = await stores.get(target, key, { stale });
+      const value = await stores.get(target, key, { stale }).catch(suggestStale(stale));
       const what = `${storeName(target)}/${key}`;
       if (value === undefined)
         throw new ProblemError({
@@ -268,4 +269,13 @@ function formatValues({ values }: ValuesView): string {
       secret ? "yes" : "no",
     ]),
   );
+}
+
+/** Adds `--stale` to the advice for a store without a quorum. The agent cannot, since other commands lack it. */
+function suggestStale(isStale: boolean): (error: unknown) => never {
+  return (error) => {
+    if (isStale || !(error instanceof ProblemError) || error.problem.code !== "no-quorum") throw error;
+    const next = `add --stale to read a member's last known state; or ${error.problem.next ?? "try again"}`;
+    throw new ProblemError({ ...error.problem, next });
+  };
 }

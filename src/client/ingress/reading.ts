@@ -53,7 +53,6 @@ async function storeFaultAt(client: MusterClient): Promise<StoreFault | undefine
     return undefined;
   } catch (error) {
     if (!(error instanceof ProblemError)) throw error;
-    // Drop the API's hint to retry with a stale read, because renewing certificates needs writes.
     const { code, message } = error.problem;
     return code === "no-quorum"
       ? { code, message: `certificates cannot be issued or renewed: ${message}` }

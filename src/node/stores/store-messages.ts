@@ -90,12 +90,7 @@ export function hasMajority({ voters }: CohortRecord, view: FleetView): boolean 
  * Returns the error for a store whose leader did not respond. `mayBeDone` is true if a write may have reached
  * the leader.
  */
-export function noResponseProblem(
-  record: CohortRecord,
-  view: FleetView,
-  what: "read" | "write",
-  mayBeDone = false,
-): Problem {
+export function noResponseProblem(record: CohortRecord, view: FleetView, mayBeDone = false): Problem {
   const store = storeName(storeKeyOf(record));
   const marked = (problem: Problem): Problem => (mayBeDone ? withUnknownOutcome(problem) : problem);
   if (hasMajority(record, view))
@@ -107,10 +102,9 @@ export function noResponseProblem(
   const voters = record.voters.map(
     (id) => `${nodeNameOf(view, id)} is ${view.member(id)?.status ?? "unknown"}`,
   );
-  const stale = what === "read" ? "use a stale read to get a member's last known state; or " : "";
   return marked({
     code: "no-quorum",
     message: `the store ${store} has no quorum: too few of its Raft voters respond (${voters.join(", ")})`,
-    ...advise`${stale}bring a voter back; or make sure that the unreachable voters are powered off, then give up ${recoveryLoss(record)}: ${{ kind: "recover-store", store }}`,
+    ...advise`bring a voter back; or make sure that the unreachable voters are powered off, then give up ${recoveryLoss(record)}: ${{ kind: "recover-store", store }}`,
   });
 }

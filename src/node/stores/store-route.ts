@@ -163,9 +163,7 @@ export class StoreRoute {
     if (!record.ok) return record;
     const found = await appliedOnLeader(this.#ports, record.value, prefix);
     if (found.ok) return found;
-    return refused(
-      noResponseProblem(record.value, await locatedView(this.#ports, record.value.voters), "read"),
-    );
+    return refused(noResponseProblem(record.value, await locatedView(this.#ports, record.value.voters)));
   }
 
   /** Returns the store's cohort record, after creating the store if it does not exist. */
@@ -275,9 +273,7 @@ export class StoreRoute {
     // Do not retry if the write may have been applied: a recovered cohort may have the write but not its
     // request ID, and would apply it twice.
     if (response.error.isStale && !mayBeDone) return refused(movedStore(storeKeyOf(record)));
-    return refused(
-      noResponseProblem(record, await locatedView(this.#ports, record.voters), "write", mayBeDone),
-    );
+    return refused(noResponseProblem(record, await locatedView(this.#ports, record.voters), mayBeDone));
   }
 
   /** With `isStale`, falls back to a member's copy: soon, or with `isPatient` only if no leader is likely. */
@@ -313,7 +309,7 @@ export class StoreRoute {
     const [newest] = (await Promise.all(pending))
       .flatMap((response) => (response.kind === "done" ? [response.value] : []))
       .sort((a, b) => Number(b.isDeleted) - Number(a.isDeleted) || b.state.version - a.state.version);
-    return newest === undefined ? refused(noResponseProblem(record, view, "read")) : toOutcome(newest);
+    return newest === undefined ? refused(noResponseProblem(record, view)) : toOutcome(newest);
   }
 
   /**

@@ -138,7 +138,6 @@ export class Stores implements StoresApi {
         noResponseProblem(
           record.value,
           await locatedView(this.#ports, record.value.voters),
-          "write",
           response.error.mayBeDone,
         ),
       );
