@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import type * as v from "valibot";
 import type { Clock } from "../../ports/clock.ts";
-import type { Transport, Duplex } from "../../ports/transport.ts";
+import { TransportError, type Transport, type Duplex } from "../../ports/transport.ts";
 import { decode, encode } from "../../wire/encoding/codec.ts";
 import { timingOf } from "../../wire/rpc/deadlines.ts";
 import { methods } from "../../wire/rpc/methods.ts";
@@ -20,7 +20,9 @@ class ManualClock implements Clock {
   }
   now = (): number => this.ms;
   wallMs = (): number => 0;
-  at = (): (() => void) => () => {};
+  at =
+    (_when: number, _callback: () => void): (() => void) =>
+    () => {};
 }
 
 /** Two nodes whose clocks have different origins. `deliver` stands for the network. */
@@ -166,6 +168,30 @@ test.each(["callerClock", "receiverClock"] as const)(
     pair[clock].ms += 3_600_000;
     expect(await pair.send()).toBe("applied");
     expect(pair.applied).toBe(2);
+  },
+);
+
+test.each([
+  ["its receiver", "b", 0],
+  ["only a relay", "relay", timeoutMs],
+])(
+  "a broken call waits for its deadline unless its receiver has exited: %s refuses",
+  async (_who, peer, waitMs) => {
+    const pair = new Pair();
+    const { callerClock } = pair;
+    await pair.send();
+    const startedAt = callerClock.ms;
+    callerClock.at = (when, callback) => {
+      callerClock.ms = when;
+      queueMicrotask(callback);
+      return () => {};
+    };
+    pair.deliver = (name) =>
+      Promise.reject(
+        new TransportError("", { code: name === method.name ? "unreachable" : "refused", peer }),
+      );
+    expect(await pair.send()).toBe("unknown");
+    expect(callerClock.ms - startedAt).toBe(waitMs);
   },
 );
 

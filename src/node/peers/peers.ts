@@ -251,10 +251,11 @@ export class Peers {
     try {
       return await sending;
     } catch (error) {
-      if (deadline === undefined || !hasCode(error, "unreachable") || clock.now() >= endsAt) throw error;
+      const isBroken = error instanceof TransportError && error.info.code === "unreachable";
+      if (deadline === undefined || !isBroken || clock.now() >= endsAt) throw error;
       const hasEnded = await this.#sendTimed(to, methods.clock.name, noFields, endsAt - clock.now()).then(
         ({ run }) => run !== deadline.run,
-        (cause: unknown) => hasCode(cause, "refused"),
+        (cause: unknown) => isRefusedBy(to, cause),
       );
       if (!hasEnded) await pause(clock, endsAt - clock.now());
       throw error;
@@ -356,8 +357,9 @@ function noFields(): Uint8Array {
   return encode({});
 }
 
-function hasCode(error: unknown, code: TransportError["info"]["code"]): boolean {
-  return error instanceof TransportError && error.info.code === code;
+/** A refusal by a relay says nothing about the node behind it. */
+function isRefusedBy(node: NodeId, error: unknown): boolean {
+  return error instanceof TransportError && error.info.code === "refused" && error.info.peer === node;
 }
 
 function withDeadline(request: unknown, deadline: RunTime | undefined): unknown {

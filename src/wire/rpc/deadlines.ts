@@ -140,10 +140,13 @@ const byKey: ReadonlyMap<string, Timing> = new Map(Object.entries(timings));
 const byName = new Map(Object.entries(methods).map(([key, { name }]) => [String(name), byKey.get(key)]));
 
 const mergeSchema = v.object({ change: v.object({ kind: v.literal("met") }) });
+const keysSchema = v.object({ chain: v.object({}) });
 
 /** The methods outside the table exchange directory records, which merge in any order. */
 export function timingOf(name: string, request: unknown): Timing {
   // A merge of two lineages names its spec version, so it is safe at any time.
   if (name === methods.change.name && v.is(mergeSchema, request)) return "none";
+  // A request without keys only reads them.
+  if (name === methods.keys.name && !v.is(keysSchema, request)) return "none";
   return byName.get(name) ?? "none";
 }
