@@ -211,22 +211,30 @@ test("a replicated volume continues by itself after its sole voter's database is
   expect(fleet.files()).toContain("later");
 });
 
-test("a store continues after its sole voter is restored to a time when it was the learner", async () => {
-  await using fleet = await started(2);
-  const { world } = fleet;
-  await put(world, world.node(1), "first");
-  const [formerVoter, voter] = leaderFirst(world);
-  const restore = snapshot(world, voter);
-  await fleet.request((agent) => agent.fleet.availabilities.set(formerVoter.name, "draining"));
-  await agreed(fleet, ({ voters }) => voters.join() === voter.id);
-  await put(world, voter, "later");
-  restore();
-  await world.startAgent(voter);
-  // Each log now names the other machine as the only voter.
-  await agreed(fleet);
-  await put(world, voter, "next");
-  expect(keysIn(await agreed(fleet))).toEqual(["first", "later", "next"]);
-});
+test.each(["stays connected", "is cut off at the handover"])(
+  "a store continues after its sole voter is restored to when it was the learner, if the former voter %s",
+  async (fate) => {
+    await using fleet = await started(2);
+    const { world } = fleet;
+    await put(world, world.node(1), "first");
+    const [former, voter] = leaderFirst(world);
+    const restore = snapshot(world, voter);
+    const { fleet: nodes } = defined(former.agent, "an agent");
+    const member = defined(former.agent?.cohorts()[0], "a member");
+    void nodes.availabilities.set(former.name, "draining");
+    while (member.isLeader || member.status().voters.includes(former.id)) await world.run(0.25);
+    // The cohort's state lists the new voter one entry later than Raft does.
+    if (fate !== "stays connected") isolate(world, former);
+    await world.run(2_000);
+    restore();
+    world.net.healAll();
+    await world.startAgent(voter);
+    // Each log now names the other machine as the only voter.
+    await agreed(fleet);
+    await put(world, voter, "next");
+    expect(keysIn(await agreed(fleet))).toEqual(["first", "next"]);
+  },
+);
 
 test("a replica's node recovers a deployment that no disk has a log of", async () => {
   await using fleet = await started(2);

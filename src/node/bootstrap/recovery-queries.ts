@@ -93,7 +93,8 @@ export async function runRecoveryQuery(
       const member = cohortMembers.get(group);
       // The log may have grown since the nodes were queried.
       const { index = Infinity } = member?.remains() ?? {};
-      if (index < request.commitIndex) member?.resetAsSoleVoter(request.commitIndex, index);
+      if (member?.isLeaderless === true && index < request.commitIndex)
+        member.resetAsSoleVoter(request.commitIndex, index);
       return { kind };
     }
     case "report-again":

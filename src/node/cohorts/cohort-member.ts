@@ -123,7 +123,8 @@ export class CohortMember {
   readonly #role: MemberRole;
   readonly #snapshots: Snapshots;
   readonly peers: GroupPeers;
-  #isSoleVoter = false;
+  /** The voter, if the applied Raft configuration has only one. */
+  soleVoter: NodeId | undefined;
   /** Set from a restart until the member receives a message while the group has other voters. */
   #soleVoterCheck: SoleVoterCheck | undefined;
   /** The newest fleet state, if the cohort has not received it yet. */
@@ -219,6 +220,10 @@ export class CohortMember {
   /** The leader according to this member. */
   get leader(): NodeId | undefined {
     return this.#role.leader;
+  }
+
+  get #isSoleVoter(): boolean {
+    return this.soleVoter === this.#options.self;
   }
 
   get standing(): Standing {
@@ -541,7 +546,7 @@ export class CohortMember {
 
   #configChanged(conf: ConfState): void {
     const voters = new Set([...conf.voters, ...conf.votersOutgoing]);
-    this.#isSoleVoter = voters.size === 1 && voters.has(this.#options.self);
+    [this.soleVoter] = voters.size === 1 ? voters : [];
     this.peers.changed(conf);
     this.feed({
       kind: "config",

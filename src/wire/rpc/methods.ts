@@ -245,6 +245,8 @@ const remainsResponseSchema = v.object({
       decided: v.exactOptional(countSchema),
       /** The last committed spec version, if the other voters may replace the later versions in `state`. */
       committedVersion: v.exactOptional(countSchema),
+      /** Set if the node's Raft configuration has one voter. */
+      soleVoter: v.exactOptional(idSchema),
       state: v.instance(Uint8Array),
     }),
   ),

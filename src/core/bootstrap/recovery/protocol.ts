@@ -71,11 +71,17 @@ export type VoterResponse =
 /** One node's surviving state of a deployment. */
 export interface NodeRemains {
   readonly node: NodeId;
-  readonly log:
-    (KeptLog & Omit<NewestLog, "node"> & { readonly group: GroupId; readonly term: number }) | undefined;
+  readonly log: RemainingLog | undefined;
   /** The node has a log that it may be able to use after a restart. */
   readonly isQuarantined?: true;
   readonly held: readonly HeldInstance[];
+}
+
+interface RemainingLog extends KeptLog, Omit<NewestLog, "node"> {
+  readonly group: GroupId;
+  readonly term: number;
+  /** Set if the node's Raft configuration has one voter. */
+  readonly soleVoter?: NodeId;
 }
 
 /** The newest surviving log. */
@@ -137,7 +143,7 @@ export type RecoveryRequest =
   | { readonly kind: "propose"; readonly requestId: string; readonly change: LineageChange }
   /** Delete the group's local member, including its data on disk. `winner` is set at the end of a merge. */
   | { readonly kind: "drop"; readonly winner?: CohortRecord }
-  /** Reset the group's local member, which is the sole voter, if its log ends before `commitIndex` (C15). */
+  /** Reset the group's local member, if it has no leader and its log ends before `commitIndex` (C15). */
   | { readonly kind: "reset"; readonly commitIndex: number }
   | { readonly kind: "report-again" }
   | { readonly kind: "check-link" }

@@ -180,6 +180,8 @@ export class QuorumRecovery {
     const { send, group, isForgotten, contest, end } = attempt;
     if (typeof gathered === "string") return end();
     const { left, candidates } = gathered;
+    const commitIndex = this.#lostAsSoleVoter(left);
+    if (commitIndex !== undefined) return send({ kind: "reset", commitIndex }, end);
     // The voters may have come back in the meantime.
     if (!hasLostMajority(left)) return end();
     // If all lost voters are dead and none has lost its state, leave the recovery to `MajorityWatch`, which
@@ -189,23 +191,19 @@ export class QuorumRecovery {
     if (!isForgotten && candidates === undefined) return this.#recover(attempt, gathered, false);
     // Check for a leader first: another member may have completed the voter change and been elected (rules A9
     // and A10).
-    send({ kind: "poll", cohort: { group, voters: candidates ?? left.voters } }, (_here, { responses }) => {
-      if (anyHasLeader(responses)) return end();
-      const commitIndex = this.#lostAsSoleVoter(left);
-      if (commitIndex !== undefined) return send({ kind: "reset", commitIndex }, end);
-      this.#recover(attempt, gathered, this.#hasEnded(left, responses));
-    });
+    send({ kind: "poll", cohort: { group, voters: candidates ?? left.voters } }, (_here, { responses }) =>
+      anyHasLeader(responses) ? end() : this.#recover(attempt, gathered, this.#hasEnded(left, responses)),
+    );
   }
 
   /**
-   * C15: returns the commit index that this node's log lacks, if this node is the sole voter. A log that was
-   * rolled back to before its promotion holds no election, so only the reset and A11 end the wait.
+   * C15: returns a commit index that this node has lost as the sole voter, if any. A log that was rolled back
+   * to before its promotion holds no election, so only the reset and A11 end the wait.
    */
-  #lostAsSoleVoter({ record, voters, remains }: SurvivingState): number | undefined {
-    if (voters.length !== 1 || voters[0] !== this.#self) return undefined;
+  #lostAsSoleVoter({ record, remains }: SurvivingState): number | undefined {
     const logs = remains.flatMap(({ node, log }) => (log?.group === record.group ? { ...log, node } : []));
-    const own = logs.find(({ node }) => node === this.#self);
-    return logs.find(({ decided }) => decided > (own?.index ?? Infinity))?.decided;
+    const { index = Infinity } = logs.find(({ node }) => node === this.#self) ?? {};
+    return logs.find(({ soleVoter, decided }) => soleVoter === this.#self && decided > index)?.decided;
   }
 
   /** A11: returns true if no machine can lead the cohort or a successor, and none has a newer log. */

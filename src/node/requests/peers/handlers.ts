@@ -211,7 +211,8 @@ function installCohortHandlers(ports: HandlerPorts): void {
     if (group !== undefined && cohortMembers.isQuarantined(group))
       return { held, isQuarantined: true } as const;
     if (member === undefined || left === undefined) return { held };
-    return { held, newest: { group: member.id, ...left, state: snapshotDataOf(left.state) } };
+    const sole = omitUndefined({ soleVoter: member.soleVoter });
+    return { held, newest: { group: member.id, ...left, ...sole, state: snapshotDataOf(left.state) } };
   });
   peers.handle(methods.lead, async (_from, { group }) => {
     await (await cohortMembers.joined(group))?.lead();
