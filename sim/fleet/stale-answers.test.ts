@@ -194,6 +194,21 @@ test("a new machine that has not reached its fleet does not deny that a store ex
   expect(await markedOf(joining, paths)).toEqual([]);
 });
 
+test("a new machine does not deny that a store exists if the older machine dies just after the join", async () => {
+  const { first } = await boot({ nodes: 1 });
+  const joining = world.addNode();
+  await process.settle(world.startAgent(joining));
+  await world.until(() => agentOf(joining).discovery.known(first.id) !== undefined, 1_000, 0.1);
+  world.powerOff(first);
+  await process.run(20_000);
+  for (const words of ["store get flags mode", "store rm flags mode", "store set flags mode new"])
+    expect((await muster(joining, words)).errors).toMatch(/cannot determine whether|may already exist/);
+  await process.settle(world.startAgent(first));
+  await process.run(5_000);
+  expect(await muster(joining, "store get flags mode")).toMatchObject({ code: 0, out: "old" });
+  expect((await muster(joining, "store get other mode")).errors).toContain("has no key");
+});
+
 test("a leader that a minority has recovered says that the others may have later changes", async () => {
   const { last } = await boot({ recoverAfterMs: 3_000 });
   await isolate(last);

@@ -36,6 +36,7 @@ import { bootstrapCohort, type BootstrapPorts } from "../bootstrap/bootstrap-nod
 import { missingDirectoryNodes, lookUp } from "../requests/deployments/look-up.ts";
 import { successionOfRestore } from "../../core/bootstrap/succession.ts";
 import { successionOf } from "../bootstrap/succession.ts";
+import { queryWitnesses } from "../bootstrap/witnesses.ts";
 import { KeyedMutex } from "../../model/keyed-mutex.ts";
 import type { Read } from "./store-members.ts";
 import {
@@ -117,9 +118,10 @@ export class StoreRoute {
 
   /**
    * Returns the store's cohort record. Fails with `not-found` only if the store certainly does not exist,
-   * because a client that finds no store assumes that it is running for the first time.
+   * because a client that finds no store assumes that it is running for the first time. With `mayCreate`,
+   * the creation that follows makes the last check.
    */
-  async cohortRecordOf(store: StoreKey): Promise<Outcome<CohortRecord, Problem>> {
+  async cohortRecordOf(store: StoreKey, mayCreate = false): Promise<Outcome<CohortRecord, Problem>> {
     const id = storeIdOf(store);
     // Wait for pending creations: just after a recovery, this node has its member of the old cohort and may
     // still be creating its member of the new cohort.
@@ -135,7 +137,18 @@ export class StoreRoute {
     if (record !== undefined) return record.deleted ? refused(noStore(store)) : ok(record);
     if (this.#ports.membership.newcomer.isCutOff) return refused(unknownToNewNode(store));
     const silent = missingDirectoryNodes(this.#ports.discovery, id, read);
-    return refused(silent.length === 0 ? noStore(store) : unknownStore(store, silent));
+    if (silent.length > 0) return refused(unknownStore(store, silent));
+    return refused(
+      mayCreate || (await this.#isUnusedByOlderNodes(id)) ? noStore(store) : unknownToNewNode(store),
+    );
+  }
+
+  /** New machines may lack directory records, so a new machine also needs half of the older ones to deny a store. */
+  async #isUnusedByOlderNodes(id: DeploymentId): Promise<boolean> {
+    if (!this.#ports.membership.newcomer.expectsOlderMembers) return true;
+    const kinds = (await queryWitnesses(this.#ports, id)).responses.map(({ kind }) => kind);
+    const count = (wanted: (typeof kinds)[number]): number => kinds.filter((kind) => kind === wanted).length;
+    return count("cohort") === 0 && count("none") >= Math.max(1, count("silent"));
   }
 
   /**
@@ -183,13 +196,13 @@ export class StoreRoute {
     const createAndUse = async (): Promise<Outcome<T, Problem>> => {
       const created = await this.create(store, request);
       if (!created.ok && isRepeatAfterDeletion(created.error)) return created;
-      const found = created.ok ? await this.cohortRecordOf(store) : created;
+      const found = created.ok ? await this.cohortRecordOf(store, true) : created;
       if (found.ok) return use(found.value);
       return found.error.code === "not-found" ? refused(movedStore(store)) : found;
     };
     return writeToCohort(this.#ports.clock, request.deadline, {
       lookUp: async () => {
-        const found = await this.cohortRecordOf(store);
+        const found = await this.cohortRecordOf(store, withoutStore?.() === undefined);
         if (!found.ok && found.error.code !== "not-found") return found;
         return ok({ record: found.ok ? found.value : undefined });
       },
