@@ -367,6 +367,24 @@ test("C10: a voter that lost acknowledged entries refuses to vote, and the leade
   expect(blank.machine.status()).toMatchObject({ commit: 4, conf: { voters: ["a", "c"], learners: ["b"] } });
 });
 
+test("C10: a leader steps down if most voters have lost entries, although they respond to heartbeats", () => {
+  const [a, , , members] = electFirst(["a", "b", "c"]);
+  a.step({ kind: "propose", data: bytes("x") }, 1);
+  deliver(members, 1);
+  const everybody = [a, ...["b", "c"].map((id) => new TestMember(id, joiningState(), 1))];
+  for (let now = tickMs; now < 5 * electionTicks * tickMs; now += tickMs) {
+    a.step({ kind: "timeout" }, now);
+    deliver(everybody, now);
+    // On a slow link, a heartbeat's response can always be the last message before the check of the quorum.
+    const { term } = a.machine.status();
+    for (const from of ["b", "c"]) {
+      const message = { kind: "heartbeat-response", from, to: "a", term, readSequence: 0 } as const;
+      a.step({ kind: "message", from, message }, now);
+    }
+  }
+  expect(a.effects).toContainEqual({ kind: "event", event: { kind: "quorum-lost", term: 2 } });
+});
+
 test("C11: a restarted voter does not vote during its first election timeout", () => {
   const [, b] = electFirst(["a", "b", "c"]);
   const machine = new ConsensusMachine(

@@ -143,7 +143,8 @@ function handleLostEntries(raft: RaftState, progress: Progress, from: MemberId):
 }
 
 function handleHeartbeatResponse(raft: RaftState, progress: Progress, response: HeartbeatResponse): void {
-  progress.isRecentlyActive = true;
+  // A voter that has lost entries still responds, but must not keep the leader in office (C10).
+  progress.isRecentlyActive = progress.isLearner || progress.denials <= denialsMax;
   progress.isFlowPaused = false;
   if (progress.match < raft.log.lastIndex || progress.mode === "probe")
     maybeSendAppend(raft, response.from, true);
