@@ -25,6 +25,16 @@ test("a claim succeeds after the timeout when directory nodes do not respond", (
   expect(claims.takeFinished(300, nothing)).toEqual([{ requestId: 7, record: own.record, isCertain: false }]);
 });
 
+test("a released reservation stays if a rival has seen it, so that all claimants count the same votes", () => {
+  const directoryNode = new Claims({ claimMs: 5_000, getTimeoutMs: 300 });
+  const ownerFor = (founder: string, now: number) =>
+    directoryNode.admit(cohortRecordOf(founder), undefined, now);
+  expect([ownerFor("a", 0), ownerFor("b", 1), ownerFor("a", 2)]).toEqual([own, own, own]);
+  directoryNode.release(own.record);
+  expect(ownerFor("c", 3)).toEqual(own);
+  expect(ownerFor("b", 5_002)).toEqual(other);
+});
+
 test("a directory node refuses a claim if it has a rival's published record, even one that would lose the merge", () => {
   const directoryNode = new Claims({ claimMs: 5_000, getTimeoutMs: 300 });
   expect(directoryNode.admit(own.record, other.record, 0)).toEqual({

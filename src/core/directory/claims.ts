@@ -18,6 +18,13 @@ export interface ClaimResponse {
   readonly isPublished: boolean;
 }
 
+interface Reservation {
+  readonly record: DirectoryRecord;
+  readonly endsAt: Instant;
+  /** True once a rival has been told of this reservation. */
+  isContested: boolean;
+}
+
 interface PendingClaim {
   readonly requestId: number;
   readonly record: DirectoryRecord;
@@ -44,7 +51,7 @@ export class Claims {
   readonly #claimMs: number;
   readonly #waitMs: number;
   /** In order of expiry. */
-  readonly #granted = new Map<string, { readonly record: DirectoryRecord; readonly endsAt: Instant }>();
+  readonly #granted = new Map<string, Reservation>();
   readonly #pending = new Map<number, PendingClaim>();
   leewayMs = 0;
 
@@ -57,21 +64,29 @@ export class Claims {
   admit(record: DirectoryRecord, held: DirectoryRecord | undefined, now: Instant): ClaimResponse {
     if (held !== undefined && isTaken(record, held)) return { record: held, isPublished: true };
     const first = this.#granted.get(refText(record));
-    if (first !== undefined && first.endsAt > now && isRival(first.record, record))
+    const isValid = first !== undefined && first.endsAt > now;
+    if (isValid && isRival(first.record, record)) {
+      first.isContested = true;
       return { record: first.record, isPublished: false };
+    }
+    const isContested = isValid && first.isContested && isSameCreation(first.record, record);
     for (const [id, { endsAt }] of this.#granted) {
       if (endsAt > now) break;
       this.#granted.delete(id);
     }
     this.#granted.delete(refText(record));
     if (this.#granted.size < grantedMax)
-      this.#granted.set(refText(record), { record, endsAt: now + this.#claimMs });
+      this.#granted.set(refText(record), { record, endsAt: now + this.#claimMs, isContested });
     return { record, isPublished: false };
   }
 
-  /** Releases a claim whose creation was abandoned. */
+  /**
+   * Releases a claim whose creation was abandoned. A contested reservation stays until it expires, because two
+   * claimants that count different reservations could both win.
+   */
   release(record: DirectoryRecord): void {
-    if (isSameCreation(this.#granted.get(refText(record))?.record, record))
+    const first = this.#granted.get(refText(record));
+    if (first?.isContested === false && isSameCreation(first.record, record))
       this.#granted.delete(refText(record));
   }
 

@@ -278,7 +278,8 @@ describe("puts and gets", () => {
               (effect) => effect.kind === "claim-done" && effect.requestId === requestId,
             );
             if (reply === undefined) return world.at(0.1, response);
-            if (reply.kind !== "claim-done" || founderOf(reply.record) !== node.id) return;
+            if (reply.kind !== "claim-done" || founderOf(reply.record) !== node.id)
+              return world.feed(node, { kind: "unclaim", record });
             published.push(record);
             world.feed(node, { kind: "put", requestId: 1_000_000, record });
           };
@@ -306,7 +307,6 @@ describe("puts and gets", () => {
       record: { entries: [{ founder: first.id }] },
       isCertain: true,
     });
-    expect(world.claimed(second, ofSecond)).toMatchObject({ record: { entries: [{ founder: first.id }] } });
     world.feed(first, { kind: "unclaim", record: ofFirst });
     world.run(20);
     expect(world.claimed(second, ofSecond)).toMatchObject({
