@@ -145,6 +145,7 @@ export async function replicationStorm(options: ReplicationStormOptions): Promis
     const loss = round === 2 ? profile.loss : undefined;
     if (loss !== undefined) {
       await injector.finish();
+      if (user.mayBeAbsent) await user.finish();
       if (!(await converge(fleet))) break;
       await loss(fleet, user, injector);
     }

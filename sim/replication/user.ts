@@ -24,6 +24,8 @@ export class User {
   #storageBytes = gibibyte;
   #requests = 0;
   #deletedAt = -Infinity;
+  /** True if the declaration after a deletion or a stop was refused. */
+  mayBeAbsent = false;
 
   readonly actions = {
     update: () => {
@@ -154,7 +156,8 @@ export class User {
 
   async #declareLater(): Promise<boolean> {
     await this.#fleet.run(this.#fleet.pick([0, 1_000, 8_000]));
-    return this.declare();
+    this.mayBeAbsent = !(await this.declare());
+    return !this.mayBeAbsent;
   }
 
   async #endDrains(): Promise<void> {
