@@ -119,17 +119,18 @@ export const faults = {
 
 /** Faults of a machine that keeps its power. Each returns the function that ends it. */
 const diskFaults = {
-  "hung disk": ({ rng, world }, { disks, agent, life, name }) => {
+  "hung disk": ({ rng, world }, node) => {
+    const { disks, agent, life, name } = node;
     disks.isDiskHung = true;
     // The agent's database is usually on the same disk, and a commit blocks the whole agent.
-    const pausesAgent = rng.int(2) === 0 && agent !== undefined;
-    if (pausesAgent) {
+    if (rng.int(2) === 0 && agent !== undefined) {
       world.trace(`the agent of ${name} hangs with its disk`);
       life.stop();
     }
     return () => {
       disks.isDiskHung = false;
-      if (pausesAgent) life.resume();
+      // An overlapping fault may have paused the agent.
+      node.life.resume();
     };
   },
   "hung daemon": (_fleet, { disks }) => {

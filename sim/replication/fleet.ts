@@ -62,7 +62,7 @@ export class Fleet implements AsyncDisposable {
       recoverAfterMs: 5_000,
       ...(trace === undefined ? {} : { trace }),
       doubles: {
-        transport: (real, node) => this.#withLateCalls(real, node),
+        transport: (real, node) => this.#withLateCalls(this.#withHungAgents(real), node),
         runtime: (real, node) => this.#withWriters(real, node),
         disks: (real, node) => this.#observed(real, node),
       },
@@ -152,6 +152,18 @@ export class Fleet implements AsyncDisposable {
       if (isNew) void runWriter(node, container, this.checker, this.rng);
     };
     return { ...runtime, start };
+  }
+
+  /** Only the kernel responds to a probe of an agent that hangs with its disk. */
+  #withHungAgents(transport: Transport): Transport {
+    const probe: Transport["probe"] = async (to, options) => {
+      const outcome = await transport.probe(to, options);
+      const node = this.world.nodes.find(({ id }) => id === to.id);
+      return outcome === "answered" && node?.life.isStopped === true && node.disks.isDiskHung
+        ? "accepted"
+        : outcome;
+    };
+    return { ...transport, probe };
   }
 
   #withLateCalls(transport: Transport, { life }: SimulatedNode): Transport {
