@@ -276,6 +276,31 @@ test.each(seeds(3, 12))(
   },
 );
 
+test("two former voters with older disks do not outvote a voter that has a leader", async () => {
+  await using fleet = await started(5);
+  const { world } = fleet;
+  await put(world, world.node(1), "first");
+  const [intact] = leaderFirst(world);
+  const member = defined(intact.agent?.cohorts()[0], "a member");
+  const others = world.live.filter((node) => node !== intact && member.status().voters.includes(node.id));
+  const restores = others.map((node) => snapshot(world, node));
+  for (const node of others) {
+    world.powerOff(node);
+    await fleet.until("a new voter", () => !member.status().voters.includes(node.id), 600_000);
+    await world.run(2_000);
+  }
+  await put(world, intact, "later");
+  for (const restore of restores) restore();
+  for (const node of others) await world.startAgent(node);
+  // Only the directory nodes could tell the two that they were removed.
+  for (const node of world.live)
+    if (node !== intact && !others.includes(node)) for (const { id } of others) world.net.cut(node.id, id);
+  await world.run(20_000);
+  expect(fleet.lines.filter((line) => line.includes("were rolled back"))).toEqual([]);
+  expect(others.filter(({ agent }) => agent?.cohorts().some(({ isLeader }) => isLeader))).toHaveLength(0);
+  expect(keysIn(defined(intact.agent?.cohorts()[0]?.state, "a state"))).toEqual(["first", "later"]);
+});
+
 test.each(seeds(4, 12))(
   "seed %d: the members agree and report a conflict after two voters have outvoted an absent one",
   async (seed) => {

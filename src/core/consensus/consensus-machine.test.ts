@@ -385,6 +385,20 @@ test("C10: a leader steps down if most voters have lost entries, although they r
   expect(a.effects).toContainEqual({ kind: "event", event: { kind: "quorum-lost", term: 2 } });
 });
 
+test("C17: a voter that has a leader rejects a candidate that lacks committed entries, and ignores others", () => {
+  const [a, b, , members] = electFirst(["a", "b", "c"]);
+  a.step({ kind: "propose", data: bytes("x") }, 1);
+  deliver(members, 1, ["c"]);
+  const { term, commit } = b.machine.status();
+  const responsesTo = (lastIndex: number) => {
+    const request = { from: "c", to: "b", lastIndex, lastTerm: term, reason: "timeout" } as const;
+    b.step({ kind: "message", from: "c", message: { kind: "pre-vote", term: term + 1, ...request } }, 1);
+    return b.outgoing.splice(0);
+  };
+  expect(responsesTo(commit)).toEqual([]);
+  expect(responsesTo(commit - 1)).toMatchObject([{ kind: "pre-vote-response", rejected: true, commit }]);
+});
+
 test("C11: a restarted voter does not vote during its first election timeout", () => {
   const [, b] = electFirst(["a", "b", "c"]);
   const machine = new ConsensusMachine(

@@ -185,14 +185,14 @@ export function withdrawIfOutdated(raft: RaftState, { commit, commitTerm }: Vote
 }
 
 /**
- * Rejects a candidate that lacks committed entries, although this member has just restarted and ignores other
- * candidates (invariant C17).
+ * Rejects a candidate that lacks committed entries, although this member ignores other candidates because it
+ * has a leader or has just restarted (invariant C17).
  */
 export function rejectIfOutdated(raft: RaftState, { kind, from, lastIndex, lastTerm }: VoteRequest): void {
   const { log } = raft;
   const commitTerm = log.term(log.committed) ?? 0;
   const isOutdated = commitTerm > lastTerm || (commitTerm === lastTerm && log.committed > lastIndex);
-  if (raft.voteDelayTicks > 0 && isOutdated) raft.respondToVote(`${kind}-response`, from, undefined);
+  if (raft.options.yieldsToBetter && isOutdated) raft.respondToVote(`${kind}-response`, from, undefined);
 }
 
 function handleVoteResponse(raft: RaftState, response: VoteResponse): void {
