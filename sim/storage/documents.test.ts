@@ -314,3 +314,28 @@ test("a list is complete or fails, even when no node with the index responds", a
   expect(sizes).toContain("failed");
   expect(sizes).not.toContain(0);
 });
+
+test.each(["read", "write"])(
+  "a %s recovers a document whose only member was restored to before its creation",
+  async (request) => {
+    await boot(2);
+    await world.run(12_000);
+    const [voter, other] = [world.node(1), world.node(2)];
+    const image = voter.disk.image();
+    await put(voter, "default/notes", "first");
+    const { id: group, isLeader } = defined(voter.agent?.cohorts()[0], "a member");
+    expect(isLeader).toBe(true);
+    world.powerOff(voter);
+    voter.disk.restore(image);
+    // The other machine has only the cohort record.
+    world.killAgent(other);
+    for (const table of ["snapshots", "hard-states"] as const) other.disk.records.get(table)?.delete(group);
+    other.disk.logs.delete(group);
+    for (const node of [voter, other]) await world.startAgent(node);
+    await world.run(3_000);
+    if (request === "write") await put(voter, "default/notes", "second");
+    else await get(voter, "default/notes");
+    await world.run(3_000);
+    expect(await get(voter, "default/notes")).toBe(request === "write" ? "second" : "first");
+  },
+);

@@ -208,7 +208,7 @@ export class Modules {
     this.recovery = new Recovery(bootstrapPorts, { recoverAfterMs: options.recoverAfterMs });
     this.reporter = this.#createReporter(cohortRecordOf);
     this.stores = new Stores({ ...bootstrapPorts, recovery: this.recovery });
-    this.documents = new Documents(bootstrapPorts);
+    this.documents = new Documents({ ...bootstrapPorts, recovery: this.recovery });
     this.csi = new CsiVolumes({ ...parts, stores: this.stores, mayBeClone: this.#mayBeClone }, options);
     const repository = new ConfigRepository(new ConfigValues(this.stores, ports.entropy), parts);
     this.requests = openRequests(

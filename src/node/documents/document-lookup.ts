@@ -6,6 +6,7 @@ import type { Problem } from "../../model/problems/problem.ts";
 import type { DocumentKey } from "../../model/storage/document.ts";
 import { deploymentIdOf, documentCohortName } from "../../wire/encoding/digest.ts";
 import type { BootstrapPorts } from "../bootstrap/bootstrap-node.ts";
+import type { Recovery } from "../bootstrap/recovery.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 import { locatedView } from "../cohorts/views/located-view.ts";
 import { documentIndexRefOf } from "../fleet/directory/cohort-records.ts";
@@ -18,6 +19,8 @@ import type { Witnessed } from "../fleet/directory/read-result.ts";
 import type { SecretKeys } from "../fleet/trust/secret-keys.ts";
 
 export interface DocumentsPorts extends BootstrapPorts {
+  /** If all members have lost their state, only a request notices it. */
+  readonly recovery: Pick<Recovery, "forgotten">;
   readonly writes: PendingWrites;
   readonly view: FleetView;
   readonly seal: FileSeal;

@@ -143,6 +143,7 @@ export class Documents implements DocumentsApi {
     const isSucceeded = next?.deleted === false && next.group !== record.group;
     const later = isSucceeded ? await readFromCohort(this.#ports, next, part) : first;
     const read = later ?? (first?.isDeleted === false ? first : undefined);
+    if (read === undefined) this.#ports.recovery.forgotten(record);
     if (read?.isStale !== false) options?.onStale?.();
     return read;
   }
