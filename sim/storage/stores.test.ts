@@ -278,3 +278,9 @@ test("an idle watch transfers no keys, reports none as deleted, and delivers the
   reading.abort();
   await world.settle(over, 20_000);
 });
+
+test("new machines with partial views report a store as absent once an older machine confirms it", async () => {
+  await bootWorld({ seed: 1, nodes: 14, viewSize: 8 });
+  await world.run(3_000);
+  for (const node of world.live) expect(await get(node, "k")).toBe("not-found");
+});

@@ -146,7 +146,10 @@ export class StoreRoute {
   /** New machines may lack directory records, so a new machine also needs half of the older ones to deny a store. */
   async #isUnusedByOlderNodes(id: DeploymentId): Promise<boolean> {
     if (!this.#ports.membership.newcomer.expectsOlderMembers) return true;
-    const kinds = (await queryWitnesses(this.#ports, id)).responses.map(({ kind }) => kind);
+    const { responses, missing } = await queryWitnesses(this.#ports, id);
+    // A query of the whole fleet lists only the nodes that know a cohort.
+    if (responses.length === 0) return missing === undefined;
+    const kinds = responses.map(({ kind }) => kind);
     const count = (wanted: (typeof kinds)[number]): number => kinds.filter((kind) => kind === wanted).length;
     return count("cohort") === 0 && count("none") >= Math.max(1, count("silent"));
   }
