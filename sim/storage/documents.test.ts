@@ -339,3 +339,27 @@ test.each(["read", "write"])(
     expect(await get(voter, "default/notes")).toBe(request === "write" ? "second" : "first");
   },
 );
+
+test("a read does not recover a document whose other voters are only cut off", async () => {
+  await bootWorld({ seed: 1, nodes: 5, recoverAfterMs: 600_000 });
+  await world.run(14_000);
+  const images = new Map(world.nodes.map((node) => [node, node.disk.image()]));
+  await put(world.node(1), "default/notes", "first");
+  await world.run(2_000);
+  const members = () => world.live.filter(({ agent }) => agent?.cohorts().length === 1);
+  const [restored, ...far] = members().toReversed();
+  const near = world.live.filter((node) => !far.includes(node));
+  for (const one of near) for (const other of far) world.net.cut(one.id, other.id);
+  const voter = defined(restored, "a voter");
+  world.powerOff(voter);
+  voter.disk.restore(defined(images.get(voter), "a snapshot"));
+  await world.startAgent(voter);
+  await world.run(30_000);
+  for (const node of near) expect(await get(node, "default/notes")).toBe("no-steward");
+  await world.run(10_000);
+  expect(
+    members()
+      .map(({ name }) => name)
+      .toSorted(),
+  ).toEqual(far.map(({ name }) => name).toSorted());
+});

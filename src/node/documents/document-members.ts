@@ -60,11 +60,15 @@ function versionDocumentsOf(state: CohortState): VersionDocument[] {
   );
 }
 
-/** Reads from the leader, or else from the newest member. Returns undefined if no member responds. */
+/**
+ * Reads from the leader, or else from the newest member. Returns undefined if no member responds. Calls
+ * `onForgotten` if every voter has responded that it does not know the cohort.
+ */
 export async function readFromCohort(
   ports: DocumentMembersPorts,
   record: CohortRecord,
   part: Part,
+  onForgotten?: () => void,
 ): Promise<MemberRead | undefined> {
   const { peers } = ports;
   const view = await locatedView(ports, record.voters);
@@ -80,6 +84,7 @@ export async function readFromCohort(
     call(node, isLarge ? transferTimeoutMs : timeoutMs),
   );
   if (current?.ok === true) return current.value;
+  if (voters.every((node) => current?.error.tried.get(node) === "unknown-group")) onForgotten?.();
   const members = new Set([
     peers.self,
     ...[...voters, ...record.voters].filter((node) => mayRespond(view, node)),

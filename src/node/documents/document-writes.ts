@@ -192,7 +192,8 @@ export class DocumentWrites {
     const response = await writeToLeader(this.#ports, record, deadline, (node, timeoutMs) =>
       requestChange(this.#ports.peers, node, request, timeoutMs + transferMs),
     );
-    if (!response.ok && response.error.isStale) this.#ports.recovery.forgotten(record);
+    if (!response.ok && response.error.isStale && change.kind === "declare")
+      this.#ports.recovery.forgotten(record);
     if (!response.ok)
       return refused(
         unconfirmedWrite(key, await voterNamesOf(this.#ports, record), response.error.mayBeDone),

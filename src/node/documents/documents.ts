@@ -136,14 +136,15 @@ export class Documents implements DocumentsApi {
 
   /** Reads from the cohort, or from its successor if the cohort was just deleted or recovered. */
   async #read(record: CohortRecord, part: Part, options?: ReadOptions): Promise<MemberRead | undefined> {
-    const first = await readFromCohort(this.#ports, record, part);
+    const first = await readFromCohort(this.#ports, record, part, () =>
+      this.#ports.recovery.forgotten(record),
+    );
     if (first?.isDeleted === false && !first.isStale) return first;
     const published = await this.#ports.directory.cohortRecordOf(record.deployment);
     const next = published && ((await this.#ports.ancestors.withQuorum(published)) ?? published);
     const isSucceeded = next?.deleted === false && next.group !== record.group;
     const later = isSucceeded ? await readFromCohort(this.#ports, next, part) : first;
     const read = later ?? (first?.isDeleted === false ? first : undefined);
-    if (read === undefined) this.#ports.recovery.forgotten(record);
     if (read?.isStale !== false) options?.onStale?.();
     return read;
   }
