@@ -91,3 +91,13 @@ test("an adopted replica gets its slot back if the slot was removed right after 
   harness.feed({ kind: "committed", index: index + 1, term: 1, command });
   expect(harness.takeEffects("propose")).toMatchObject([{ command: { kind: "fitted", slots: [0, 1, 5] } }]);
 });
+
+test("a suspect node gets its slot back if an earlier leader removed the slot but not the replica", () => {
+  const harness = onTwo().members({ labelsAndTaints: { a: plain, b: plain }, suspect: ["b"] });
+  const { index } = defined(harness.machine.state, "a state");
+  const command = { kind: "fitted", slots: [0], atMs: 0, actor: "b", proposal: 0 } as const;
+  harness.holdsLog = true;
+  harness.effects = [];
+  harness.feed({ kind: "committed", index: index + 1, term: 1, command });
+  expect(harness.takeEffects("propose")).toMatchObject([{ command: { kind: "fitted", slots: [0, 1] } }]);
+});

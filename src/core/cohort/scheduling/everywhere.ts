@@ -58,7 +58,11 @@ export function slotsEverywhere(
     if (stage !== "broken" && wanted.includes(replica) && !isLost(node) && !toGo.has(id) && !slots.has(node))
       slots.set(node, replica);
   const used = new Set(slots.values());
-  for (const { node, replica } of back) {
+  // A node may return as a suspect after the removal of its slot, but before its promise is broken.
+  const unbroken = promises
+    .values()
+    .filter(({ id, node, stage }) => stage === "promised" && fleet.suspect.has(node) && !toGo.has(id));
+  for (const { node, replica } of [...back, ...unbroken]) {
     if (slots.has(node) || used.has(replica)) continue;
     slots.set(node, replica);
     used.add(replica);
