@@ -315,14 +315,15 @@ test("a list is complete or fails, even when no node with the index responds", a
   expect(sizes).not.toContain(0);
 });
 
-test.each(["read", "write"])(
-  "a %s recovers a document whose only member was restored to before its creation",
+test.each(["read", "write", "deletion"])(
+  "a %s succeeds after a document's only member was restored to before its creation",
   async (request) => {
     await boot(2);
     await world.run(12_000);
     const [voter, other] = [world.node(1), world.node(2)];
     const image = voter.disk.image();
-    await put(voter, "default/notes", "first");
+    // A large document cannot be recovered from its cohort record.
+    await put(voter, "default/notes", request === "deletion" ? padding : "first");
     const { id: group, isLeader } = defined(voter.agent?.cohorts()[0], "a member");
     expect(isLeader).toBe(true);
     world.powerOff(voter);
@@ -334,9 +335,11 @@ test.each(["read", "write"])(
     for (const node of [voter, other]) await world.startAgent(node);
     await world.run(3_000);
     if (request === "write") await put(voter, "default/notes", "second");
-    else await get(voter, "default/notes");
+    else await (request === "read" ? get : remove)(voter, "default/notes");
     await world.run(3_000);
-    expect(await get(voter, "default/notes")).toBe(request === "write" ? "second" : "first");
+    expect(await get(voter, "default/notes")).toBe(
+      { read: "first", write: "second", deletion: "not-found" }[request],
+    );
   },
 );
 

@@ -125,11 +125,10 @@ export class DocumentWrites {
   async #isLost(record: CohortRecord): Promise<boolean> {
     if (record.declaration !== undefined) return false;
     const view = await locatedView(this.#ports, record.voters);
-    return (
-      view.failed.length === 0 &&
-      !record.voters.some((node) => mayRespond(view, node)) &&
-      (await readFromCohort(this.#ports, record, "metadata")) === undefined
-    );
+    if (view.failed.length > 0) return false;
+    let areVotersLost = !record.voters.some((node) => mayRespond(view, node));
+    const read = await readFromCohort(this.#ports, record, "metadata", () => (areVotersLost = true));
+    return read === undefined && areVotersLost;
   }
 
   /** Runs a write, and repeats it after a race or while no leader responds. */
