@@ -1,5 +1,7 @@
 /** Users who write documents and a config, and a storm with partitions that last long enough for recovery on each side. */
+import type { CohortState } from "../../src/core/cohort/state.ts";
 import { createRng, type Rng } from "../../src/core/rng.ts";
+import { defined } from "../../src/model/assert.ts";
 import type { Outcome } from "../../src/model/outcome.ts";
 import { ProblemError, type Problem } from "../../src/model/problems/problem.ts";
 import { storedDocumentOf } from "../../src/model/storage/document-cohort.ts";
@@ -56,6 +58,21 @@ export class DocumentUsers {
   excuseSince(cohort: string, since: number): void {
     for (const { requestId, name, respondedAt } of this.acknowledged)
       if (documentCohortName(name) === cohort && respondedAt >= since) this.#ledger.excuse(requestId);
+  }
+
+  /** Deletes each large document whose every copy was lost in a restore, as the error advises. */
+  async deleteLost(lost: readonly CohortState[]): Promise<void> {
+    const world = this.#world;
+    for (const name of names) {
+      const cohort = documentCohortName(name);
+      const isLarge = ({ spec }: CohortState): boolean =>
+        spec.name === cohort && storedDocumentOf(spec)?.content.endsWith(padding) === true;
+      const hasCopy = ({ agent }: SimulatedNode): boolean =>
+        agent?.cohorts().some(({ state }) => state?.spec.name === cohort) === true;
+      if (!lost.some(isLarge) || world.live.some(hasCopy)) continue;
+      const { documents } = defined(world.live[0]?.agent, "an agent");
+      await world.settle(documents.delete({ namespace, name }, { requestId: `lost-${name}` }), 30_000);
+    }
   }
 
   /** Returns the violations of X6, and each disagreement between nodes. Call it once the fleet has converged. */

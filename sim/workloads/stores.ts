@@ -47,6 +47,19 @@ export class StoreClients {
     }
   }
 
+  /** New machines create no store while their older ones are silent, so the error advises to forget those. */
+  async forgetLostWitnesses(): Promise<void> {
+    const { world } = this;
+    const agent = world.live[0]?.agent;
+    const areAllNew = world.live.every(({ id }) => agent?.discovery.known(id)?.meta.isNew === true);
+    if (agent === undefined || !areAllNew) return;
+    for (const { name } of world.nodes.filter(({ isGone }) => isGone)) {
+      // A disk may still be stalled from the last fault.
+      await world.run(5_000);
+      await world.settle(agent.fleet.forget(name, { requestId: `forget-${name}`, force: true }), 30_000);
+    }
+  }
+
   /** Waits for another lock holder and another increment. Returns the problem if they do not come. */
   async awaitProgress(observe = (): void => {}): Promise<readonly string[]> {
     this.act();

@@ -227,6 +227,8 @@ class Storm {
     world.sickness = 0;
     await this.#faults.end();
     if (this.#faults.restored !== undefined) await this.#recoverByHand();
+    await this.#documents?.deleteLost(this.#faults.restored?.exempt ?? []);
+    await this.#store?.forgetLostWitnesses();
     problems.push(...((await this.#store?.awaitProgress(() => this.#runChecks())) ?? []));
     this.#store?.stop();
     if (features.has("failing version")) await this.#repairFailingVersions();
