@@ -31,7 +31,7 @@ export const adoption: readonly Regression[] = [
     patches: [
       {
         file: "core/cohort/scheduling/everywhere.ts",
-        original: "{ node, replica } of back",
+        original: "{ node, replica } of [...back, ...unbroken]",
         replacement: "{ node, replica } of []",
       },
     ],
