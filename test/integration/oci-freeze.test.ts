@@ -62,7 +62,7 @@ for (const program of ["runc", "crun"])
 
       test.if(isOnDisk)("reclaim frees the page cache of a frozen container", async () => {
         // Reading a sparse file fills the page cache with clean pages.
-        await run("one", "busybox truncate -s 32M /file; busybox md5sum /file; exec sleep 100000");
+        await run("one", "busybox truncate -s 48M /file; busybox md5sum /file; exec sleep 100000");
         await waitFor("the file is cached", () => chargedBytes("one") > 32 * mebibyte);
         await runtime.reclaim("one");
         expect(chargedBytes("one")).toBeGreaterThan(16 * mebibyte);
