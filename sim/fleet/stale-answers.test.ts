@@ -178,7 +178,18 @@ test("commands on an isolated machine print a note, and do not deny that a new c
     expect((await muster(last, words)).errors).toContain("cannot determine whether");
 });
 
-test("a new machine that has not reached its fleet does not deny that a store exists, and marks its answers", async () => {
+/** Changes of objects that `boot` creates. */
+const changes = ["delete web", "scale web 2", "restart web", "runs begin nightly", "document rm notes"];
+
+async function expectUndetermined(node: SimulatedNode): Promise<void> {
+  for (const words of changes)
+    expect([words, (await muster(node, words)).errors]).toEqual([
+      words,
+      expect.stringContaining("cannot determine whether"),
+    ]);
+}
+
+test("a new machine that has not reached its fleet does not deny that an object exists, and marks its answers", async () => {
   await boot();
   const joining = world.addNode();
   await isolate(joining);
@@ -186,6 +197,7 @@ test("a new machine that has not reached its fleet does not deny that a store ex
   await process.run(20_000);
   const read = await muster(joining, "store get flags mode");
   expect(read.errors).toContain("cannot determine whether the store default/flags exists");
+  await expectUndetermined(joining);
   const paths = ["deployments", "stores"];
   expect(await markedOf(joining, paths)).toEqual(paths);
   world.net.healAll();
@@ -194,7 +206,7 @@ test("a new machine that has not reached its fleet does not deny that a store ex
   expect(await markedOf(joining, paths)).toEqual([]);
 });
 
-test("a new machine does not deny that a store exists if the older machine dies just after the join", async () => {
+test("a new machine does not deny that an object exists if the older machine dies just after the join", async () => {
   const { first } = await boot({ nodes: 1 });
   const joining = world.addNode();
   await process.settle(world.startAgent(joining));
@@ -203,10 +215,13 @@ test("a new machine does not deny that a store exists if the older machine dies 
   await process.run(20_000);
   for (const words of ["store get flags mode", "store rm flags mode", "store set flags mode new"])
     expect((await muster(joining, words)).errors).toMatch(/cannot determine whether|may already exist/);
+  await expectUndetermined(joining);
   await process.settle(world.startAgent(first));
   await process.run(5_000);
   expect(await muster(joining, "store get flags mode")).toMatchObject({ code: 0, out: "old" });
   expect((await muster(joining, "store get other mode")).errors).toContain("has no key");
+  expect((await muster(joining, "delete other")).errors).toContain("there is no deployment");
+  expect((await muster(joining, "document rm other")).errors).toContain("does not exist");
 });
 
 test("a leader that a minority has recovered says that the others may have later changes", async () => {

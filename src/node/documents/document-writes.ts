@@ -26,6 +26,7 @@ import { documentCohortName } from "../../wire/encoding/digest.ts";
 import { bootstrapCohort } from "../bootstrap/bootstrap-node.ts";
 import { requestChange } from "../cohorts/routing/change-request.ts";
 import { documentIndexRefOf } from "../fleet/directory/cohort-records.ts";
+import { newNodeProblem } from "../requests/new-node.ts";
 import { KeyedMutex } from "../../model/keyed-mutex.ts";
 import { documentIdOf, lookUpDocument, voterNamesOf, type DocumentsPorts } from "./document-lookup.ts";
 import { readFromCohort } from "./document-members.ts";
@@ -91,7 +92,11 @@ export class DocumentWrites {
     } as const;
     const absent = options.ifMatch === undefined ? ok({ changed: false }) : refused(documentChanged(key));
     return this.#write(key, options, (timed) => ({
-      ifAbsent: async () => absent,
+      ifAbsent: async ({ record }) => {
+        if (record !== undefined) return absent;
+        const unknown = await newNodeProblem(this.#ports, documentIdOf(key), formatDocument(key));
+        return unknown === undefined ? absent : refused(unknown);
+      },
       ifPresent: async (record) => {
         if (options.ifMatch === undefined && (await this.#isLost(record))) {
           await timed.deadline.beginWrite();

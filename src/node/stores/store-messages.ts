@@ -41,14 +41,6 @@ export function unknownStore(store: StoreKey, silent: readonly string[]): Proble
   };
 }
 
-export function unknownToNewNode(store: StoreKey): Problem {
-  return {
-    code: "no-quorum",
-    message: `cannot determine whether the store ${storeName(store)} exists: this node is new, and has not reached enough of its fleet's older machines`,
-    next: "retry from another node, or when this node has joined",
-  };
-}
-
 export function tooManyWrites(store: StoreKey): Problem {
   return {
     code: "too-many-requests",

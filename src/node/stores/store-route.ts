@@ -36,7 +36,7 @@ import { bootstrapCohort, type BootstrapPorts } from "../bootstrap/bootstrap-nod
 import { missingDirectoryNodes, lookUp } from "../requests/deployments/look-up.ts";
 import { successionOfRestore } from "../../core/bootstrap/succession.ts";
 import { successionOf } from "../bootstrap/succession.ts";
-import { queryWitnesses } from "../bootstrap/witnesses.ts";
+import { newNodeProblem, unknownToNewNode } from "../requests/new-node.ts";
 import { KeyedMutex } from "../../model/keyed-mutex.ts";
 import type { Read } from "./store-members.ts";
 import {
@@ -46,7 +46,6 @@ import {
   tooManyStores,
   noResponseProblem,
   unknownStore,
-  unknownToNewNode,
 } from "./store-messages.ts";
 import { locatedView } from "../cohorts/views/located-view.ts";
 import { inBatches } from "../fleet/directory/forwarder.ts";
@@ -135,23 +134,12 @@ export class StoreRoute {
       compareCohortRecords(own, published) > 0;
     const record = isNewer ? own : published;
     if (record !== undefined) return record.deleted ? refused(noStore(store)) : ok(record);
-    if (this.#ports.membership.newcomer.isCutOff) return refused(unknownToNewNode(store));
+    const subject = `the store ${storeName(store)}`;
+    if (this.#ports.membership.newcomer.isCutOff) return refused(unknownToNewNode(subject));
     const silent = missingDirectoryNodes(this.#ports.discovery, id, read);
     if (silent.length > 0) return refused(unknownStore(store, silent));
-    return refused(
-      mayCreate || (await this.#isUnusedByOlderNodes(id)) ? noStore(store) : unknownToNewNode(store),
-    );
-  }
-
-  /** New machines may lack directory records, so a new machine also needs half of the older ones to deny a store. */
-  async #isUnusedByOlderNodes(id: DeploymentId): Promise<boolean> {
-    if (!this.#ports.membership.newcomer.expectsOlderMembers) return true;
-    const { responses, missing } = await queryWitnesses(this.#ports, id);
-    // A query of the whole fleet lists only the nodes that know a cohort.
-    if (responses.length === 0) return missing === undefined;
-    const kinds = responses.map(({ kind }) => kind);
-    const count = (wanted: (typeof kinds)[number]): number => kinds.filter((kind) => kind === wanted).length;
-    return count("cohort") === 0 && count("none") >= Math.max(1, count("silent"));
+    const unknown = mayCreate ? undefined : await newNodeProblem(this.#ports, id, subject);
+    return refused(unknown ?? noStore(store));
   }
 
   /**

@@ -51,7 +51,7 @@ import { DeploymentReads } from "./deployment-reads.ts";
 import { restoreRequestOf, registerSavedData } from "./restore-request.ts";
 import { runsOf } from "./job-runs.ts";
 import { DataAbandonment } from "../volumes/abandon-data.ts";
-import { absenceProblem, liveRecord, lookUp, notFound } from "./look-up.ts";
+import { absenceProblem, confirmedAbsence, liveRecord, lookUp, notFound } from "./look-up.ts";
 import { successionOf } from "../../bootstrap/succession.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import type { SavedDeployment } from "../../identity/pending-restore.ts";
@@ -199,7 +199,7 @@ export class DeploymentRequests implements DeploymentsApi {
         return ok({ ...(await lookup), offerResults });
       },
       ifAbsent: async ({ offerResults, ...lookedUp }) => {
-        if (basis !== undefined) return refused(absenceProblem(this.#ports, spec, lookedUp));
+        if (basis !== undefined) return refused(await confirmedAbsence(this.#ports, spec, lookedUp));
         const prepared = await prepareSpec(this.#ports, spec, "absent", options);
         if (!prepared.ok) return prepared;
         const creation = { deployment, ...prepared.value, requestId, offerResults, deadline };
@@ -414,7 +414,7 @@ export class DeploymentRequests implements DeploymentsApi {
       (!record.deleted || (await this.#reads.readDeleted(record))?.status === "deleting");
     return exists
       ? this.#change(record, options, { kind: "delete" })
-      : refused(absenceProblem(this.#ports, key, lookedUp));
+      : refused(await confirmedAbsence(this.#ports, key, lookedUp));
   }
 
   forgetData(

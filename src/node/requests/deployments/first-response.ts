@@ -4,6 +4,7 @@ import type { WriteResponse } from "../../../api/writes.ts";
 import { ok, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { appliedOnMembers, type AppliedRequestsPorts } from "../../cohorts/routing/applied-requests.ts";
+import type { WitnessPorts } from "../../bootstrap/witnesses.ts";
 import { liveRecord, type LookUpPorts } from "./look-up.ts";
 
 /** The codes of the checks that precede a write, and that a request can fail although it has passed them before. */
@@ -20,7 +21,7 @@ const checkCodes: ReadonlySet<Problem["code"]> = new Set([
  * are checked before the leader can recognize a repeat, and their refusal would claim that nothing was changed.
  */
 export async function orFirstResponse(
-  ports: AppliedRequestsPorts & LookUpPorts,
+  ports: AppliedRequestsPorts & LookUpPorts & WitnessPorts,
   key: DeploymentKey,
   requestId: string,
   outcome: Outcome<WriteResponse, Problem>,

@@ -6,10 +6,11 @@ import { ok, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import type { HistoryPorts } from "../../cohorts/history/history-stream.ts";
 import { verifyHistory } from "../../cohorts/history/verify-history.ts";
+import type { WitnessPorts } from "../../bootstrap/witnesses.ts";
 import { liveRecord, type LookUpPorts } from "./look-up.ts";
 
 export async function verifyEvents(
-  ports: LookUpPorts & Pick<HistoryPorts, "peers" | "view" | "discovery">,
+  ports: LookUpPorts & WitnessPorts & Pick<HistoryPorts, "peers" | "view" | "discovery">,
   key: DeploymentKey,
   against?: Checkpoint,
 ): Promise<Outcome<Verification, Problem>> {

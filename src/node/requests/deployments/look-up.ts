@@ -20,6 +20,8 @@ import type { CohortMember } from "../../cohorts/cohort-member.ts";
 import type { CohortMembers } from "../../cohorts/cohort-members.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import type { Witnessed } from "../../fleet/directory/read-result.ts";
+import type { WitnessPorts } from "../../bootstrap/witnesses.ts";
+import { newNodeProblem } from "../new-node.ts";
 
 export interface LookUpPorts {
   readonly ancestors: Pick<Ancestors, "withQuorum">;
@@ -64,12 +66,12 @@ function isLiving({ record, state }: CohortMember): boolean {
 }
 
 export async function liveRecord(
-  ports: LookUpPorts,
+  ports: LookUpPorts & WitnessPorts,
   key: DeploymentKey,
 ): Promise<Outcome<CohortRecord, Problem>> {
   const lookedUp = await lookUp(ports, deploymentIdOf(key.namespace, key.name));
   const { record } = lookedUp;
-  return record === undefined || record.deleted ? refused(absenceProblem(ports, key, lookedUp)) : ok(record);
+  return record?.deleted === false ? ok(record) : refused(await confirmedAbsence(ports, key, lookedUp));
 }
 
 /** Returns the nodes that would store the record if all machines were up. */
@@ -117,6 +119,18 @@ export function absenceProblem(
     message: `cannot determine whether ${key.namespace}/${key.name} exists: its directory nodes cannot be reached (${names.join(", ")})`,
     ...advise`retry from another node, or when the listed nodes respond; if a node is gone permanently: ${brieflyForEach("forget-node", names)}`,
   };
+}
+
+/** Like `absenceProblem`, for a request that needs the deployment. A new node also asks the older ones. */
+export async function confirmedAbsence(
+  ports: LookUpPorts & WitnessPorts,
+  key: DeploymentKey,
+  lookedUp: LookedUp,
+): Promise<Problem> {
+  const problem = absenceProblem(ports, key, lookedUp);
+  if (problem.code !== "not-found" || lookedUp.record !== undefined) return problem;
+  const id = deploymentIdOf(key.namespace, key.name);
+  return (await newNodeProblem(ports, id, `${key.namespace}/${key.name}`)) ?? problem;
 }
 
 export function notFound({ namespace, name }: DeploymentKey): Problem {
