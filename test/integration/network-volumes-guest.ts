@@ -46,6 +46,6 @@ if (process.argv.length > 2) process.exitCode = await mountMain(process.argv.sli
 else {
   const outcomes: Record<string, Outcome> = {};
   for (const [id, source] of Object.entries<RemoteSource>(await Bun.stdin.json()))
-    outcomes[id] = await use(id, source);
+    outcomes[id] = await use(id, source).catch((error: unknown) => ({ error: errorMessage(error) }));
   console.log(JSON.stringify(outcomes));
 }

@@ -53,10 +53,11 @@ const kernelArguments = [
   ...["mitigations=off", "cryptomgr.notests", "init_on_alloc=0", "norandmaps"],
 ];
 
-/** A failed command makes the kernel panic, which ends QEMU. */
+/** A reboot ends QEMU. Unlike a kernel panic, it leaves a failed command at the end of the console. */
 const init = `#!/bin/busybox sh
 set -ex
 /bin/busybox --install -s /bin
+trap 'reboot -f' EXIT
 mkdir -p /dev /proc /tmp /run /var/run /var/lib/nfs /var/lib/samba/private /var/cache/samba /var/log/samba /run/samba
 mkdir -p /export/files /export/private
 mount -t devtmpfs dev /dev
@@ -77,8 +78,8 @@ rpc.nfsd --grace-time 10 1
 smbd --foreground --debug-stdout &
 until netstat -ltn | grep -q ':445 '; do kill -0 $!; sleep 1; done
 
-bun /guest.js </sources.json >/dev/ttyS1
-reboot -f
+bun /guest.js </sources.json >/outcomes
+cat /outcomes >/dev/ttyS1
 `;
 
 const ntHash = Bun.MD4.hash(Buffer.from("top,secret", "utf16le"), "hex");
@@ -130,11 +131,14 @@ async function buildInitrd(kernel: KernelTree): Promise<Buffer> {
   return cpioArchive(Object.entries(files).map(([path, content]) => ({ kind: "file", path, content })));
 }
 
-async function runGuest(directory: string): Promise<Outcomes> {
+async function prepareGuest(directory: string): Promise<void> {
   await programOutput(["dpkg-deb", "--extract", kernelPackage(), directory]);
   const kernel = defined(findKernel(directory), "the package's kernel");
   writeFileSync(join(directory, "kernel"), await bootImage(kernel));
   writeFileSync(join(directory, "initrd"), await buildInitrd(kernel));
+}
+
+async function runGuest(directory: string): Promise<Outcomes> {
   const log = await programOutput([
     ...["setpriv", "--pdeathsig", "KILL", "qemu-system-x86_64", "-nodefaults", "-no-reboot"],
     ...["-accel", "tcg", "-cpu", "Nehalem", "-m", "1536", "-display", "none"],
@@ -143,8 +147,12 @@ async function runGuest(directory: string): Promise<Outcomes> {
     ...["-serial", "stdio", "-serial", `file:${join(directory, "outcomes")}`],
   ]);
   const outcomes = readFileSync(join(directory, "outcomes"), "utf8");
-  if (outcomes === "") throw new Error(`the guest stopped early; its console shows:\n${log}`);
-  return JSON.parse(outcomes);
+  if (outcomes !== "") return JSON.parse(outcomes);
+  console.warn(log);
+  // The summary of check.sh shows only the first lines of an error.
+  throw new Error(
+    `the guest stopped early; its console ends with:\n${log.split("\n").slice(-14).join("\n")}`,
+  );
 }
 
 if (process.arch !== "x64") console.warn("skipped NFS and SMB servers: their guest needs an x86-64 host");
@@ -158,7 +166,9 @@ describe.if(
 
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "muster-file-servers-"));
-    outcomes = await runGuest(directory);
+    await prepareGuest(directory);
+    // Errors of the mount code are outcomes, so the second boot hides only a crash of a server, the kernel or Bun.
+    outcomes = await runGuest(directory).catch(() => runGuest(directory));
   });
   afterAll(() => rmSync(directory, { recursive: true }));
 
