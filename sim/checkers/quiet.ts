@@ -13,7 +13,7 @@ import { supervisorDefaults } from "../../src/core/supervisor/options.ts";
 import { nearestOnRing } from "../../src/model/fleet/ring.ts";
 import type { DeploymentId, NodeId } from "../../src/model/ids.ts";
 import type { CohortMember } from "../../src/node/cohorts/cohort-member.ts";
-import { keepaliveIntervalMs } from "../../src/node/cohorts/liveness/peer-monitor.ts";
+import { keepaliveIntervalMs, peerRefreshMs } from "../../src/node/cohorts/liveness/peer-monitor.ts";
 import { pollIntervalMs as recordPollMs } from "../../src/node/fleet/directory/fleet-record.ts";
 import { refusedPauseMsMax } from "../../src/node/fleet/membership/newcomer.ts";
 import { heartbeatMs as relayHeartbeatMs } from "../../src/node/peers/heartbeats.ts";
@@ -113,6 +113,18 @@ export class QuietChecker {
       });
     });
   }
+}
+
+export function memberCount({ live }: World): number {
+  return sum(live, ({ agent }) => agent?.cohorts().length ?? 0);
+}
+
+/** Waits for the keepalives of the members that have ended since `memberCount` returned `count`. */
+export async function outlastKeepalives(world: World, count: number): Promise<void> {
+  const remaining = memberCount(world);
+  if (remaining >= count) return;
+  await world.run(peerRefreshMs + keepaliveIntervalMs);
+  await outlastKeepalives(world, remaining);
 }
 
 /** The members of a deleted cohort drop it one by one, so each of them may become its leader. */

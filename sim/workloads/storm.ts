@@ -20,7 +20,7 @@ import { imageDifference } from "../checkers/images.ts";
 import { InPlaceChecker } from "../checkers/in-place.ts";
 import { LostStateChecker } from "../checkers/lost-state.ts";
 import { NetworkChecker, networkDifference } from "../checkers/network.ts";
-import { QuietChecker } from "../checkers/quiet.ts";
+import { memberCount, outlastKeepalives, QuietChecker } from "../checkers/quiet.ts";
 import { SafetyChecker } from "../checkers/safety.ts";
 import { SleepChecker } from "../checkers/sleep.ts";
 import { missingMember, staleMember } from "../checkers/views.ts";
@@ -423,6 +423,7 @@ class Storm {
     const world = this.#world;
     // The fleet has to converge despite runtime failures, but their retries can outlast any fixed wait.
     world.runtimeFailures = 0;
+    const members = memberCount(world);
     await world.run(settleMs);
     // The leader records a new reason when the refusal ends, even if the replica still has no room.
     await world.until(() => !isRefusedAfterFailure(world), failureMs, stepMs);
@@ -443,6 +444,7 @@ class Storm {
       if (!isUneven(world)) await world.run(moveMs);
       before = activity(world);
     }
+    await outlastKeepalives(world, members);
     const quiet = new QuietChecker(world);
     await world.run(calmMs);
     this.#runChecks();

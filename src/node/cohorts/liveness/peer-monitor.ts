@@ -30,7 +30,7 @@ const keepaliveWindowMs = 10_000;
 export const keepaliveIntervalMs = 500;
 const minCheckIntervalMs = 250;
 /** Interval for refreshing the set of peers. A group with a new peer may wait this long to quiesce. */
-const peerRefreshMs = 5_000;
+export const peerRefreshMs = 5_000;
 
 export interface PeerMonitorPorts {
   readonly clock: Clock;
