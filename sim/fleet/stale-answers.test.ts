@@ -335,3 +335,34 @@ test("an isolated machine starts its replica with the secret that it has, also a
   const isUpdated = () => container()?.spec.env.includes("PASSWORD=hunter-new") === true;
   expect(await process.until(isUpdated, 60_000)).toBe(true);
 });
+
+test("the errors of a store whose every copy was lost in a restore lead to its recovery", async () => {
+  const { first: voter, last: other } = await bootEmpty({ nodes: 2 });
+  await process.run(12_000);
+  const image = voter.disk.image();
+  await must(voter, "store set flags mode old");
+  const { id: group, isLeader } = defined(agentOf(voter).cohorts()[0], "a member");
+  expect(isLeader).toBe(true);
+  world.powerOff(voter);
+  voter.disk.restore(image);
+  // The other machine has only the cohort record.
+  world.killAgent(other);
+  for (const table of ["snapshots", "hard-states"] as const) other.disk.records.get(table)?.delete(group);
+  other.disk.logs.delete(group);
+  for (const node of [voter, other]) await world.startAgent(node);
+  await process.run(10_000);
+  for (const words of [
+    "get flags mode",
+    "get flags mode --stale",
+    "set flags mode new",
+    "delete flags --yes",
+  ])
+    expect([words, (await muster(other, `store ${words}`)).errors]).toEqual([
+      words,
+      expect.stringContaining("muster store recover default/flags --lost-are-off"),
+    ]);
+  const recover = "store recover default/flags --lost-are-off";
+  expect((await muster(other, recover)).errors).toContain("--even-empty");
+  await must(other, `${recover} --even-empty`);
+  await must(other, "store set flags mode new");
+});

@@ -60,6 +60,17 @@ export class StoreClients {
     }
   }
 
+  /** Recovers a store that has no copy left after a restore, as the errors advise. Returns false if it has one. */
+  async recoverIfLost(): Promise<boolean> {
+    const { world } = this;
+    const hasCopy = ({ agent }: SimulatedNode): boolean =>
+      agent?.cohorts().some(({ state }) => state?.spec.name === StoreClients.cohort) === true;
+    const agent = world.live[0]?.agent;
+    if (agent === undefined || world.live.some(hasCopy)) return false;
+    await world.settle(agent.stores.recover(store, { lostAreOff: true, evenEmpty: true }), 30_000);
+    return true;
+  }
+
   /** Waits for another lock holder and another increment. Returns the problem if they do not come. */
   async awaitProgress(observe = (): void => {}): Promise<readonly string[]> {
     this.act();

@@ -228,9 +228,7 @@ class Storm {
     await this.#faults.end();
     if (this.#faults.restored !== undefined) await this.#recoverByHand();
     await this.#documents?.deleteLost(this.#faults.restored?.exempt ?? []);
-    await this.#store?.forgetLostWitnesses();
-    problems.push(...((await this.#store?.awaitProgress(() => this.#runChecks())) ?? []));
-    this.#store?.stop();
+    if (this.#store !== undefined) problems.push(...(await this.#finishStore(this.#store)));
     if (features.has("failing version")) await this.#repairFailingVersions();
     const from = world.clock.now();
     // Observe after every simulated event, so that no short-lived state is missed. When three lineages merge,
@@ -342,6 +340,17 @@ class Storm {
       );
       world.trace(`recover ${name}: ${JSON.stringify(outcome)}`);
     }
+  }
+
+  /** Returns the problem if the store's clients make no progress, even after the remedies that errors advise. */
+  async #finishStore(store: StoreClients): Promise<readonly string[]> {
+    const awaitProgress = () => store.awaitProgress(() => this.#runChecks());
+    await store.forgetLostWitnesses();
+    let problems = await awaitProgress();
+    if (problems.length > 0 && this.#faults.restored !== undefined && (await store.recoverIfLost()))
+      problems = await awaitProgress();
+    store.stop();
+    return problems;
   }
 
   #needsRecovery(name: string): boolean {

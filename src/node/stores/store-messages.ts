@@ -11,6 +11,7 @@ import {
   writesPerSecond,
   type StoreKey,
 } from "../../model/storage/store.ts";
+import type { RouteFailure } from "../cohorts/routing/leader-route.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 
 export function noStore(store: StoreKey): Problem {
@@ -25,7 +26,7 @@ export function movedStore(store: StoreKey): Problem {
   return {
     code: "conflict",
     message: `the store ${storeName(store)} was deleted or moved to other nodes during the request`,
-    next: "try again",
+    ...advise`try again; if the error persists, the voters have lost its data: ${{ kind: "recover-store", store: storeName(store) }}`,
   };
 }
 
@@ -78,12 +79,16 @@ export function hasMajority({ voters }: CohortRecord, view: FleetView): boolean 
   return 2 * voters.filter((id) => view.member(id)?.status === "alive").length > voters.length;
 }
 
-/**
- * Returns the error for a store whose leader did not respond. `mayBeDone` is true if a write may have reached
- * the leader.
- */
-export function noResponseProblem(record: CohortRecord, view: FleetView, mayBeDone = false): Problem {
+/** Returns the error for a store whose leader did not respond. `failure` is undefined if no voter was asked. */
+export function noResponseProblem(
+  record: CohortRecord,
+  view: FleetView,
+  failure: RouteFailure | undefined,
+): Problem {
+  const { isStale = false, mayBeDone = false } = failure ?? {};
   const store = storeName(storeKeyOf(record));
+  if (isStale && !mayBeDone && hasMajority(record, view))
+    return { ...movedStore(storeKeyOf(record)), code: "no-steward" };
   const marked = (problem: Problem): Problem => (mayBeDone ? withUnknownOutcome(problem) : problem);
   if (hasMajority(record, view))
     return marked({

@@ -167,7 +167,8 @@ export class StoreRoute {
     if (!record.ok) return record;
     const found = await appliedOnLeader(this.#ports, record.value, prefix);
     if (found.ok) return found;
-    return refused(noResponseProblem(record.value, await locatedView(this.#ports, record.value.voters)));
+    const view = await locatedView(this.#ports, record.value.voters);
+    return refused(noResponseProblem(record.value, view, found.error));
   }
 
   /** Returns the store's cohort record, after creating the store if it does not exist. */
@@ -277,7 +278,7 @@ export class StoreRoute {
     // Do not retry if the write may have been applied: a recovered cohort may have the write but not its
     // request ID, and would apply it twice.
     if (response.error.isStale && !mayBeDone) return refused(movedStore(storeKeyOf(record)));
-    return refused(noResponseProblem(record, await locatedView(this.#ports, record.voters), mayBeDone));
+    return refused(noResponseProblem(record, await locatedView(this.#ports, record.voters), response.error));
   }
 
   /** With `isStale`, falls back to a member's copy: soon, or with `isPatient` only if no leader is likely. */
@@ -313,7 +314,9 @@ export class StoreRoute {
     const [newest] = (await Promise.all(pending))
       .flatMap((response) => (response.kind === "done" ? [response.value] : []))
       .sort((a, b) => Number(b.isDeleted) - Number(a.isDeleted) || b.state.version - a.state.version);
-    return newest === undefined ? refused(noResponseProblem(record, view)) : toOutcome(newest);
+    return newest === undefined
+      ? refused(noResponseProblem(record, view, current?.error))
+      : toOutcome(newest);
   }
 
   /**

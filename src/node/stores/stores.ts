@@ -135,11 +135,7 @@ export class Stores implements StoresApi {
     );
     if (!response.ok)
       return refused(
-        noResponseProblem(
-          record.value,
-          await locatedView(this.#ports, record.value.voters),
-          response.error.mayBeDone,
-        ),
+        noResponseProblem(record.value, await locatedView(this.#ports, record.value.voters), response.error),
       );
     return response.value.ok ? ok({ changed: response.value.value.changed }) : response.value;
   }
