@@ -317,24 +317,30 @@ describe.skipIf(!isPossible)("with flushes dropped on purpose", () => {
     expect(await writers.problems("n1")).toEqual([`sqlite lost 1 acknowledged rows, from ${token} on`]);
   });
 
+  /** Cuts the power of both machines, and returns those whose image still has the last acknowledged row. */
+  async function survivorsOfPowerLoss(): Promise<readonly string[]> {
+    await untilCurrent(fleet);
+    await writers.untilWritten();
+    await waitFor(
+      "both images have the last row",
+      async () => (await machinesWithText(fleet, writers.lastToken("sqlite"), sizeBytes)).length === 2,
+    );
+    const lab = labOf(fleet);
+    await lab.kill(...fleet.machines);
+    const token = writers.lastToken("sqlite");
+    await Promise.all(fleet.machines.map((machine) => lab.start(machine)));
+    return machinesWithText(fleet, token, sizeBytes);
+  }
+
   // This test reads the images, because the power loss can also corrupt the file system or the database.
   test("a power loss of both copies loses an acknowledged row", async () => {
-    await waitFor("both images have lost a row", async () => {
-      await untilCurrent(fleet);
-      await writers.untilWritten();
-      const token = await waitFor("both images have the last row", async () => {
-        const last = writers.lastToken("sqlite");
-        return (await machinesWithText(fleet, last, sizeBytes)).length === 2 && last;
-      });
-      const lab = labOf(fleet);
-      await lab.kill(...fleet.machines);
-      await Promise.all(fleet.machines.map((machine) => lab.start(machine)));
-      const machines = await machinesWithText(fleet, token, sizeBytes);
-      if (machines.length === 0) return true;
-      // The kernel's own writeback can save the row by chance.
+    let survivors = await survivorsOfPowerLoss();
+    // The kernel's own writeback can save the row by chance.
+    for (let attempt = 1; survivors.length > 0 && attempt < 10; attempt++) {
       await fleet.down();
       await startDatabase();
-      return notYet(`${token} survived on ${machines.join()}`);
-    });
+      survivors = await survivorsOfPowerLoss();
+    }
+    expect(survivors).toEqual([]);
   });
 });
