@@ -19,7 +19,10 @@ refresh_apt() {
 is_available() { has apt-get && refresh_apt && LC_ALL=C apt-cache show "$1" 2>/dev/null | grep '^Filename: ' >/dev/null; }
 
 # Installs packages without starting their services. Fails if that would remove another package.
+# With `--satisfy`, the arguments are dependencies such as "libpq5 (>= 15)", and a package that meets them is not upgraded.
 install_packages() {
+  local command=install
+  [ "$1" != --satisfy ] || { command=satisfy && shift; }
   has apt-get || fail "there is no apt-get; install these yourself: $*"
   say "installing Debian packages: $*"
   refresh_apt
@@ -30,8 +33,21 @@ install_packages() {
       printf '#!/bin/sh\nexit 101\n' >"$policy" && chmod 755 "$policy"
     fi
     # This command must be last, because it sets the subshell's exit code.
-    apt install -y --no-remove --no-install-recommends -o Dpkg::Options::=--force-confold "$@" >/dev/null
+    # By default, the upgrade of a library such as libpq5 also upgrades a server from the same source package.
+    apt "$command" -y --no-remove --no-install-recommends -o Dpkg::Options::=--force-confold \
+      -o APT::Get::Upgrade-By-Source-Package=false "$@" >/dev/null
   ) || fail "apt-get could not install: $*"
+}
+
+# Installs those dependencies of packages (AWK-CONDITION PACKAGE...) that meet the condition, in the versions that they require.
+install_dependencies() {
+  local condition=$1 dependencies
+  shift
+  has apt-get || fail "there is no apt-get; install the libraries of these packages yourself: $*"
+  refresh_apt
+  mapfile -t dependencies < <(LC_ALL=C apt-cache show --no-all-versions "$@" |
+    sed -n 's/^Depends: //p' | sed 's/, /\n/g' | awk "$condition" | sort -u)
+  [ "${#dependencies[@]}" = 0 ] || install_packages --satisfy "${dependencies[@]}"
 }
 
 # `need PROGRAM PACKAGE` collects the package if its program is missing, and install_missing installs all that were collected.
@@ -108,9 +124,7 @@ unpack_databases() {
   major=$(LC_ALL=C apt-cache depends postgresql | sed -n 's/^ *Depends: postgresql-\([0-9]*\)$/\1/p')
   packages=("postgresql-$major" "postgresql-client-$major" mariadb-server-core mariadb-client-core)
   # The images need neither PostgreSQL's JIT compiler nor MariaDB's client plugins.
-  # shellcheck disable=SC2046
-  install_packages --no-upgrade $(LC_ALL=C apt-cache depends "${packages[@]}" |
-    sed -n '/libllvm\|libmariadb/d; s/^ *Depends: \(lib[^ ]*\)$/\1/p' | sort -u)
+  install_dependencies '/^lib/ && !/^lib(llvm|mariadb)/' "${packages[@]}"
   unpack_tree databases "${packages[@]}"
 }
 
@@ -119,9 +133,7 @@ unpack_file_servers() {
   [ ! -d "$tools/file-servers" ] || return 0
   local packages=(nfs-kernel-server rpcbind samba samba-libs)
   has apt-get || fail "there is no apt-get; extract these Debian packages into $tools/file-servers yourself: ${packages[*]}"
-  refresh_apt
-  # shellcheck disable=SC2046
-  install_packages --no-upgrade $(LC_ALL=C apt-cache depends "${packages[@]}" | sed -n 's/^ *Depends: \(lib[^ ]*\)$/\1/p' | sort -u)
+  install_dependencies '/^lib/' "${packages[@]}"
   unpack_tree file-servers "${packages[@]}"
 }
 
@@ -130,9 +142,7 @@ unpack_file_servers() {
 unpack_cloud_init() {
   [ ! -d "$tools/cloud-init" ] || return 0
   has apt-get || fail "there is no apt-get; extract Debian's cloud-init into $tools/cloud-init yourself"
-  refresh_apt
-  # shellcheck disable=SC2046
-  install_packages --no-upgrade $(LC_ALL=C apt-cache depends cloud-init | sed -n 's/^ *Depends: \(python3-[^ ]*\)$/\1/p')
+  install_dependencies '/^python3-/' cloud-init
   unpack_tree cloud-init cloud-init
 }
 
@@ -207,9 +217,7 @@ install_replication() {
 install_docker() {
   { has containerd && has ctr; } || unpack_program containerd containerd usr/bin/{containerd,containerd-shim-runc-v2,ctr}
   if ! has dockerd; then
-    refresh_apt
-    # shellcheck disable=SC2046
-    install_packages iptables $(LC_ALL=C apt-cache depends docker.io | sed -n 's/^ *Depends: \(libdevmapper[^ ]*\)$/\1/p')
+    install_dependencies '/^(lib|iptables)/' docker.io
     # This comes last, so that an interrupted run is repeated. The client hides a newer one, which may refuse this daemon.
     unpack_program docker.io dockerd usr/sbin/{dockerd,docker-proxy} usr/bin/docker
   fi
@@ -227,9 +235,8 @@ install_peers() {
 
 # Installing the package would create an account, host keys and a service. The tests run sshd only inside lab machines.
 unpack_sshd() {
+  install_dependencies '/^lib/' openssh-server
   unpack_program openssh-server sshd usr/sbin/sshd usr/lib/openssh/sshd-session usr/lib/openssh/sshd-auth
-  # shellcheck disable=SC2046
-  install_packages $(apt-cache depends openssh-server | sed -n 's/^ *Depends: \(lib\(wrap\|wtmpdb\)[^ ]*\)$/\1/p')
 }
 
 # Installs the programs that agents and labs need.
