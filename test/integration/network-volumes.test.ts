@@ -131,14 +131,11 @@ async function buildInitrd(kernel: KernelTree): Promise<Buffer> {
   return cpioArchive(Object.entries(files).map(([path, content]) => ({ kind: "file", path, content })));
 }
 
-async function prepareGuest(directory: string): Promise<void> {
+async function runGuest(directory: string): Promise<Outcomes> {
   await programOutput(["dpkg-deb", "--extract", kernelPackage(), directory]);
   const kernel = defined(findKernel(directory), "the package's kernel");
   writeFileSync(join(directory, "kernel"), await bootImage(kernel));
   writeFileSync(join(directory, "initrd"), await buildInitrd(kernel));
-}
-
-async function runGuest(directory: string): Promise<Outcomes> {
   const log = await programOutput([
     ...["setpriv", "--pdeathsig", "KILL", "qemu-system-x86_64", "-nodefaults", "-no-reboot"],
     ...["-accel", "tcg", "-cpu", "Nehalem", "-m", "1536", "-display", "none"],
@@ -166,9 +163,7 @@ describe.if(
 
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "muster-file-servers-"));
-    await prepareGuest(directory);
-    // Errors of the mount code are outcomes, so the second boot hides only a crash of a server, the kernel or Bun.
-    outcomes = await runGuest(directory).catch(() => runGuest(directory));
+    outcomes = await runGuest(directory);
   });
   afterAll(() => rmSync(directory, { recursive: true }));
 
