@@ -50,10 +50,13 @@ class Harness {
     return this.feed({ kind: "admitted" });
   }
 
-  claimed(own = true, more: { isCertain?: boolean; alive?: string[]; suspect?: string[] } = {}) {
-    const { isCertain = true, alive = [a, b, c], suspect = [] } = more;
+  claimed(
+    own = true,
+    more: { isCertain?: boolean; isPublished?: boolean; alive?: string[]; suspect?: string[] } = {},
+  ) {
+    const { isCertain = true, isPublished = false, alive = [a, b, c], suspect = [] } = more;
     const record = own ? this.known() : { ...this.known(), group: `${deployment}.1.00000000` };
-    return this.feed({ kind: "claimed", claim: { record, isCertain }, alive, suspect });
+    return this.feed({ kind: "claimed", claim: { record, isCertain, isPublished }, alive, suspect });
   }
 
   known(): CohortRecord {
@@ -231,12 +234,24 @@ test("F6: an elected leader claims and publishes before it leads, and retries un
   expect(leader.feed({ kind: "record-seen", record })).toEqual(["lead a", "accept"]);
 });
 
-test("F6: an elected leader abandons its cohort if another cohort was first", () => {
+function claimingLeader(): Harness {
   const bootstrapNode = new Harness(b);
   bootstrapNode.establish();
   const leader = new Harness();
   leader.feed({ kind: "elected", record: bootstrapNode.known(), isExclusive: false }, { kind: "fleet-met" });
-  expect(leader.claimed(false)).toEqual(["abandon", "refuse rival"]);
+  return leader;
+}
+
+test("F6: an elected leader abandons its cohort if another cohort is published or has every reservation", () => {
+  for (const rival of [{ isCertain: false, isPublished: true }, { isCertain: true }])
+    expect(claimingLeader().claimed(false, rival)).toEqual(["abandon", "refuse rival"]);
+});
+
+test("F6: an elected leader claims again if a rival has only some reservations, because its bootstrap node may be publishing", () => {
+  const leader = claimingLeader();
+  expect(leader.claimed(false, { isCertain: false })).toEqual([]);
+  expect(leader.wait()).toEqual(["claim"]);
+  expect(leader.claimed(true, { isCertain: false, isPublished: true })).toEqual(["publish"]);
 });
 
 test("F7: before contact with the fleet, the bootstrap node times out and an elected leader keeps waiting", () => {

@@ -337,9 +337,17 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
     if (claim?.record.group === record.group) {
       this.#stage = { kind: "publishing", record, lead };
       this.#effects.push({ kind: "publish", record });
-    } else if (claim !== undefined) this.#loseTo(claim.record, record);
+    } else if (claim !== undefined && this.#isFinal(claim)) this.#loseTo(claim.record, record);
     else if (this.#elected === undefined) this.#rollBack(record, { kind: "unanswered" });
     else this.#scheduleRetry(record, now);
+  }
+
+  /**
+   * F6: a rival's reservations on only some directory nodes do not end an elected leader's bootstrap. The
+   * bootstrap node may have counted more responses and won, and its record would then name a cohort without members.
+   */
+  #isFinal({ isCertain, isPublished }: Claim): boolean {
+    return this.#elected === undefined || isCertain || isPublished;
   }
 
   #published(

@@ -35,6 +35,8 @@ export interface Claim {
   readonly record: CohortRecord;
   /** True if every directory node agreed. */
   readonly isCertain: boolean;
+  /** False if the record is only reserved. */
+  readonly isPublished: boolean;
 }
 
 export type BootstrapInput =

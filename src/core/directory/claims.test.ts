@@ -22,7 +22,7 @@ function asked(): Claims {
 test("a claim succeeds after the timeout when directory nodes do not respond", () => {
   const claims = asked();
   expect(claims.takeFinished(299, nothing)).toEqual([]);
-  expect(claims.takeFinished(300, nothing)).toEqual([{ requestId: 7, record: own.record, isCertain: false }]);
+  expect(claims.takeFinished(300, nothing)).toEqual([{ requestId: 7, ...own, isCertain: false }]);
 });
 
 test("a released reservation stays if a rival has seen it, so that all claimants count the same votes", () => {
@@ -48,9 +48,7 @@ test("after a pause, the claiming node reads the queued responses before it deci
   expect(claims.takeFinished(1_500, nothing)).toEqual([]);
   expect(claims.deadline()).toBe(1_800);
   for (const directoryNode of ["b", "c"]) claims.recordResponse(1, directoryNode, other);
-  expect(claims.takeFinished(1_501, nothing)).toEqual([
-    { requestId: 7, record: other.record, isCertain: false },
-  ]);
+  expect(claims.takeFinished(1_501, nothing)).toEqual([{ requestId: 7, ...other, isCertain: false }]);
 });
 
 test("the merge winner of two published records is chosen, even if it arrived during the claim", () => {
@@ -63,8 +61,10 @@ test("the merge winner of two published records is chosen, even if it arrived du
     ["c", own.record],
   ] as const)
     early.recordResponse(1, from, published(record));
-  expect(early.takeFinished(1, nothing)).toMatchObject([{ record: own.record, isCertain: false }]);
+  expect(early.takeFinished(1, nothing)).toMatchObject([{ ...published(own.record), isCertain: false }]);
   const late = asked();
   for (const from of ["b", "c"]) late.recordResponse(1, from, published(other.record));
-  expect(late.takeFinished(1, () => own.record)).toMatchObject([{ record: own.record, isCertain: false }]);
+  expect(late.takeFinished(1, () => own.record)).toMatchObject([
+    { ...published(own.record), isCertain: false },
+  ]);
 });

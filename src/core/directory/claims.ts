@@ -142,9 +142,11 @@ export class Claims {
       this.#pending.delete(sequence);
       const held = heldOf(own);
       const news = held !== undefined && isTaken(own, held) ? [{ record: held, isPublished: true }] : [];
-      const record = pickWinner([...responses, ...news]) ?? own;
+      const known = [...responses, ...news];
+      const record = pickWinner(known) ?? own;
+      const isPublished = known.some((response) => response.isPublished);
       const agreed = responses.filter((response) => isSameCreation(response.record, record)).length;
-      done.push({ requestId, record, isCertain: agreed === queriedCount });
+      done.push({ requestId, record, isCertain: agreed === queriedCount, isPublished });
     }
     return done;
   }

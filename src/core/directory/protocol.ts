@@ -119,6 +119,8 @@ export interface ClaimOutcome {
   readonly record: DirectoryRecord;
   /** Every queried directory node agreed on `record`. */
   readonly isCertain: boolean;
+  /** False if `record` is only reserved. */
+  readonly isPublished: boolean;
 }
 
 export type DirectoryEffect =

@@ -79,7 +79,7 @@ export function forwardMethodsOf<Kind extends string, Record>(
     claim: {
       name: "directory.claim",
       request: record,
-      response: v.object({ record, isCertain: v.boolean() }),
+      response: v.object({ record, isCertain: v.boolean(), isPublished: v.exactOptional(v.boolean()) }),
     },
     isFull: { name: "directory.is-full", request: textSchema, response: v.boolean() },
     witnesses: {

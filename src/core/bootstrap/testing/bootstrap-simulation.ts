@@ -7,7 +7,7 @@ import { defined } from "../../../model/assert.ts";
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { DirectoryMachine } from "../../directory/machine.ts";
-import { directoryDefaults, type DirectoryInput } from "../../directory/protocol.ts";
+import { directoryDefaults, type ClaimOutcome, type DirectoryInput } from "../../directory/protocol.ts";
 import type { DirectoryRecord, RecordRef } from "../../directory/record.ts";
 import { createRng, type Rng } from "../../rng.ts";
 import { isFailedBootstrap, judgeMember } from "../recovery/leftovers.ts";
@@ -21,7 +21,8 @@ type DirectoryRequest =
   | { readonly kind: "claim" | "put"; readonly record: DirectoryRecord }
   | { readonly kind: "get"; readonly ref: RecordRef };
 
-type OnResponse = (cohortRecord: CohortRecord | undefined, isCertain: boolean) => void;
+type Agreement = Pick<ClaimOutcome, "isCertain" | "isPublished">;
+type OnResponse = (cohortRecord: CohortRecord | undefined, agreement: Agreement) => void;
 
 interface Member {
   readonly record: CohortRecord;
@@ -159,9 +160,12 @@ export class BootstrapSimulation {
         this.#send(node, to, () => this.#stepDirectory(to, message));
       } else if (effect.kind === "persist") node.records.set(effect.record.key, effect.record);
       else if (effect.kind === "put-done" || effect.kind === "reply")
-        this.#replied(node, effect.requestId, cohortRecordIn(effect.record), true);
+        this.#replied(node, effect.requestId, cohortRecordIn(effect.record), {
+          isCertain: true,
+          isPublished: true,
+        });
       else if (effect.kind === "claim-done")
-        this.#replied(node, effect.requestId, cohortRecordIn(effect.record), effect.isCertain);
+        this.#replied(node, effect.requestId, cohortRecordIn(effect.record), effect);
     }
     const deadline = node.directory.deadline();
     if (deadline === undefined) return;
@@ -171,10 +175,10 @@ export class BootstrapSimulation {
     });
   }
 
-  #replied(node: SimulatedNode, id: number, record: CohortRecord | undefined, isCertain: boolean): void {
+  #replied(node: SimulatedNode, id: number, record: CohortRecord | undefined, agreement: Agreement): void {
     const respond = node.pending.get(id);
     node.pending.delete(id);
-    respond?.(record, isCertain);
+    respond?.(record, agreement);
   }
 
   #queryDirectory(node: SimulatedNode, request: DirectoryRequest, respond: OnResponse): void {
@@ -250,10 +254,10 @@ export class BootstrapSimulation {
         return this.#queryDirectory(
           node,
           { kind: "claim", record: recordOf(effect.record) },
-          (record, isCertain) =>
+          (record, { isCertain, isPublished }) =>
             feed({
               kind: "claimed",
-              claim: record === undefined ? undefined : { record, isCertain },
+              claim: record === undefined ? undefined : { record, isCertain, isPublished },
               alive: live,
               suspect: [],
             }),

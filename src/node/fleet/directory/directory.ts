@@ -2,6 +2,7 @@
  * The driver of the directory state machine. The directory is the fleet's distributed hash table: each record
  * is stored on the directory nodes of its key.
  */
+import type { Claim } from "../../../core/bootstrap/protocol.ts";
 import { DirectoryMachine } from "../../../core/directory/machine.ts";
 import {
   directoryDefaults,
@@ -87,6 +88,8 @@ export interface Claimed<Entry> {
   readonly entry: Entry;
   /** True if every directory node confirmed the result. */
   readonly isCertain: boolean;
+  /** False if the entry is only reserved. A node of 0.4.0 does not say, so its response counts as published. */
+  readonly isPublished: boolean;
 }
 
 export class Directory {
@@ -212,14 +215,18 @@ export class Directory {
     const { clock } = this.#ports;
     const requestedAt = clock.now();
     const claim = recordOf<RecordKind>(ref, [own]);
-    const { record, isCertain } = await (this.#ports.discovery.isPartial
+    const {
+      record,
+      isCertain,
+      isPublished = true,
+    } = await (this.#ports.discovery.isPartial
       ? forward(this.#ports, await routeTo(this.#ports, ref.key), forwarded.claim, claim)
       : this.#claimHere(claim));
     const [entry] = entriesIn(ref.kind, record);
     // A claim expires after `claimMs`. If the response is late, the directory nodes may already have granted
     // another claim.
     const isLate = clock.now() - requestedAt > directoryDefaults.claimMs / 2;
-    return isLate || entry === undefined ? undefined : { entry, isCertain };
+    return isLate || entry === undefined ? undefined : { entry, isCertain, isPublished };
   }
 
   /** Returns the locally stored entries, without any network call. */
@@ -273,11 +280,11 @@ export class Directory {
   }
 
   /** Calls `claimEntry` for a deployment record. */
-  async claim(
-    cohortRecord: CohortRecord,
-  ): Promise<{ readonly record: CohortRecord; readonly isCertain: boolean } | undefined> {
+  async claim(cohortRecord: CohortRecord): Promise<Claim | undefined> {
     const claimed = await this.claimEntry({ kind: "charter", key: cohortRecord.deployment }, cohortRecord);
-    return claimed && { record: claimed.entry, isCertain: claimed.isCertain };
+    return (
+      claimed && { record: claimed.entry, isCertain: claimed.isCertain, isPublished: claimed.isPublished }
+    );
   }
 
   /** Releases a claim that will not be published. */

@@ -17,7 +17,7 @@ function fleet() {
       if (!state.isReachable) throw new Error("unreachable");
       return { entries: entriesIn(kind, records.get(key)), isComplete: true, respondents: [] };
     },
-    claimEntry: async (_ref, entry) => ({ entry, isCertain: true }),
+    claimEntry: async (_ref, entry) => ({ entry, isCertain: true, isPublished: false }),
     put: async (ref, entry) => {
       const record = recordOf<RecordKind>(ref, [entry]);
       records.set(ref.key, mergeRecords<RecordKind>(records.get(ref.key) ?? record, record));
