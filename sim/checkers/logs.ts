@@ -84,6 +84,13 @@ export class LogReader {
     return states;
   }
 
+  /** Returns the index of the last entry of any kind that the node has stored for the group, or 0. */
+  lastIndexOn({ disk }: SimulatedNode, group: GroupId): number {
+    const bytes = disk.records.get("snapshots")?.get(group);
+    const snapshot = bytes && decodeAs(storedSnapshotSchema, bytes).snapshot;
+    return Math.max(snapshot?.index ?? 0, ...(disk.logs.get(group)?.keys() ?? []));
+  }
+
   #stateInSnapshot(bytes: Uint8Array): CohortState | undefined {
     if (!this.#states.has(bytes)) {
       const { snapshot } = decodeAs(storedSnapshotSchema, bytes);

@@ -8,10 +8,11 @@ import type { CohortMember } from "../../src/node/cohorts/cohort-member.ts";
 import type { LogReader } from "../checkers/logs.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 
-/** The state at the end of a member's stored log, and its Raft voters. */
+/** The state at the end of a member's stored log, and its Raft voters and commit index. */
 interface Position {
   readonly state: CohortState;
   readonly voters: readonly string[];
+  readonly commitIndex: number;
 }
 
 type Positions = ReadonlyMap<DeploymentId, Position>;
@@ -35,8 +36,9 @@ export function takeSnapshot(world: World, logs: LogReader, node: SimulatedNode)
 }
 
 /**
- * A cohort is exempt only if the restored machine has lost entries that most voters lack, and if no member with
- * these entries stays available until the machine has caught up. In every other case, all checks apply.
+ * A cohort is exempt only if the restored machine has lost a change of voters or entries that most voters lack,
+ * and if no member with these entries stays available until the machine has caught up. In every other case, all
+ * checks apply.
  */
 export class RestoredDisk {
   readonly #world: World;
@@ -78,14 +80,19 @@ export class RestoredDisk {
     this.#pending = this.#pending.filter((loss) => loss.holders.length > 0 && !this.#hasCaughtUp(loss));
   }
 
-  #lossOf({ state, voters }: Position, before: Position | undefined): Loss | undefined {
-    if (before?.state.group === state.group && before.state.index === state.index) return undefined;
+  #lossOf({ state, voters, commitIndex }: Position, before: Position | undefined): Loss | undefined {
+    const hasSameVoters = before === undefined || before.voters.join() === voters.join();
+    const hasSameState = before?.state.group === state.group && before.state.index === state.index;
+    if (hasSameState && hasSameVoters) return undefined;
     const hasEntries = ({ group, index }: CohortState): boolean =>
       group === state.group && index >= state.index;
+    // A Raft configuration change is not a command, so the state's index does not count it.
+    const hasVoters = (node: SimulatedNode): boolean =>
+      hasSameVoters || this.#logs.lastIndexOn(node, state.group) >= commitIndex;
     const holders = this.#world.nodes.filter(
-      (node) => node !== this.node && !node.isGone && this.#logs.statesOn(node).some(hasEntries),
+      (node) =>
+        node !== this.node && !node.isGone && this.#logs.statesOn(node).some(hasEntries) && hasVoters(node),
     );
-    const hasSameVoters = before === undefined || before.voters.join() === voters.join();
     if (hasSameVoters && holders.filter(({ id }) => voters.includes(id)).length > voters.length / 2)
       return undefined;
     return { state, holders: holders.map((node) => ({ node, life: node.life })) };
@@ -116,7 +123,9 @@ function positionsOf(logs: LogReader, node: SimulatedNode): Positions {
   return new Map(
     (node.agent?.cohorts() ?? []).flatMap((member) => {
       const state = stored.find(({ group }) => group === member.id);
-      return state === undefined ? [] : [[state.deployment, { state, voters: member.status().voters }]];
+      if (state === undefined) return [];
+      const { voters, commitIndex } = member.status();
+      return [[state.deployment, { state, voters, commitIndex }]];
     }),
   );
 }

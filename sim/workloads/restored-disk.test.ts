@@ -1,0 +1,36 @@
+import { expect, test } from "bun:test";
+import { defined } from "../../src/model/assert.ts";
+import { LogReader } from "../checkers/logs.ts";
+import { key, OneVolume } from "../storage/one-volume.ts";
+import { RestoredDisk, takeSnapshot } from "./restored-disk.ts";
+
+test("a lost change of voters exempts a cohort only once no member with that change is available", async () => {
+  await using fleet = await OneVolume.empty({ seed: 1, nodes: 4 });
+  const { world } = fleet;
+  const logs = new LogReader(world);
+  await world.run(12_000);
+  const value = { key: "first", bytes: Buffer.from("first"), secret: false };
+  const { stores } = defined(world.node(1).agent, "an agent");
+  await world.settle(stores.put(key, value, {}, { requestId: "first" }), 40_000);
+  await world.run(2_000);
+  const leader = world.live.find(({ agent }) => agent?.cohorts()[0]?.isLeader);
+  const followers = world.live.filter((node) => node !== leader && logs.statesOn(node).length > 0);
+  const restored = defined(followers[0], "a follower");
+  const lagging = defined(followers[1], "a second follower");
+  const snapshot = takeSnapshot(world, logs, restored);
+  const states = logs.statesOn(restored);
+  const member = defined(restored.agent?.cohorts()[0], "a member");
+
+  // The lagging voter stays available, but stores no more entries.
+  for (const { id } of world.nodes) if (id !== lagging.id) world.net.cut(id, lagging.id);
+  void defined(leader?.agent, "the leader").fleet.availabilities.set(restored.name, "draining");
+  while (member.status().voters.includes(restored.id)) await world.run(0.25);
+  expect(logs.statesOn(restored)).toEqual(states);
+  world.net.healAll();
+  const disk = new RestoredDisk(world, logs, snapshot, () => world.powerOff(restored));
+  expect(disk.exempt).toEqual([]);
+
+  for (const node of world.live) if (node !== lagging) world.powerOff(node);
+  disk.observe();
+  expect(disk.exempt).toEqual([...states]);
+});
