@@ -38,6 +38,8 @@ const hourMs = 3_600_000;
 /** Probability in each step that one stopped agent starts again. */
 const restartRate = 0.2;
 const killOnAckRate = 0.3;
+/** Exceeds the longest agent pause plus the timeouts of all calls in a request to a node. */
+const requestMaxMs = 30_000;
 
 /** A fault's probability in each step, and a function that returns whether it has injected the fault. */
 type Injector = readonly [fault: Feature, rate: number, inject: (rng: Rng) => boolean | Promise<boolean>];
@@ -60,6 +62,8 @@ export class Faults {
   readonly #partitions: Partitions;
   readonly #streams = new Map<string, Rng>();
   readonly #shuttingDown = new Set<SimulatedNode["life"]>();
+  /** The pending requests to change a node's availability. A request never settles if its sender dies. */
+  readonly #availabilityRequests = new Set<{ readonly sender: SimulatedNode["life"] }>();
   #isOver = false;
   #hasSplit = false;
   #lastLossAt = 0;
@@ -167,6 +171,11 @@ export class Faults {
 
   async #openAll(): Promise<void> {
     const world = this.#world;
+    // A pending drain or cordon could close a node again after it has been reopened.
+    await world.until(() => {
+      this.#ledger.observe();
+      return this.#availabilityRequests.values().every(({ sender }) => sender.isOver);
+    }, requestMaxMs);
     for (const { agent, id } of world.live) {
       if (agent === undefined) continue;
       // Send the request to the node that is being reopened, so that the request depends on no other node.
@@ -264,11 +273,17 @@ export class Faults {
     if (node === undefined) return false;
     world.trace(`${node.name} is to be ${availability}`);
     if (availability === "draining") this.disturbed.add(node);
-    pick(rng, world.live)
-      ?.agent?.fleet.availabilities.set(node.name, availability)
-      .catch((error: unknown) => {
-        world.failures.push(`availability of ${node.name}: ${String(error)}`);
-      });
+    const sender = pick(rng, world.live);
+    if (sender?.agent !== undefined) {
+      const request = { sender: sender.life };
+      this.#availabilityRequests.add(request);
+      sender.agent.fleet.availabilities
+        .set(node.name, availability)
+        .finally(() => this.#availabilityRequests.delete(request))
+        .catch((error: unknown) => {
+          world.failures.push(`availability of ${node.name}: ${String(error)}`);
+        });
+    }
     return availability === "draining";
   }
 
