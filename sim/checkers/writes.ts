@@ -8,7 +8,7 @@ import {
   firstOf,
   type CohortRecord,
 } from "../../src/model/cohort/cohort-record.ts";
-import type { GroupId } from "../../src/model/ids.ts";
+import { epochOf, type GroupId } from "../../src/model/ids.ts";
 import type { CohortMember } from "../../src/node/cohorts/cohort-member.ts";
 import { CohortCreations } from "./cohort-creations.ts";
 import { ContentChecker } from "./contents.ts";
@@ -142,8 +142,11 @@ export class WriteLedger {
       .filter(([, { requests }]) => requests.has(write.requestId))
       .toSorted(([, a], [, b]) => b.state.index - a.state.index);
     const atIndex = holders.filter(([, { requests }]) => requests.get(write.requestId) === index);
-    // Fall back to any epoch, because a cohort's epoch rises when it wins a merge with another lineage.
-    const matching = atIndex.find(([, { state }]) => state.epoch === epoch) ?? atIndex[0];
+    // A cohort's epoch rises when it wins a merge with another lineage, but its group keeps the first epoch.
+    const matching =
+      atIndex.find(([, { state }]) => state.epoch === epoch) ??
+      atIndex.find(([group]) => epochOf(group) === epoch) ??
+      atIndex[0];
     const group = (matching ?? holders[0])?.[0];
     if (group !== undefined) write.group = group;
   }
