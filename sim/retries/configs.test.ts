@@ -2,10 +2,12 @@
 import { expect, spyOn, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
+import { ProblemError } from "../../src/model/problems/problem.ts";
 import { configStoreName } from "../../src/model/storage/config.ts";
 import { isStore } from "../../src/model/storage/store.ts";
 import { ConfigValues } from "../../src/node/configs/config-values.ts";
 import { Peers } from "../../src/node/peers/peers.ts";
+import { DeploymentRequests } from "../../src/node/requests/deployments/deployment-requests.ts";
 import { TransportError } from "../../src/ports/transport.ts";
 import { methods } from "../../src/wire/rpc/methods.ts";
 import { key } from "../storage/one-volume.ts";
@@ -176,4 +178,17 @@ test("a repeat is recognized although the store's leader lacks the RPC for it", 
   await fleet.accepted(set("b"));
   expect(await fleet.send(set("a"), sender)).toEqual(response);
   expect(stored(fleet)).toHaveLength(3);
+});
+
+test("an error after a version is stored does not claim that nothing has changed", async () => {
+  await using fleet = await ApiFleet.start();
+  await fleet.accepted(set("a"));
+  using listing = spyOn(DeploymentRequests.prototype, "listAwaitingLeaders");
+  listing.mockImplementation(async () => {
+    if (!stored(fleet).includes("word@2")) return [];
+    throw new ProblemError({ code: "internal", message: "the disk is full" });
+  });
+  const { body } = await fleet.send(set("b"), { node: leaderOf(fleet) });
+  expect(stored(fleet)).toEqual(["word@1", "word@2"]);
+  expect(body.problem).toMatchObject({ code: "internal", isOutcomeUnknown: true });
 });

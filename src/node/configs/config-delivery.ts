@@ -9,6 +9,7 @@ import {
 import { byField } from "../../model/cohort/event.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
+import { outcomeOf, ProblemError, withUnknownOutcome } from "../../model/problems/problem.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { internalRequestId } from "../../core/cohort/lineages/inherited-requests.ts";
@@ -50,6 +51,13 @@ export class ConfigDelivery {
    * version is stored, so that a deployment that is declared later reads the version from the store.
    */
   async deliver(namespace: string, delivery: Delivery): Promise<readonly NotifiedUser[]> {
+    const users = await outcomeOf(this.#sendToAll(namespace, delivery));
+    // The version is stored, so the error must not imply that nothing has changed.
+    if (!users.ok) throw new ProblemError(withUnknownOutcome(users.error));
+    return users.value;
+  }
+
+  async #sendToAll(namespace: string, delivery: Delivery): Promise<readonly NotifiedUser[]> {
     const { deployments, clock } = this.#ports;
     const results = (await deployments.listAwaitingLeaders(namespace)).map(async (listed) => {
       const user = await this.#send(listed, delivery);

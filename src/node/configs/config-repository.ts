@@ -12,7 +12,7 @@ import {
   type ConfigVersion,
 } from "../../model/storage/config.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { afterUnknownAttempt, type Problem } from "../../model/problems/problem.ts";
+import { afterUnknownAttempt, outcomeOf, type Problem } from "../../model/problems/problem.ts";
 import type { ValueView } from "../../model/storage/store.ts";
 import { countSchema, millisSchema } from "../../wire/schemas/scalars.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
@@ -101,7 +101,7 @@ export class ConfigRepository {
     const added = await this.#values.add(namespace, `${name}@${version}`, bytes, options);
     // Remove versions beyond `configVersionsMax`. If the removal fails, the next write repeats it.
     if (added.ok && added.value && version > configVersionsMax)
-      await this.remove({ namespace, name }, version - configVersionsMax);
+      await outcomeOf(this.remove({ namespace, name }, version - configVersionsMax));
     return added;
   }
 
