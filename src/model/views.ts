@@ -5,6 +5,7 @@ import type { Advice } from "./problems/advice.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "./ids.ts";
 import type { MachineAccess } from "./permissions/machine-access.ts";
 import type { MemberCondition, MemberStatus } from "./fleet/member.ts";
+import type { ImageCopies } from "./images/image-copies.ts";
 import type { Pin } from "./images/pin.ts";
 import type { ContainerPhase, ContainerReport, InstancePhase } from "./cohort/promise.ts";
 import type { Obstacle, UnschedulableReason } from "./scheduling/unschedulable.ts";
@@ -202,6 +203,8 @@ export interface DeploymentView {
   readonly homes?: readonly { readonly replica: number; readonly node: NodeId; readonly nodeName: string }[];
   /** The copies of each slot that has replicated volumes. Absent if there are none, or if no cohort member responds. */
   readonly copies?: readonly CopiesView[];
+  /** Absent if the deployment needs no standby copy of its images, in a watch, and without a leader. */
+  readonly imageCopies?: ImageCopies;
   /** Why replicas are not scheduled, with one line per reason. Empty if all are scheduled. */
   readonly unplaced: readonly string[];
   /** The same reasons in structured form. Absent while new offers are being requested. */
