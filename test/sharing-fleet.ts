@@ -29,6 +29,7 @@ export class SharingFleet {
   minRoundTripMs: (from: NodeId, to: NodeId) => number | undefined = () => 1;
   /** Runs before a node handles a call, and may delay it. */
   beforeCall: (from: NodeId, to: NodeId, method: string) => Promise<void> = async () => {};
+  readonly peers = new Map<NodeId, Peers>();
   readonly #clock: Clock;
   readonly #nodes = new Map<NodeId, BlobSharing>();
 
@@ -47,6 +48,7 @@ export class SharingFleet {
     const transport = new MemoryTransport(this.network, peer(self));
     const peers = new Peers({ transport, clock, fleet: { peer, leewayMs: () => 0 } }, { self });
     peers.handle(methods.clock, () => ({ wallMs: clock.wallMs() }));
+    this.peers.set(self, peers);
     const view = [self, nodeId(Number.parseInt(self, 16) + 1)];
     const ports: BlobSharingPorts = {
       images,

@@ -203,6 +203,7 @@ export interface SimulatedNode {
   /** The installed runtimes. If undefined at its start, the agent advertises none and tries any. */
   runtimes?: readonly RuntimeLabel[];
   policy?: NodePolicy;
+  standbyImages?: "off";
   /** Whether the next agent starts with `--outbound-only`. */
   outboundOnly?: boolean;
   architecture?: string;
@@ -475,6 +476,7 @@ export class World {
         viewSize: this.options.viewSize,
         joinAt: [],
         outboundOnly: node.outboundOnly,
+        standbyImages: node.standbyImages ?? "on",
         admittedBy:
           this.options.behindNat !== undefined && node.index > 1 && node.traffic.calls === 0
             ? { address: this.node(1).address }

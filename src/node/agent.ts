@@ -110,6 +110,7 @@ export class Agent implements NodeApi {
     await modules.quotas.start();
     modules.requests.namespaceSweeper.start();
     await modules.loadedImages.record.start();
+    modules.standbyCopies.watch();
     this.images.start();
     await modules.network?.start();
     await modules.registeredVolumes.identities.start();
@@ -175,6 +176,7 @@ export class Agent implements NodeApi {
     modules.cohortMembers.close();
     modules.requests.raftTransport.close();
     modules.csi.close();
+    modules.standbyCopies.close();
     modules.blobSharing.close();
     modules.configs.close();
     this.namespaces.close();

@@ -392,6 +392,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       ...omitUndefined({ recoverAfterMs: options.recoverAfterMs }),
       failureTimeoutFactor: options.failureTimeoutFactor,
       layerSharing: options.layerSharing,
+      standbyImages: options.standbyImages,
       policy: { refuseImages, refuseNamespaces, refuseAccess, refuseRuntimes },
       addresses: transport.addresses(),
       ...omitUndefined({ metricsListen: options.metricsListen }),

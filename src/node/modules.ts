@@ -42,6 +42,8 @@ import { Network } from "./network/network.ts";
 import { NodeImages } from "./containers/node-images.ts";
 import { openData, type RegisteredVolumes } from "./containers/registered-volumes.ts";
 import { MissingData } from "./containers/missing-data.ts";
+import { PeerImages } from "./images/peer-images.ts";
+import { StandbyCopies } from "./promises/admission/standby-copies.ts";
 import { BlobSharing } from "./images/blob-sharing.ts";
 import { MetaGossip } from "./fleet/membership/meta-gossip.ts";
 import { Namespaces, namespacesRecord } from "./fleet/namespaces.ts";
@@ -109,6 +111,8 @@ export class Modules {
   readonly images: NodeImages;
   readonly loadedImages: LoadedImages;
   readonly blobSharing: BlobSharing;
+  readonly standbyCopies: StandbyCopies;
+  readonly #peerImages: PeerImages;
   readonly reporter: Reporter;
   readonly endpointsDriver: EndpointsDriver;
   readonly namespaces: Namespaces;
@@ -167,6 +171,7 @@ export class Modules {
     this.#ancestors = new Ancestors({ ...ports, peers, cohortMembers });
     const reads = new DeploymentReads({ ...ports, peers, cohortMembers, view });
     this.loadedImages = this.#createLoadedImages(reads);
+    this.#peerImages = new PeerImages({ ...ports, peers, fleet }, options.layerSharing !== "off");
     const data = openData({ ...ports, directory, peers, membership: this.membership }, options.id);
     this.registeredVolumes = data.volumes;
     const cohortRecordOf = directory.cohortRecordOf.bind(directory);
@@ -192,6 +197,7 @@ export class Modules {
       secretKeys: (this.secretKeys = new SecretKeys({ ...recordPorts, fetchKeys })),
       turn: this.turn,
       loads: this.loadedImages.resolver,
+      peerImages: this.#peerImages,
       ...data,
       namespaces: this.namespaces,
       view,
@@ -205,6 +211,7 @@ export class Modules {
     const isSearching = (): boolean => this.membership.isSearching;
     const writes = (this.writes = new PendingWrites(ports.clock));
     const bootstrapPorts = { ...parts, writes, policy, fleet, isSearching, nodeImages: this.images };
+    this.standbyCopies = new StandbyCopies(bootstrapPorts, options.standbyImages !== "off");
     this.recovery = new Recovery(bootstrapPorts, { recoverAfterMs: options.recoverAfterMs });
     this.reporter = this.#createReporter(cohortRecordOf);
     this.stores = new Stores({ ...bootstrapPorts, recovery: this.recovery });
@@ -218,6 +225,7 @@ export class Modules {
         reachability: this.reachability,
         quotas: this.quotas,
         csiVolumes: this.csi,
+        standbyCopies: this.standbyCopies,
         snapshotBytesOf: (namespace) => this.snapshots.bytesOf(namespace),
         withInitialConfigs: (deployments, spec) => withInitialConfigs({ repository }, deployments, spec),
         endpointsDriver: this.endpointsDriver,
@@ -356,6 +364,7 @@ export class Modules {
         ...dependencies,
         turn: this.turn,
         loads: this.loadedImages.resolver,
+        peerImages: this.#peerImages,
         ...(this.ports.discovery.isPartial && { promisesMax: smallBlockPromisesMax }),
         nodeAddress: () => {
           const hosts = machineHosts(this.ports.transport.addresses());

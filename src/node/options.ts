@@ -48,6 +48,8 @@ export interface NodeOptions extends NodePolicy, RuntimePaths {
   readonly oldLogsBytes: number;
   /** Whether this node exchanges the layers of registry images with other nodes. */
   readonly layerSharing: "on" | "off";
+  /** Whether this node keeps the images of other nodes' replicas, to be ready for a failover. */
+  readonly standbyImages: "on" | "off";
   /** Path of a CNI configuration list. Its plugins give each replica an additional interface. */
   readonly cniNetwork?: string;
   /**
@@ -96,6 +98,8 @@ export interface AgentOptions {
   readonly policy?: NodePolicy;
   /** Defaults to `on`. */
   readonly layerSharing?: NodeOptions["layerSharing"];
+  /** Defaults to `on`. */
+  readonly standbyImages?: NodeOptions["standbyImages"];
   readonly addresses: readonly Address[];
   /** `host:port` of the metrics server. The node gossips it to the fleet. */
   readonly metricsListen?: Address;

@@ -28,6 +28,13 @@ export interface ImageUse {
   readonly kept?: Iterable<string>;
 }
 
+export interface PeerSource {
+  readonly nodes: readonly NodeId[];
+  readonly isTagged: boolean;
+  /** The nodes have pulled the image from a registry. Only the namespace of `access` may run a private image. */
+  readonly pulled?: { readonly isPrivate: boolean };
+}
+
 export interface ImageStore {
   /** Returns the local image, if any. Never contacts a registry. */
   find(reference: string): Promise<Image | undefined>;
@@ -41,7 +48,10 @@ export interface ImageStore {
    * are merged. Rejects with ImageError.
    *
    * With `digest` and `from`, copies the image from other nodes, and contacts no registry. The copy has the
-   * origin `node`, and gets the reference's tag if `from.isTagged` is set.
+   * origin `node` unless `from.pulled` is set, and gets the reference's tag if `from.isTagged` is set.
+   *
+   * With `isStandby`, a new image is a standby copy, which `evictStandby` may remove. With `digest` it gets no tag.
+   * A standby copy displaces only unused images of registries, and must fit below the low watermark.
    *
    * With `access`, tries its matching logins before the node's own. An image that one of them pulled counts as
    * missing for other namespaces, until the registry has granted it to them too.
@@ -53,7 +63,8 @@ export interface ImageStore {
       readonly pull?: PullPolicy;
       readonly digest?: string;
       readonly access?: PullAccess | undefined;
-      readonly from?: { readonly nodes: readonly NodeId[]; readonly isTagged: boolean };
+      readonly from?: PeerSource;
+      readonly isStandby?: boolean | undefined;
       readonly onProgress?: (progress: PullProgress) => void;
     },
   ): Promise<Image>;
@@ -90,6 +101,11 @@ export interface ImageStore {
   remove(reference: string): Promise<PruneReport>;
   /** Removes untagged images, or with `all` every unused image. Images that are being pulled are kept. */
   prune(options: { readonly all: boolean }): Promise<PruneReport>;
+  /**
+   * Removes standby copies that no replica needs, if the disk is above the high watermark. Resolves with
+   * whether any standby copy is left.
+   */
+  evictStandby(): Promise<boolean>;
   /**
    * Gives the store access to the blobs of other nodes, and returns the blobs that this node serves. The node
    * calls this once, before any pull. A store without blobs omits this method.

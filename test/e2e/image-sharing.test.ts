@@ -1,5 +1,6 @@
-/** Machines that pull one layer from a slow registry, while the machine that downloads it loses power. */
+/** Images that come from other machines, while the machine that has pulled them loses power. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { rename } from "node:fs/promises";
 import { join } from "node:path";
 import { waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";
@@ -11,7 +12,7 @@ if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.joi
 
 const mebibyte = 1024 * 1024;
 
-describe.skipIf(missing.length > 0)("layer sharing", () => {
+describe.skipIf(missing.length > 0)("image sharing", () => {
   let fleet: Fleet;
   beforeAll(async () => {
     fleet = await Fleet.up("share", 3);
@@ -27,6 +28,24 @@ describe.skipIf(missing.length > 0)("layer sharing", () => {
       )?.[1],
     );
   }
+
+  test("a single replica fails over to its standby copy after the registry has lost the image", async () => {
+    await fleet.untilAllAlive();
+    await fleet.text("n1", "run", fleet.image, "--name", "web", "--wait");
+    const copies = async () => (await fleet.inspect("n1", "web")).imageCopies;
+    await waitFor("the copy is ready", async () => (await copies())?.state === "ready");
+    const [standby = "", holder = ""] = [(await copies())?.nodes[0], fleet.containers("web")[0]?.machine];
+    expect(await fleet.text(standby, "image", "ls")).toMatch(/idle@sha256:.* in use, standby/);
+    expect(await received(standby, "registry")).toBe(0);
+    await rename(fleet.registryStorage, `${fleet.registryStorage}.gone`);
+    await fleet.lab("kill", holder);
+    await waitFor(
+      "the standby runs the replica",
+      async () => fleet.containers("web")[0]?.machine === standby,
+    );
+    await rename(`${fleet.registryStorage}.gone`, fleet.registryStorage);
+    await fleet.lab("start", holder);
+  });
 
   test("one machine continues the download of a dead machine, and passes the layer on", async () => {
     const image = await pushLargeImage(fleet, 32, 1);

@@ -113,6 +113,38 @@ describe.skipIf(isSkipped)("a full disk", () => {
     await expectConsistent(harness);
   });
 
+  test("a standby copy stays below the low watermark, and gives way to other data above the high one", async () => {
+    let areLogsDropped = false;
+    const dropLogs = async () => (areLogsDropped = true);
+    harness = await openOciStore(
+      { root: join(disk, "images"), diskHighPercent: 70, diskLowPercent: 50 },
+      { dropLogs },
+    );
+    const { store } = harness;
+    const [unused, running, standby, large] = [2, 1, 2, 3].map((size) => {
+      const image = imageOf(size * megabyte);
+      return `${serve(image)}@${image.digest}`;
+    });
+    store.protect(() => ({ references: [running ?? ""], digests: [], kept: [standby ?? ""] }));
+    const copy = (reference = "") => store.ensure(reference, { signal, isStandby: true });
+    const stored = () =>
+      Promise.all([unused, running, standby].map(async (one) => !!(await store.find(one ?? ""))));
+    await store.ensure(unused ?? "", { signal });
+    await copy(running);
+    await writeFile(filler(), Buffer.alloc(2 * megabyte));
+    await copy(standby);
+    expect(await copy(large).catch(String)).toContain("standby copies may fill it to 50 %");
+    expect([await store.evictStandby(), await stored(), areLogsDropped]).toEqual([
+      true,
+      [false, true, true],
+      false,
+    ]);
+    await writeFile(filler(), Buffer.alloc(13 * megabyte));
+    await store.evictStandby();
+    expect(await stored()).toEqual([false, true, false]);
+    await expectConsistent(harness);
+  });
+
   test.each([
     ["the estimate", () => noise(4 * megabyte)],
     ["unpacking", () => Buffer.alloc(10 * megabyte)],

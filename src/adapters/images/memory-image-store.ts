@@ -71,6 +71,7 @@ export type MemoryImages = Map<string, MemoryImage>;
 
 export interface MemoryImage extends Image {
   readonly isReplaced: boolean;
+  readonly isStandby?: true;
   readonly origin: Pin["origin"];
 }
 
@@ -126,16 +127,22 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
     const { pull = "missing", digest } = options;
     const wanted = digest === undefined ? reference : `${repositoryOf(reference)}@${digest}`;
     const known = this.#lookUp(wanted);
+    const untagged = {
+      reference: wanted,
+      isReplaced: true,
+      ...(options.isStandby === true && { isStandby: true as const }),
+    };
     if (digest !== undefined && options.from !== undefined) {
       const copy = imageOf(
         known ?? (await this.#fromPeers(reference, digest, options.from.nodes)),
         reference,
       );
+      if (options.from.pulled !== undefined) await this.#requirePlatform(copy, options.signal);
       if (options.from.isTagged) {
         this.#images.delete(wanted);
         this.#put(copy, "node");
       } else if (known === undefined)
-        this.#images.set(wanted, { ...copy, reference: wanted, isReplaced: true, origin: "node" });
+        this.#images.set(wanted, { ...copy, ...untagged, origin: options.from.pulled ? "registry" : "node" });
       return copy;
     }
     if (known !== undefined && (pull !== "always" || wanted.includes("@"))) return imageOf(known, reference);
@@ -146,15 +153,19 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
         detail: "aborted",
       });
     const image = unpacked(reference, this.#registry.pull(wanted));
-    const only = this.#registry.architectures.get(reference) ?? this.#architecture;
-    if (only !== this.#architecture)
-      await this.#serveForeign(image, `linux/${only}`, { signal: options.signal });
+    await this.#requirePlatform(image, options.signal);
     if (known?.digest === image.digest && known.origin === "registry") return imageOf(known, reference);
     const { sizeBytes } = image;
     options.onProgress?.({ bytes: sizeBytes, bytesTotal: sizeBytes, layersDone: 1, layersTotal: 1 });
-    if (digest === undefined || digest === this.#registry.digestOf(reference)) this.#put(image, "registry");
-    else this.#images.set(wanted, { ...image, reference: wanted, isReplaced: true, origin: "registry" });
+    const isTagged = options.isStandby !== true && digest === this.#registry.digestOf(reference);
+    if (digest === undefined || isTagged) this.#put(image, "registry");
+    else this.#images.set(wanted, { ...image, ...untagged, origin: "registry" });
     return image;
+  }
+
+  async #requirePlatform(image: Image, signal: AbortSignal): Promise<void> {
+    const only = this.#registry.architectures.get(image.reference) ?? this.#architecture;
+    if (only !== this.#architecture) await this.#serveForeign(image, `linux/${only}`, { signal });
   }
 
   async #fromPeers(reference: string, digest: string, nodes: readonly NodeId[]): Promise<MemoryImage> {
@@ -233,6 +244,11 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
       images: gone.map(({ reference }) => reference),
       bytes: gone.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
     };
+  }
+
+  /** Removes nothing, because memory has no watermarks. */
+  async evictStandby(): Promise<boolean> {
+    return this.#images.values().some(({ isStandby }) => isStandby);
   }
 
   /** Loads only archives written by `save` of this class. A simulation passes the archive itself as `path`. */
@@ -324,7 +340,7 @@ function repositoryOf(reference: string): string {
 }
 
 function imageOf(
-  { isReplaced: _isReplaced, origin: _origin, ...image }: MemoryImage,
+  { isReplaced: _isReplaced, isStandby: _isStandby, origin: _origin, ...image }: MemoryImage,
   reference: string,
 ): Image {
   return { ...image, reference };

@@ -98,7 +98,10 @@ function formatImages(images: readonly StoredImage[]): string {
       shortDigest(image.digest),
       formatSize(image.sizeBytes),
       image.pulledAtMs === 0 ? "" : `${formatAge(Date.now() - image.pulledAtMs)} ago`,
-      [image.isInUse ? "in use" : "unused", ...(image.isReplaced ? ["replaced"] : [])].join(", "),
+      [
+        image.isInUse ? "in use" : "unused",
+        ...(image.isStandby ? ["standby"] : image.isReplaced ? ["replaced"] : []),
+      ].join(", "),
     ]),
   );
 }

@@ -7,6 +7,7 @@ import { noCalendar, type Calendar } from "../../model/jobs/job.ts";
 import { helpsField } from "../../model/problems/advice.ts";
 import { defined, unreachable } from "../../model/assert.ts";
 import { byField } from "../../model/cohort/event.ts";
+import type { ImageCopies } from "../../model/images/image-copies.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ok, refused } from "../../model/outcome.ts";
 import type { ProblemCode } from "../../model/problems/problem.ts";
@@ -44,6 +45,13 @@ export interface CohortSetup {
   readonly hasSentFirstAwards?: boolean;
   /** Adding this to an Instant gives the wall clock, in milliseconds since 1970. */
   readonly wallOffsetMs: number;
+}
+
+/** The parts of a deployment's status that only the leader's memory has. */
+export interface LeaderFacts {
+  /** Mean CPU load over the last minute, for a deployment with `scale` that has samples. */
+  readonly loadPercent?: number | undefined;
+  readonly imageCopies?: ImageCopies | undefined;
 }
 
 /** Maximum number of user requests that may wait for their entries to commit. */
@@ -115,12 +123,13 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     return this.#leader?.isSearching ?? false;
   }
 
-  /**
-   * Mean CPU load over the last minute. Defined only on the leader of a deployment with `scale`, once it has
-   * samples.
-   */
-  get loadPercent(): number | undefined {
-    return this.#leader?.load.loadPercent;
+  leaderFacts(now: Instant): LeaderFacts {
+    const leader = this.#leader;
+    if (leader === undefined) return {};
+    return {
+      loadPercent: leader.load.loadPercent,
+      imageCopies: leader.standby.status(this.#stepOf(now, leader)),
+    };
   }
 
   deadline(): Instant | undefined {
@@ -163,6 +172,10 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         return this.#leader?.searched(this.#stepOf(now, this.#leader), input.coverage);
       case "load-answer":
         return this.#leader?.load.recordResponse(input.node, input.containers);
+      case "standby-answer":
+        return this.#leader?.standby.handleResponse(input, now);
+      case "standby-changed":
+        return this.#leader?.standby.askAgain(input.node, now);
       case "unnamed-data-answer":
         return this.#leader?.balance.recordResponse(input.promise, input.hasData);
       case "peer-progress":

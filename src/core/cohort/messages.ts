@@ -8,6 +8,7 @@ import type { DeploymentId, DeploymentName, NodeId, PromiseId } from "../../mode
 import type { LabelsAndTaints } from "../../model/fleet/labels-and-taints.ts";
 import type { DependencyStatus } from "../../model/deployment/start-order.ts";
 import type { Outcome } from "../../model/outcome.ts";
+import type { StandbyRequest, StandbyResponse } from "../../model/images/image-copies.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type {
   OfferResponse,
@@ -159,6 +160,15 @@ export type CohortInput =
       readonly templateHash: string;
       readonly response: PreparationResponse;
     }
+  /** The response to `keep-images`. A failed call produces no input, and the request is repeated. */
+  | {
+      readonly kind: "standby-answer";
+      readonly node: NodeId;
+      readonly request: number;
+      readonly response: StandbyResponse;
+    }
+  /** The node would now give another response to `keep-images`. */
+  | { readonly kind: "standby-changed"; readonly node: NodeId }
   /**
    * The status of a dependency in `after`. Sent initially and on each change, while this node leads a waiting
    * deployment.
@@ -321,9 +331,12 @@ export type CohortEffect =
       readonly storage?: StorageNeed;
       /** Set for the secondary of a shared replicated volume. */
       readonly userNeeds?: UserNeeds;
-      /** The node is the secondary of a volume that the template mounts, and only keeps the images. */
+      /** For 0.4.0: the node is the secondary of a volume that the template mounts, and only keeps the images. */
       readonly isStandby?: true;
     }
+  /** Asks a node for a standby copy. `request` is not sent; the driver returns it with the response. */
+  | ({ readonly kind: "keep-images"; readonly to: NodeId; readonly request: number } & StandbyRequest)
+  | { readonly kind: "release-images"; readonly to: NodeId; readonly deployment: DeploymentId }
   /**
    * Asks a replica's node whether the replica has files outside named volumes, which a move would destroy
    * (`model/storage/unnamed-data.ts`).

@@ -70,7 +70,8 @@ export function sample(candidates: readonly Hint[], request: PlacementRequest, r
 
 /**
  * Returns one node per replica, or fewer if the offers are not enough. Nodes are ranked by the deployment's
- * placement preference, then by its strategy, then by cached images and lowest ID.
+ * placement preference, then by its strategy, then by cached images and lowest ID. In a failover, the images
+ * count more than the load of other deployments.
  *
  * Replicas that share a volume all go to the one node that has capacity for the most replicas.
  */
@@ -136,11 +137,11 @@ interface Taker {
   readonly zones: HeldInZones;
 }
 
-function compareTakers(a: Taker, b: Taker, { place, resources }: PlacementRequest): number {
+function compareTakers(a: Taker, b: Taker, request: PlacementRequest): number {
   return (
     (b.offer.preferred ?? 0) - (a.offer.preferred ?? 0) ||
-    (isPacked(place) ? compareForPack : compareForSpread)(a, b, resources) ||
-    Number(b.offer.hasImages) - Number(a.offer.hasImages) ||
+    (isPacked(request.place) ? compareForPack : compareForSpread)(a, b, request) ||
+    compareImages(a, b) ||
     (a.offer.node < b.offer.node ? -1 : 1)
   );
 }
@@ -149,18 +150,19 @@ function compareTakers(a: Taker, b: Taker, { place, resources }: PlacementReques
  * An unreliable node gets a first replica before a reliable node gets a second, because that replica adds a
  * failure domain. Further replicas would add only risk.
  */
-function compareForSpread(a: Taker, b: Taker, needs: Resources): number {
+function compareForSpread(a: Taker, b: Taker, { resources: needs, failoverPins }: PlacementRequest): number {
   return (
     (a.zones.get(a.offer.zone) ?? 0) - (b.zones.get(b.offer.zone) ?? 0) ||
     Math.sign(heldBy(a)) - Math.sign(heldBy(b)) ||
     compareReliability(a.offer, b.offer) ||
     heldBy(a) - heldBy(b) ||
+    (failoverPins === undefined ? 0 : compareImages(a, b)) ||
     promisesOf(a) - promisesOf(b) ||
     shareLeft(b, needs) - shareLeft(a, needs)
   );
 }
 
-function compareForPack(a: Taker, b: Taker, needs: Resources): number {
+function compareForPack(a: Taker, b: Taker, { resources: needs }: PlacementRequest): number {
   return (
     compareReliability(a.offer, b.offer) ||
     shareLeft(a, needs) - shareLeft(b, needs) ||
@@ -168,6 +170,7 @@ function compareForPack(a: Taker, b: Taker, needs: Resources): number {
   );
 }
 
+const compareImages = (a: Taker, b: Taker): number => Number(b.offer.hasImages) - Number(a.offer.hasImages);
 const heldBy = ({ offer, given }: Taker): number => offer.held + given;
 const promisesOf = ({ offer, given }: Taker): number => offer.promises + given;
 

@@ -317,6 +317,16 @@ describe("assign", () => {
     expect(best([offerOf({ node: "b" }), offerOf({ node: "a" })])).toBe("a");
   });
 
+  test("a failover ranks the images above other deployments' load, and below preferences and spreading", () => {
+    const best = (copy: Partial<Offer>, failoverPins?: []): string | undefined =>
+      assign(
+        [offerOf({ node: "a" }), offerOf({ ...copy, node: "copy", hasImages: true })],
+        requestOf(failoverPins === undefined ? {} : { failoverPins }),
+      )[0];
+    expect([best({ promises: 9 }), best({ promises: 9 }, [])]).toEqual(["a", "copy"]);
+    expect([best({ held: 1 }, []), best({ preferred: -1 }, [])]).toEqual(["a", "a"]);
+  });
+
   test("P5: respects each node's slots, assigns all it can, and ignores the order of offers", () => {
     const offers = fc
       .array(fc.tuple(fc.nat(6), fc.nat(5), fc.nat(9)), { maxLength: 8 })

@@ -94,6 +94,9 @@ export const sftpBackupsSince = 6;
 /** The protocol version that added the eviction of tombstones from the records that every node holds. */
 export const evictionSince = 6;
 
+/** The protocol version that added standby copies of images. */
+export const standbyImagesSince = 6;
+
 /**
  * Returns whether a node whose newest protocol version is `protocol` is too old to take part in the fleet at
  * all.

@@ -44,6 +44,8 @@ export interface StoredImage extends Image {
   readonly isInUse: boolean;
   /** Whether the image's name now refers to another image, so that this image can only be found by digest. */
   readonly isReplaced: boolean;
+  /** The node got the image to be ready for a failover (image-copies.ts). */
+  readonly isStandby?: true;
 }
 
 export interface ImageLayer {

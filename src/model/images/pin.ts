@@ -76,6 +76,12 @@ export function pinnedReference({ image, digest }: Pick<Pin, "image" | "digest">
   return isTag(image) ? `${image}@${digest}` : image;
 }
 
+/** Returns the image's name with the digest of its pin, if it has one. */
+export function referenceWith(pins: readonly Pin[] | undefined, image: string): string {
+  const pin = pinFor(pins, image);
+  return pin === undefined ? image : pinnedReference(pin);
+}
+
 /** Shortens a digest to 12 digits, which is enough to tell two apart. */
 export function shortDigest(digest: string): string {
   return digest.replace("sha256:", "").slice(0, 12);

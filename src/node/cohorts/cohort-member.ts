@@ -9,7 +9,7 @@
  */
 import { errorMessage } from "../../model/error-message.ts";
 import { LockClaims } from "./leader/lock-claims.ts";
-import { CohortMachine } from "../../core/cohort/machine.ts";
+import { CohortMachine, type LeaderFacts } from "../../core/cohort/machine.ts";
 import { changesIn, lacksAny } from "../../core/cohort/lineages/discarded-changes.ts";
 import type { UserChange } from "../../core/cohort/log/commands.ts";
 import { needsSnapshot } from "../../core/cohort/log/entry-flags.ts";
@@ -282,8 +282,8 @@ export class CohortMember {
     return this.#cohort.state;
   }
 
-  get loadPercent(): number | undefined {
-    return this.#cohort.loadPercent;
+  get leaderFacts(): LeaderFacts {
+    return this.#cohort.leaderFacts(this.#ports.clock.now());
   }
 
   status(): GroupStatus {

@@ -81,6 +81,15 @@ async function execute(
         member.feed({ kind: "prepare-answer", node, replaces: pendingCall.replaces, templateHash, response });
       return;
     }
+    case "keep-images": {
+      const { kind: _kind, to: _to, request, ...terms } = pendingCall;
+      const response = await peers.call(node, methods.keepImages, terms, loadTimeoutMs);
+      member.feed({ kind: "standby-answer", node, request, response });
+      return;
+    }
+    case "release-images":
+      await peers.call(node, methods.releaseImages, { deployment: pendingCall.deployment }, callTimeoutMs);
+      return;
     case "award": {
       const { kind: _kind, to: _to, ...award } = pendingCall;
       const results = await peers.call(node, methods.award, award, awardTimeoutMs);

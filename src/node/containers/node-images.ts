@@ -92,7 +92,7 @@ export class NodeImages implements ImagesApi {
   }
 
   #inUse(): ImageUse {
-    return imagesInUse(this.#promiseTable.entries(), this.#cohorts(), this.standby.references());
+    return imagesInUse(this.#promiseTable.entries(), this.#cohorts(), this.standby);
   }
 
   async list(): Promise<readonly StoredImage[]> {
@@ -231,12 +231,13 @@ export class NodeImages implements ImagesApi {
 function imagesInUse(
   entries: Iterable<HeldImages>,
   cohorts: ReturnType<NodeImagesPorts["cohorts"]>,
-  standby: readonly string[],
+  standby: StandbyImages,
 ): ImageUse {
   const kept = new Set(
     cohorts.flatMap(({ state }) => (state?.status === "active" ? imagesOfVersions(state) : [])),
   );
-  const references = [...standby];
+  for (const reference of standby.references("optional")) kept.add(reference);
+  const references = [...standby.references()];
   const digests: string[] = [];
   for (const { terms, containers } of entries) {
     references.push(...imagesOf(terms.template), ...(terms.pins ?? []).map(pinnedReference));

@@ -17,6 +17,7 @@ export class MeteredImages implements Images {
   }
 
   async ensure(reference: string, options: Parameters<Images["ensure"]>[1]): Promise<Image> {
+    if (options.from?.pulled !== undefined) return this.#images.ensure(reference, options);
     // The image store reports progress only when it downloads, so `bytes` stays undefined for a cached image.
     let bytes: number | undefined;
     const onProgress: typeof options.onProgress = (progress) => {
@@ -73,6 +74,10 @@ export class MeteredImages implements Images {
 
   prune(options: Parameters<Images["prune"]>[0]): ReturnType<Images["prune"]> {
     return this.#images.prune(options);
+  }
+
+  evictStandby(): Promise<boolean> {
+    return this.#images.evictStandby();
   }
 
   load(...args: Parameters<Images["load"]>): ReturnType<Images["load"]> {

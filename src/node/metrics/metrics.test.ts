@@ -74,6 +74,7 @@ function imagesWith(ensure: ImageStore["ensure"]): ImageStore & ImageExchange {
     emptyDevicesWhile: () => {},
     remove: missing,
     prune: missing,
+    evictStandby: missing,
     load: missing,
     // oxlint-disable-next-line require-yield
     save: async function* () {

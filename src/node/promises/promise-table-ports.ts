@@ -14,6 +14,7 @@ import type { ProblemLeasePorts } from "./leases/problem-leases.ts";
 import type { OwnRuntimes } from "../fleet/node-settings/own-runtimes.ts";
 import type { CsiHost } from "../../ports/csi.ts";
 import type { ScratchStore } from "../../ports/scratch-store.ts";
+import type { PeerImages } from "../images/peer-images.ts";
 import type { LoadResolver } from "../images/loaded/load-resolver.ts";
 import type { OwnOutagesPorts } from "./own-outages.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -36,6 +37,7 @@ export interface PromiseTableDriverPorts
   readonly turn: Turn;
   readonly images: ImageStore;
   readonly loads: LoadResolver;
+  readonly peerImages: PeerImages;
   readonly volumes: VolumeStore;
   readonly scratch: ScratchStore;
   /** Returns the address at which other nodes reach this node. */

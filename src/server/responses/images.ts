@@ -37,7 +37,13 @@ const image = {
   sizeBytes: count,
 };
 
-const stored = { ...image, pulledAtMs: count, isInUse: boolean(), isReplaced: boolean() };
+const stored = {
+  ...image,
+  pulledAtMs: count,
+  isInUse: boolean(),
+  isReplaced: boolean(),
+  isStandby: exactOptional(literal(true)),
+};
 
 const images: Checked<readonly StoredImage[]> = array(strictObject(stored));
 

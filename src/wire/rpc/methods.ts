@@ -66,6 +66,7 @@ import { storeMethods, writeRedirectResponses } from "../stores/methods.ts";
 import { storageMethod, foundCopiesMethod } from "../cohort/slot-storage.ts";
 import { layerMethods } from "./image-blobs.ts";
 import { readDocuments } from "./documents.ts";
+import { imageCopyMethods } from "./image-copies.ts";
 import { loadedImageMethods } from "./loaded-images.ts";
 import { historyResponseSchema } from "./history.ts";
 import { snapshotMethods } from "./snapshots.ts";
@@ -487,6 +488,7 @@ export const methods = {
   ...replicationMethods,
   ...storeMethods,
   ...loadedImageMethods,
+  ...imageCopyMethods,
   readDocuments,
   invites: { name: "node.invites", request: emptySchema, response: jsonResponseSchema },
   availability: { name: "node.availability", request: availabilityRequestSchema, response: emptySchema },

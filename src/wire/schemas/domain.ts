@@ -254,6 +254,7 @@ export const placementRequestSchema = v.object({
   hasData: v.exactOptional(v.literal(true)),
   ports: portsSchema,
   images: v.pipe(v.array(v.pipe(v.string(), v.maxLength(1_024))), v.maxLength(128)),
+  failoverPins: v.exactOptional(pinsSchema),
   volumes: v.exactOptional(sharedVolumesSchema),
   csi: v.exactOptional(csiNeedsSchema),
   replicas: v.exactOptional(slotsSchema),

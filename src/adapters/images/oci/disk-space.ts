@@ -61,12 +61,15 @@ export class DiskSpace {
     }
   }
 
-  async diskFullError(bytes: number): Promise<ImageError> {
-    const { diskHighPercent } = this.#limits;
+  async diskFullError(bytes: number, isStandby = false): Promise<ImageError> {
+    const { diskHighPercent, diskLowPercent } = this.#limits;
+    const limit = isStandby
+      ? `standby copies may fill it to ${diskLowPercent}`
+      : `images may fill it to ${diskHighPercent}`;
     const used = Math.round((await this.#after(0)).percent);
     const wanted = Math.ceil(bytes / 1e6);
     return new ImageError(
-      `not enough disk space for the image: the filesystem of ${this.#path} is ${used} % full and at least ${wanted} MB more are needed; images may fill it to ${diskHighPercent} %`,
+      `not enough disk space for the image: the filesystem of ${this.#path} is ${used} % full and at least ${wanted} MB more are needed; ${limit} %`,
       { code: "disk-full", path: this.#path },
     );
   }

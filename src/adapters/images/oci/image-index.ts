@@ -26,7 +26,7 @@ const recordSchema = v.object({
    * deployments may be pinned to them.
    */
   earlierSources: v.optional(v.array(v.string()), []),
-  /** For the origin `node`: the indexes that lead to the manifest. Other nodes need them to verify a copy. */
+  /** The indexes that lead to the manifest. Other nodes need them to verify a copy. */
   indexes: v.exactOptional(v.array(v.string())),
   origin: v.optional(v.picklist(pinOrigins), "unknown"),
   /** The names of the image's layers in the layer store, lowest first. */
@@ -37,6 +37,8 @@ const recordSchema = v.object({
   pulledAtMs: v.optional(v.number(), 0),
   /** True if the tag has moved to another image. */
   isReplaced: v.optional(v.boolean(), false),
+  /** See `StoredImage.isStandby`. */
+  isStandby: v.exactOptional(v.literal(true)),
   config: v.object({
     entrypoint: v.array(v.string()),
     command: v.array(v.string()),

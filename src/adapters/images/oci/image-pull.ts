@@ -44,7 +44,7 @@ export interface ImagePullPorts {
   readonly holds: Holds;
   readonly disk: DiskSpace;
   /** Removes unused images until `bytes` more fit on the disk, or no unused image is left. */
-  readonly freeUpSpace: (bytes: number) => Promise<void>;
+  readonly freeUpSpace: (bytes: number, isStandby: boolean) => Promise<void>;
   readonly wallMs: () => number;
   readonly log: Logger;
 }
@@ -62,6 +62,8 @@ export interface PullRequest {
   readonly origin: ImageRecord["origin"];
   /** A digest to pull instead of the reference's tag or digest. */
   readonly digest?: string;
+  /** See `ImageStore.ensure`. */
+  readonly isStandby?: boolean | undefined;
   readonly report: (progress: PullProgress) => void;
   /** Adds the image to the index. */
   readonly commit: (record: ImageRecord) => Promise<void>;
@@ -107,7 +109,8 @@ export class ImagePull {
    * garbage collection until `commit` returns. Rejects with ImageError.
    */
   async pull(request: PullRequest, signal: AbortSignal): Promise<ImageRecord> {
-    return this.#ports.disk.retryWithoutLogs(() => this.#attempt(request, signal));
+    const attempt = (): Promise<ImageRecord> => this.#attempt(request, signal);
+    return request.isStandby === true ? attempt() : this.#ports.disk.retryWithoutLogs(attempt);
   }
 
   async #attempt(request: PullRequest, signal: AbortSignal): Promise<ImageRecord> {
@@ -192,12 +195,11 @@ export class ImagePull {
     const { reference } = request;
     const version = request.digest ?? reference.version;
     const resolved = await this.#resolve(request, version, 0, signal, hold);
-    const { manifest, digest, sourceDigest } = resolved;
+    const { manifest, digest, sourceDigest, indexes } = resolved;
     const blobs = [manifest.config, ...manifest.layers];
     hold(blobs.map((blob) => blob.digest));
-    await this.#requireSpace(blobs);
+    await this.#requireSpace(blobs, request.isStandby);
     const parsed = await this.#config(request, resolved, signal);
-    const indexes = request.origin === "node" ? resolved.indexes : [];
     for (const index of indexes) await this.#keep(index.digest, index.bytes, hold);
     const wanted = layersOf(manifest, parsed);
     hold(wanted.flatMap(layerNames));
@@ -230,6 +232,7 @@ export class ImagePull {
       sizeBytes: blobs.reduce((sum, blob) => sum + blob.size, 0),
       pulledAtMs: this.#ports.wallMs(),
       isReplaced: false,
+      ...(request.isStandby === true && { isStandby: true }),
       config: {
         ...parsed.config,
         entrypoint: [...parsed.config.entrypoint],
@@ -244,13 +247,15 @@ export class ImagePull {
    * blob's size counts twice, because a layer is stored both compressed and unpacked. Throws ImageError
    * `disk-full`.
    */
-  async #requireSpace(blobs: readonly Descriptor[]): Promise<void> {
+  async #requireSpace(blobs: readonly Descriptor[], isStandby = false): Promise<void> {
     const { disk, freeUpSpace } = this.#ports;
     const isHere = await Promise.all(blobs.map((blob) => this.#ports.blobs.has(blob)));
     const bytes = blobs.reduce((sum, blob, at) => sum + (isHere[at] === true ? 0 : blob.size), 0) * 2;
-    if (!(await disk.wouldOverflow(bytes))) return;
-    await freeUpSpace(bytes);
-    if (await disk.wouldOverflow(bytes)) throw await disk.diskFullError(bytes);
+    const fits = async (): Promise<boolean> =>
+      isStandby ? disk.isBelowLowWatermark(bytes) : !(await disk.wouldOverflow(bytes));
+    if (await fits()) return;
+    await freeUpSpace(bytes, isStandby);
+    if (!(await fits())) throw await disk.diskFullError(bytes, isStandby);
   }
 
   /** Detects the platform lazily, because most agent runs pull no image. */

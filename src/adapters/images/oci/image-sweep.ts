@@ -84,9 +84,8 @@ export class ImageSweep {
       );
       if (images.length === 0) break;
     }
-    log.warn("the disk was too full to pull an image; unused images were removed", {
-      bytes: (await disk.free()) - before,
-    });
+    const freed = (await disk.free()) - before;
+    log.warn("the disk is nearly full; unused images were removed", { bytes: freed });
   }
 
   async #discardUnused(records: readonly ImageRecord[], withBlobs = records): Promise<void> {

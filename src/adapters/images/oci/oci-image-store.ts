@@ -23,7 +23,6 @@ import { join } from "node:path";
 import type { Pin } from "../../../model/images/pin.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Entropy } from "../../../ports/entropy.ts";
-import type { NodeId } from "../../../model/ids.ts";
 import {
   ImageError,
   type ArchiveOptions,
@@ -32,6 +31,7 @@ import {
   type ImageUse,
   type BlobPeers,
   type LocalBlobs,
+  type PeerSource,
 } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { type RegistryOptions, RegistryProcess } from "../registry/registry-process.ts";
@@ -110,6 +110,13 @@ export const ociImageStoreDefaults = {
 const exposedPortsKept = 256;
 
 type EnsureOptions = Parameters<ImageStore["ensure"]>[1];
+interface PullTerms {
+  readonly digest: string | undefined;
+  /** The only namespace that gets access to the image. */
+  readonly namespace: string | undefined;
+  readonly isStandby: boolean | undefined;
+}
+
 type Pull = SharedTask<ImageRecord, PullProgress>;
 
 export class OciImageStore implements ImageStore, ImageExchange {
@@ -122,6 +129,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
   readonly #sweeper: ImageSweep;
   readonly #exchange: OciImageExchange;
   readonly #own: OwnImage;
+  readonly #disk: DiskSpace;
   readonly #served: ServedBlobs;
   readonly #pulls = new Map<string, Pull>();
   /**
@@ -145,7 +153,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
       () => this.#use().digests,
     );
     const holds = new Holds();
-    const disk = new DiskSpace(root, options, ports.dropLogs);
+    const disk = (this.#disk = new DiskSpace(root, options, ports.dropLogs));
     this.#index = new ImageIndex(ports, join(root, "index.json"));
     this.#blobs = new BlobStore(join(root, "blobs"), staging);
     this.#served = new ServedBlobs(this.#blobs, holds);
@@ -161,7 +169,11 @@ export class OciImageStore implements ImageStore, ImageExchange {
     this.#registries = new RegistryProcess(ports, options.registryCommand, options);
     const stores = { index: this.#index, blobs: this.#blobs, layers: this.#layers, holds, disk, log };
     this.#sweeper = new ImageSweep({ ...ports, ...stores });
-    const freeUpSpace = async (bytes: number): Promise<void> => {
+    const freeUpSpace = async (bytes: number, isStandby: boolean): Promise<void> => {
+      if (isStandby) {
+        const isUnused = this.#unused();
+        return this.#evict(bytes, (one) => isUnused(one) && (one.origin === "registry" || one.isReplaced));
+      }
       await ports.dropLogs?.(bytes);
       if (await disk.wouldOverflow(bytes))
         await this.#sweeper.freeUpSpace(bytes, this.#unused("needed"), negated(this.#unused()));
@@ -201,7 +213,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
 
   async ensure(reference: string, options: EnsureOptions): Promise<Image> {
     if (reference === ownImage) return this.#own.get();
-    const { pull: policy = "missing", digest, access } = options;
+    const { pull: policy = "missing", digest, access, isStandby } = options;
     const from = digest === undefined ? undefined : options.from;
     const named = parseReference(reference);
     const parsed =
@@ -216,19 +228,31 @@ export class OciImageStore implements ImageStore, ImageExchange {
     if (policy === "never" && from === undefined) throw notHere(reference);
     const logins = loginsFor(access, named);
     const own = access !== undefined && logins.length > 0 ? { ...access, logins } : undefined;
-    const key = JSON.stringify([formatReference(parsed), from && (tag?.version ?? ""), own]);
+    const namespace = from?.pulled?.isPrivate === true ? (access?.namespace ?? "") : undefined;
+    const key = JSON.stringify([
+      formatReference(parsed),
+      from && (tag?.version ?? ""),
+      own,
+      namespace,
+      isStandby,
+    ]);
     let pull = this.#pulls.get(key);
     if (pull === undefined || pull.isAbandoned) {
       const started: Pull = new SharedTask(async (signal, report) => {
         try {
           if (from === undefined)
             return await tryLogins(logins, (login) =>
-              this.#pull({ ...named, login }, { digest, namespace: login && own?.namespace }, signal, report),
+              this.#pull(
+                { ...named, login },
+                { digest, isStandby, namespace: login && own?.namespace },
+                signal,
+                report,
+              ),
             );
           return await this.#copy(
             tag ?? { ...parsed, written: named.written },
-            parsed.version,
-            from.nodes,
+            { digest: parsed.version, isStandby, namespace },
+            from,
             signal,
             report,
           );
@@ -305,6 +329,21 @@ export class OciImageStore implements ImageStore, ImageExchange {
     );
   }
 
+  async evictStandby(): Promise<boolean> {
+    await this.#open();
+    const hasStandby = (): boolean => this.#index.all().some(({ isStandby }) => isStandby);
+    if (hasStandby() && (await this.#disk.wouldOverflow(0))) {
+      const isUnneeded = this.#unused("needed");
+      await this.#evict(0, (record) => record.isStandby === true && isUnneeded(record));
+    }
+    return hasStandby();
+  }
+
+  async #evict(bytes: number, mayRemove: (record: ImageRecord) => boolean): Promise<void> {
+    if (this.#index.all().some(mayRemove))
+      await this.#sweeper.freeUpSpace(bytes, mayRemove, negated(this.#unused()));
+  }
+
   async load(path: string, options: ArchiveOptions): Promise<readonly Image[]> {
     await this.#open();
     const records = await this.#exchange.load(path, options);
@@ -332,18 +371,18 @@ export class OciImageStore implements ImageStore, ImageExchange {
 
   async #pull(
     reference: ImageReference,
-    { digest, namespace }: Readonly<Record<"digest" | "namespace", string | undefined>>,
+    { digest, namespace, isStandby }: PullTerms,
     signal: AbortSignal,
     report: (progress: PullProgress) => void,
   ): Promise<ImageRecord> {
-    const commit = (record: ImageRecord) =>
-      this.#index.put(namespace === undefined ? record : { ...record, namespaces: [namespace] });
+    const commit = (record: ImageRecord) => this.#index.put(privateTo(namespace, record));
     return this.#registries.during(async (source) => {
       const files = withPeers(source, this.#peers);
-      const request = { reference, source: files, origin: "registry", report, commit } as const;
+      const request = { reference, source: files, origin: "registry", isStandby, report, commit } as const;
       if (digest !== undefined) {
-        const currentDigest = await source.digestOf(reference, signal).catch(unlessNotFound);
-        if (currentDigest === digest) return this.#puller.pull({ ...request, digest }, signal);
+        const isTagged =
+          isStandby !== true && (await source.digestOf(reference, signal).catch(unlessNotFound)) === digest;
+        if (isTagged) return this.#puller.pull({ ...request, digest }, signal);
         const nameless = { ...reference, version: digest, isDigest: true };
         const replaced = (record: ImageRecord) => commit({ ...record, isReplaced: true });
         return this.#puller.pull({ ...request, reference: nameless, commit: replaced }, signal);
@@ -359,15 +398,17 @@ export class OciImageStore implements ImageStore, ImageExchange {
 
   async #copy(
     reference: ImageReference,
-    digest: string,
-    nodes: readonly NodeId[],
+    { digest, namespace, isStandby }: PullTerms & { readonly digest: string },
+    { nodes, pulled }: PeerSource,
     signal: AbortSignal,
     report: (progress: PullProgress) => void,
   ): Promise<ImageRecord> {
     if (this.#peers === undefined) throw notHere(reference.written);
     const source = fromHolders(this.#peers.holders(reference.written, nodes));
-    const commit = (record: ImageRecord) => this.#index.put({ ...record, isReplaced: reference.isDigest });
-    return this.#puller.pull({ reference, digest, source, origin: "node", report, commit }, signal);
+    const commit = (record: ImageRecord) =>
+      this.#index.put(privateTo(namespace, { ...record, isReplaced: reference.isDigest }));
+    const origin = pulled === undefined ? "node" : "registry";
+    return this.#puller.pull({ reference, digest, source, origin, isStandby, report, commit }, signal);
   }
 
   async #record(reference: string): Promise<ImageRecord> {
@@ -418,8 +459,9 @@ export class OciImageStore implements ImageStore, ImageExchange {
   }
 
   #stored(record: ImageRecord, isInUse: boolean): StoredImage {
-    const { pulledAtMs, isReplaced } = record;
-    return { ...this.#image(record, nameOf(record)), pulledAtMs, isReplaced, isInUse };
+    const { pulledAtMs, isReplaced, isStandby } = record;
+    const image = this.#image(record, nameOf(record));
+    return { ...image, pulledAtMs, isReplaced, isInUse, ...(isStandby && { isStandby }) };
   }
 
   #image(record: ImageRecord, reference: string): Image {
@@ -492,6 +534,10 @@ async function tryLogins<T>(
     }
   }
   throw refusal;
+}
+
+function privateTo(namespace: string | undefined, record: ImageRecord): ImageRecord {
+  return namespace === undefined ? record : { ...record, namespaces: [namespace] };
 }
 
 function negated(is: (record: ImageRecord) => boolean): (record: ImageRecord) => boolean {

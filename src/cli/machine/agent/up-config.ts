@@ -108,7 +108,7 @@ function parseSwitch(text: string): Outcome<boolean, string> {
     : refused("is neither true nor false");
 }
 
-function parseLayerSharing(text: string): Outcome<"on" | "off", string> {
+function parseOnOff(text: string): Outcome<"on" | "off", string> {
   return text === "on" || text === "off" ? ok(text) : refused("is not one of on, off");
 }
 
@@ -225,9 +225,14 @@ const entries = {
     flag: "--old-logs-size <amount>",
     help: "disk space for the logs of removed containers; 0 keeps none (default: 1Gi)",
   }),
-  layerSharing: scalarSetting("on or off", parseLayerSharing, {
+  layerSharing: scalarSetting("on or off", parseOnOff, {
     flag: "--layer-sharing <mode>",
     help: "download large image layers from other machines, and serve them (default: on)",
+    choices: ["on", "off"],
+  }),
+  standbyImages: scalarSetting("on or off", parseOnOff, {
+    flag: "--standby-images <mode>",
+    help: "keep the images of other machines' replicas, for a quick failover (default: on)",
     choices: ["on", "off"],
   }),
   cgroupParent: scalarSetting("a cgroup such as /muster", ok, {

@@ -50,6 +50,7 @@ const defaults = () =>
     oldLogsAge: 7 * 24 * 3_600_000,
     oldLogsSize: 1024 ** 3,
     layerSharing: "on",
+    standbyImages: "on",
     // A lab machine has a private /run, so these defaults never reach the daemons of the lab's host.
     containerdSocket: "/run/containerd/containerd.sock",
     dockerSocket: "/run/docker.sock",

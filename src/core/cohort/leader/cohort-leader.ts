@@ -47,7 +47,7 @@ import { CopiesController } from "../storage/copies-controller.ts";
 import { ChainStarter } from "./chain-starter.ts";
 import { chainBase, chainHead } from "../log/history-chain.ts";
 import { FleetSearch } from "../scheduling/fleet-search.ts";
-import { StandbyController } from "../shared-volumes/standby-controller.ts";
+import { StandbyController } from "../standby/standby-controller.ts";
 import { deleteExportedHolder } from "../shared-volumes/exported-holder.ts";
 import { Disruptions } from "../scheduling/disruptions.ts";
 
@@ -58,6 +58,7 @@ export class CohortLeader {
   readonly term: number;
   readonly load = new Autoscaler();
   readonly search = new FleetSearch();
+  readonly standby = new StandbyController();
   readonly jobs: JobController;
   volumes: LeaderStep["volumes"] = new Map();
   readonly #options: CohortOptions;
@@ -133,7 +134,7 @@ export class CohortLeader {
       }),
       this.#copies,
       disruptions,
-      new StandbyController(),
+      this.standby,
       { advance: deleteExportedHolder },
       new ForgottenDataNodes(),
       this.load,

@@ -82,10 +82,17 @@ export class OfferRound {
     const hasEnough = slots >= count;
     // A VM waits for all responses, because the last one may come from the only node with KVM.
     // Packing waits likewise for the fullest node.
-    const wanted = isVm(this.request.runtime) || isPacked(this.request.place) ? Infinity : count + choiceMin;
+    const needsAll = isVm(this.request.runtime) || isPacked(this.request.place) || this.#awaitsImages();
+    const wanted = needsAll ? Infinity : count + choiceMin;
     if (hasEnough && responseCount >= Math.min(wanted, this.#queried.size)) return "close";
     if (responseCount < this.#queried.size && now < this.#closesAt) return "wait";
     return hasEnough || this.#rest.length === 0 ? "close" : "widen";
+  }
+
+  /** Returns whether a failover has no offer yet from a node that has the images and no replica. */
+  #awaitsImages(): boolean {
+    const isStandby = ({ hasImages, held }: Offer): boolean => hasImages && held === 0;
+    return this.request.failoverPins !== undefined && !this.#offers.values().some(isStandby);
   }
 
   /** Returns the additional nodes to query. */

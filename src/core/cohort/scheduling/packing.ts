@@ -3,19 +3,9 @@ import type { NodeId } from "../../../model/ids.ts";
 import { isPacked } from "../../../model/scheduling/constraints.ts";
 import type { CohortState } from "../state.ts";
 
-interface Sample {
-  readonly first: readonly NodeId[];
-  readonly rest: readonly NodeId[];
-}
-
-/** Adds a packed deployment's own nodes to the first query, because gossip lags behind its awards and releases. */
-export function withPackedNodes({ spec, promises }: CohortState, { first, rest }: Sample): Sample {
-  if (!isPacked(spec.place)) return { first, rest };
-  const used = new Set(promises.values().map(({ node }) => node));
-  return {
-    first: [...first, ...rest.filter((node) => used.has(node))],
-    rest: rest.filter((node) => !used.has(node)),
-  };
+/** Returns a packed deployment's own nodes. They belong in the first query, because gossip lags behind its awards. */
+export function packedNodes({ spec, promises }: CohortState): readonly NodeId[] {
+  return isPacked(spec.place) ? [...promises.values()].map(({ node }) => node) : [];
 }
 
 /**

@@ -42,8 +42,9 @@ import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { callNeedsOf } from "../../../model/deployment/template.ts";
 import { snapshotMountsOf } from "../../../model/storage/snapshot-mount.ts";
 import { isGuest } from "../../../model/storage/guest.ts";
-import { matchSlots, pauseLimitMs, withSlots, countOf, leftOf } from "./slot-offers.ts";
-import { isPackedSuccessor, withPackedNodes } from "./packing.ts";
+import { matchSlots, pauseLimitMs, withFirst, withSlots, countOf, leftOf } from "./slot-offers.ts";
+import { isPackedSuccessor, packedNodes } from "./packing.ts";
+import { failoverField, likelyStandbys } from "../standby/standby-nodes.ts";
 import { isViewTooSmall, mayTakeTime, withinHolderLimit } from "./fleet-search.ts";
 import { backoffMs } from "../../../model/backoff.ts";
 import {
@@ -278,6 +279,7 @@ export class Scheduler {
     const userNeeds = this.hasFailed ? undefined : userNeedsOf(step.state.spec);
     const request = {
       ...withSlots(requestFor(step.state, missing.length), missing),
+      ...failoverField(step, missing),
       ...userNeeds,
       ...(this.#mustServe && { mustServe: true as const }),
     };
@@ -289,18 +291,10 @@ export class Scheduler {
       return;
     }
     if (isViewTooSmall(step, candidates, missing) && step.search.widen(step, request)) return;
-    const { first, rest } = withPackedNodes(step.state, this.#policy.sample(candidates, request));
-    this.#round = new OfferRound(
-      {
-        id: this.#nextCallId,
-        request,
-        templateHash: step.state.templateHash,
-        first,
-        rest,
-      },
-      step.now + this.#timeoutMs(),
-    );
-    this.#nextCallId += 1;
+    const known = [...packedNodes(step.state), ...(request.failoverPins ? likelyStandbys(step) : [])];
+    const { first, rest } = withFirst(this.#policy.sample(candidates, request), known);
+    const call = { id: this.nextCallId(), request, templateHash: step.state.templateHash, first, rest };
+    this.#round = new OfferRound(call, step.now + this.#timeoutMs());
     this.#requestOffers(step, this.#round, first);
   }
 
@@ -445,8 +439,9 @@ export class Scheduler {
         promises: offer.promises + more,
       };
     });
+    const [failover, zones] = [failoverField(step, missing), heldInZones(step.state, step.fleet)];
     const awards = matchSlots(missing, offers, (some, count) =>
-      this.#policy.assign(some, requestFor(step.state, count), heldInZones(step.state, step.fleet)),
+      this.#policy.assign(some, { ...requestFor(step.state, count), ...failover }, zones),
     );
     const taken = new Map<NodeId, number>();
     for (const { node } of awards) taken.set(node, (taken.get(node) ?? 0) + 1);
@@ -530,8 +525,7 @@ function isStillServed({ state, fleet }: LeaderStep, successor: number): boolean
   );
 }
 
-function requestFor(state: CohortState, count: number): PlacementRequest {
-  const { deployment, spec } = state;
+function requestFor({ deployment, spec }: CohortState, count: number): PlacementRequest {
   return { deployment, count, ...callNeedsOf(spec) };
 }
 

@@ -3,6 +3,9 @@ import { defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Offer, PlacementRequest } from "../../../model/scheduling/offers.ts";
 import type { BoundSlot } from "./data-nodes.ts";
+import type { PlacementPolicy } from "./placement-policy.ts";
+
+type Sample = ReturnType<PlacementPolicy["sample"]>;
 
 /** The longest pause while a slot waits for a change that no gossip announces. */
 export const pollMs = 5_000;
@@ -14,6 +17,15 @@ export function pauseLimitMs({ csi, mustServe }: PlacementRequest, followsVolume
 
 export function withSlots(request: PlacementRequest, replicas: readonly number[]): PlacementRequest {
   return request.csi?.some(({ perReplica }) => perReplica) === true ? { ...request, replicas } : request;
+}
+
+/** Moves `nodes` into the first query, if the sample has them. */
+export function withFirst({ first, rest }: Sample, nodes: readonly NodeId[]): Sample {
+  const wanted = new Set(nodes);
+  return {
+    first: [...first, ...rest.filter((node) => wanted.has(node))],
+    rest: rest.filter((node) => !wanted.has(node)),
+  };
 }
 
 /** `assign` chooses nodes for at most `count` replicas. */

@@ -51,6 +51,7 @@ import { copiesField } from "./copies-views.ts";
 import { placementHintsOf } from "../../fleet/membership/fleet-state.ts";
 import { staysThroughShutdown } from "../../../model/fleet/maintenance.ts";
 import { rolledBack } from "../../../core/cohort/storage/spec-rules.ts";
+import type { LeaderFacts } from "../../../core/cohort/machine.ts";
 import { pausesRun } from "../../../model/jobs/job.ts";
 import { activeTasks } from "../../../model/jobs/job-state.ts";
 import { isOutdated } from "../../../core/cohort/versions/kept-versions.ts";
@@ -223,7 +224,7 @@ export function deploymentView(
   fleet: FleetView,
   leader: NodeId | undefined,
   freshness: Freshness,
-  loadPercent?: number,
+  { loadPercent, imageCopies }: LeaderFacts = {},
 ): DeploymentView {
   const promises = [...state.promises.values()];
   const { obstacles, helps } = state.unplaced;
@@ -250,6 +251,7 @@ export function deploymentView(
       nameOf: (node) => nodeNameOf(fleet, node),
       isUp: (node) => mayRespond(fleet, node),
     }),
+    ...omitUndefined({ imageCopies }),
     unplaced: state.unplaced.reasons,
     ...(obstacles === undefined ? {} : { obstacles, why: unschedulableReasonsOf(state, obstacles, fleet) }),
     ...helpsField(helps),

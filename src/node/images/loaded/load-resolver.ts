@@ -96,7 +96,7 @@ export class LoadResolver {
   }
 
   /** Returns this node's image for a load, and fetches it if necessary. Rejects with ImageError. */
-  async ensure(load: LoadEntry, signal: AbortSignal): Promise<Image> {
+  async ensure(load: LoadEntry, signal: AbortSignal, isStandby = false): Promise<Image> {
     const entry = this.ownVariant(load);
     if (entry === undefined) throw this.#noPlatform(load);
     const local = await this.#ports.images.find(digestReference(entry));
@@ -104,21 +104,24 @@ export class LoadResolver {
     const holders = this.#liveHolders(entry);
     // If the holders fail, a node that has run the image may still have it.
     const fetched =
-      holders.length === 0 ? undefined : await this.fetch(entry, holders, signal).catch(() => undefined);
+      holders.length === 0
+        ? undefined
+        : await this.fetch(entry, holders, signal, isStandby).catch(() => undefined);
     if (fetched !== undefined) return fetched;
     const sources = await this.#search(entry);
     return this.fetch(
       entry,
       sources.map(({ node }) => node),
       signal,
+      isStandby,
     );
   }
 
-  fetch(entry: LoadEntry, nodes: readonly NodeId[], signal: AbortSignal): Promise<Image> {
+  fetch(entry: LoadEntry, nodes: readonly NodeId[], signal: AbortSignal, isStandby = false): Promise<Image> {
     const { images, record } = this.#ports;
     const isTagged = record.index.isCurrent(entry) && !record.isOverridden(entry.reference);
     return images
-      .ensure(entry.reference, { signal, digest: entry.digest, from: { nodes, isTagged } })
+      .ensure(entry.reference, { signal, isStandby, digest: entry.digest, from: { nodes, isTagged } })
       .catch(throwWithPruneHint);
   }
 

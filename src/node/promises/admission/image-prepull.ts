@@ -7,16 +7,11 @@ import { pinFor, type Pin } from "../../../model/images/pin.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { needsImages } from "../../../model/deployment/template.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";
-import { ImageError, type ImageErrorInfo, type ImageStore } from "../../../ports/image-store.ts";
-import { ensurePinned, hasPinned, sourcesFor } from "../spec/pinned-images.ts";
-import type { LoadResolver } from "../../images/loaded/load-resolver.ts";
+import { ImageError, type ImageErrorInfo } from "../../../ports/image-store.ts";
+import { ensurePinned, hasPinned, sourcesFor, type ImageSourcePorts } from "../spec/pinned-images.ts";
 import { loginsOf } from "../../../model/storage/config-set.ts";
-import type { FileSeal } from "../../identity/file-seal.ts";
 
-export interface PreparationsPorts {
-  readonly images: ImageStore;
-  readonly loads: LoadResolver;
-  readonly seal: FileSeal;
+export interface PreparationsPorts extends ImageSourcePorts {
   readonly clock: Clock;
 }
 

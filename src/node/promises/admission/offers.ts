@@ -6,7 +6,8 @@ import { isFixed, type PromiseTableSummary, type TakenPort } from "../../../core
 import { quote } from "../../../core/placement/quote.ts";
 import type { DeploymentId, DeploymentName, PromiseId } from "../../../model/ids.ts";
 import { ownImage } from "../../../model/images/own-image.ts";
-import type { Pin } from "../../../model/images/pin.ts";
+import { referenceWith, type Pin } from "../../../model/images/pin.ts";
+import { mayUseImage } from "../../../model/images/pull-access.ts";
 import type {
   OfferResponse,
   PlacementRequest,
@@ -103,16 +104,30 @@ export class Offers {
     // Skip the built-in image (`ownImage`), which counts as present on every node. Looking it up for the
     // first time builds it, which on a slow disk would exceed the RPC timeout.
     const pulled = request.images.filter((image) => image !== ownImage);
-    const found = await Promise.all(pulled.map((image) => images.find(image)));
+    const found = await Promise.all(
+      pulled.map((image) => images.find(referenceWith(request.failoverPins, image))),
+    );
     const response = quote(
       // A guest or a user of a snapshot has no other node, so a cordon does not apply.
       request.guestVolumes !== undefined || request.access?.includes("snapshots") === true
         ? { ...summary, isClosed: false }
         : summary,
       request,
-      found.every((image) => image !== undefined),
+      found.every((image) => image !== undefined && mayUseImage(image, request.name?.split("/")[0])),
     );
     return withStorage(this.#ports.disks, request, await this.#ports.csiVolumes.restrict(request, response));
+  }
+
+  /** Returns why this node could not take over a replica, even with enough free capacity. */
+  async objection({ guestVolumes: _mountedLater, ...needs }: PlacementRequest): Promise<Cause | undefined> {
+    const unfit = this.#missingSubnet(needs) ?? (await this.#missingMount(needs));
+    if (unfit !== undefined) return unfit.detail;
+    const request = { ...needs, resources: { cpuMillis: 0, memoryBytes: 0 } };
+    const summary = await this.#summary(request);
+    const lines = summary.lines.filter(({ deployment }) => deployment !== request.deployment);
+    const offer = quote({ ...summary, lines, isClosed: false }, request, true);
+    const response = await this.#ports.csiVolumes.restrict(request, offer);
+    return response.kind === "refusal" ? response.refusal.detail : undefined;
   }
 
   /**

@@ -1,33 +1,51 @@
-/** The images that this node keeps as a secondary, so that a failover needs no registry. */
+/** The images that this node protects from removal for a failover. */
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { imagesOf } from "../../../model/deployment/template.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
-import { pinnedReference, type Pin } from "../../../model/images/pin.ts";
+import { standbyKeptMs } from "../../../model/images/image-copies.ts";
+import { referenceWith, type Pin } from "../../../model/images/pin.ts";
 import type { Clock } from "../../../ports/clock.ts";
 
-/** The leader repeats its request every minute, and when this agent restarts. */
-const keepMs = 60 * 60_000;
+/** A volume's secondary requires the images, because no other node could take over. A full disk removes optional ones. */
+type Need = "required" | "optional";
 
 export class StandbyImages {
   readonly #clock: Clock;
   readonly #kept = new Map<
     DeploymentId,
-    { readonly references: readonly string[]; readonly until: number }
+    { readonly references: readonly string[]; readonly need: Need; readonly until: number }
   >();
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  keep(deployment: DeploymentId, template: ReplicaTemplate, pins: readonly Pin[] = []): void {
-    const references = [...imagesOf(template), ...pins.map(pinnedReference)];
+  keep(
+    deployment: DeploymentId,
+    template: ReplicaTemplate,
+    pins: readonly Pin[] = [],
+    need: Need = "required",
+  ): void {
+    const images = imagesOf(template);
+    const references = [
+      ...(need === "required" ? images : []),
+      ...images.map((one) => referenceWith(pins, one)),
+    ];
     this.#dropExpired();
-    this.#kept.set(deployment, { references, until: this.#clock.now() + keepMs });
+    this.#kept.set(deployment, { references, need, until: this.#clock.now() + standbyKeptMs });
   }
 
-  references(): readonly string[] {
+  release(deployment: DeploymentId): void {
+    this.#kept.delete(deployment);
+  }
+
+  has(deployment: DeploymentId): boolean {
+    return (this.#kept.get(deployment)?.until ?? 0) > this.#clock.now();
+  }
+
+  references(need: Need = "required"): readonly string[] {
     this.#dropExpired();
-    return [...this.#kept.values()].flatMap(({ references }) => references);
+    return [...this.#kept.values()].flatMap((one) => (one.need === need ? one.references : []));
   }
 
   #dropExpired(): void {

@@ -52,6 +52,7 @@ import {
 import { ExpansionError } from "../../../model/container/expansion.ts";
 import type { ProbeResult } from "../../../ports/prober.ts";
 import type { ScratchDirectories } from "./scratch-directories.ts";
+import type { PeerImages } from "../../images/peer-images.ts";
 import type { LoadResolver } from "../../images/loaded/load-resolver.ts";
 import { endpointIdOf } from "../../../core/supervisor/containers/container-ids.ts";
 
@@ -59,6 +60,7 @@ export interface InstanceStepsPorts {
   readonly runtime: ContainerRuntime;
   readonly images: ImageStore;
   readonly loads: LoadResolver;
+  readonly peerImages: PeerImages;
   readonly fabric: Fabric;
   readonly volumes: VolumeStore;
   readonly clock: Clock;

@@ -10,7 +10,9 @@ import type { Image } from "../../../model/images/image.ts";
 import { isTag, pinnedReference, shortDigest, type Pin } from "../../../model/images/pin.ts";
 import type { ContainerTemplate, DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { needsImages } from "../../../model/deployment/template.ts";
-import { ImageError, type ImageErrorInfo, type ImageStore } from "../../../ports/image-store.ts";
+import { ImageError, type ImageStore } from "../../../ports/image-store.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { isRegistryFailure, type PeerImages } from "../../images/peer-images.ts";
 import { digestReference } from "../../images/loaded/load-index.ts";
 import type { LoadResolver } from "../../images/loaded/load-resolver.ts";
 import { throwWithPruneHint } from "../../images/loaded/load-use.ts";
@@ -30,6 +32,13 @@ export interface PinnedImage {
 export interface ImageSources {
   readonly images: Images;
   readonly loads: LoadResolver;
+  /** Whether new images are standby copies. */
+  readonly isStandby?: boolean;
+}
+
+export interface ImageSourcePorts extends ImageSources {
+  readonly peerImages: Pick<PeerImages, "ensure">;
+  readonly seal: FileSeal;
 }
 
 type Puller = Pick<DeploymentSpec, "namespace" | "template">;
@@ -42,33 +51,36 @@ export function pullAccessOf({ namespace, template }: Puller, seal: FileSeal): P
   return { namespace, logins };
 }
 
-/** Returns the sources as one deployment sees them: with its logins, and without other namespaces' private images. */
+/**
+ * Returns the sources as one deployment sees them: with its logins, and without other namespaces' private images.
+ * `holders` are asked before the registry.
+ */
 export function sourcesFor(
-  { images, loads, seal }: ImageSources & { readonly seal: FileSeal },
+  { images, loads, peerImages, seal }: ImageSourcePorts,
   puller: Puller,
+  {
+    holders = [],
+    isStandby = false,
+  }: { readonly holders?: readonly NodeId[]; readonly isStandby?: boolean } = {},
 ): ImageSources {
   return {
     loads,
+    isStandby,
     images: {
       find: (reference) =>
         images.find(reference).then((one) => (one && mayUseImage(one, puller.namespace) ? one : undefined)),
       ensure: async (reference, options) => {
         for (const { content } of loginsOf(puller.template)) seal.requireKeyOf(content);
-        return images.ensure(reference, { ...options, access: pullAccessOf(puller, seal) });
+        return peerImages.ensure(
+          reference,
+          { ...options, isStandby, access: pullAccessOf(puller, seal) },
+          holders,
+        );
       },
       pinOf: (tag, digest) => images.pinOf(tag, digest),
     },
   };
 }
-
-/** The errors of a registry that lacks a tag or cannot be used. */
-const unavailableCodes: ReadonlySet<ImageErrorInfo["code"]> = new Set([
-  "not-found",
-  "unauthorized",
-  "registry-unreachable",
-  "rate-limited",
-  "plain-http",
-]);
 
 /** Returns whether `ensurePinned` would download nothing. */
 export async function hasPinned(
@@ -93,7 +105,7 @@ export async function ensurePinned(
 ): Promise<PinnedImage> {
   if (asksRegistry(wanted, pin))
     return pullPinned(sources, wanted, pin, signal).catch(async (error: unknown) => {
-      if (!(error instanceof ImageError && unavailableCodes.has(error.info.code))) throwWithPruneHint(error);
+      if (!isRegistryFailure(error)) throwWithPruneHint(error);
       const loaded = await ensureLoaded(sources, wanted, pin, signal);
       if (loaded === undefined) throw error;
       return loaded;
@@ -122,7 +134,7 @@ async function ensureLoaded(
   // A machine of another architecture may have loaded its own image of that name.
   const named = loads.ownVariant(load) === undefined ? await findNamed(sources, wanted) : undefined;
   if (named?.pin?.origin === "node") return named;
-  const image = { ...(await loads.ensure(load, signal)), reference: wanted.image };
+  const image = { ...(await loads.ensure(load, signal, sources.isStandby)), reference: wanted.image };
   return isTag(wanted.image)
     ? { image, pin: { image: wanted.image, digest: load.digest, origin: "node" } }
     : { image };

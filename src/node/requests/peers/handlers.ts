@@ -1,4 +1,5 @@
 /** The handlers of RPCs from other nodes. */
+import type { StandbyCopies } from "../../promises/admission/standby-copies.ts";
 import type * as v from "valibot";
 import { causeText } from "../../../model/causes/cause.ts";
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
@@ -58,6 +59,7 @@ export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly cohortRecordOf: (deployment: string) => Promise<CohortRecord | undefined>;
   readonly membership: OffersPorts["membership"] & Pick<Membership, "newcomer">;
   readonly ancestors: Ancestors;
+  readonly standbyCopies: Pick<StandbyCopies, "keep">;
   readonly recovery: Pick<Recovery, "outranked">;
 }
 
@@ -75,6 +77,9 @@ function installTableHandlers(ports: HandlerPorts): void {
   const handover = new LateHandover(ports);
   peers.handle(methods.call, async (_from, request) => offers.quote(request));
   peers.handle(methods.prepare, (_from, request) => offers.prepare(request));
+  peers.handle(methods.keepImages, async (from, request) =>
+    ports.standbyCopies.keep(from, request, await offers.objection(request.needs)),
+  );
   peers.handle(methods.award, async (from, { cohort, promises, makesRoom }) => {
     reporter.learnLeader(cohort.group, from);
     return promiseTable.awards.take(promises, cohort, makesRoom);
@@ -153,6 +158,10 @@ function installCohortHandlers(ports: HandlerPorts): void {
     if (member === undefined) return { kind: "unknown-group" } as const;
     const value = await serveStorageRequest(member, { kind: "storage", node, promise, request });
     return value === undefined ? notLeader(member) : ({ kind: "done", value } as const);
+  });
+  peers.handle(methods.imagesChanged, (node, { group }) => {
+    cohortMembers.get(group)?.feed({ kind: "standby-changed", node });
+    return {};
   });
   peers.handle(methods.foundCopies, async (_from, { deployment }) => localCopies(ports.disks, deployment));
   peers.handle(methods.claimLock, async (_from, { group, claim, isWaiting }) => {
@@ -241,7 +250,7 @@ function installViewHandlers({ peers, cohortMembers, view, ownPromises, logger, 
     const freshness = { source: "steward", node: peers.self, index: state.index } as const;
     const response =
       what === "deployment"
-        ? deploymentView(state, view, member.leader, freshness, member.loadPercent)
+        ? deploymentView(state, view, member.leader, freshness, member.leaderFacts)
         : cohortView(state, member.status(), view, freshness);
     return { kind: "view", json: JSON.stringify(response) } as const;
   });
