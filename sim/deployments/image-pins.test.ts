@@ -110,7 +110,7 @@ test.each([2, 3])(
   },
 );
 
-test("an image deleted from the registry runs on the node that has it, and the other nodes report why they cannot run it", async () => {
+test("an image deleted from the registry comes from another node, or the status says why no node can run it", async () => {
   await fleet(2);
   await declare(1);
   expect(await builds()).toBe("1");
@@ -118,7 +118,13 @@ test("an image deleted from the registry runs on the node that has it, and the o
   pushBuild(world, "web", 2);
   world.registry.drop("web", digest);
   await scale(2);
-  expect(await builds(40_000)).toBe("11");
+  expect(await builds()).toBe("11");
+  expect(new Set(world.running().map(({ node }) => node)).size).toBe(2);
+  await scale(0);
+  await world.run(5_000);
+  for (const { images } of world.nodes) images.clear();
+  await scale(1);
+  expect(await builds(40_000)).toBe("");
   const causes = world.live.flatMap((node) =>
     agent(node)
       .cohorts()

@@ -67,9 +67,10 @@ export class StandbyController implements Controller {
 
   advance(step: LeaderStep): void {
     const seen = [step.state, step.fleet, step.volumes];
-    if (seen.some((one, at) => one !== this.#seen[at]))
-      this.#dueAt = earlier(this.#dueAt, step.now + settleMs);
+    const hasChanged = seen.some((one, at) => one !== this.#seen[at]);
     this.#seen = seen;
+    if (hasChanged && (this.#copies.size > 0 || standbyNeedOf(step.state)?.isEarly === false))
+      this.#dueAt = earlier(this.#dueAt, step.now + settleMs);
     if (step.now < (this.#dueAt ?? Infinity)) return;
     this.#dueAt = undefined;
     const need = standbyNeedOf(step.state);
