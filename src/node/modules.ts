@@ -112,7 +112,7 @@ export class Modules {
   readonly loadedImages: LoadedImages;
   readonly blobSharing: BlobSharing;
   readonly standbyCopies: StandbyCopies;
-  readonly #peerImages: PeerImages;
+  readonly #imageSources: Pick<PromiseTableDriverPorts, "loads" | "peerImages">;
   readonly reporter: Reporter;
   readonly endpointsDriver: EndpointsDriver;
   readonly namespaces: Namespaces;
@@ -151,14 +151,12 @@ export class Modules {
     const metered = { ...dependencies, ...this.meters.ports };
     this.condition = new OwnCondition({ ...metered, changed: agent.conditionChanged }, options);
     this.runtimes = new OwnRuntimes(metered, options.policy);
-    const { availability, labelsAndTaints } = this.condition;
     this.turn = new Turn({ ...metered, storeChanged: (isFailing) => this.condition.storeChanged(isFailing) });
     const seed = (): number => new DataView(metered.entropy.bytes(4).slice().buffer).getUint32(0);
     const opened = openFleet(metered, options, seed);
     const { peers, discovery, transport, membership, witnessList } = opened;
     this.transport = opened.relayTransport;
-    this.membership = membership;
-    this.peers = peers;
+    [this.membership, this.peers] = [membership, peers];
     this.routing = opened.routing;
     this.reachability = opened.reachability;
     const ports = (this.ports = { ...metered, discovery, transport, witnessList });
@@ -171,7 +169,7 @@ export class Modules {
     this.#ancestors = new Ancestors({ ...ports, peers, cohortMembers });
     const reads = new DeploymentReads({ ...ports, peers, cohortMembers, view });
     this.loadedImages = this.#createLoadedImages(reads);
-    this.#peerImages = new PeerImages({ ...ports, peers, fleet }, options.layerSharing !== "off");
+    this.#imageSources = this.#createImageSources(fleet);
     const data = openData({ ...ports, directory, peers, membership: this.membership }, options.id);
     this.registeredVolumes = data.volumes;
     const cohortRecordOf = directory.cohortRecordOf.bind(directory);
@@ -196,22 +194,20 @@ export class Modules {
       ancestors: this.#ancestors,
       secretKeys: (this.secretKeys = new SecretKeys({ ...recordPorts, fetchKeys })),
       turn: this.turn,
-      loads: this.loadedImages.resolver,
-      peerImages: this.#peerImages,
+      ...this.#imageSources,
       ...data,
       namespaces: this.namespaces,
       view,
       promiseTable: this.promiseTable,
       restoreRecovery: this.restoreRecovery,
-      availability,
-      labelsAndTaints,
+      availability: this.condition.availability,
+      labelsAndTaints: this.condition.labelsAndTaints,
       runtimes: this.runtimes,
     };
     const replication = (this.replication = this.#createReplication(parts, reads));
     const isSearching = (): boolean => this.membership.isSearching;
     const writes = (this.writes = new PendingWrites(ports.clock));
     const bootstrapPorts = { ...parts, writes, policy, fleet, isSearching, nodeImages: this.images };
-    this.standbyCopies = new StandbyCopies(bootstrapPorts, options.standbyImages !== "off");
     this.recovery = new Recovery(bootstrapPorts, { recoverAfterMs: options.recoverAfterMs });
     this.reporter = this.#createReporter(cohortRecordOf);
     this.stores = new Stores({ ...bootstrapPorts, recovery: this.recovery });
@@ -225,7 +221,7 @@ export class Modules {
         reachability: this.reachability,
         quotas: this.quotas,
         csiVolumes: this.csi,
-        standbyCopies: this.standbyCopies,
+        standbyCopies: (this.standbyCopies = new StandbyCopies(bootstrapPorts, options)),
         snapshotBytesOf: (namespace) => this.snapshots.bytesOf(namespace),
         withInitialConfigs: (deployments, spec) => withInitialConfigs({ repository }, deployments, spec),
         endpointsDriver: this.endpointsDriver,
@@ -363,8 +359,7 @@ export class Modules {
         ...this.ports,
         ...dependencies,
         turn: this.turn,
-        loads: this.loadedImages.resolver,
-        peerImages: this.#peerImages,
+        ...this.#imageSources,
         ...(this.ports.discovery.isPartial && { promisesMax: smallBlockPromisesMax }),
         nodeAddress: () => {
           const hosts = machineHosts(this.ports.transport.addresses());
@@ -505,6 +500,12 @@ export class Modules {
     });
     namespaces.listen(() => watchService.namespacesChanged());
     return watchService;
+  }
+
+  #createImageSources(fleet: () => Members): Pick<PromiseTableDriverPorts, "loads" | "peerImages"> {
+    const isSharing = this.#options.layerSharing !== "off";
+    const peerImages = new PeerImages({ ...this.ports, peers: this.peers, fleet }, isSharing);
+    return { loads: this.loadedImages.resolver, peerImages };
   }
 
   #createImages(): NodeImages {

@@ -150,13 +150,17 @@ function compareTakers(a: Taker, b: Taker, request: PlacementRequest): number {
  * An unreliable node gets a first replica before a reliable node gets a second, because that replica adds a
  * failure domain. Further replicas would add only risk.
  */
-function compareForSpread(a: Taker, b: Taker, { resources: needs, failoverPins }: PlacementRequest): number {
+function compareForSpread(
+  a: Taker,
+  b: Taker,
+  { resources: needs, failoverImages }: PlacementRequest,
+): number {
   return (
     (a.zones.get(a.offer.zone) ?? 0) - (b.zones.get(b.offer.zone) ?? 0) ||
     Math.sign(heldBy(a)) - Math.sign(heldBy(b)) ||
     compareReliability(a.offer, b.offer) ||
     heldBy(a) - heldBy(b) ||
-    (failoverPins === undefined ? 0 : compareImages(a, b)) ||
+    (failoverImages === undefined ? 0 : compareImages(a, b)) ||
     promisesOf(a) - promisesOf(b) ||
     shareLeft(b, needs) - shareLeft(a, needs)
   );

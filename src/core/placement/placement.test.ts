@@ -318,10 +318,10 @@ describe("assign", () => {
   });
 
   test("a failover ranks the images above other deployments' load, and below preferences and spreading", () => {
-    const best = (copy: Partial<Offer>, failoverPins?: []): string | undefined =>
+    const best = (copy: Partial<Offer>, failoverImages?: []): string | undefined =>
       assign(
         [offerOf({ node: "a" }), offerOf({ ...copy, node: "copy", hasImages: true })],
-        requestOf(failoverPins === undefined ? {} : { failoverPins }),
+        requestOf(failoverImages === undefined ? {} : { failoverImages }),
       )[0];
     expect([best({ promises: 9 }), best({ promises: 9 }, [])]).toEqual(["a", "copy"]);
     expect([best({ held: 1 }, []), best({ preferred: -1 }, [])]).toEqual(["a", "a"]);

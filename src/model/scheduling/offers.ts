@@ -8,7 +8,6 @@ import type { StorageNeed } from "../storage/replication.ts";
 import type { GuestVolume } from "../storage/guest-volume.ts";
 import type { CsiNeed } from "../storage/csi.ts";
 import type { FloatingIp } from "../network/floating-ip.ts";
-import type { Pin } from "../images/pin.ts";
 import type { Place } from "./place.ts";
 
 /** A volume of a namespace, as `shop/data`. */
@@ -30,8 +29,8 @@ export interface PlacementRequest extends PortNeeds {
   readonly count: number;
   readonly resources: Resources;
   readonly images: readonly string[];
-  /** Set in a failover, which prefers the nodes that have the images with these digests. */
-  readonly failoverPins?: readonly Pin[];
+  /** `images` with their pinned digests. Set in a failover, which prefers the nodes that have them. */
+  readonly failoverImages?: readonly string[];
   /**
    * Shared volumes. All replicas that mount the same shared volume must run on the same node. Undefined if
    * there are none.

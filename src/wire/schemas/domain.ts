@@ -238,6 +238,8 @@ export const storageNeedSchema = v.object({ bytes: countSchema, replica: v.exact
 
 const slotsSchema = v.pipe(v.array(countSchema), v.maxLength(replicasMax));
 
+const imagesSchema = v.pipe(v.array(v.pipe(v.string(), v.maxLength(1_024))), v.maxLength(128));
+
 export const placementRequestSchema = v.object({
   storage: v.exactOptional(storageNeedSchema),
   deployment: idSchema,
@@ -253,8 +255,8 @@ export const placementRequestSchema = v.object({
   resources: resourcesSchema,
   hasData: v.exactOptional(v.literal(true)),
   ports: portsSchema,
-  images: v.pipe(v.array(v.pipe(v.string(), v.maxLength(1_024))), v.maxLength(128)),
-  failoverPins: v.exactOptional(pinsSchema),
+  images: imagesSchema,
+  failoverImages: v.exactOptional(imagesSchema),
   volumes: v.exactOptional(sharedVolumesSchema),
   csi: v.exactOptional(csiNeedsSchema),
   replicas: v.exactOptional(slotsSchema),

@@ -6,7 +6,7 @@
 import * as v from "valibot";
 import { machineAccesses } from "../../model/permissions/machine-access.ts";
 import { memberStatuses } from "../../model/fleet/member.ts";
-import { imageCopyStates } from "../../model/images/image-copies.ts";
+import { imageCopyStates, type ImageCopies } from "../../model/images/image-copies.ts";
 import { pinOrigins, type Pin } from "../../model/images/pin.ts";
 import { containerPhases, instancePhases } from "../../model/cohort/promise.ts";
 import type { OpenEnum } from "../../model/open-enum.ts";
@@ -208,6 +208,14 @@ function rolloutViewOf(is: ViewRules): Checked<RolloutView> {
   } satisfies FieldsOf<RolloutView>);
 }
 
+function imageCopiesOf(is: ViewRules): Checked<ImageCopies> {
+  return is.object({
+    nodes: described(texts, "Names of the nodes that keep a standby copy."),
+    state: is.word(imageCopyStates),
+    detail: optional(described(text, "The reason why a copy is missing.")),
+  });
+}
+
 export function deploymentFieldsOf(is: ViewRules) {
   return {
     id: text,
@@ -235,16 +243,7 @@ export function deploymentFieldsOf(is: ViewRules) {
       ),
     ),
     copies: optional(described(v.array(copiesViewOf(is)), "The copies of replicated volumes.")),
-    imageCopies: optional(
-      described(
-        is.object({
-          nodes: described(texts, "Names of the nodes that keep a standby copy."),
-          state: is.word(imageCopyStates),
-          detail: optional(described(text, "The reason why a copy is missing.")),
-        }),
-        "The standby copies of the images. Absent if none is needed, and in a watch.",
-      ),
-    ),
+    imageCopies: optional(described(imageCopiesOf(is), "Absent if no copy is needed, and in a watch.")),
     unplaced: described(texts, "Why replicas cannot be scheduled, one line per reason."),
     obstacles: optional(
       described(

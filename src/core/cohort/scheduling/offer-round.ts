@@ -92,7 +92,7 @@ export class OfferRound {
   /** Returns whether a failover has no offer yet from a node that has the images and no replica. */
   #awaitsImages(): boolean {
     const isStandby = ({ hasImages, held }: Offer): boolean => hasImages && held === 0;
-    return this.request.failoverPins !== undefined && !this.#offers.values().some(isStandby);
+    return this.request.failoverImages !== undefined && !this.#offers.values().some(isStandby);
   }
 
   /** Returns the additional nodes to query. */

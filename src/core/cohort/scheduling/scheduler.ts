@@ -291,7 +291,7 @@ export class Scheduler {
       return;
     }
     if (isViewTooSmall(step, candidates, missing) && step.search.widen(step, request)) return;
-    const known = [...packedNodes(step.state), ...(request.failoverPins ? likelyStandbys(step) : [])];
+    const known = [...packedNodes(step.state), ...(request.failoverImages ? likelyStandbys(step) : [])];
     const { first, rest } = withFirst(this.#policy.sample(candidates, request), known);
     const call = { id: this.nextCallId(), request, templateHash: step.state.templateHash, first, rest };
     this.#round = new OfferRound(call, step.now + this.#timeoutMs());

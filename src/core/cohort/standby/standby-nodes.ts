@@ -9,7 +9,7 @@ import { compareReliability } from "../../../model/fleet/outages.ts";
 import { protocolOfReplica } from "../../../model/fleet/protocol.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { ownImage } from "../../../model/images/own-image.ts";
-import { isTag, pinFor } from "../../../model/images/pin.ts";
+import { isTag, pinFor, referenceWith } from "../../../model/images/pin.ts";
 import { lacksRuntime, neededRuntime } from "../../../model/runtimes/advertised.ts";
 import { isEverywhere, specMisfit, specPreference } from "../../../model/scheduling/constraints.ts";
 import type { PlacementRequest } from "../../../model/scheduling/offers.ts";
@@ -77,16 +77,17 @@ export function likelyStandbys(step: LeaderStep): readonly NodeId[] {
   return [...step.state.voters, ...best.map(({ id }) => id)];
 }
 
-/** Returns `failoverPins` if one of the slots has lost its replica. */
+/** Returns `failoverImages` if one of the slots has lost its replica. */
 export function failoverField(
-  { state: { promises, pins, templateHash }, isLost }: LeaderStep,
+  { state: { spec, promises, pins, templateHash }, isLost }: LeaderStep,
   slots: readonly number[],
-): Pick<PlacementRequest, "failoverPins"> {
+): Pick<PlacementRequest, "failoverImages"> {
   // The search for a node starts before the `break` entry is committed.
   const hasLoss = promises
     .values()
     .some(({ stage, node, replica }) => (stage === "broken" || isLost(node)) && slots.includes(replica));
-  return hasLoss ? { failoverPins: pins.get(templateHash) ?? [] } : {};
+  if (!hasLoss) return {};
+  return { failoverImages: imagesOf(spec.template).map((one) => referenceWith(pins.get(templateHash), one)) };
 }
 
 function ranked({ state, fleet }: LeaderStep, replicas: readonly PromiseRecord[]): readonly Candidate[] {

@@ -6,7 +6,7 @@ import { isFixed, type PromiseTableSummary, type TakenPort } from "../../../core
 import { quote } from "../../../core/placement/quote.ts";
 import type { DeploymentId, DeploymentName, PromiseId } from "../../../model/ids.ts";
 import { ownImage } from "../../../model/images/own-image.ts";
-import { referenceWith, type Pin } from "../../../model/images/pin.ts";
+import type { Pin } from "../../../model/images/pin.ts";
 import { mayUseImage } from "../../../model/images/pull-access.ts";
 import type {
   OfferResponse,
@@ -103,10 +103,8 @@ export class Offers {
       return { kind: "refusal", refusal: { node: summary.node, reason: "place", detail: fault } };
     // Skip the built-in image (`ownImage`), which counts as present on every node. Looking it up for the
     // first time builds it, which on a slow disk would exceed the RPC timeout.
-    const pulled = request.images.filter((image) => image !== ownImage);
-    const found = await Promise.all(
-      pulled.map((image) => images.find(referenceWith(request.failoverPins, image))),
-    );
+    const pulled = (request.failoverImages ?? request.images).filter((image) => image !== ownImage);
+    const found = await Promise.all(pulled.map((image) => images.find(image)));
     const response = quote(
       // A guest or a user of a snapshot has no other node, so a cordon does not apply.
       request.guestVolumes !== undefined || request.access?.includes("snapshots") === true

@@ -58,9 +58,9 @@ export class StandbyCopies {
   #cancel: (() => void) | undefined;
   #isClosed = false;
 
-  constructor(ports: StandbyCopiesPorts, isEnabled: boolean) {
+  constructor(ports: StandbyCopiesPorts, { standbyImages }: { readonly standbyImages?: "on" | "off" }) {
     this.#ports = ports;
-    this.#isEnabled = isEnabled;
+    this.#isEnabled = standbyImages !== "off";
     ports.peers.handle(methods.releaseImages, (from, { deployment }) => {
       // A new leader may have asked for the copy in the meantime.
       if (this.#copies.get(deployment)?.leader === from) this.#drop(deployment);
