@@ -1,5 +1,6 @@
 /** Standby copies of images: a failover needs no registry. */
 import { afterEach, expect, test } from "bun:test";
+import { memoryArchive } from "../../src/adapters/images/memory-image-store.ts";
 import { defined } from "../../src/model/assert.ts";
 import { muster } from "../storage/command-line.ts";
 import { agent, agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
@@ -44,10 +45,10 @@ async function restart(node: SimulatedNode, settings: Partial<SimulatedNode> = {
 }
 
 /** Returns the node that takes over. */
-async function failOver(): Promise<SimulatedNode> {
+async function failOver(limitMs = 5_000): Promise<SimulatedNode> {
   world.registry.isReachable = false;
   world.powerOff(runner());
-  expect(await world.until(() => world.running().length > 0, 5_000)).toBe(true);
+  expect(await world.until(() => world.running().length > 0, limitMs)).toBe(true);
   return runner();
 }
 
@@ -111,6 +112,36 @@ test("the copy follows an update, a drain and the loss of its node", async () =>
     world.registry.digestOf("web:2") ?? "",
   );
   expect((await failOver()).name).toBe(last.name);
+});
+
+test("a drain moves the replica to a new node after the registry has gone", async () => {
+  await bootWorld({ seed: 1, nodes: 1 });
+  await apply();
+  world.registry.isReachable = false;
+  await world.startAgent(world.addNode());
+  await world.run(1_500);
+  await run("node drain n1");
+  expect(world.running().map(({ node }) => node.name)).toEqual(["n2"]);
+});
+
+test.each([
+  ["an init container", () => "image: web, initContainers: [{name: setup, image: job}]"],
+  ["pull: always", () => "image: web, pull: always"],
+  ["a digest and pull: always", () => `image: "web@${world.registry.digestOf("web")}", pull: always`],
+  ["guarantee: exclusive", () => "image: web, guarantee: exclusive"],
+])("a service with %s fails over to its copy", async (_, fields) => {
+  await bootWorld({ seed: 1, nodes: 3 });
+  await run("apply -f - --wait", `{name: web, ${fields()}}`);
+  const next = await standby();
+  expect((await failOver(20_000)).name).toBe(next.name);
+});
+
+test("an image from load --local stays on its node, and the copy is reported as missing", async () => {
+  await bootWorld({ seed: 1, nodes: 2 });
+  const archive = memoryArchive([{ reference: "mine", config: world.registry.pull("web") }]);
+  await world.settle(Array.fromAsync(agent().images.load(archive, { local: true })), 5_000);
+  await run("apply -f - --wait", "{name: web, image: mine, place: {prefer: [node=n1]}}");
+  expect([(await copies())?.state, withImage()]).toEqual(["missing", ["n1"]]);
 });
 
 test("the copy respects constraints, node policies and architectures", async () => {

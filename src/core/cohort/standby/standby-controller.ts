@@ -62,7 +62,9 @@ export class StandbyController implements Controller {
 
   askAgain(node: NodeId, now: Instant): void {
     const copy = this.#copies.get(node);
-    if (copy !== undefined) copy.askAt = this.#dueAt = now;
+    if (copy === undefined || isRefusal(copy.response)) return;
+    copy.response = { kind: "copying" };
+    copy.askAt = this.#dueAt = now;
   }
 
   advance(step: LeaderStep): void {

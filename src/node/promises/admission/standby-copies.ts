@@ -37,7 +37,7 @@ interface Copy {
   leader: NodeId;
   request: StandbyRequest;
   response: StandbyResponse;
-  /** The leader has yet to ask for a changed response. */
+  /** The leader has not received the notification about `response`. */
   isUnreported: boolean;
 }
 
@@ -167,6 +167,7 @@ export class StandbyCopies {
     // The next check repeats a notification that fails.
     this.#ports.peers
       .call(copy.leader, methods.imagesChanged, { group: copy.request.group }, notifyTimeoutMs)
+      .then(() => void (copy.isUnreported &&= copy.response !== response))
       .catch(() => {});
   }
 
