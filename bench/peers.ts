@@ -8,8 +8,10 @@ import { parseArgs } from "node:util";
 import { errorMessage } from "../src/model/error-message.ts";
 import { canRun } from "../test/integration/machine-needs.ts";
 import { Cluster } from "./peers/cluster.ts";
+import { docker } from "./peers/docker.ts";
 import { buildImage, type Driver } from "./peers/driver.ts";
 import { kubernetes } from "./peers/kubernetes.ts";
+import { buildLargeImage, largeImage, serveLargeImage } from "./peers/large-image.ts";
 import { muster } from "./peers/muster.ts";
 import { nomad } from "./peers/nomad.ts";
 import { plan, type Round, scenarios, type Subject, subjects } from "./peers/plan.ts";
@@ -19,10 +21,14 @@ import { swarm } from "./peers/swarm.ts";
 
 const drivers: Readonly<Record<Subject, Driver>> = {
   muster,
+  "muster-baseline": muster,
+  "muster-busybox": muster,
+  docker,
   swarm,
   nomad,
   kubernetes,
   "swarm-tuned": swarm,
+  "swarm-tuned-prepulled": swarm,
   "nomad-tuned": nomad,
   "kubernetes-tuned": kubernetes,
 };
@@ -30,8 +36,11 @@ const drivers: Readonly<Record<Subject, Driver>> = {
 const { values: options } = parseArgs({
   options: {
     binary: { type: "string", default: join(import.meta.dir, "../dist/muster") },
+    baseline: { type: "string" },
     subjects: { type: "string", default: subjects.join(",") },
     scenarios: { type: "string", default: scenarios.join(",") },
+    skip: { type: "string", multiple: true, default: [] },
+    rounds: { type: "string", default: "3" },
     services: { type: "string", default: "100" },
     samples: { type: "string", default: join(import.meta.dir, "../.tmp/peers/samples.jsonl") },
     report: { type: "boolean", default: false },
@@ -58,6 +67,12 @@ function log(message: string): void {
   process.stderr.write(`${new Date(performance.now()).toISOString().slice(11, 19)} ${message}\n`);
 }
 
+function usesLargeImage({ subject, scenarios: names }: Round): boolean {
+  return subject !== "muster-busybox" && names.some((name) => name === "pull" || name === "image-failover");
+}
+
+const largeImageDirectory = (archive: string): string => join(dirname(archive), "large-image");
+
 /** Runs a round in a new cluster. A failure is recorded, and does not end the run. */
 async function measure(round: Round, archive: string, onPowerCut: () => void): Promise<void> {
   const { subject } = round;
@@ -66,11 +81,17 @@ async function measure(round: Round, archive: string, onPowerCut: () => void): P
   const left = [...round.scenarios];
   try {
     await cluster.boot();
-    const isTuned = subject.endsWith("-tuned");
-    const orchestrator = await drivers[subject].start(cluster, { isTuned, archive, binary: options.binary });
+    if (usesLargeImage(round)) await serveLargeImage(cluster, largeImageDirectory(archive));
+    const orchestrator = await drivers[subject].start(cluster, {
+      isTuned: subject.includes("-tuned"),
+      prepulls: subject.endsWith("-prepulled"),
+      archive,
+      binary: (subject === "muster-baseline" ? options.baseline : undefined) ?? options.binary,
+    });
     log(`${subject} is ready for: ${left.join(", ")}`);
     const runner = new Scenarios(cluster, orchestrator, {
       services,
+      pulledImage: usesLargeImage(round) ? largeImage : undefined,
       failoverTimeoutSeconds: round.overlaps ? 450 : 180,
       onPowerCut,
       record(measurement) {
@@ -94,9 +115,18 @@ async function measure(round: Round, archive: string, onPowerCut: () => void): P
 }
 
 async function measureAll(): Promise<void> {
-  if (!Number.isInteger(services) || services < 1) refuse("--services must be a positive integer");
-  const installed = chosen("subjects", subjects).filter((name) => canRun(name, drivers[name].programs));
-  const phases = plan(installed, chosen("scenarios", scenarios));
+  for (const option of ["services", "rounds"] as const)
+    if (!/^[1-9]\d*$/.test(options[option])) refuse(`--${option} must be a positive integer`);
+  const pairs = subjects.flatMap((subject) => scenarios.map((scenario) => `${subject}:${scenario}`));
+  for (const pair of options.skip)
+    if (!pairs.includes(pair)) refuse(`--skip needs a known SUBJECT:SCENARIO, not "${pair}"`);
+  if (options.baseline !== undefined && !existsSync(options.baseline))
+    refuse(`--baseline names ${options.baseline}, which does not exist`);
+  const installed = chosen("subjects", subjects)
+    .filter((name) => name !== "muster-baseline" || options.baseline !== undefined)
+    .filter((name) => canRun(name, drivers[name].programs));
+  const limits = { roundsMax: Number(options.rounds), skipped: options.skip };
+  const phases = plan(installed, chosen("scenarios", scenarios), limits);
   if (phases.length === 0) refuse("no installed subject has these scenarios; see bench/results/peers.md");
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.on(signal, () => interruption.abort());
   // Ctrl-C also ends a program that reads the output, which must not prevent the cleanup.
@@ -106,6 +136,8 @@ async function measureAll(): Promise<void> {
   const directory = mkdtempSync("/var/tmp/muster-");
   try {
     const archive = await buildImage(directory);
+    if (phases.some(([, rounds]) => rounds.some(usesLargeImage)))
+      log(`the large image has ${await buildLargeImage(largeImageDirectory(archive))}`);
     for (const [name, rounds] of phases) {
       const started: Promise<unknown>[] = [];
       for (const round of rounds) {

@@ -93,7 +93,7 @@ unpack_tree() {
   (
     trap 'rm -rf "$work"' EXIT
     chown _apt "$work" 2>/dev/null || true
-    cd "$work" && apt download "$@" && rm -rf "$target.new" && mkdir -p "$tools" &&
+    cd "$work" && apt download "$@" && rm -rf "$target.new" && mkdir -p "${target%/*}" &&
       for file in ./*.deb; do dpkg-deb --extract "$file" "$target.new" || exit; done &&
       mv -T "$target.new" "$target"
   ) || fail "these packages could not be fetched from Debian: $*"

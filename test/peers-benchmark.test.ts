@@ -38,6 +38,19 @@ test("a plan has only the chosen subjects and scenarios", () => {
   expect(plan(["nomad"], ["start"])).toEqual([["other orchestrators", [round]]]);
 });
 
+test("a plan alternates between Muster and its baseline, for three samples of each", () => {
+  const rounds = plan(["muster", "muster-baseline"], ["busy-failover"]).flatMap(([, all]) => all);
+  expect(rounds.map(({ subject }) => subject).join(" ")).toBe(
+    Array(3).fill("muster muster-baseline").join(" "),
+  );
+});
+
+test("a plan omits skipped measurements, and rounds beyond the limit", () => {
+  const limits = { roundsMax: 2, skipped: ["kubernetes-tuned:busy-failover"] };
+  const rounds = plan(["kubernetes-tuned"], ["follower", "busy-failover"], limits).flatMap(([, all]) => all);
+  expect(rounds.map((round) => round.scenarios)).toEqual([["follower"], ["follower"]]);
+});
+
 test("the tables show medians, tuned figures, ratios and missing figures", () => {
   const report = formatReport([
     ...samples("muster", "busy-failover", [2, 9, 1]),

@@ -95,6 +95,14 @@ export class Cluster {
     return command([...machine.enter, ...args]);
   }
 
+  startOnSwitch(args: readonly string[]): void {
+    this.#spawn(`switch-${args[0]}`, inNamespace(this.#switch.namespace, args));
+  }
+
+  runOnSwitch(args: readonly string[]): Promise<string> {
+    return command(inNamespace(this.#switch.namespace, args));
+  }
+
   /** Writes a file to the machine's disk, an object as JSON. Returns the path. */
   write(machine: Machine, name: string, content: string | object): string {
     const path = join(machine.disk, name);
@@ -103,10 +111,9 @@ export class Cluster {
   }
 
   /** Returns a Unix socket that leads to a TCP port of the machine. */
-  relay({ name, disk, address }: Machine, port: number): string {
+  relay({ disk, address }: Machine, port: number): string {
     const socket = join(disk, `${port}.sock`);
-    const socat = ["socat", `UNIX-LISTEN:${socket},fork`, `TCP:${address}:${port},nodelay`];
-    this.#spawn(`${name}-socat`, inNamespace(this.#switch.namespace, socat));
+    this.startOnSwitch(["socat", `UNIX-LISTEN:${socket},fork`, `TCP:${address}:${port},nodelay`]);
     return socket;
   }
 
@@ -138,6 +145,9 @@ export class Cluster {
   async remove(): Promise<void> {
     this.events.close();
     await removeLeftovers(this.#name);
+    // With the mount option `discard`, each unlink may wait for the disk, and an image has thousands of files.
+    const unlinkAll = 'find "$1" -xdev -type f -print0 | xargs -0r -P 32 -n 100 rm -f';
+    await command(["sh", "-c", unlinkAll, "sh", this.#directory]);
     await rm(this.#directory, { recursive: true, force: true });
   }
 

@@ -11,10 +11,14 @@ export interface Orchestrator {
   remove(service: Service): Promise<unknown>;
   /** Returns the name of the machine that would replace the service's lost replicas. */
   leader(service: Service): Promise<string | undefined>;
+  /** Closes a machine to new replicas, or opens it. Only orchestrators with one leader for all services need this. */
+  cordon?(machine: string, isCordoned: boolean): Promise<unknown>;
 }
 
 export interface DriverOptions {
   readonly isTuned: boolean;
+  /** Whether every machine pulls a service's image before the service is created. Only Swarm's driver does so. */
+  readonly prepulls: boolean;
   /** The image, in the format of `docker save`. */
   readonly archive: string;
   /** Muster's executable. */

@@ -4,6 +4,8 @@ export interface Service {
   readonly replicas: number;
   /** The arguments of busybox, which differ for each service. */
   readonly args: readonly string[];
+  /** An image in the registry, instead of the BusyBox image that every machine has. */
+  readonly pulledImage?: string;
 }
 
 export interface Replica {

@@ -2,6 +2,7 @@
 import { generateKeyPairSync } from "node:crypto";
 import type { Cluster, Machine } from "./cluster.ts";
 import { type Driver, image, jsonClient } from "./driver.ts";
+import { registry } from "./large-image.ts";
 
 interface KubernetesNode {
   readonly spec: { readonly taints?: unknown };
@@ -92,9 +93,14 @@ export const kubernetes: Driver = {
     });
 
     return {
-      deploy({ name, replicas, args }) {
+      deploy({ name, replicas, args, pulledImage }) {
         const containers = [
-          { name: "main", image, imagePullPolicy: "Never", command: ["/bin/busybox", ...args] },
+          {
+            name: "main",
+            image: pulledImage ?? image,
+            imagePullPolicy: "IfNotPresent",
+            command: ["/bin/busybox", ...args],
+          },
         ];
         const template = {
           metadata: { labels: { name } },
@@ -102,6 +108,11 @@ export const kubernetes: Driver = {
         };
         const spec = { replicas, selector: { matchLabels: { name } }, template };
         return api("POST", deployments, { metadata: { name }, spec });
+      },
+      async cordon(machine, isCordoned) {
+        const node = await api<KubernetesNode>("GET", `/api/v1/nodes/${machine}`);
+        const spec = { ...node.spec, unschedulable: isCordoned };
+        return api("PUT", `/api/v1/nodes/${machine}`, { ...node, spec });
       },
       remove: ({ name }) => api("DELETE", `${deployments}/${name}`),
       async leader() {
@@ -130,6 +141,7 @@ function containerdFlags(cluster: Cluster, machine: Machine): string[] {
     [plugins."io.containerd.grpc.v1.cri"]
     sandbox_image = "${image}"
     restrict_oom_score_adj = true
+    registry.mirrors."${registry}".endpoint = ["http://${registry}"]
     cni = { conf_dir = "${machine.disk}" }`;
   return ["--config", cluster.write(machine, "containerd.toml", config)];
 }

@@ -5,6 +5,7 @@ import { MusterClient } from "../../src/client/muster-client.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import type { DeploymentView, NodeView } from "../../src/model/views.ts";
 import { type Driver, image, jsonClient } from "./driver.ts";
+import { registry } from "./large-image.ts";
 
 export const muster: Driver = {
   programs: ["runc", "conmon"],
@@ -23,6 +24,7 @@ export const muster: Driver = {
       const cli = [binary, "--data-dir", join(machine.disk, "data")];
       cluster.start(machine, [
         ...[binary, "up", ...cli.slice(1), "--name", machine.name, "--listen", `${machine.address}:7440`],
+        ...["--plain-http-registry", registry],
         ...(machine === first ? [] : ["--join", `${first.address}:7440`, "--invite", await invite()]),
       ]);
       await cluster.until(`${machine.name} has joined`, async () => (await nodes()).length === machine.index);
@@ -33,9 +35,9 @@ export const muster: Driver = {
 
     const client = new MusterClient(socket);
     return {
-      deploy({ name, replicas, args }) {
+      deploy({ name, replicas, args, pulledImage }) {
         const template = singleContainer(
-          { image, command: ["/bin/busybox", ...args] },
+          { image: pulledImage ?? image, command: ["/bin/busybox", ...args] },
           { stopTimeoutMs: 1000 },
         );
         return client.declare({ namespace: "default", name, replicas, template }, { createOnly: true });

@@ -4,8 +4,10 @@ import { type Subject, subjects } from "./plan.ts";
 
 const rows = {
   start: { title: "replica start", unit: " s" },
+  pull: { title: "first pull and start of a large image", unit: " s" },
   follower: { title: "follower failover", unit: " s" },
   leader: { title: "leader failover", unit: " s" },
+  "image-failover": { title: "failover of one replica with a large image", unit: " s" },
   majority: { title: "majority loss", unit: " s" },
   "idle-memory": { title: "idle memory per machine", unit: " MiB" },
   "idle-cpu": { title: "idle CPU per machine", unit: "%" },
@@ -75,7 +77,8 @@ export function formatReport(samples: readonly Sample[]): string {
       if (plain !== undefined) return tuned === undefined ? plain : `${plain} (tuned: ${tuned})`;
       return tuned === undefined || tuned === "waits" ? (tuned ?? "not measured") : `tuned: ${tuned}`;
     });
-    summary.push(line([title, ...cells]));
+    // The summary has no column for Docker, which is the only peer of the first pull.
+    if (title !== rows.pull.title) summary.push(line([title, ...cells]));
     for (const [at, subject] of subjects.filter((name) => latest(name).length > 0).entries()) {
       const own = latest(subject);
       const ratio = median(valuesOf(own)) / median(valuesOf(latest("muster")));

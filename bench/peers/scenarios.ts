@@ -1,8 +1,11 @@
 /** The measurements, which are the same for every orchestrator. */
+import { command } from "../../src/lab/command.ts";
+import { omitUndefined } from "../../src/model/omit-undefined.ts";
 import { cpuSeconds, memoryMiB, watchOtherCpu } from "./cgroups.ts";
 import type { Cluster, Machine } from "./cluster.ts";
 import type { Orchestrator } from "./driver.ts";
 import { completeSince, type Service } from "./figures.ts";
+import { limitRegistry } from "./large-image.ts";
 import type { Scenario } from "./plan.ts";
 import { now, replicaArguments } from "./replica-events.ts";
 import type { Measurement } from "./report.ts";
@@ -10,15 +13,23 @@ import type { Measurement } from "./report.ts";
 export interface ScenarioOptions {
   /** The number of services in a busy fleet. */
   readonly services: number;
+  /** The image of `pull` and `image-failover`, which otherwise use the machines' BusyBox. */
+  readonly pulledImage: string | undefined;
   readonly failoverTimeoutSeconds: number;
   readonly record: (measurement: Measurement) => void;
   readonly onPowerCut: () => void;
 }
 
 const majorityWaitSeconds = 60;
+/** The time between the start of a single replica and the power cut, before the random delay. */
+const calmSeconds = 16;
 const usage = { idle: { settleSeconds: 30, seconds: 20 }, busy: { settleSeconds: 20, seconds: 10 } };
 /** A busy fleet grows in steps, because an overloaded machine would miss the tuned heartbeats. */
 const servicesPerStep = 10;
+
+function serviceOf(number: number, replicas: number, pulledImage?: string): Service {
+  return { name: `s${number}`, replicas, args: replicaArguments(number), ...omitUndefined({ pulledImage }) };
+}
 
 export class Scenarios {
   readonly #cluster: Cluster;
@@ -34,6 +45,8 @@ export class Scenarios {
   }
 
   async run(scenario: Scenario): Promise<void> {
+    if (scenario === "pull") return this.#pull();
+    if (scenario === "image-failover") return this.#imageFailover();
     if (scenario === "busy" || scenario === "busy-failover") {
       const missing = (): number => this.#options.services - this.#services.length;
       while (missing() > 0) await this.#deploy(Math.min(servicesPerStep, missing()), 2);
@@ -46,17 +59,45 @@ export class Scenarios {
   }
 
   async #starts(): Promise<void> {
-    for (let sample = 0; sample < 5; sample++) {
-      await this.#cluster.sleep(0.5 + Math.random() / 2);
-      const [otherCpu, requestedAt] = [watchOtherCpu(this.#cluster.cgroup), now()];
-      await this.#deploy(1, 1);
-      this.#options.record({
-        row: "start",
-        value: this.#completeSince() - requestedAt,
-        otherCpu: otherCpu(),
-      });
-    }
+    for (let sample = 0; sample < 5; sample++) await this.#timeStart("start");
     await this.#removeAll();
+  }
+
+  async #pull(): Promise<void> {
+    await this.#deploy(1, 1);
+    await this.#removeAll();
+    // All machines share one file system, so a sync during the pull would also write the setup's files.
+    await command(["sync", "--file-system", this.#cluster.logs]);
+    await this.#timeStart("pull", this.#options.pulledImage);
+  }
+
+  async #timeStart(row: "start" | "pull", pulledImage?: string): Promise<void> {
+    await this.#cluster.sleep(0.5 + Math.random() / 2);
+    const [otherCpu, requestedAt] = [watchOtherCpu(this.#cluster.cgroup), now()];
+    await this.#deploy(1, 1, pulledImage);
+    this.#options.record({ row, value: this.#completeSince() - requestedAt, otherCpu: otherCpu() });
+  }
+
+  /** Cuts the power of the only replica's machine. The replica of `pull` serves, if that scenario ran first. */
+  async #imageFailover(): Promise<void> {
+    if (this.#services.length === 0) await this.#deployOnFollower();
+    await limitRegistry(this.#cluster);
+    await this.#cluster.sleep(calmSeconds);
+    await this.#failover("image-failover");
+  }
+
+  /** Keeps the replica off a cluster-wide leader, whose loss would add an election to the failover. */
+  async #deployOnFollower(): Promise<void> {
+    const orchestrator = this.#orchestrator;
+    const deploy = () => this.#deploy(1, 1, this.#options.pulledImage);
+    if (orchestrator.cordon === undefined) return deploy();
+    let leader = "";
+    await this.#cluster.until("the leader is cordoned", async () => {
+      leader = (await orchestrator.leader(serviceOf(1, 1))) ?? "";
+      return leader !== "" && orchestrator.cordon?.(leader, true);
+    });
+    await deploy();
+    await this.#cluster.until("the leader is uncordoned", () => orchestrator.cordon?.(leader, false));
   }
 
   async #usage(state: keyof typeof usage): Promise<void> {
@@ -72,7 +113,7 @@ export class Scenarios {
     this.#options.record({ row: `${state}-cpu`, value: percent / machines.length, otherCpu });
   }
 
-  async #failover(row: "follower" | "leader" | "majority" | "busy-failover"): Promise<void> {
+  async #failover(row: Exclude<Scenario, "idle" | "busy" | "start" | "pull">): Promise<void> {
     const cluster = this.#cluster;
     // A fixed delay could always hit the same phase of a heartbeat.
     await cluster.sleep(3 + 2 * Math.random());
@@ -84,7 +125,8 @@ export class Scenarios {
     const leader = fullestFirst.find(({ name }) => name === leaderName);
     const follower = fullestFirst.find(({ name }) => name !== leaderName);
     if (leader === undefined || follower === undefined) throw new Error("the cluster has no leader");
-    const victims = row === "majority" ? [leader, follower] : [row === "leader" ? leader : follower];
+    const losesLeader = row === "leader" || (row === "image-failover" && countOn(leader) > 0);
+    const victims = row === "majority" ? [leader, follower] : [losesLeader ? leader : follower];
     const lost = victims.reduce((sum, victim) => sum + countOn(victim), 0);
     if (lost === 0) throw new Error("no replica runs on the machine that should lose power");
 
@@ -104,10 +146,9 @@ export class Scenarios {
     this.#options.record({ row, value: seconds === Infinity ? null : seconds, otherCpu: otherCpu(), lost });
   }
 
-  async #deploy(count: number, replicas: number): Promise<void> {
+  async #deploy(count: number, replicas: number, pulledImage?: string): Promise<void> {
     for (let made = 0; made < count; made++) {
-      const number = ++this.#created;
-      const service = { name: `s${number}`, replicas, args: replicaArguments(number) };
+      const service = serviceOf(++this.#created, replicas, pulledImage);
       this.#services.push(service);
       await this.#orchestrator.deploy(service);
     }

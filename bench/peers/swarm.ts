@@ -1,9 +1,12 @@
 /** Docker Swarm: three managers that also run tasks, on the machine's network. */
-import { join } from "node:path";
 import type { Machine } from "./cluster.ts";
-import { type Driver, image, jsonClient } from "./driver.ts";
+import { apiOf, docker, pull, startDaemons } from "./docker.ts";
+import { type Driver, image } from "./driver.ts";
 
 interface SwarmNode {
+  readonly ID: string;
+  readonly Version: { readonly Index: number };
+  readonly Spec: object;
   readonly Description: { readonly Hostname: string };
   readonly Status: { readonly State: string };
   readonly ManagerStatus?: { readonly Leader?: boolean; readonly Reachability: string };
@@ -15,26 +18,14 @@ const tuned = {
   task: { RestartPolicy: { Condition: "any", Delay: 0 } },
 };
 
-const socketOf = ({ disk }: Machine): string => join(disk, "docker.sock");
-const apiOf = (machine: Machine) => jsonClient(socketOf(machine), "http://docker");
 const addressesOf = ({ address }: Machine) => ({ ListenAddr: `${address}:2377`, AdvertiseAddr: address });
 
 export const swarm: Driver = {
-  programs: ["dockerd", "containerd", "runc"],
-  async start(cluster, { isTuned, archive }) {
+  programs: docker.programs,
+  async start(cluster, { isTuned, prepulls, archive }) {
     const { first, machines } = cluster;
     const timers = isTuned ? tuned : undefined;
-    for (const machine of machines) {
-      const config = cluster.write(machine, "daemon.json", {
-        hosts: [`unix://${socketOf(machine)}`],
-        "data-root": join(machine.disk, "docker"),
-      });
-      cluster.start(machine, ["dockerd", "--config-file", config]);
-    }
-    for (const machine of machines)
-      await cluster.until("the image is loaded", () =>
-        apiOf(machine)("POST", "/images/load?quiet=1", Bun.file(archive)),
-      );
+    await startDaemons(cluster, machines, archive);
 
     const api = apiOf(first);
     const nodes = () => api<SwarmNode[]>("GET", "/nodes");
@@ -50,18 +41,31 @@ export const swarm: Driver = {
     }
     // Swarm would try to pull an image that is named by its tag.
     const { Id } = await api<{ Id: string }>("GET", `/images/${image}/json`);
+    /** Adds the digest, as `docker service create` does. A machine that has this digest skips the pull. */
+    const pin = async (reference: string): Promise<string> => {
+      const found = await api<{ Descriptor: { digest: string } }>("GET", `/distribution/${reference}/json`);
+      if (prepulls) await Promise.all(machines.map((machine) => pull(machine, reference)));
+      return `${reference}@${found.Descriptor.digest}`;
+    };
 
     return {
-      deploy: ({ name, replicas, args }) =>
-        api("POST", "/services/create", {
+      async deploy({ name, replicas, args, pulledImage }) {
+        const Image = pulledImage === undefined ? Id : await pin(pulledImage);
+        return api("POST", "/services/create", {
           Name: name,
           Mode: { Replicated: { Replicas: replicas } },
           TaskTemplate: {
-            ContainerSpec: { Image: Id, Command: ["/bin/busybox", ...args], StopGracePeriod: second },
+            ContainerSpec: { Image, Command: ["/bin/busybox", ...args], StopGracePeriod: second },
             Networks: [{ Target: "host" }],
             ...timers?.task,
           },
-        }),
+        });
+      },
+      async cordon(machine, isCordoned) {
+        const { ID, Version, Spec } = await api<SwarmNode>("GET", `/nodes/${machine}`);
+        const spec = { ...Spec, Availability: isCordoned ? "pause" : "active" };
+        return api("POST", `/nodes/${ID}/update?version=${Version.Index}`, spec);
+      },
       remove: ({ name }) => api("DELETE", `/services/${name}`),
       leader: async () =>
         (await nodes()).find((node) => node.ManagerStatus?.Leader === true)?.Description.Hostname,

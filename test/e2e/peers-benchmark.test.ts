@@ -15,6 +15,7 @@ const directory = join(tmpdir(), `muster-peers-test-${process.pid}`);
 function startBenchmark(subject: string, scenario: string) {
   const file = join(directory, `${subject}-${scenario}.jsonl`);
   const flags = ["--subjects", subject, "--scenarios", scenario, "--services", "3", "--samples", file];
+  flags.push("--rounds", "1");
   const child = Bun.spawn([process.execPath, join(import.meta.dir, "../../bench/peers.ts"), ...flags]);
   return { child, file, lab: `peers${child.pid}x1` };
 }
