@@ -9,6 +9,8 @@ no_labs=$(why_no_labs)
   source scripts/system-tools.sh
   install_tools_for_agents
   install_peers
+  # Docker and containerd decompress layers faster if they find this program.
+  has unpigz || unpack_program pigz unpigz
   # Each directory becomes a layer of the large image.
   unpack_tree peers-image/1-system libc6 coreutils bash dpkg apt util-linux perl-base tzdata
   unpack_tree peers-image/2-tools git rclone
