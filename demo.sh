@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Demonstrates Muster on a single machine: three equal nodes, service discovery by name, and the time to recover
 # when machines lose power, including two of the three at once. A database then survives the loss of its machine.
+# The registry is stopped before each power cut.
 # The demo cleans up after itself. With --stay, the fleet keeps running so that you can explore it.
 set -euo pipefail
 
@@ -49,6 +50,33 @@ on() {
   shift
   show muster lab exec "$machine" -- muster "$@"
 }
+
+# Repeats a command until it succeeds. The first argument describes the awaited state.
+wait_until() {
+  local state=$1 deadline=$((SECONDS + 120))
+  shift
+  until "$@" >/dev/null 2>&1; do
+    [ "$SECONDS" -lt "$deadline" ] || fail "waited two minutes in vain until $state"
+    sleep 0.3
+  done
+}
+
+start_registry() {
+  # The lab's network is reachable only from its machines and its switch.
+  setsid nsenter --net="/run/netns/muster-$MUSTER_LAB-sw" docker-registry serve "$work/registry.yml" </dev/null >>"$work/registry.log" 2>&1 &
+  registry_pid=$!
+  disown
+  wait_until "the registry responds" registry_responds
+}
+stop_registry() {
+  say "stopping the registry, so that a failover can only use the machines' own images"
+  kill "$registry_pid"
+  wait_until "the registry has stopped" registry_is_down
+}
+registry_responds() { muster lab exec switch -- curl -s -o /dev/null "http://$registry/v2/"; }
+registry_is_down() { ! registry_responds; }
+# Succeeds if a machine has an image (MACHINE NAME).
+has_image() { muster lab exec "$1" -- muster image ls | grep -F "$registry/$2"; }
 
 # Installs the packages for the database. If this machine cannot run it, sets `lacking` to the reason.
 prepare_database() {
@@ -104,12 +132,7 @@ umoci init --layout "$work/image"
 umoci new --image "$work/image:1"
 umoci insert --image "$work/image:1" "$work/rootfs" /
 umoci config --image "$work/image:1" --config.cmd /bin/page --config.env PATH=/bin
-# The lab's network is reachable only from its machines and its switch.
-setsid --fork nsenter --net=/run/netns/muster-demo-sw docker-registry serve "$work/registry.yml" </dev/null >"$work/registry.log" 2>&1
-for _ in $(seq 100); do
-  muster lab exec switch -- curl -s -o /dev/null "http://$registry/v2/" 2>/dev/null && break
-  sleep 0.1
-done
+start_registry
 show muster lab exec switch -- skopeo copy --quiet --dest-tls-verify=false "oci:$work/image:1" "docker://$registry/page:1"
 
 say "running three replicas through n1, and listing them on n3"
@@ -128,6 +151,8 @@ on n2 inspect site
 for address in 10.99.0.1 10.99.0.2 10.99.0.3; do
   show muster lab exec switch -- curl -sS -m 2 "http://$address:8080/" || true
 done
+
+stop_registry
 
 say "cutting the power of a machine that runs a replica"
 show muster chaos web --kill holder | tee "$work/holder"
@@ -152,8 +177,8 @@ both() {
 microseconds() { echo "${EPOCHREALTIME/[.,]/}"; }
 # Succeeds if n3 sees both peers as dead and runs all replicas of all three deployments. The status may still mention the earlier restart.
 is_recovered() {
-  [ "$(muster lab exec n3 -- muster nodes | grep -c ' dead ')" = 2 ] &&
-    [ "$(muster lab exec n3 -- muster ps | grep -cE ' ([0-9]+)/\1 +[^ ]+ +n3 .* (ok|restarted [^;]*)$')" = 3 ]
+  [ "$(muster lab exec n3 -- muster nodes 2>/dev/null | grep -c ' dead ')" = 2 ] &&
+    [ "$(muster lab exec n3 -- muster ps 2>/dev/null | grep -cE ' ([0-9]+)/\1 +[^ ]+ +n3 .* (ok|restarted [^;]*)$')" = 3 ]
 }
 lost_at=$(microseconds)
 both kill
@@ -181,15 +206,6 @@ on n1 ps
 say "showing the deployment's events since the recovery"
 muster lab exec n1 -- muster events web | sed -n '/after quorum loss/,$p'
 
-# Repeats a command until it succeeds. The first argument describes the awaited state.
-wait_until() {
-  local state=$1 deadline=$((SECONDS + 120))
-  shift
-  until "$@" >/dev/null 2>&1; do
-    [ "$SECONDS" -lt "$deadline" ] || fail "waited two minutes in vain until $state"
-    sleep 0.3
-  done
-}
 sql() { muster lab exec "$1" -- muster exec db -- psql -qAt -c "$2"; }
 # Sets `primary` and `secondary` to the machines of the database's copies. Fails unless both are current.
 find_copies() {
@@ -202,6 +218,7 @@ if [ -n "$lacking" ]; then
   say "$database"
 else
   say "running Debian's PostgreSQL with its volume on two machines, and with fast failover"
+  start_registry
   mkdir "$work/postgres"
   image=$(bun scripts/postgres-image.ts "$work/postgres")
   muster lab exec switch -- skopeo copy --quiet --dest-tls-verify=false "$image" "docker://$registry/postgres:1"
@@ -209,6 +226,8 @@ else
   wait_until "PostgreSQL accepts queries" sql n1 "SELECT 1"
   wait_until "both copies are current" find_copies
   on n1 volume ls
+  wait_until "$secondary has the image" has_image "$secondary" postgres
+  stop_registry
 
   say "committing 1000 rows, and cutting the power of the database's machine, which loses all unsynced writes"
   on n1 exec db -- psql -c "CREATE TABLE orders AS SELECT generate_series(1, 1000) AS id"
@@ -234,6 +253,7 @@ done
 echo "  $alone"
 echo "  $database"
 if [ "$stay" = yes ]; then
+  start_registry
   trap - EXIT INT TERM
   # Print absolute paths without variables, so that the lines work in any shell. The dashboard runs on the host, where a browser can reach it.
   program="${SUDO_USER:+sudo }$(printf %q "$root/dist/muster")"
