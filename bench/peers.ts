@@ -37,8 +37,8 @@ const { values: options } = parseArgs({
   options: {
     binary: { type: "string", default: join(import.meta.dir, "../dist/muster") },
     baseline: { type: "string" },
-    subjects: { type: "string", default: subjects.join(",") },
-    scenarios: { type: "string", default: scenarios.join(",") },
+    subjects: { type: "string" },
+    scenarios: { type: "string" },
     skip: { type: "string", multiple: true, default: [] },
     rounds: { type: "string", default: "3" },
     services: { type: "string", default: "100" },
@@ -60,7 +60,8 @@ function refuse(message: string): never {
 function chosen<Name extends string>(option: "subjects" | "scenarios", known: readonly Name[]): Name[] {
   const unknown = (name: string): never =>
     refuse(`--${option} has no "${name}"; choose from ${known.join(",")}`);
-  return options[option].split(",").map((name) => known.find((one) => one === name) ?? unknown(name));
+  const names = options[option]?.split(",") ?? known;
+  return names.map((name) => known.find((one) => one === name) ?? unknown(name));
 }
 
 function log(message: string): void {
@@ -122,6 +123,8 @@ async function measureAll(): Promise<void> {
     if (!pairs.includes(pair)) refuse(`--skip needs a known SUBJECT:SCENARIO, not "${pair}"`);
   if (options.baseline !== undefined && !existsSync(options.baseline))
     refuse(`--baseline names ${options.baseline}, which does not exist`);
+  if (options.baseline === undefined && options.subjects?.includes("muster-baseline") === true)
+    refuse("the subject muster-baseline needs --baseline FILE");
   const installed = chosen("subjects", subjects)
     .filter((name) => name !== "muster-baseline" || options.baseline !== undefined)
     .filter((name) => canRun(name, drivers[name].programs));
