@@ -7,6 +7,7 @@ import type { MetricFamily } from "../model/usage/metric.ts";
 import type { TargetGroup } from "../model/usage/scrape-target.ts";
 import type { DownView, InvitesView, NodeView, PromiseView, StatusView } from "../model/views.ts";
 import type { WriteOptions, WaitingClient } from "./writes.ts";
+import type { PlacementView } from "../model/scheduling/node-placement.ts";
 import type { NodeSelection, Page } from "../model/fleet/listing.ts";
 
 export interface InviteRequest {
@@ -130,6 +131,8 @@ export interface FleetApi {
    * nodes.
    */
   promises(scope: "fleet" | "node", selection?: NodeSelection): Promise<PromisesView>;
+  /** Returns the reservations and admission settings of the members in this node's view. */
+  placement(): Promise<PlacementView>;
   /**
    * Leaves the fleet: notifies the peers, stops the local containers, and exits the agent.
    * - With `keep`, only the agent exits, and the containers keep running. Their leases are extended first.

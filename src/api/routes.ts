@@ -134,6 +134,7 @@ interface FleetRoutes {
   "GET /v1/invites": Bare<InvitesView>;
   "DELETE /v1/invites": WithQuery<{ invite: string }, Awaited<ReturnType<FleetApi["invites"]["revoke"]>>>;
   "GET /v1/promises": WithQuery<Scope & NodeSelection, Awaited<ReturnType<FleetApi["promises"]>>>;
+  "GET /v1/placement": Bare<Awaited<ReturnType<FleetApi["placement"]>>>;
   "GET /v1/usage": WithQuery<Scope & NodeSelection, UsageView>;
   "GET /v1/usage/past": WithQuery<Scope & PastUsageQuery, PastUsageView>;
   "POST /v1/down": WithBody<

@@ -24,6 +24,7 @@ export function listingsOf(
       (await listNodes(needed)).nodes,
     promises: (scope: "fleet" | "node", selection: NodeSelection = {}) =>
       readPages(selection, (page) => json("GET /v1/promises", { query: { scope, ...page } })),
+    placement: () => json("GET /v1/placement", {}),
     usage: (scope: "fleet" | "node", selection: NodeSelection = {}) =>
       readPages(selection, (page) => json("GET /v1/usage", { query: { scope, ...page } })),
     allVolumes: (selection: NodeSelection = {}) =>

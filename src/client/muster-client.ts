@@ -65,6 +65,7 @@ export class MusterClient {
   readonly reachableNodes = this.#listings.reachableNodes;
   readonly listNodes = this.#listings.listNodes;
   readonly promises = this.#listings.promises;
+  readonly placement = this.#listings.placement;
   readonly usage = this.#listings.usage;
   readonly allVolumes = this.#listings.allVolumes;
   /** Called for each response that may be stale. */

@@ -59,6 +59,7 @@ import { withUniqueNames } from "../fleet/membership/unique-names.ts";
 import { baseSpecProtocol, protocolVersions } from "../../model/fleet/protocol.ts";
 import type { WitnessList } from "../fleet/witnesses/witness-list.ts";
 import { censusOf } from "../../model/fleet/census.ts";
+import { servePlacement, type PlacementReportsPorts } from "./placement-reports.ts";
 import { targetLister } from "../metrics/target-requests.ts";
 
 export interface FleetRequestsPorts extends UsagePorts {
@@ -83,7 +84,7 @@ export interface FleetRequestsPorts extends UsagePorts {
   readonly peers: Peers;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly promiseTable: Pick<PromiseTableDriver, "held" | "summary" | "entries">;
+  readonly promiseTable: Pick<PromiseTableDriver, "held" | "summary" | "entries" | "get">;
   readonly cohortMembers: Pick<CohortMembers, "all">;
   readonly directory: Pick<Directory, "heldRecords">;
   readonly view: FleetView;
@@ -96,7 +97,7 @@ export interface FleetRequestsPorts extends UsagePorts {
   readonly down: FleetApi["down"];
   readonly keyring: Keyring;
   readonly secretKeys: ForgottenNodesPorts["secretKeys"];
-  readonly store: ForgottenNodesPorts["store"];
+  readonly store: ForgottenNodesPorts["store"] & PlacementReportsPorts["store"];
   readonly availability: OwnAvailability;
   readonly labelsAndTaints: OwnLabels;
   readonly runtimes: Pick<OwnRuntimes, "current">;
@@ -117,6 +118,7 @@ export class FleetRequests implements FleetApi {
   readonly #forgottenNodes: ForgottenNodes;
   readonly #issuer: InviteIssuer;
   readonly targets: FleetApi["targets"];
+  readonly placement: FleetApi["placement"];
   readonly #failovers = new FailoverMetrics();
 
   constructor(ports: FleetRequestsPorts, options: AgentOptions) {
@@ -133,6 +135,7 @@ export class FleetRequests implements FleetApi {
     const giveUp: ForgottenNodesPorts["giveUp"] = (...of) => ports.deployments.giveUpNode(...of);
     this.#forgottenNodes = new ForgottenNodes({ ...ports, giveUp });
     this.targets = targetLister(ports, options);
+    this.placement = servePlacement(ports, options);
     ports.discovery.serve(methods.promises);
   }
 

@@ -168,6 +168,15 @@ export const fleetEndpoints = [
   }),
   endpoint({
     method: "GET",
+    path: "/v1/placement",
+    needs: "look",
+    summary: "Get each node's reservations and admission settings, to predict a failover",
+    takes: noInput,
+    response: json("placement"),
+    handle: ({ api }) => api.fleet.placement(),
+  }),
+  endpoint({
+    method: "GET",
     path: "/v1/usage",
     needs: "look",
     summary: "Get the current resource usage of machines and containers",

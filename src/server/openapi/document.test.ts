@@ -148,6 +148,7 @@ describe("responses", () => {
       await client.invites();
       await client.revokeInvite("0".repeat(32));
       await client.promises("fleet");
+      await client.placement();
       await client.network("fleet");
       await client.resolve(key.name, key.namespace);
       await client.trace({ from: "n1", to: key.name, namespace: key.namespace });
@@ -175,6 +176,7 @@ describe("responses", () => {
       "get-v1-network 200",
       "get-v1-network-trace 200",
       "get-v1-nodes 200",
+      "get-v1-placement 200",
       "get-v1-promises 200",
       "get-v1-status 200",
       "get-v1-usage 200",

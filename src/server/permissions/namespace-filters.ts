@@ -8,6 +8,10 @@ import type { MetricFamily, MetricLabels } from "../../model/usage/metric.ts";
 import type { NetworkView } from "../../model/network/network-views.ts";
 import { imagesOf } from "../../model/deployment/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
+import { namespaceOf } from "../../model/ingress/owners.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import { constraintParts } from "../../model/scheduling/constraints.ts";
+import type { PlacementView, ReplicaNeeds } from "../../model/scheduling/node-placement.ts";
 import { otherDeployment } from "../../model/permissions/redaction.ts";
 
 export function inCallerNamespaces<T extends { readonly namespace: string }>(
@@ -40,6 +44,44 @@ export function filterNetwork(caller: Caller, view: NetworkView): NetworkView {
     ...(openNamespaces === undefined
       ? {}
       : { openNamespaces: openNamespaces.filter((name) => hasNamespace(caller, name)) }),
+  };
+}
+
+/**
+ * A replica of another namespace competes for the same machines, so its reservation and its rules about machines
+ * stay. Its name, images, ports and host access do not.
+ */
+export function filterPlacement(caller: Caller, { nodes, unreachable }: PlacementView): PlacementView {
+  const isShown = (name: string): boolean => hasNamespace(caller, namespaceOf(name));
+  const shown = (one: ReplicaNeeds): ReplicaNeeds => {
+    if (isShown(one.deployment ?? "")) return one;
+    const { resources, place, isBound, failover } = one;
+    const on = place?.on?.filter((constraint) => {
+      const { name, value = "" } = constraintParts(constraint) ?? {};
+      return name !== "runs" || isShown(value);
+    });
+    const { tolerate, priority } = place ?? {};
+    return {
+      replica: 0,
+      resources,
+      images: [],
+      place: omitUndefined({ on, tolerate, priority }),
+      ...omitUndefined({ isBound }),
+      failover,
+    };
+  };
+  return {
+    nodes: nodes.map(({ policy, replicas, ...node }) => ({
+      ...node,
+      ...(policy && {
+        policy: {
+          ...policy,
+          refuseNamespaces: policy.refuseNamespaces.filter((name) => hasNamespace(caller, name)),
+        },
+      }),
+      replicas: replicas.map(shown),
+    })),
+    unreachable,
   };
 }
 

@@ -35,7 +35,13 @@ import type { NodeApi } from "../../node/node-api.ts";
 import { ownLines, refuseScaleWithoutQuota } from "./programs.ts";
 import { redacted } from "./redact.ts";
 import { refusalFor, requirePermission } from "./forbidden-errors.ts";
-import { isImageOf, inCallerNamespaces, filterMetrics, filterNetwork } from "./namespace-filters.ts";
+import {
+  isImageOf,
+  inCallerNamespaces,
+  filterMetrics,
+  filterNetwork,
+  filterPlacement,
+} from "./namespace-filters.ts";
 import { snapshotsFor } from "./snapshots.ts";
 import { storesFor, isConfigValue } from "./stores.ts";
 import { refuseNewWildcards } from "./wildcards.ts";
@@ -309,6 +315,7 @@ function fleetFor(api: FleetApi, caller: Caller): FleetApi {
       const { promises, ...rest } = await api.promises(scope, selection);
       return { ...rest, promises: inCallerNamespaces(caller, promises) };
     },
+    placement: async () => filterPlacement(caller, await api.placement()),
     invite: refuse,
     invites: { list: refuse, revoke: refuse },
     availabilities: { set: refuse },

@@ -35,6 +35,7 @@ import type { UsageView } from "../../model/usage/usage.ts";
 import type { DownView, InvitesView, NodeView, StatusView } from "../../model/views.ts";
 import { adviceOf } from "../../wire/schemas/advice.ts";
 import { copyLinkFields, nameViewOf, nodeNetworkViewOf, traceViewOf } from "../../wire/views/network.ts";
+import { nodePlacementSchema } from "../../wire/views/placement.ts";
 import { pastUsageOf } from "../../wire/views/past-usage.ts";
 import type { Checked } from "../../wire/schemas/template.ts";
 import { cohortViewOf, deploymentFieldsOf, promiseViewOf } from "../../wire/views/deployments.ts";
@@ -245,6 +246,9 @@ export const responses = {
   nodes: of<readonly NodeView[]>(array(node)),
   nodesPage: of<Awaited<ReturnType<FleetApi["listNodes"]>>>(
     strictObject({ nodes: array(node), ...pageEntries }),
+  ),
+  placement: of<Awaited<ReturnType<FleetApi["placement"]>>>(
+    strictObject({ nodes: array(nodePlacementSchema), unreachable: texts }),
   ),
   invite: of<Awaited<ReturnType<FleetApi["invite"]>>>(
     strictObject({

@@ -81,6 +81,7 @@ export const timings: Readonly<Record<keyof typeof methods, Timing>> = {
   runs: "none",
   excerpt: "none",
   promises: "none",
+  placement: "none",
   lastWords: "none",
   hasLogs: "none",
   runTries: "none",

@@ -3,6 +3,7 @@ import { durationChangeSchema, loggedDurationSchema } from "../schemas/leases.ts
 import { lockMethods } from "../stores/locks.ts";
 import * as v from "valibot";
 import { witnessListSchema } from "../membership/witnesses.ts";
+import { nodePlacementSchema } from "../views/placement.ts";
 import { relayMethods } from "./relay.ts";
 import {
   availabilitySchema,
@@ -407,6 +408,7 @@ export const methods = {
   clock: { name: "node.clock", request: emptySchema, response: v.object({ wallMs: millisSchema }) },
   excerpt: { name: "cohort.excerpt", request: excerptRequestSchema, response: excerptResponseSchema },
   promises: { name: "node.promises", request: emptySchema, response: jsonResponseSchema },
+  placement: { name: "node.placement", request: emptySchema, response: nodePlacementSchema },
   lastWords: {
     name: "node.last-words",
     request: crashOutputRequestSchema,

@@ -1,0 +1,66 @@
+/** The state that decides which replicas a node admits. Nodes report it on request, to predict a failover. */
+import type { DeploymentSpec, Resources } from "../deployment/spec.ts";
+import { keepsData, needsOf, usesData } from "../deployment/template.ts";
+import type { NodePolicy } from "../fleet/node-policy.ts";
+import type { DeploymentName, NodeId } from "../ids.ts";
+import { placeOf, type HostPort } from "../network/host-port.ts";
+import { isEverywhere } from "./constraints.ts";
+import type { PlacementRequest } from "./offers.ts";
+
+/** Where a replica starts after the loss of its node: on any node that fits, on its volume's secondary, or nowhere. */
+export const failoverTargets = ["any", "secondary", "none"] as const;
+
+export interface ReplicaNeeds extends Pick<
+  PlacementRequest,
+  "resources" | "images" | "access" | "runtime" | "place"
+> {
+  /** Absent if the caller may not read the replica's namespace. */
+  readonly deployment?: DeploymentName;
+  readonly replica: number;
+  /** The fixed ports that the replica binds on its node. Present only with `holdsPorts`. */
+  readonly hostPorts?: readonly HostPort[];
+  /** The replica is never preempted. */
+  readonly isBound?: true;
+  readonly failover: (typeof failoverTargets)[number];
+}
+
+export interface NodePlacement {
+  readonly node: NodeId;
+  readonly free: Resources;
+  /** How many more replicas the node admits. 0 if its disk is full. */
+  readonly freeSlots: number;
+  readonly policy?: NodePolicy;
+  /** False with `--recover-after never`. */
+  readonly recovers: boolean;
+  /** False with `--standby-images off`. */
+  readonly keepsStandbyImages: boolean;
+  /** False with `--layer-sharing off`. The node then neither sends images to other nodes nor fetches any from them. */
+  readonly sharesImages: boolean;
+  /** The duration of the leases of the node's exclusive replicas. */
+  readonly leaseMs: number;
+  readonly replicas: readonly ReplicaNeeds[];
+}
+
+export interface PlacementView {
+  readonly nodes: readonly NodePlacement[];
+  /** The names of the nodes that did not respond, or whose release has no such report. */
+  readonly unreachable: readonly string[];
+}
+
+/** Returns the part of a replica's needs that follows from its template and its placement rules. */
+export function templateNeeds(
+  { template, place }: Pick<DeploymentSpec, "template" | "place">,
+  isJob: boolean,
+): Omit<ReplicaNeeds, "deployment" | "replica" | "isBound"> {
+  const { ports, holdsPorts, ...needs } = needsOf(template);
+  const isReplaced =
+    !isEverywhere(place) &&
+    (template.copies !== undefined || !keepsData(template)) &&
+    (template.restart !== "never" || isJob);
+  return {
+    ...needs,
+    ...(place && { place }),
+    ...(holdsPorts && { hostPorts: ports.map(placeOf).filter(({ port }) => port > 0) }),
+    failover: isReplaced ? (usesData(template) ? "secondary" : "any") : "none",
+  };
+}

@@ -1,0 +1,73 @@
+/** Reports this node's placement state, and collects the reports of the other nodes. */
+import { freeOf, promisesMax } from "../../core/placement/promise-table.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import {
+  templateNeeds,
+  type NodePlacement,
+  type PlacementView,
+} from "../../model/scheduling/node-placement.ts";
+import type { Store } from "../../ports/store.ts";
+import { methods } from "../../wire/rpc/methods.ts";
+import { gather, type ListingPorts } from "../fleet/listings.ts";
+import type { AgentOptions } from "../options.ts";
+import { wantedLeaseMs } from "../promises/leases/lease-duration.ts";
+import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
+
+export interface PlacementReportsPorts extends ListingPorts {
+  readonly promiseTable: Pick<PromiseTableDriver, "summary" | "get">;
+  readonly store: Pick<Store, "availableBytes">;
+}
+
+/** `ps` waits this long for a node that has just failed. */
+const reportTimeoutMs = 500;
+
+/** Serves this node's report. Returns a function that queries the members of this node's view. */
+export function servePlacement(
+  ports: PlacementReportsPorts,
+  options: AgentOptions,
+): () => Promise<PlacementView> {
+  const own = async (): Promise<NodePlacement> => ownPlacement(ports, options);
+  ports.peers.handle(methods.placement, own);
+  return async () => {
+    const { rows, unreachable } = await gather(
+      ports,
+      { members: ports.discovery.sample() },
+      {
+        method: methods.placement,
+        request: () => ({}),
+        own,
+        row: (_member, report) => report,
+        timeoutMs: reportTimeoutMs,
+      },
+    );
+    return { nodes: rows, unreachable };
+  };
+}
+
+function ownPlacement(
+  { promiseTable, store, discovery }: PlacementReportsPorts,
+  options: AgentOptions,
+): NodePlacement {
+  const table = promiseTable.summary();
+  const replicas = table.lines.flatMap(({ promise, holder, place, isBound, isGoing }) => {
+    const terms = promiseTable.get(promise)?.terms;
+    if (terms === undefined || isGoing === true) return [];
+    return {
+      deployment: holder,
+      replica: terms.replica,
+      ...templateNeeds({ template: terms.template, ...(place && { place }) }, terms.run !== undefined),
+      ...omitUndefined({ isBound }),
+    };
+  });
+  return {
+    node: table.node,
+    free: freeOf({ ...table, availableDiskBytes: store.availableBytes() }),
+    freeSlots: table.hasDisk ? Math.max(0, (table.promisesMax ?? promisesMax) - table.lines.length) : 0,
+    ...omitUndefined({ policy: table.policy }),
+    recovers: options.recoverAfterMs !== undefined,
+    keepsStandbyImages: options.standbyImages !== "off",
+    sharesImages: options.layerSharing !== "off",
+    leaseMs: wantedLeaseMs(discovery, options, []),
+    replicas,
+  };
+}
