@@ -1,6 +1,7 @@
 /** Compares the predictions of `ps` and `plan` with the loss of each machine, and applies their suggestions. */
 import { afterEach, expect, test } from "bun:test";
 import * as v from "valibot";
+import { defined } from "../../src/model/assert.ts";
 import { isLong } from "../../test/rounds.ts";
 import { muster } from "./command-line.ts";
 import { bootWorld, closeWorld, world } from "./harness.ts";
@@ -219,3 +220,52 @@ test.if(isLong)(
     expect(await ps()).toBe("shop survives the loss of any one machine; mail waits about 13 s for a lease\n");
   },
 );
+
+test("services that keep apart on as many machines each stop with their own, until one more joins", async () => {
+  await boot(3);
+  const apart = (name: string, ...others: readonly string[]): string =>
+    `${name}\nplace: { on: [${others.map((other) => `runs!=${other}`).join(", ")}] }`;
+  await apply(manifests("a", apart("b", "a"), apart("c", "a", "b")));
+  expect(await loseEachMachine(5_000)).toEqual(["a", "b", "c"]);
+  await world.startAgent(world.addNode());
+  await world.run(30_000);
+  expect(await ps()).toBe("shop survives the loss of any one machine\n");
+});
+
+test.if(isLong)(
+  "a service stops if one other machine lacks the memory, and the other one the CPU",
+  async () => {
+    await boot(3);
+    const pinned = (name: string, node: string, resources: string): string =>
+      `name: ${name}\nimage: web\nplace: { on: [node=${node}] }\nresources: { ${resources} }`;
+    const file = [pinned("a", "n2", "memory: 800Mi"), pinned("b", "n3", "cpu: 3.5")].join("\n---\n");
+    expect((await muster("apply -n blog -f -", file)).code).toBe(0);
+    await world.run(5_000);
+    const web = manifests("web\nresources: { memory: 400Mi, cpu: 1 }");
+    expect(await plan(web)).toContain("without n1, web stops: no other machine has enough free capacity");
+    await apply(web);
+    expect(await loseEachMachine()).toEqual(["web"]);
+  },
+);
+
+test.if(isLong)(
+  "a service at its limit of replicas for each machine survives with fewer replicas",
+  async () => {
+    await boot(3);
+    await apply(manifests("web\nreplicas: 6\nplace: { perNode: 2 }"));
+    expect(await ps()).toBe("shop survives the loss of any one machine\n");
+    world.powerOff(world.node(3));
+    await world.run(10_000);
+    expect(countOf("web")).toBe(4);
+  },
+);
+
+test("the stated wait for a lease follows the failure timeout factor", async () => {
+  await bootWorld({ seed: 1, nodes: 3, failureTimeoutFactor: 3 });
+  await apply(manifests("mail\nguarantee: exclusive"));
+  expect(await ps()).toContain("mail waits about 37 s for a lease");
+  world.powerOff(defined(world.running()[0], "a replica").node);
+  await world.run(25_000);
+  expect(countOf("mail")).toBe(0);
+  expect(await world.until(() => countOf("mail") === 1, 20_000)).toBe(true);
+});

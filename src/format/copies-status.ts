@@ -114,7 +114,9 @@ export function formatDependence(slot: CopiesView, subject: string): string {
   const { stopsWithout } = slot;
   if (availableCopies(slot).length === 0) return "no current copy is available";
   if (stopsWithout.length === 0 && slot.difference !== undefined) return "a failover may use a damaged copy";
-  if (stopsWithout.length === 0) return `${who} survives the loss of any one machine`;
+  // Whether the secondary has room for the replica depends on other deployments, which `ps` checks.
+  const data = isHolderName(subject) ? who : "the data";
+  if (stopsWithout.length === 0) return `${data} survives the loss of any one machine`;
   return `${who} stops if ${stopsWithout.length === 1 ? "" : "one of "}${joined(stopsWithout)} is lost`;
 }
 

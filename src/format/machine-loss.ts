@@ -41,7 +41,8 @@ const copyCauses: ReadonlySet<Risk["cause"]> = new Set([
 export function formatMachineLoss({ losses, sourceOf }: LossAnswer): string {
   const atRisk = new Set(
     losses.flatMap(({ spec, risks }) =>
-      spec.application === undefined && risks.some(({ cause }) => cause !== "one-machine")
+      spec.application === undefined &&
+      risks.some(({ cause, isPending }) => cause !== "one-machine" && isPending !== true)
         ? spec.namespace
         : [],
     ),
@@ -55,7 +56,7 @@ export function formatMachineLoss({ losses, sourceOf }: LossAnswer): string {
       ? ""
       : `${withVerb(named, "stops", "stop")} if the fleet's only machine is lost\n`;
   const lines = applications.flatMap(([name, members]) => {
-    const risks = riskLines(members, sourceOf);
+    const risks = riskLines(members.map(withoutPending), sourceOf);
     if (risks.length === 0)
       return named.includes(name) && !members.some(({ isDown }) => isDown)
         ? survivalLine(name, members, sourceOf)
@@ -79,7 +80,9 @@ export function machineLossField(
 export function formatStopsWithout({ losses }: LossAnswer, view: DeploymentView): string {
   const risks =
     view.copies !== undefined || isGuest(view.spec.template) ? (lossOf(losses, view)?.risks ?? []) : [];
-  const own = risks.filter(({ cause, via }) => via === undefined && copyCauses.has(cause));
+  const own = risks.filter(
+    ({ cause, via, isUncertain }) => via === undefined && isUncertain !== true && copyCauses.has(cause),
+  );
   return distinct([
     ...stopsWithout(view),
     ...(view.running === 0 ? [] : own.flatMap(({ nodes }) => nodes)),
@@ -107,12 +110,14 @@ function jsonOf({ risks, isDown, lease, lacksFloatingIp }: MachineLoss, sourceOf
       reason: reasonOf(risk),
       ...omitUndefined({
         isPartial: risk.isPartial,
+        isUncertain: risk.isUncertain,
+        isPending: risk.isPending,
         via: risk.via && deploymentName(risk.via),
         next: nextOf(risk, sourceOf),
       }),
       edits: editsOf(risk.edits),
     })),
-    ...(lease && { lease: { edits: editsOf(lease.edits) } }),
+    ...(lease && { lease: { waitMs: lease.waitMs, edits: editsOf(lease.edits) } }),
     ...omitUndefined({ lacksFloatingIp }),
   };
 }
@@ -128,11 +133,17 @@ function withVerb(names: readonly string[], singular: string, plural: string): s
   return `${joined(names)} ${new Set(names).size === 1 ? singular : plural}`;
 }
 
+function withoutPending(loss: MachineLoss): MachineLoss {
+  return { ...loss, risks: loss.risks.filter(({ isPending }) => isPending !== true) };
+}
+
 function survivalLine(name: string, members: readonly MachineLoss[], sourceOf: SourceOf): string {
   const dns = members.some(({ lacksFloatingIp }) => lacksFloatingIp)
     ? ", if DNS leads to another one (or use muster add floating-ip)"
     : "";
-  const line = `${name} survives the loss of any one machine${dns}`;
+  const line = members.some(({ risks }) => risks.length > 0)
+    ? `${name} will survive the loss of any one machine once its images are copied${dns}`
+    : `${name} survives the loss of any one machine${dns}`;
   const slow = members.filter(({ lease, spec }) => lease !== undefined && spec.job === undefined);
   if (slow.length === 0) return line;
   const edits = formatEdits(
@@ -140,7 +151,8 @@ function survivalLine(name: string, members: readonly MachineLoss[], sourceOf: S
     sourceOf,
   );
   const names = slow.map(({ spec }) => spec.name);
-  return `${line}; ${withVerb(names, "waits", "wait")} about 13 s for a lease${edits === undefined ? "" : `; for a faster failover, ${edits}`}`;
+  const seconds = Math.round(Math.max(...slow.map(({ lease }) => lease?.waitMs ?? 0)) / 1_000);
+  return `${line}; ${withVerb(names, "waits", "wait")} about ${seconds} s for a lease${edits === undefined ? "" : `; for a faster failover, ${edits}`}`;
 }
 
 function riskLines(members: readonly MachineLoss[], sourceOf: SourceOf): readonly (readonly string[])[] {
@@ -164,27 +176,38 @@ function riskLines(members: readonly MachineLoss[], sourceOf: SourceOf): readonl
   );
 }
 
-function effectOf({ cause, isPartial }: Risk, names: readonly string[]): string {
-  if (isPartial === true) return `a replica of ${joined(names)} stops`;
-  if (cause === "bind-mount" || cause === "no-fencing") return `${joined(names)} may stop`;
+function effectOf({ cause, isPartial, isUncertain }: Risk, names: readonly string[]): string {
+  if (isPartial === true)
+    return `a replica of ${joined(names)} ${isUncertain === true ? "may stop" : "stops"}`;
+  if (isUncertain === true) return `${joined(names)} may stop`;
   if (cause === "address" || cause === "direct-port") return `${joined(names)} may lose an address`;
   return withVerb(names, "stops", "stop");
 }
 
-function reasonOf({ cause, objects }: Risk): string {
+function reasonOf({ cause, objects, detail, ...risk }: Risk): string {
+  const isUncertain = risk.isUncertain === true;
   const list = joined(objects);
   const volumesHave = objects.length === 1 ? `the volume ${list} has` : `the volumes ${list} have`;
   return {
     "one-machine": "the fleet has one machine",
     "plain-volume": `${volumesHave} one copy`,
     "one-copy": `${volumesHave} no second current copy`,
-    secondary: `${list} has the second copy, but cannot take over`,
+    secondary: `${list} has the second copy, but ${isUncertain ? "may be unable to" : "cannot"} take over`,
     "volumes-apart": `${volumesHave} their copies on different machines`,
     quorum: "the other machines would have no quorum",
     place: list === "" ? "no other machine accepts the replicas" : `no other machine matches ${list}`,
-    capacity: "no other machine has enough free capacity",
+    policy: "the node policies of the other machines refuse the replicas",
+    affinity: `the replicas must run beside ${list}, which may start on a machine that cannot take them`,
+    "anti-affinity": `the replicas cannot share a machine with ${list}, which ${isUncertain ? "may leave" : "leaves"} no other machine`,
+    capacity: isUncertain
+      ? "the other machines may lack the capacity for all replicas together"
+      : "no other machine has enough free capacity",
+    preemption: "replicas of higher priority may need the capacity",
+    image: `a failover needs the registry, because ${detail}`,
+    "no-recovery": `the other machines would have no quorum, and automatic recovery is off on ${list}`,
     "restart-never": "the restart policy allows only one run",
     "bind-mount": `Muster does not copy ${list} to other machines`,
+    device: `the other machines may lack ${list}`,
     "no-fencing": `a failover needs fences: true on the CSI driver ${list}`,
     address: `only that machine has ${list}`,
     "direct-port": `port ${list} is open only on the replica's machine`,
@@ -208,14 +231,27 @@ function nextOf({ cause, objects, edits, needs }: Risk, sourceOf: SourceOf): str
       if (needs !== undefined) return "add a third machine, of any size";
       return objects.length === 0 ? undefined : `start ${joined(objects)}, or add a machine`;
     case "secondary":
-      return `check the free capacity, labels, taints and host paths of ${joined(objects)}`;
+      return `check the free capacity, labels, taints, node policy and host paths of ${joined(objects)}`;
     case "place":
       return objects.length === 0
         ? "add a machine, or check muster nodes"
         : other("let a second machine match");
     case "one-machine":
-    case "capacity":
+    case "anti-affinity":
       return "add a machine";
+    case "capacity":
+    case "preemption":
+      return "add a machine, or lower the reservations";
+    case "policy":
+      return `change the node policy of a second machine (see ${manualCommand("reference/settings")})`;
+    case "affinity":
+      return `run ${joined(objects)} on a second machine`;
+    case "image":
+      return undefined;
+    case "no-recovery":
+      return "add a machine, or remove --recover-after never";
+    case "device":
+      return "check that a second machine has the device";
     case "bind-mount":
       return "keep the same files on a second machine, or move them to a volume";
     case "address":

@@ -19,7 +19,12 @@ export async function plannedMachineLoss(
   const pruned = new Set(changes.filter(({ action }) => action === "delete").map(deploymentName));
   const listed = lists.flatMap((list) => list ?? []).filter((one) => !pruned.has(deploymentName(one)));
   const network = await networkFor(client, specs);
-  const { losses, sourceOf } = await readMachineLoss(client, { listed, planned: specs, network });
+  const { losses, sourceOf } = await readMachineLoss(client, {
+    listed,
+    planned: specs,
+    deleted: pruned,
+    network,
+  });
   // The answer covers a whole application, even if the files have only a part of it.
   const isConcerned = ({ namespace, name, application }: DeploymentSpec): boolean =>
     specs.some(

@@ -5,6 +5,7 @@ import type { Edit, Subject } from "../../model/availability/risk.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { portsOf, sharedVolumesOf } from "../../model/deployment/template.ts";
+import type { DeploymentName } from "../../model/ids.ts";
 import { namespaceOf } from "../../model/ingress/owners.ts";
 import { ingressKey } from "../../model/ingress/status.ts";
 import type { NetworkView } from "../../model/network/network-views.ts";
@@ -18,6 +19,8 @@ export interface LossQuestion {
   readonly listed: readonly ListedDeployment[];
   /** The specs that are about to be applied. */
   readonly planned?: readonly DeploymentSpec[];
+  /** The deployments that are about to be deleted. */
+  readonly deleted?: ReadonlySet<DeploymentName>;
   readonly network: NetworkView | undefined;
   readonly related?: RelatedState;
 }
@@ -54,19 +57,30 @@ export async function readRelatedState(
 /** Omits a namespace in which a deployment has no leader, because any answer for it would be a guess. */
 export async function readMachineLoss(
   client: MusterClient,
-  { listed, planned = [], network, related }: LossQuestion,
+  { listed, planned = [], deleted, network, related }: LossQuestion,
 ): Promise<LossAnswer> {
   const asked = new Map(subjectsOf(listed).map((one) => [deploymentName(one.spec), one]));
   for (const spec of planned)
     asked.set(deploymentName(spec), { spec, view: asked.get(deploymentName(spec))?.view });
   const specs = [...asked.values()].map(({ spec }) => spec);
-  const { nodes, others } = related ?? (await readRelatedState(client, specs));
+  const [{ nodes, others }, placement] = await Promise.all([
+    related ?? readRelatedState(client, specs),
+    // An agent of 0.4.0 lacks the route.
+    specs.length === 0 ? undefined : client.placement().catch(ignoreRefusal),
+  ]);
   const subjects = [...asked.values(), ...subjectsOf(others)];
   const unknown = new Set(
     listed.flatMap(({ namespace, freshness }) => (freshness.source === "steward" ? [] : namespace)),
   );
   const losses =
-    nodes && machineLossOf({ subjects, nodes: nodes.filter(({ status }) => status !== "left"), network });
+    nodes &&
+    machineLossOf({
+      subjects,
+      nodes: nodes.filter(({ status }) => status !== "left"),
+      placement: placement?.nodes,
+      deleted,
+      network,
+    });
   return {
     losses: (losses ?? []).filter(
       ({ spec }) => asked.has(deploymentName(spec)) && !unknown.has(spec.namespace),

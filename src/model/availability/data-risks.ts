@@ -1,14 +1,13 @@
 /** The risks that come from a deployment's volumes and from its voters. */
 import { isStopped } from "../deployment/replica-count.ts";
-import { dataVolumesOf, keepsData, requestOf } from "../deployment/template.ts";
+import { dataVolumesOf, keepsData } from "../deployment/template.ts";
 import { isUp } from "../fleet/member.ts";
 import { activeCopies, availableCopies, isActiveSlot } from "../problems/copies-diagnosis.ts";
 import { isEverywhere } from "../scheduling/constraints.ts";
-import { shortageOf } from "../scheduling/resources.ts";
 import { csiVolumesOf } from "../storage/csi.ts";
 import { storageBytesDefault, type CopiesView } from "../storage/replication.ts";
 import { copiesEdits } from "./edits.ts";
-import { candidatesOf, distinct, machinesForQuorum, runningOn, suits } from "./machines.ts";
+import { candidatesOf, distinct, machinesForQuorum, runningOn } from "./machines.ts";
 import type { FleetFacts, Risk, Subject } from "./risk.ts";
 import { deploymentsOf, keptVolumesOf, storedSharedVolumesOf } from "../storage/volumes.ts";
 
@@ -90,7 +89,6 @@ function copiesRisks(owner: Subject, user: Subject, fleet: FleetFacts): readonly
       ? [{ ...common, cause: "one-copy", nodes: fitting.map(({ name }) => name), needs: "machines" }]
       : [];
   }
-  const needed = spec.holder?.userResources ?? requestOf(spec.template);
   return slots.flatMap((slot): readonly Risk[] => {
     const partial = spec.replicas > 1 && owner === user && { isPartial: true as const };
     const available = availableCopies(slot);
@@ -106,12 +104,12 @@ function copiesRisks(owner: Subject, user: Subject, fleet: FleetFacts): readonly
       available.some((one) => one.node === id && !one.isPrimary),
     );
     if (secondary === undefined) return [];
-    // With a spare voter, the leader lists the primary only if the secondary has refused or failed.
+    // With a spare voter, the leader lists the primary only if the secondary has refused or failed. The leader
+    // still tries the secondary in a failover.
     const hasRefused = view?.tolerates !== 0 && slot.stopsWithout.length > 0;
-    const fits = suits(secondary, user.spec) && shortageOf(secondary.free, needed) === undefined;
-    return fits && !hasRefused
-      ? []
-      : [{ ...partial, cause: "secondary", nodes, objects: [secondary.name], edits: [] }];
+    return hasRefused
+      ? [{ ...partial, cause: "secondary", nodes, objects: [secondary.name], edits: [], isUncertain: true }]
+      : [];
   });
 }
 
@@ -150,5 +148,7 @@ function fencingRisks(subject: Subject, { subjects }: FleetFacts): readonly Risk
   const objects = csiVolumesOf(subject.spec.template).flatMap(({ csi }) =>
     csi.access === "many" || fences(csi.driver) ? [] : csi.driver,
   );
-  return objects.length === 0 ? [] : [{ cause: "no-fencing", nodes: runningOn(subject), objects, edits: [] }];
+  return objects.length === 0
+    ? []
+    : [{ cause: "no-fencing", nodes: runningOn(subject), objects, edits: [], isUncertain: true }];
 }

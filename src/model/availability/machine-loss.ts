@@ -5,15 +5,18 @@ import { portsOf } from "../deployment/template.ts";
 import { isScheduledJob, workloadOf } from "../deployment/workload.ts";
 import type { DeploymentName } from "../ids.ts";
 import { ingressProgram } from "../ingress/site.ts";
+import { neighboursOf } from "./admission.ts";
 import { dataRisks, ownersOf } from "./data-risks.ts";
 import { editOf, failoverEdits } from "./edits.ts";
+import { Failovers } from "./failover-risks.ts";
 import { placementRisks } from "./placement-risks.ts";
 import type { FleetFacts, MachineLoss, Risk, Subject } from "./risk.ts";
 
 /** Returns the result for each service and scheduled job that should be running. */
 export function machineLossOf(fleet: FleetFacts): readonly MachineLoss[] {
   const active = new Map(fleet.subjects.filter(isActive).map((one) => [deploymentName(one.spec), one]));
-  const own = new Map(active.values().map((one) => [one, ownRisks(one, fleet)]));
+  const failovers = new Failovers(fleet);
+  const own = new Map(active.values().map((one) => [one, ownRisks(one, fleet, failovers)]));
   const floatingIps = [...active.values()].filter(({ spec }) => spec.template.floatingIp !== undefined);
   return [...own].map(([subject, risks]) => {
     const { spec, view } = subject;
@@ -34,12 +37,19 @@ export function machineLossOf(fleet: FleetFacts): readonly MachineLoss[] {
     const inherited = [...needed].flatMap((other) =>
       (own.get(other) ?? []).filter(affectsDependents).map((risk) => ({ ...risk, via: other.spec })),
     );
-    const leased = [subject, ...ownersOf(subject, fleet)].map((one) => one.spec).filter(waitsForLease);
+    const leased = [subject, ...ownersOf(subject, fleet)].filter((one) => waitsForLease(one.spec));
+    const lease = leased.length > 0 && {
+      waitMs: Math.max(...leased.map((one) => failovers.leaseWaitMs(one))),
+      edits: failoverEdits(
+        leased.map((one) => one.spec),
+        fleet,
+      ),
+    };
     return {
       spec,
       risks: [...risks, ...inherited],
       ...(view?.spec === spec && spec.job === undefined && view.running === 0 && { isDown: true }),
-      ...(leased.length > 0 && { lease: { edits: failoverEdits(leased, fleet) } }),
+      ...(lease && { lease }),
       ...(ingress && floatingIps.length === 0 && { lacksFloatingIp: true }),
     };
   });
@@ -51,10 +61,7 @@ export function hasHosts({ programs }: DeploymentSpec): boolean {
 
 /** Returns the services that the spec starts after, or must run beside. */
 export function dependenciesOf({ after = {}, place }: DeploymentSpec): readonly DeploymentName[] {
-  return [
-    ...Object.keys(after).filter((name) => after[name] !== "ended"),
-    ...(place?.on ?? []).flatMap((constraint) => /^runs=(.+)/.exec(constraint)?.[1] ?? []),
-  ];
+  return [...Object.keys(after).filter((name) => after[name] !== "ended"), ...neighboursOf(place)];
 }
 
 function isActive({ spec, view }: Subject): boolean {
@@ -64,7 +71,7 @@ function isActive({ spec, view }: Subject): boolean {
   return isScheduledJob(spec) || (workloadOf(spec).kind === "service" && !hasEnded);
 }
 
-function ownRisks(subject: Subject, fleet: FleetFacts): readonly Risk[] {
+function ownRisks(subject: Subject, fleet: FleetFacts, failovers: Failovers): readonly Risk[] {
   if (fleet.nodes.length === 1)
     return [{ cause: "one-machine", nodes: fleet.nodes.map(({ name }) => name), objects: [], edits: [] }];
   const own = placementRisks(subject, fleet);
@@ -72,10 +79,13 @@ function ownRisks(subject: Subject, fleet: FleetFacts): readonly Risk[] {
   const placement = own.some(isPlace)
     ? own
     : [...own, ...ownersOf(subject, fleet).flatMap((owner) => pinsOf(owner, fleet).filter(isPlace))];
-  // The placement rules are then the reason for the missing copy.
-  const isRepeated = ({ cause }: Risk): boolean =>
-    ["one-copy", "secondary"].includes(cause) && placement.some(isPlace);
-  return [...dataRisks(subject, fleet).filter((risk) => !isRepeated(risk)), ...placement];
+  const isPinned = placement.some(isPlace);
+  const failover = failovers.risksOf(subject).filter(({ cause }) => !isPinned || cause === "preemption");
+  const isRepeated = ({ cause, nodes }: Risk): boolean =>
+    // The placement rules are then the reason for the missing copy.
+    (isPinned && ["one-copy", "secondary"].includes(cause)) ||
+    failover.some((other) => other.cause === cause && nodes.every((node) => other.nodes.includes(node)));
+  return [...dataRisks(subject, fleet).filter((risk) => !isRepeated(risk)), ...placement, ...failover];
 }
 
 /** A holder has the constraints of all its users, so the edits belong to those users. */

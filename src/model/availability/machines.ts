@@ -2,7 +2,9 @@
 import type { DeploymentSpec } from "../deployment/spec.ts";
 import { isUp } from "../fleet/member.ts";
 import { lacksRuntime, neededRuntime, runtimeLabels } from "../runtimes/advertised.ts";
-import { specMisfit } from "../scheduling/constraints.ts";
+import type { RuntimeKind } from "../runtimes/runtime-table.ts";
+import { misfit, type NodeAttributes } from "../scheduling/constraints.ts";
+import type { Place } from "../scheduling/place.ts";
 import type { NodeView } from "../views.ts";
 import type { FleetFacts, Subject } from "./risk.ts";
 
@@ -17,20 +19,25 @@ export function runningOn({ view }: Subject): readonly string[] {
 }
 
 /** Returns whether the node has the spec's runtime, and matches its placement rules. */
-export function suits(node: NodeView, spec: DeploymentSpec): boolean {
+export function suits(node: NodeView, { place, template }: DeploymentSpec): boolean {
+  return matches(node, place, neededRuntime(template));
+}
+
+export function matches(node: NodeView, place: Place | undefined, runtime: RuntimeKind | undefined): boolean {
   // `ps` asks this for each pair of a deployment and a node.
-  if ((spec.place?.on ?? spec.template.runtime ?? node.taints) === undefined) return true;
-  const { labels, taints = [], runtimes, ...rest } = node;
-  const attributes = {
-    ...rest,
+  if ((place?.on ?? runtime ?? node.taints) === undefined) return true;
+  const attributes = attributesOf(node);
+  return misfit(place, attributes, runtime) === undefined && !lacksRuntime(attributes, runtime);
+}
+
+export function attributesOf({ labels, taints = [], runtimes, ...node }: NodeView): NodeAttributes {
+  return {
+    ...node,
     labelsAndTaints: { labels, taints },
     ...(runtimes && {
       runtimes: runtimeLabels.filter((label) => runtimes.includes(label) || label === node.acceleration),
     }),
   };
-  return (
-    specMisfit(spec, attributes) === undefined && !lacksRuntime(attributes, neededRuntime(spec.template))
-  );
 }
 
 /** Returns the nodes that accept a new replica of the spec, if they have the capacity. */

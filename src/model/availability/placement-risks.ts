@@ -1,15 +1,15 @@
 /** The risks that come from the machines on which a deployment can run, and from the addresses of its ports. */
+import { devicePartsOf } from "../container/device.ts";
 import { isWithin } from "../container/tree-path.ts";
-import { boundPathsOf, portsOf, requestOf, usesData } from "../deployment/template.ts";
+import { boundPathsOf, portsOf, usesData } from "../deployment/template.ts";
 import { isEverywhere } from "../scheduling/constraints.ts";
-import { shortageOf } from "../scheduling/resources.ts";
 import { editOf } from "./edits.ts";
 import { candidatesOf, distinct, runningOn, suits } from "./machines.ts";
 import type { FleetFacts, Risk, Subject } from "./risk.ts";
 
 /** Every machine is assumed to have these paths. Nodes do not report which other paths they have. */
 const commonPaths = [
-  "/dev",
+  ...["null", "zero", "full", "random", "urandom", "tty", "shm"].map((name) => `/dev/${name}`),
   "/proc",
   "/sys",
   "/etc/localtime",
@@ -36,19 +36,10 @@ function schedulingRisks(subject: Subject, fleet: FleetFacts): readonly Risk[] {
   const hasData = usesData(spec.template) && view !== undefined;
   const candidates = hasData ? fleet.nodes.filter((node) => suits(node, spec)) : candidatesOf(spec, fleet);
   const nodes = distinct([...running, ...candidates.slice(0, 2).map(({ name }) => name)]);
-  if (nodes.length < 2) {
-    const isPinned = candidatesOf({ ...spec, place: { ...spec.place, on: [] } }, fleet).length > 1;
-    const objects = isPinned ? (spec.place?.on ?? []) : [];
-    return [{ cause: "place", nodes, objects, edits: isPinned ? [editOf("place", spec)] : [] }];
-  }
-  // A replica with data can move only to its secondary, which data-risks.ts checks.
-  if (hasData) return [];
-  const fitting = candidates
-    .values()
-    .filter(({ free }) => shortageOf(free, requestOf(spec.template)) === undefined)
-    .take(2);
-  const able = distinct([...runningOn(subject), ...fitting.map(({ name }) => name)]);
-  return able.length > 1 ? [] : [{ cause: "capacity", nodes: able, objects: [], edits: [] }];
+  if (nodes.length > 1) return [];
+  const isPinned = candidatesOf({ ...spec, place: { ...spec.place, on: [] } }, fleet).length > 1;
+  const objects = isPinned ? (spec.place?.on ?? []) : [];
+  return [{ cause: "place", nodes, objects, edits: isPinned ? [editOf("place", spec)] : [] }];
 }
 
 function restartRisks(subject: Subject): readonly Risk[] {
@@ -65,14 +56,33 @@ function hostRisks(subject: Subject): readonly Risk[] {
   const { spec } = subject;
   const nodes = runningOn(subject);
   if (nodes.length > 1 || isEverywhere(spec.place)) return [];
-  const paths = boundPathsOf(spec.template).filter(
-    (path) => path !== "/" && !commonPaths.some((common) => isWithin(path, common)),
-  );
+  const isSpecific = (path: string): boolean =>
+    path !== "/" && path !== "/dev" && !commonPaths.some((common) => isWithin(path, common));
+  const isDevice = (path: string): boolean => isWithin(path, "/dev");
+  const bound = boundPathsOf(spec.template).filter(isSpecific);
+  const { initContainers, containers } = spec.template;
+  const devices = [...initContainers, ...containers]
+    .flatMap((container) => container.devices ?? [])
+    .map((device) => devicePartsOf(device).source)
+    .filter(isSpecific);
   const ports = portsOf(spec.template).flatMap(({ direct, published }) =>
     direct === true && spec.replicas === 1 ? `${published}` : [],
   );
   const risks: readonly Risk[] = [
-    { cause: "bind-mount", nodes, objects: paths, edits: [] },
+    {
+      cause: "bind-mount",
+      nodes,
+      objects: bound.filter((path) => !isDevice(path)),
+      edits: [],
+      isUncertain: true,
+    },
+    {
+      cause: "device",
+      nodes,
+      objects: distinct([...devices, ...bound.filter(isDevice)]),
+      edits: [],
+      isUncertain: true,
+    },
     { cause: "direct-port", nodes, objects: ports, edits: [editOf("direct", spec)] },
   ];
   return risks.filter(({ objects }) => objects.length > 0);

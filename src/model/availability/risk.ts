@@ -1,6 +1,8 @@
 /** The input and the result of the question "what stops if one machine is lost?" (machine-loss.ts). */
 import type { DeploymentSpec } from "../deployment/spec.ts";
 import type { NetworkView } from "../network/network-views.ts";
+import type { NodePlacement } from "../scheduling/node-placement.ts";
+import type { DeploymentName } from "../ids.ts";
 import type { DeploymentView, NodeView } from "../views.ts";
 
 export interface Subject {
@@ -13,6 +15,10 @@ export interface FleetFacts {
   /** The deployments in question, with all users of their volumes, and the deployments that they depend on. */
   readonly subjects: readonly Subject[];
   readonly nodes: readonly NodeView[];
+  /** The reports of the nodes that responded. */
+  readonly placement?: readonly NodePlacement[] | undefined;
+  /** The deployments that a plan deletes. */
+  readonly deleted?: ReadonlySet<DeploymentName> | undefined;
   readonly network?: NetworkView | undefined;
 }
 
@@ -24,9 +30,16 @@ export type RiskCause =
   | "volumes-apart"
   | "quorum"
   | "place"
+  | "policy"
+  | "affinity"
+  | "anti-affinity"
   | "capacity"
+  | "preemption"
+  | "image"
+  | "no-recovery"
   | "restart-never"
   | "bind-mount"
+  | "device"
   | "no-fencing"
   | "address"
   | "direct-port";
@@ -51,6 +64,12 @@ export interface Risk {
   readonly objects: readonly string[];
   /** Only some replicas stop, because the others have their data on other machines. */
   readonly isPartial?: true;
+  /** The outcome depends on the order of placement, or on something that Muster cannot see. */
+  readonly isUncertain?: true;
+  /** The risk ends without the user's help, because a copy of the images is on its way. */
+  readonly isPending?: true;
+  /** Why no other machine has the images. */
+  readonly detail?: string;
   /** Together, these edits remove the risk. */
   readonly edits: readonly Edit[];
   /** The fleet needs this change before the edits help. */
@@ -64,7 +83,7 @@ export interface MachineLoss {
   /** The service has no ready replica even now. */
   readonly isDown?: true;
   /** Set if a failover waits for a lease. The edits end that wait; an exclusive service has none. */
-  readonly lease?: { readonly edits: readonly Edit[] };
+  readonly lease?: { readonly waitMs: number; readonly edits: readonly Edit[] };
   /** Clients reach the ingress at the machines' own addresses, so the result also depends on DNS records. */
   readonly lacksFloatingIp?: true;
 }

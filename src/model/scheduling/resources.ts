@@ -9,6 +9,8 @@ export function isResourceName(name: string): name is ResourceName {
   return Object.hasOwn(resourceFields, name);
 }
 
+export const noResources: Resources = { cpuMillis: 0, memoryBytes: 0, diskBytes: 0 };
+
 const resourceNames = Object.keys(resourceFields).filter(isResourceName);
 
 /** Returns `free` minus `count` reservations. Amounts may become negative, and unknown disk stays unknown. */

@@ -276,3 +276,24 @@ test("listings do not select the nodes of another team's namespace, and stats ne
   expect((await client.usage("fleet", other)).nodes).toEqual([]);
   await succeeds(editor, "stats");
 });
+
+test("an editor's prediction counts the reservations of other teams, and shows none of their names", async () => {
+  const place = { on: ["runs!=shop/modest", "runs!=blog/hidden-peer"] };
+  const rival = {
+    namespace: "blog",
+    replicas: 2,
+    place: { ...place, perNode: 1 },
+    resources: { cpu: "10m" },
+  };
+  await succeeds(editor, apply, manifest("modest"));
+  await succeeds(root, apply, manifest("hidden-rival", rival));
+  const placement = await editor.client.placement();
+  expect(JSON.stringify(placement)).not.toMatch(/hidden|blog/);
+  const rivals = placement.nodes
+    .flatMap(({ replicas }) => replicas)
+    .filter(({ resources }) => resources.cpuMillis === 10);
+  expect(rivals).toMatchObject(Array(2).fill({ images: [], place: { on: ["runs!=shop/modest"] } }));
+  expect((await editor.muster("ps --json")).out).toContain(
+    "cannot share a machine with a deployment of another namespace",
+  );
+});

@@ -10,7 +10,7 @@ import { asGuest } from "../../../model/storage/guest.ts";
 import { holderSpec } from "../../../model/storage/volume-holder.ts";
 import { database, nodeView } from "../../testing/fleet-views.ts";
 
-const nodes = ["n1", "n2", "n3"].map((name) => nodeView(name));
+const nodes = ["n1", "n2", "n3"].map((name) => nodeView(name, { protocol: 6 }));
 
 const healthy = (copies?: Parameters<typeof database>[0]) => ({ ...database(copies), tolerates: 1 });
 
@@ -42,6 +42,8 @@ test.each([
   ["resources: { memory: 1Gi }", "without n1, web stops: no other machine has enough free capacity"],
   [`mounts: [${shared("a")}]`, "add `copies: 2` to web, and remove `shared` from its mounts"],
   [`replicas: 2, mounts: [${shared("a")}, data:/data]`, "keep the data on a network volume"],
+  ["devices: [/dev/ttyUSB0]", "without n1, web may stop: the other machines may lack /dev/ttyUSB0"],
+  ["mounts: [/dev/dri:/dev/dri]", "without n1, web may stop: the other machines may lack /dev/dri"],
   [replicated, "add `failover: fast` to web"],
   [`${replicated}, failover: fast`, survives],
 ])("a service with %s gets its answer", (fields, text) => {
