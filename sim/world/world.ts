@@ -151,6 +151,8 @@ export function farLink(roundTripMs: number): LinkConditions {
 export interface SimulatedNode {
   /** Overrides the fleet's setting from the agent's next start. */
   failureTimeoutFactor?: number;
+  /** Whether the next agent starts with `--recover-after never`, whatever the fleet's setting. */
+  neverRecovers?: boolean;
   /**
    * Set if the node has the fleet's keys but is unknown to all other nodes and knows none of them, like a
    * node that restores a backup.
@@ -486,7 +488,7 @@ export class World {
         failureTimeoutFactor: node.failureTimeoutFactor ?? this.options.failureTimeoutFactor,
         protocolVersions: node.protocolVersions,
         ...omitUndefined({ replicaRange: node.replicaRange, policy: node.policy }),
-        ...(this.options.recoverAfterMs === undefined ? {} : { recoverAfterMs: this.options.recoverAfterMs }),
+        ...(node.neverRecovers !== true && omitUndefined({ recoverAfterMs: this.options.recoverAfterMs })),
       },
     );
     node.agent = agent;
