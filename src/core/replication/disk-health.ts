@@ -83,7 +83,11 @@ export class DiskHealth {
     const { totalMs, busyMs, requests, probes, probeMs } = this.#window;
     this.#window = emptyWindow();
     if (busyMs <= Math.max(totalMs / 2, requests * timing.slowRequestMs)) this.slowSide = undefined;
-    else this.slowSide = probeMs >= probes * slowProbeMs ? "own" : "other";
+    else {
+      // A busy disk is the cause only if it explains at least half of a request's wait.
+      const requestMs = requests === 0 ? 0 : busyMs / requests;
+      this.slowSide = probeMs >= probes * Math.max(slowProbeMs, requestMs / 2) ? "own" : "other";
+    }
   }
 }
 
