@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { formatConnectivityProblems } from "./connectivity.ts";
+import { formatConnectivityProblems, formatPacketLoss } from "./connectivity.ts";
 
 interface Silence {
   readonly of: number;
@@ -68,5 +68,15 @@ test("a broken path through NAT is reported once, with the port of the reachable
     ]),
   ).toEqual([
     "no route to n1 from n2: no reply. A path through NAT needs WireGuard on both machines, and an open UDP port 51820 on n1 (10.0.0.1)",
+  ]);
+});
+
+test("a machine whose links lose packets is named once, even if it does not respond itself", () => {
+  const lossy = (nodeName: string, percent: number) => ({
+    nodeName,
+    lossyLinks: [{ node: "1", nodeName: "n1", percent, isAvoided: true }],
+  });
+  expect(formatPacketLoss([lossy("n2", 30), lossy("n3", 40), { nodeName: "n4" }])).toEqual([
+    "packet loss between n1 and n2, n3: 35% of recent pings got no reply; connections avoid this path where another replica is ready",
   ]);
 });

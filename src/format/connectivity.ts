@@ -61,6 +61,28 @@ export function formatConnectivityProblems(
   ];
 }
 
+/** Returns one line for each machine or single link that loses packets. Each link is measured from both ends. */
+export function formatPacketLoss(
+  nodes: readonly Pick<NodeNetworkView, "nodeName" | "lossyLinks">[],
+): readonly string[] {
+  const reports = nodes.flatMap(({ nodeName: from, lossyLinks = [] }) =>
+    lossyLinks.map((link) => ({ ...link, names: [from, link.nodeName].toSorted() })),
+  );
+  const links = new Map(
+    reports.map(({ names: [a = "", b = ""] }): [string, Pair] => [`${a} ${b}`, { names: [a, b], ports: [] }]),
+  );
+  return groupByNode([...links.values()]).map(({ name, others }) => {
+    const own = reports.filter(
+      ({ names }) => names.includes(name) && names.some((one) => others.includes(one)),
+    );
+    const percent = Math.round(own.reduce((sum, one) => sum + one.percent, 0) / own.length);
+    const avoided = own.some(({ isAvoided }) => isAvoided)
+      ? "; connections avoid this path where another replica is ready"
+      : "";
+    return `packet loss between ${name} and ${listed(others)}: ${percent}% of recent pings got no reply${avoided}`;
+  });
+}
+
 /** Returns one line for each node that a test connection for replicated volumes did not reach. */
 export function formatBlockedCopyLinks(links: readonly CopyLinkView[]): readonly string[] {
   const blocked = links.filter(({ passes }) => !passes);

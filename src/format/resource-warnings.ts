@@ -51,6 +51,15 @@ export function formatNodeWarning(nodeName: string, { kind, subject }: ResourceW
         what: `${nodeName} has a copy of a replicated volume with writes that the replica lacks`,
         next: `muster volume ls shows the copy as "diverged" or "differs"; see "Choose a copy" in ${manualCommand("guides/repair-volumes")}`,
       };
+    case "packet-loss":
+      return {
+        brief: subject === undefined ? "packet loss" : `packet loss to ${subject}`,
+        what:
+          subject === undefined
+            ? `${nodeName} loses packets on its links to the other machines`
+            : `the link from ${nodeName} to ${subject} loses packets`,
+        next: `muster net shows the loss; check the network interface, cable and switch port of ${subject === undefined ? nodeName : "both machines"}`,
+      };
     default:
       return { brief: kind, what: `${nodeName} has the warning "${kind}"`, next: "" };
   }

@@ -3,6 +3,7 @@
  * All I/O goes through ports, so the simulator runs this same class.
  */
 import { causeText } from "../model/causes/cause.ts";
+import { shortList } from "../model/short-list.ts";
 import type { MembershipEvent } from "../core/membership/protocol.ts";
 import type { PromiseTableSummary } from "../core/placement/promise-table.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -355,6 +356,7 @@ export class Agent implements NodeApi {
 
   #fleetEvent(event: MembershipEvent): void {
     if (event.kind === "self-elsewhere") void this.#modules.cloneDetector.check(event.addresses);
+    if (event.kind === "packet-loss-changed") return this.#packetLossChanged();
     if (
       event.kind === "self-elsewhere" ||
       event.kind === "message-rejected" ||
@@ -370,6 +372,17 @@ export class Agent implements NodeApi {
     if (event.kind !== "member-updated") directory.leafSetChanged(membership.leafSet());
     if (this.#fleetEvents.length === 1)
       clock.at(clock.now() + fleetBatchMs, () => this.#deliverFleetEvents());
+  }
+
+  #packetLossChanged(): void {
+    if (this.#isClosed) return;
+    const { membership, network, resourceMonitor } = this.#modules;
+    const { isOwn, avoided } = membership.packetLoss.verdict;
+    const names = [...avoided].map((id) => membership.record(id)?.name ?? id);
+    this.#ports.logger.info("packet loss has changed", { onMostLinks: isOwn, avoided: shortList(names, 8) });
+    network?.packetLossChanged();
+    resourceMonitor.packetLossChanged();
+    this.watch.fleetChanged(false);
   }
 
   #deliverFleetEvents(): void {

@@ -440,6 +440,7 @@ export class Modules {
       promiseTable,
       metaGossip,
       peers: this.peers,
+      membership: this.membership,
       imageMountOf: (terms) => this.replication?.mountPath(terms),
       hasDivergedCopy: () => this.replication?.hasDivergedCopy === true,
     });

@@ -10,6 +10,7 @@
  * agent must therefore declare everything again. No earlier configuration is removed until the agent calls
  * `settled`.
  */
+import type { MaybeLossy } from "../model/network/lossy-replicas.ts";
 import type { Advice } from "../model/problems/advice.ts";
 import type { DeploymentId, DeploymentName, NodeId } from "../model/ids.ts";
 import type { PacketPlace, BlockingChain, PacketPort } from "../model/network/network-views.ts";
@@ -87,7 +88,7 @@ export interface OtherBlocks {
 }
 
 /** A replica that accepts connections. */
-export interface OverlayReplica {
+export interface OverlayReplica extends MaybeLossy {
   readonly replica: number;
   readonly node: NodeId;
   readonly ipv6: string;

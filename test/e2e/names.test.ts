@@ -109,4 +109,29 @@ describe.skipIf(missing.length > 0)("names", () => {
     expect({ links, rules, mounts }).toEqual({ links: ["lo", "eth0"], rules: [], mounts: [] });
     expect(routes.filter((route) => !/ dev eth0\b/.test(route))).toEqual([]);
   });
+
+  test("a link that loses packets is named, and the replicas behind it keep only their own names", async () => {
+    const { machine } = defined(fleet.containers("web")[0], "the replica of web");
+    const far = defined(
+      fleet.containers("db").find((one) => one.machine !== machine),
+      "a replica of db elsewhere",
+    );
+    const [from, to] = [machine, far.machine].map((name) => `p${name.slice(1)}`);
+    // Pings and replica traffic use UDP. Loss on the agents' TCP connections would only slow the commands down.
+    const rule = `iifname ${from} oifname ${to} meta l4proto udp numgen random mod 100 < 30 drop`;
+    await fleet.inSwitch("nft", `add rule bridge lab cuts ${rule}`);
+    const addresses = async (name: string): Promise<readonly string[]> =>
+      (await mustRun(asWeb("getent", "ahostsv4", name))).match(/^\S+/gm) ?? [];
+    const shows = (command: string, text: string): Promise<unknown> =>
+      waitFor(`${command} names the link`, async () => {
+        const { out, errors } = await fleet.on(machine, command);
+        return (out + errors).includes(text) || notYet(out + errors);
+      });
+    await shows("net", "connections avoid this path");
+    const [address] = await addresses(`${far.replica}.db`);
+    expect(await addresses("replicas.db")).not.toContain(defined(address, "the replica's address"));
+    for (let count = 0; count < 10; count++)
+      expect(await hostAt("db")).toMatch(new RegExp(`^db-[^${far.replica}]$`));
+    await shows("ps", `the link from ${machine} to ${far.machine} loses packets`);
+  });
 });

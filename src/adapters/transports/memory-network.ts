@@ -87,6 +87,8 @@ export class Link {
   isCut = false;
   /** Extra latency, as from a full buffer in a router. */
   queueingMs = 0;
+  /** The share of datagrams that this link loses, on top of its conditions. */
+  loss = 0;
   #lastArrival = 0;
   #inFlight: (() => void)[] = [];
   #delivered = 0;
@@ -120,7 +122,7 @@ export class Link {
   /** Delivers a datagram zero, one or two times, in any order. */
   unordered(deliver: () => void): void {
     const { loss, duplication, reordering, reorderingMs } = this.conditions;
-    if (this.roll(loss)) return;
+    if (this.roll(loss + this.loss)) return;
     const { clock, rng } = this.#network.ports;
     const copies = this.roll(duplication) ? 2 : 1;
     for (let i = 0; i < copies; i++) {
@@ -187,6 +189,11 @@ export class MemoryNetwork {
   /** Adds latency to one direction between two nodes. */
   congest(from: NodeId, to: NodeId, queueingMs: number): void {
     this.linkFrom(this.#hostOf(from), to).queueingMs = queueingMs;
+  }
+
+  /** Drops a share of the datagrams in one direction between two nodes. */
+  dropShare(from: NodeId, to: NodeId, share: number): void {
+    this.linkFrom(this.#hostOf(from), to).loss = share;
   }
 
   isCut(from: NodeId, to: NodeId): boolean {

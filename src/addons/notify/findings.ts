@@ -30,7 +30,12 @@ import {
   type RatedDeployment,
 } from "../../model/problems/health.ts";
 import { hasFailed } from "../../model/jobs/job-problems.ts";
-import { isClockWarning, warningKey, type ResourceWarning } from "../../model/usage/warnings.ts";
+import {
+  isClockWarning,
+  isPacketLoss,
+  warningKey,
+  type ResourceWarning,
+} from "../../model/usage/warnings.ts";
 import { formatEndedBackups } from "../../format/backup-advice.ts";
 
 export interface Finding {
@@ -111,7 +116,7 @@ export function findingsOf(
       machine.id,
       nodeFinding(machine, [...new Set(newDeaths.map(({ deployment }) => deployment))], nowMs),
     );
-    for (const topic of ["disk", "load", "clock", "copies"] as const)
+    for (const topic of ["disk", "load", "clock", "copies", "network"] as const)
       found.set(`${topic} ${machine.id}`, warningFinding(machine, topic));
   }
   for (const store of state.stores ?? [])
@@ -148,10 +153,11 @@ export function rateFleet(state: FleetState, nowMs: number): readonly RatedDeplo
   return [...rated.values()].filter(({ name }) => state.deployments.has(name) || state.unsure?.has(name));
 }
 
-type Topic = "disk" | "load" | "clock" | "copies";
+type Topic = "disk" | "load" | "clock" | "copies" | "network";
 
 function topicOf(warning: ResourceWarning): Topic {
   if (isClockWarning(warning)) return "clock";
+  if (isPacketLoss(warning)) return "network";
   if (warning.kind === "diverged-copy") return "copies";
   return ["space", "inodes"].includes(warning.kind) ? "disk" : "load";
 }
@@ -166,6 +172,7 @@ function warningFinding({ name, status, warnings = [] }: NodeView, topic: Topic)
     load: `${name} is no longer saturated`,
     clock: `the clock of ${name} no longer has a warning`,
     copies: `${name} no longer has a diverged copy`,
+    network: `${name} no longer reports packet loss`,
   }[topic];
   if (status !== "alive") return { ...plain, state: "unsettled", headline };
   if (first === undefined) return { ...plain, state: "well", headline };

@@ -94,6 +94,15 @@ test("a wrong clock is reported apart from saturation, and so is its correction"
   expect(titles({})).toEqual(["the clock of n1 no longer has a warning"]);
 });
 
+test("packet loss is reported apart from saturation, and so is its end", () => {
+  const after = listen();
+  const titles = (change: Partial<NodeView>) => after(60, nodeView("n1", change)).map(({ title }) => title);
+  expect(titles({ warnings: [{ kind: "packet-loss" }] })).toEqual([
+    "n1 loses packets on its links to the other machines",
+  ]);
+  expect(titles({})).toEqual(["n1 no longer reports packet loss"]);
+});
+
 test("the retry of a failed job is no recovery until it succeeds", () => {
   const after = listen();
   const job = (state: object) => watched("copy", [], { job: state as JobView });

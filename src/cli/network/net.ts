@@ -6,6 +6,7 @@ import {
   formatBlockedCopyLinks,
   formatConnectivityProblems,
   formatNatPaths,
+  formatPacketLoss,
 } from "../../format/connectivity.ts";
 import { formatSymptom } from "../../format/deployment-status.ts";
 import { parsePacketPort, showTrace } from "./trace.ts";
@@ -67,6 +68,7 @@ function formatNetwork(
     table,
     ...nodes.flatMap(formatNatPaths).map((line) => `${line}\n`),
     ...formatConnectivityProblems(nodes).map((line) => `${line}\n`),
+    ...formatPacketLoss(nodes).map((line) => `${line}\n`),
     ...problems,
     ...nodes.flatMap(formatFirewall),
     ...formatBlockedCopyLinks(

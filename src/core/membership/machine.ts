@@ -18,6 +18,7 @@ import { BroadcastQueue } from "./broadcast-queue.ts";
 import { LostMembers } from "./lost-members.ts";
 import { DatagramSender } from "./datagram-sender.ts";
 import type { MembershipOptions } from "./options.ts";
+import { PacketLoss } from "./packet-loss.ts";
 import { PartialView } from "./partial-view.ts";
 import { Prober } from "./prober.ts";
 import { Outbox, type MembershipEffect, type MembershipInput, type Message } from "./protocol.ts";
@@ -51,6 +52,7 @@ type Phase = "idle" | "running" | "leaving" | "left";
 
 export class MembershipMachine implements Machine<MembershipInput, MembershipEffect> {
   readonly #options: MembershipOptions;
+  readonly #packetLoss: PacketLoss;
   readonly #rng: Rng;
   readonly #outbox = new Outbox();
   readonly #queue: BroadcastQueue = new BroadcastQueue((update) => this.#partial?.isNew(update) ?? true);
@@ -86,6 +88,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     this.#awareness = new Awareness(options.awarenessMax);
     this.#view = new View(rng);
     this.#roundTrips = new RoundTrips(this.#view, options.pingTimeoutMs, () => this.self);
+    this.#packetLoss = new PacketLoss(this.#view);
     const shared = {
       view: this.#view,
       queue: this.#queue,
@@ -104,6 +107,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
       memberTable: this.#memberTable,
       awareness: this.#awareness,
       datagramSender: this.#datagramSender,
+      packetLoss: this.#packetLoss,
       rng,
     };
     this.#prober = new Prober(parts, options);
@@ -170,6 +174,11 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
    */
   leewayMs(id?: NodeId): number {
     return this.#roundTrips.leewayMs(id);
+  }
+
+  /** The event `packet-loss-changed` reports changes of the verdict. */
+  get packetLoss(): Pick<PacketLoss, "verdict" | "percent"> {
+    return this.#packetLoss;
   }
 
   minRoundTripMs(id: NodeId): number | undefined {

@@ -10,6 +10,7 @@ import type { Rng } from "../rng.ts";
 import type { Awareness } from "./awareness.ts";
 import type { DatagramSender } from "./datagram-sender.ts";
 import type { MembershipOptions } from "./options.ts";
+import type { PacketLoss } from "./packet-loss.ts";
 import type { MessageBody, Outbox, StreamProbeOutcome } from "./protocol.ts";
 import type { RoundTrips } from "./round-trips.ts";
 import type { MemberTable } from "./member-table.ts";
@@ -83,6 +84,7 @@ export interface ProberParts {
   readonly memberTable: MemberTable;
   readonly awareness: Awareness;
   readonly roundTrips: RoundTrips;
+  readonly packetLoss: PacketLoss;
   readonly datagramSender: DatagramSender;
   readonly outbox: Outbox;
   readonly rng: Rng;
@@ -207,6 +209,7 @@ export class Prober {
   /** Handles an ack. `from` is the probed member, or the relay that forwarded the probed member's ack. */
   onAck(sequence: number, from: NodeId, now: Instant): void {
     this.#parts.roundTrips.onAck(from, sequence, now);
+    this.#parts.packetLoss.onAck(from, sequence);
     const relay = this.#relays.get(sequence);
     const probe = this.#withSequence(sequence);
     if (relay !== undefined) {
@@ -257,7 +260,7 @@ export class Prober {
   }
 
   #begin(now: Instant): void {
-    const { view, awareness } = this.#parts;
+    const { view, awareness, packetLoss, outbox } = this.#parts;
     const periodMs = awareness.scaled(this.#options.probeIntervalMs);
     // If another member's ping started this probe early, lengthen the period slightly, so that the same
     // member's ping arrives before the local timer in the next period too.
@@ -266,6 +269,11 @@ export class Prober {
     const member = view.nextProbed(this.#wokenBy);
     this.#wokenBy = undefined;
     if (member !== undefined) this.#probe = this.#create(member, now, false);
+    if (packetLoss.update(now)) outbox.event({ kind: "packet-loss-changed" });
+    // Heavy loss worsens local health. The longer period must not slow the measurement of that loss.
+    for (let round = 0; round <= awareness.score; round++)
+      for (const { record } of packetLoss.extraTargets())
+        this.#ping(record.addresses[0] ?? "", record.id, now);
   }
 
   #create(member: Member, now: Instant, withSelf: boolean): Probe {
@@ -296,6 +304,7 @@ export class Prober {
   #ping(address: string, id: NodeId, now: Instant, withSelf = false): number {
     const sequence = this.#nextSequence();
     this.#parts.roundTrips.onPing(id, sequence, now);
+    this.#parts.packetLoss.onPing(id, sequence);
     this.#parts.datagramSender[withSelf ? "sendWithSelf" : "send"](address, id, {
       kind: "ping",
       target: id,

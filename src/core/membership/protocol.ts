@@ -193,6 +193,8 @@ export type MembershipEvent =
   | { readonly kind: "member-cut-off"; readonly member: MemberRecord; readonly through: NodeId }
   /** A member that responded only to indirect pings responds directly again. */
   | { readonly kind: "member-reached"; readonly member: MemberRecord }
+  /** The verdict on packet loss has changed. */
+  | { readonly kind: "packet-loss-changed" }
   | { readonly kind: "member-dead"; readonly member: MemberRecord; readonly detection: Detection }
   | { readonly kind: "member-left"; readonly member: MemberRecord }
   /**

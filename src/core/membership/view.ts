@@ -46,6 +46,21 @@ export interface Member {
    */
   roundTrip?: { readonly lastMs: number; readonly provenMs?: number };
   minRoundTripMs?: number;
+  link?: LinkSamples;
+}
+
+/** The results of the direct pings to one member (see packet-loss.ts). */
+export interface LinkSamples {
+  /** The sequence numbers of the newest pings since the last answered one, oldest first. */
+  readonly unanswered: number[];
+  /** The unanswered pings before the last answered one. */
+  skipped: readonly number[];
+  acks: number;
+  /** The value of `acks` at each recent gap. */
+  gaps: readonly number[];
+  isLossy: boolean;
+  /** The member's boot ID when its last ack was counted. */
+  life?: number | undefined;
 }
 
 /** Number of consecutive probes with only indirect acks after which the direct link counts as down. */

@@ -30,6 +30,16 @@ export interface UnresponsivePeerView {
   readonly isHeard: boolean;
 }
 
+/** A link on which a node's pings or their replies are lost. */
+export interface LossyLinkView {
+  readonly node: NodeId;
+  readonly nodeName: string;
+  /** The share of recent pings without a reply. It falls to 0 shortly before the link counts as recovered. */
+  readonly percent: number;
+  /** Whether the peer's replicas get no new connections from this node while others are ready. */
+  readonly isAvoided: boolean;
+}
+
 /** The path of an outbound-only node's replica traffic to a peer. */
 export interface NatPathView {
   readonly node: NodeId;
@@ -75,6 +85,8 @@ export interface NodeNetworkView {
   readonly paths?: readonly NatPathView[];
   /** Peers that do not respond to this node through the tunnel. */
   readonly silent?: readonly UnresponsivePeerView[];
+  /** Absent if no link of this node loses packets. */
+  readonly lossyLinks?: readonly LossyLinkView[];
   /** Human-readable problems: why the node is not in the network, or which peers it cannot reach and why. */
   readonly problems: readonly string[];
   /** The commands that `problems` suggest, in structured form. */

@@ -6,6 +6,7 @@ import type { OpenEnum } from "../open-enum.ts";
  * `throttled`: a container waits because of its CPU limit. `clock`: a machine's clock is wrong.
  * `clock-mismatch`: either a machine's clock is wrong, or that of another.
  * `diverged-copy`: a machine has a copy of a replicated volume with writes that the replica lacks.
+ * `packet-loss`: packets are lost on most links of a machine, or on its link to the machine in `subject`.
  */
 export const warningKinds = [
   "space",
@@ -17,12 +18,13 @@ export const warningKinds = [
   "clock",
   "clock-mismatch",
   "diverged-copy",
+  "packet-loss",
 ] as const;
 export type WarningKind = (typeof warningKinds)[number];
 
 export interface ResourceWarning {
   readonly kind: OpenEnum<WarningKind>;
-  /** The node's directory, the replica's volume or container, or a clock's error, such as `5m ahead`. */
+  /** The node's directory, the replica's volume or container, another node, or a clock's error, such as `5m ahead`. */
   readonly subject?: string;
   /** The volume is a directory on the node's disk, so the node has a warning too. */
   readonly isNodeDisk?: true;
@@ -35,6 +37,15 @@ export function warningKey({ kind, subject }: ResourceWarning): string {
 
 export function isClockWarning({ kind }: ResourceWarning): boolean {
   return kind === "clock" || kind === "clock-mismatch";
+}
+
+export function isPacketLoss({ kind }: ResourceWarning): boolean {
+  return kind === "packet-loss";
+}
+
+/** Returns whether the warning is about most links of a machine, and not about a single link. */
+export function isMachinePacketLoss(warning: ResourceWarning): boolean {
+  return isPacketLoss(warning) && warning.subject === undefined;
 }
 
 export function areSameWarnings(

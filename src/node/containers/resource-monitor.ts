@@ -26,6 +26,7 @@ import {
 } from "../../model/usage/warnings.ts";
 import { warningsSchema } from "../../wire/schemas/warnings.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
+import type { Membership } from "../fleet/membership/membership.ts";
 import type { MetaGossip } from "../fleet/membership/meta-gossip.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../turn/persisted-record.ts";
@@ -42,6 +43,7 @@ export interface ResourceReaders {
 export interface ResourceMonitorPorts extends PersistedRecordPorts, ResourceReaders, ClockMonitorPorts {
   readonly discovery: Pick<Discovery, "behind" | "sample">;
   readonly promiseTable: Pick<PromiseTableDriver, "entries" | "mounts" | "setWarnings">;
+  readonly membership: Pick<Membership, "packetLoss" | "record">;
   readonly metaGossip: Pick<MetaGossip, "setWarnings">;
   /** Returns where the replica's replicated volumes are mounted. */
   readonly imageMountOf: (terms: PromiseTerms) => string | undefined;
@@ -79,7 +81,20 @@ export class ResourceMonitor {
   }
 
   get warnings(): readonly ResourceWarning[] {
-    return this.#machine.active;
+    return [...this.#machine.active, ...this.#packetLossWarnings()];
+  }
+
+  /** The membership protocol measures packet loss, so these warnings wait for no sample and are not stored. */
+  #packetLossWarnings(): readonly ResourceWarning[] {
+    const { membership, discovery } = this.#ports;
+    const { isOwn, links } = membership.packetLoss.verdict;
+    const about = isOwn ? [{}] : links.map((id) => ({ subject: membership.record(id)?.name ?? id }));
+    if (about.length === 0 || discovery.behind(resourceWarningsSince).length > 0) return [];
+    return about.map((one) => ({ kind: "packet-loss", ...one }));
+  }
+
+  packetLossChanged(): void {
+    this.#ports.metaGossip.setWarnings(this.warnings);
   }
 
   /** Must finish before the node's first gossip. */
@@ -130,14 +145,14 @@ export class ResourceMonitor {
 
   #setMachine(state: WarningState): void {
     const { logger, metaGossip } = this.#ports;
-    const isSame = areSameWarnings(state.active, this.warnings);
+    const isSame = areSameWarnings(state.active, this.#machine.active);
     this.#machine = state;
     if (isSame) return;
     logger.info("this machine's resource warnings have changed", {
       warnings: this.warnings.map(warningKey).join(", ") || "none",
     });
     metaGossip.setWarnings(this.warnings);
-    this.#record.saveInBackground(() => (this.warnings.length === 0 ? undefined : this.warnings));
+    this.#record.saveInBackground(() => (state.active.length === 0 ? undefined : state.active));
   }
 
   #measureClock(): readonly Measurement[] {

@@ -35,7 +35,7 @@ export function warningMetric(warnings: readonly ResourceWarning[]): MetricFamil
   return {
     type: "gauge",
     name: "muster_machine_warning",
-    help: "1 for each nearly full disk and each saturated resource of the machine, a wrong clock, and a diverged copy.",
+    help: "1 for each nearly full disk and each saturated resource of the machine, a wrong clock, a diverged copy, and packet loss.",
     samples: warnings.map(({ kind, subject = "" }) => ({ labels: { kind, subject }, value: 1 })),
   };
 }

@@ -4,6 +4,7 @@
  */
 import { isIPv4 } from "node:net";
 import { defaultHostname } from "../../model/deployment/dns-label.ts";
+import { withoutLossy, type MaybeLossy } from "../../model/network/lossy-replicas.ts";
 import type { AliasPort } from "../../model/network/reach.ts";
 import type { DnsRecord } from "../../wire/network/dns-message.ts";
 import { kubernetesZone, type AliasCandidate } from "./name-candidates.ts";
@@ -17,7 +18,7 @@ interface AliasQuery {
 }
 
 /** An address with its fully qualified name, and the ports at which clients reach it. */
-interface Target {
+interface Target extends MaybeLossy {
   readonly name: string;
   readonly ipv4: string;
   readonly ports: readonly AliasPort[];
@@ -59,9 +60,11 @@ export function aliasRecords(
   const isWanted = ({ name, port, protocol }: AliasPort): boolean =>
     wanted === undefined ||
     (protocol === wanted.protocol && [undefined, name, `${port}`].includes(wanted.label));
-  const targets = targetsOf(alias)
-    .map((target) => ({ ...target, ports: target.ports.filter(isWanted) }))
-    .filter(({ ports }) => wanted === undefined || ports.length > 0);
+  const targets = withoutLossy(
+    targetsOf(alias)
+      .map((target) => ({ ...target, ports: target.ports.filter(isWanted) }))
+      .filter(({ ports }) => wanted === undefined || ports.length > 0),
+  );
   if (targets.length === 0) return undefined;
   const addressRecord = (name: string, data: string): DnsRecord => ({ type: "A", name, ttl, data });
   if (wanted === undefined && (type === "A" || type === "ANY"))
@@ -98,6 +101,8 @@ function targetsOf({ namespace, name, ipv4, members }: NamedAlias): readonly Tar
       name: `${hostOf(member, replica)}.${domain}`,
       ipv4: replica.ipv4,
       ports: member.map.ports ?? [],
+      // Programs discover their peers through an alias with `unready`, so that list stays complete.
+      isLossy: replica.isLossy === true && member.map.unready !== true,
     })),
   );
 }

@@ -1,6 +1,7 @@
 /** Resolves the fleet's names and addresses to DNS records. */
 import { isIPv4 } from "node:net";
 import { addressFamilies, type AddressFamily } from "../../model/network/endpoints.ts";
+import { withoutLossy } from "../../model/network/lossy-replicas.ts";
 import { replicaGateway } from "../../ports/fabric.ts";
 import type { DnsRecord } from "../../wire/network/dns-message.ts";
 import {
@@ -281,9 +282,9 @@ function partsOf(
   );
   if (part === "service")
     return [{ part, target: { ...service, families: families.length === 0 ? addressFamilies : families } }];
-  return replicas
-    .filter(({ replica }) => part === "replicas" || part === replica)
-    .map((one) => ({ part: one.replica, target: { ...one, families: familiesOf(one) } }));
+  return withoutLossy(replicas.filter(({ replica }) => part === "replicas" || part === replica)).map(
+    (one) => ({ part: one.replica, target: { ...one, families: familiesOf(one) } }),
+  );
 }
 
 /**

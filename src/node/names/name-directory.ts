@@ -3,10 +3,11 @@
  * follow a deployment is to subscribe to its endpoint updates.
  */
 import type { AddressFamily } from "../../model/network/endpoints.ts";
+import type { MaybeLossy } from "../../model/network/lossy-replicas.ts";
 import type { PortSpec } from "../../model/deployment/spec.ts";
 import type { AliasMap } from "../../model/network/reach.ts";
 
-export interface NamedReplica {
+export interface NamedReplica extends MaybeLossy {
   readonly replica: number;
   readonly ipv4: string;
   readonly ipv6: string;

@@ -20,7 +20,8 @@ export interface NetworkPorts
   readonly machineNetwork: MachineNetwork;
   readonly overlay: Overlay;
   readonly gossip: OverlayMembershipPorts["gossip"] & HostNetworkMonitorPorts["gossip"];
-  readonly membership: NatTraversalPorts["membership"] & Pick<Membership, "isCutOff" | "cachedMembersDeadAt">;
+  readonly membership: NatTraversalPorts["membership"] &
+    Pick<Membership, "isCutOff" | "packetLoss" | "cachedMembersDeadAt">;
   readonly endpointsDriver: Pick<
     EndpointsDriver,
     "all" | "current" | "listen" | "follow" | "unfollow" | "isConnecting"

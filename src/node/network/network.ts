@@ -153,6 +153,7 @@ export class Network {
           this.#unresponsive.has(node) ||
           ports.membership.isCutOff(node) ||
           this.tunnels?.opening.has(node) === true,
+        isLossy: (node) => ports.membership.packetLoss.verdict.avoided.has(node),
         blockOf: (node) => (node === id ? this.#own.block : this.#peers.blockOf(node)),
         isReadyHere: (deployment, replica) => this.#replicas.isReady(deployment, replica),
         isEverywhere: (deployment) => this.#replicas.isEverywhere(deployment),
@@ -263,6 +264,11 @@ export class Network {
     if (event.kind === "member-cut-off" || event.kind === "member-reached")
       this.#services.markNodes(new Set([event.member.id]));
     this.fleetChanged();
+  }
+
+  packetLossChanged(): void {
+    this.#services.mark(this.#services.known());
+    void this.#passes.changed();
   }
 
   fleetChanged(): void {

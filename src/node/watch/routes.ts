@@ -11,6 +11,7 @@ import { usesCertificate } from "../../model/ingress/claims.ts";
 import type { DocumentKey } from "../../model/storage/document.ts";
 import { replicaAddress } from "../../model/network/address.ts";
 import type { DeploymentEndpoints, ReplicaEndpoint } from "../../model/network/endpoints.ts";
+import { withoutLossy } from "../../model/network/lossy-replicas.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { ackTimeoutMs, type RouteReplica } from "../../model/watch/route.ts";
@@ -49,7 +50,7 @@ export interface RoutesPorts extends LeaderlessPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly discovery: Discovery;
-  readonly membership: Pick<Membership, "isSettled">;
+  readonly membership: Pick<Membership, "isSettled" | "isCutOff" | "packetLoss">;
   readonly endpointsDriver: Pick<
     EndpointsDriver,
     "all" | "current" | "follow" | "unfollow" | "listenLast" | "doubtAbsenceOf" | "isConnecting"
@@ -228,7 +229,8 @@ export class Routes {
       const ipv6 = replicaAddress(this.#ports.fleetPrefix, deployment, replica);
       return [{ replica, instance, node: machine?.name ?? node, ...network, ipv6 }];
     };
-    const ready = replicas.flatMap(shown);
+    const avoided = this.#avoided(replicas.filter((one) => shown(one).length > 0));
+    const ready = replicas.filter((one) => !avoided.includes(one)).flatMap(shown);
     const clientsWait = clientWaits.update(endpoints, ready.length);
     const is = {
       settings,
@@ -238,9 +240,21 @@ export class Routes {
       ...omitUndefined({ waitMs }),
       ...(clientsWait && { clientsWait }),
       replicas: ready,
-      draining: draining.flatMap(shown),
+      draining: [...draining, ...avoided].flatMap(shown),
     };
     return { version: digestOf(is), is };
+  }
+
+  /** Returns the replicas that drain because of packet loss. A replica behind a broken link is no alternative. */
+  #avoided(replicas: readonly ReplicaEndpoint[]): readonly ReplicaEndpoint[] {
+    const { membership } = this.#ports;
+    const all = replicas.map((endpoint) => ({
+      endpoint,
+      isLossy: membership.packetLoss.verdict.avoided.has(endpoint.node),
+    }));
+    const usable = all.filter(({ endpoint, isLossy }) => isLossy || !membership.isCutOff(endpoint.node));
+    const kept = withoutLossy(usable);
+    return usable.filter((one) => !kept.includes(one)).map(({ endpoint }) => endpoint);
   }
 
   #machines(): Machines {

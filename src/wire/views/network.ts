@@ -6,6 +6,7 @@ import * as v from "valibot";
 import {
   packetPlaces,
   type NameView,
+  type LossyLinkView,
   type NodeNetworkView,
   type TraceView,
 } from "../../model/network/network-views.ts";
@@ -19,6 +20,23 @@ const text = v.string();
 
 function described<T>(schema: Checked<T>, description: string): Checked<T> {
   return v.pipe(schema, v.description(description));
+}
+
+function lossyLinksOf(is: ViewRules): Checked<readonly LossyLinkView[]> {
+  return described(
+    v.array(
+      is.object({
+        node: text,
+        nodeName: text,
+        percent: described(is.count, "The share of recent pings to that machine without a reply."),
+        isAvoided: described(
+          v.boolean(),
+          "Replicas on that machine get no new connections from here while others are ready.",
+        ),
+      }),
+    ),
+    "The links of this node that lose packets; absent if there are none.",
+  );
 }
 
 export function nodeNetworkViewOf(is: ViewRules): Checked<NodeNetworkView> {
@@ -76,6 +94,7 @@ export function nodeNetworkViewOf(is: ViewRules): Checked<NodeNetworkView> {
         "Machines that do not respond through the tunnel.",
       ),
     ),
+    lossyLinks: v.exactOptional(lossyLinksOf(is)),
     problems: described(
       v.array(text),
       "Why the node is not part of the network, or which machines it cannot reach and why.",

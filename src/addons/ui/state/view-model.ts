@@ -24,6 +24,7 @@ import { formatNodeRuntimes } from "../../../format/runtimes.ts";
 import { formatOutages } from "../../../format/outages.ts";
 import { stopsWithout } from "../../../model/problems/critical-nodes.ts";
 import { formatNodeStatus } from "../../../format/node-status.ts";
+import { isPacketLoss } from "../../../model/usage/warnings.ts";
 import { formatNodeWarning, type NodeWarningText } from "../../../format/resource-warnings.ts";
 import { problemsOfWatched } from "../../../model/problems/diagnosis.ts";
 import { rateDeployments, severities, type HealthInput } from "../../../model/problems/health.ts";
@@ -251,10 +252,17 @@ export function nodeRow(
     note: status === "dead" && heardMs !== undefined ? `last seen ${formatAge(nowMs - heardMs)} ago` : "",
     runtimes: sanitize(formatNodeRuntimes(is)),
     outages: formatOutages(is, nowMs),
-    warnings: (isUnresponsive ? [] : (is.warnings ?? [])).map((warning) => {
-      const { brief, what, next } = formatNodeWarning(name, warning);
-      return { brief: sanitize(brief), what: sanitize(what).replace(/^the /, "The "), next: sanitize(next) };
-    }),
+    // Packet loss often makes a node a suspect, and then explains why.
+    warnings: (isUnresponsive && is.warnings?.some(isPacketLoss) !== true ? [] : (is.warnings ?? [])).map(
+      (warning) => {
+        const { brief, what, next } = formatNodeWarning(name, warning);
+        return {
+          brief: sanitize(brief),
+          what: sanitize(what).replace(/^the /, "The "),
+          next: sanitize(next),
+        };
+      },
+    ),
     relays: sanitize(formatRelays(is)),
     zone: sanitize(is.zone ?? ""),
     version: sanitize(is.version),

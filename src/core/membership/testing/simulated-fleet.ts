@@ -30,6 +30,8 @@ export interface SimulatedNode {
   inbox: MembershipInput[];
   /** Latency added to everything that the node sends and receives. */
   distanceMs: number;
+  /** The share of the datagrams to and from the node that are lost, on top of `faults`. */
+  lossShare: number;
   /** Counts restarts, so that timers from an earlier run are ignored. */
   life: number;
   events: { readonly at: Instant; readonly event: MembershipEvent }[];
@@ -98,6 +100,7 @@ export class SimulatedFleet {
         state: "running",
         inbox: [],
         distanceMs: 0,
+        lossShare: 0,
         life: 0,
         events: [],
       });
@@ -313,7 +316,7 @@ export class SimulatedFleet {
     const { lossShare, duplicationShare } = this.faults;
     const copies = this.rng.next() < duplicationShare ? 2 : 1;
     for (let copy = 0; copy < copies; copy++) {
-      if (this.rng.next() < lossShare) continue;
+      if (this.rng.next() < lossShare + from.lossShare + to.lossShare) continue;
       this.at(this.#delay(from, to), () => {
         if (!this.#cuts.has(`${from.id}>${to.id}`)) deliver(to);
       });

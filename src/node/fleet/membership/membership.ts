@@ -414,6 +414,10 @@ export class Membership {
     return this.#machine.isCutOff(id);
   }
 
+  get packetLoss(): MembershipMachine["packetLoss"] {
+    return this.#machine.packetLoss;
+  }
+
   /** `source` is undefined for a datagram that arrived as a post. */
   receiveDatagram(source: Address | undefined, payload: Uint8Array): void {
     // When the queue is full, drop the new datagram, as a full socket buffer would.

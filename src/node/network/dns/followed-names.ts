@@ -244,9 +244,9 @@ function namedOf(
     service: { ipv4: service.ipv4, ipv6: service.ipv6 },
     ports,
     ...(isWaiting && before && { formerReplicas: before.formerReplicas ?? before.replicas }),
-    replicas: service.replicas.map(({ replica, ipv4, ipv6 }) => {
+    replicas: service.replicas.map(({ replica, ipv4, ipv6, isLossy }) => {
       const known = families.get(replica);
-      return { replica, ipv4, ipv6, ...omitUndefined({ families: known }) };
+      return { replica, ipv4, ipv6, ...omitUndefined({ families: known, isLossy }) };
     }),
   };
 }

@@ -1,6 +1,7 @@
 /** This node's alias maps, each combined from the services of all deployments that have the alias. */
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";
 import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
+import { withoutLossy } from "../../../model/network/lossy-replicas.ts";
 import { targetOf } from "../../../model/network/reach.ts";
 import type { Overlay, OverlayAlias, OverlayReplica, OverlayService } from "../../../ports/overlay.ts";
 import { aliasIdOf } from "../../../wire/encoding/digest.ts";
@@ -132,12 +133,14 @@ function overlayAliasOf({ namespace, name }: Entry, members: readonly Member[]):
     ports: [...ports.values()].map(({ port, protocol }) => ({
       port,
       protocol,
-      backends: members.flatMap(({ map, replicas }) => {
-        const target = targetOf(map, port, protocol);
-        return target === undefined ? [] : replicas.map((replica) => ({ ...replica, target }));
-      }),
+      backends: withoutLossy(
+        members.flatMap(({ map, replicas }) => {
+          const target = targetOf(map, port, protocol);
+          return target === undefined ? [] : replicas.map((replica) => ({ ...replica, target }));
+        }),
+      ),
     })),
-    replicas: members.flatMap(({ map, replicas }) => (map.ports === undefined ? replicas : [])),
+    replicas: withoutLossy(members.flatMap(({ map, replicas }) => (map.ports === undefined ? replicas : []))),
     ...(members.some(({ clientsWait }) => clientsWait) && { clientsWait: true }),
   };
 }

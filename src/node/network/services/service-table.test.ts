@@ -22,6 +22,7 @@ function endpointsOf(...replicas: readonly ReplicaEndpoint[]): DeploymentEndpoin
 function table() {
   const reached = new Set([self, near, far]);
   const cutOff = new Set<string>();
+  const lossy = new Set<string>();
   const ready = new Set([0]);
   const everywhere = new Set<string>();
   const blocks = new Map([self, near, far].map((node, block) => [node, block]));
@@ -53,6 +54,7 @@ function table() {
       aliases: { set() {}, async sync() {} },
       published: { portsOf: ({ ports }) => ports },
       isReached: (node) => reached.has(node),
+      isLossy: (node) => lossy.has(node),
       isCutOff: (node) => cutOff.has(node),
       blockOf: (node) => blocks.get(node),
       isReadyHere: (_deployment, replica) => ready.has(replica),
@@ -65,6 +67,7 @@ function table() {
     services,
     reached,
     cutOff,
+    lossy,
     ready,
     everywhere,
     told,
@@ -78,6 +81,18 @@ function table() {
     },
   };
 }
+
+test("a lossy node's replica drains, unless no other replica is reachable", async () => {
+  const { services, lossy, cutOff, replicas, told } = table();
+  lossy.add(far);
+  services.set(deployment, endpointsOf(replicaAt(1, near), replicaAt(2, far)));
+  await services.sync();
+  expect([replicas(), told.at(-1)?.draining?.map(({ replica }) => replica)]).toEqual([[1], [2]]);
+  cutOff.add(near);
+  services.markNodes(new Set([near]));
+  await services.sync();
+  expect([replicas(), told.at(-1)?.draining]).toEqual([[2], undefined]);
+});
 
 test("replicas are omitted if their node is unreachable or not in the overlay", async () => {
   const { services, reached, replicas, told } = table();

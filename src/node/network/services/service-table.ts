@@ -6,6 +6,7 @@
 import type { Instant } from "../../../core/machine.ts";
 import { replicaAddress, serviceAddress } from "../../../model/network/address.ts";
 import type { DeploymentEndpoints, ReplicaEndpoint } from "../../../model/network/endpoints.ts";
+import { withoutLossy } from "../../../model/network/lossy-replicas.ts";
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Overlay, OverlayReplica, OverlayService, ServicePlace } from "../../../ports/overlay.ts";
@@ -23,6 +24,8 @@ export interface ServiceTablePorts extends LostBackendsPorts {
   readonly published: Pick<PortTable, "portsOf">;
   /** Returns whether a node is alive but unreachable from this node. */
   readonly isCutOff: (node: NodeId) => boolean;
+  /** Returns whether this node avoids a node because of packet loss. */
+  readonly isLossy: (node: NodeId) => boolean;
   /** Returns a node's block, or undefined if it has none. */
   readonly blockOf: (node: NodeId) => number | undefined;
   /** Returns whether a local replica that its cohort reports as ready is still ready. */
@@ -86,7 +89,7 @@ export class ServiceTable {
       if ([...replicas, ...unready].some(({ node }) => nodes.has(node))) this.#marked.add(deployment);
   }
 
-  /** Returns the service as it is configured in the overlay. */
+  /** Returns the service as it is configured in the overlay, but with its lossy replicas, which keep their names. */
   get(deployment: DeploymentId): SyncedService | undefined {
     return this.#synced.get(deployment);
   }
@@ -154,7 +157,7 @@ export class ServiceTable {
       return;
     }
     if (before !== undefined && isSame(before, service)) return;
-    this.#synced.set(deployment, { ...service, ...(await overlay.setService(service)) });
+    this.#synced.set(deployment, { ...service, ...(await overlay.setService(drainingLossy(service))) });
   }
 
   #serviceOf(endpoints: DeploymentEndpoints): OverlayService {
@@ -229,6 +232,7 @@ export class ServiceTable {
       node,
       ipv6: replicaAddress(this.#fleetPrefix, deployment, replica),
       ipv4: network.ipv4,
+      ...(this.#ports.isLossy(node) && { isLossy: true }),
     };
   }
 
@@ -261,6 +265,14 @@ function lacksAddresses(endpoints: DeploymentEndpoints | undefined, { replicas }
  */
 function areOnAllMachines(ports: OverlayService["ports"]): boolean {
   return ports.length > 0 && ports.every(({ address }) => address === undefined);
+}
+
+/** Turns the avoided replicas into draining ones, so that open connections and direct clients still reach them. */
+function drainingLossy(service: OverlayService): OverlayService {
+  const replicas = withoutLossy(service.replicas);
+  if (replicas.length === service.replicas.length) return service;
+  const lossy = service.replicas.filter(({ isLossy }) => isLossy);
+  return { ...service, replicas, draining: [...(service.draining ?? []), ...lossy] };
 }
 
 function isSame(synced: SyncedService, service: OverlayService): boolean {

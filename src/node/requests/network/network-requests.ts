@@ -11,6 +11,7 @@ import type {
   HeldPortView,
   NameView,
   NatPathView,
+  LossyLinkView,
   NetworkView,
   NodeNetworkView,
   UnresponsivePeerView,
@@ -29,6 +30,7 @@ import type { Membership } from "../../fleet/membership/membership.ts";
 import type { EndpointsDriver } from "../../endpoints/endpoints-driver.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { CopyLinks, type CopyLinksPorts } from "./copy-links.ts";
+import { isUp } from "../../../model/fleet/member.ts";
 import { resolveName } from "./resolve-name.ts";
 import type { Network } from "../../network/network.ts";
 import { serveTraceRequests } from "../../network/trace/trace-handler.ts";
@@ -39,7 +41,7 @@ export interface NetworkRequestsPorts extends TracesPorts, Pick<CopyLinksPorts, 
   /** Undefined if this machine is not part of the fleet network. */
   readonly network: Network | undefined;
   readonly fabric: Pick<Fabric, "portHolder" | "list">;
-  readonly membership: Pick<Membership, "record" | "remembered" | "through">;
+  readonly membership: Pick<Membership, "record" | "remembered" | "through" | "packetLoss">;
   readonly endpointsDriver: Pick<EndpointsDriver, "current">;
   readonly peers: Peers;
 }
@@ -156,6 +158,7 @@ export class NetworkRequests implements NetworkApi {
       mtuBytes,
       ...this.#natPaths(paths),
       silent: tainted === undefined ? this.#unresponsivePeers(paths) : [],
+      ...this.#lossyLinks(),
       problems: [
         ...(why === undefined ? [] : [why]),
         ...(tainted === undefined ? problems : []),
@@ -168,6 +171,19 @@ export class NetworkRequests implements NetworkApi {
       ...(firewall.length === 0 ? {} : { firewall }),
       addresses: network.machineAddresses(),
     };
+  }
+
+  #lossyLinks(): Pick<NodeNetworkView, "lossyLinks"> {
+    const { packetLoss } = this.#ports.membership;
+    const lossyLinks = this.#ports.discovery
+      .sample()
+      .filter(isUp)
+      .flatMap(({ id, name }): LossyLinkView[] => {
+        const percent = packetLoss.percent(id);
+        const isAvoided = packetLoss.verdict.avoided.has(id);
+        return percent === undefined ? [] : [{ node: id, nodeName: name, percent, isAvoided }];
+      });
+    return lossyLinks.length === 0 ? {} : { lossyLinks };
   }
 
   #natPaths(paths: readonly OverlayPath[]): Pick<NodeNetworkView, "paths"> {
@@ -192,6 +208,8 @@ export class NetworkRequests implements NetworkApi {
     if (unresponsivePeers.length === 0) return [];
     const { membership } = this.#ports;
     return unresponsivePeers.flatMap(({ node, address, port, isHeard }) => {
+      // On a lossy link, a missing reply does not mean that a port is blocked.
+      if (membership.packetLoss.percent(node) !== undefined) return [];
       const { name = node, meta } = membership.remembered(node) ?? {};
       // A node outside the overlay is not expected to reply, and reports the cause itself.
       if (meta?.relays !== undefined && meta.taints?.includes(noOverlayTaint) === true) return [];
