@@ -52,6 +52,8 @@ export interface Candidate extends NamedNode {
   readonly isOutboundOnly?: boolean;
   /** The node has had repeated outages, so other nodes are preferred for replicas and as voters. */
   readonly isUnreliable?: boolean;
+  /** The node has a warning about packet loss, so other nodes are preferred for a second copy. */
+  readonly losesPackets?: boolean;
   /** Total resources, or undefined while unknown. */
   readonly capacity?: Resources;
   /** Number of promised replicas as last gossiped, or undefined while unknown. */

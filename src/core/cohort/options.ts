@@ -50,6 +50,8 @@ export interface CohortOptions {
   readonly balanceMs: number;
   /** Time for which a secondary may be dead or failing before another node gets the second copy. */
   readonly secondaryGraceMs: number;
+  /** Time for which a primary may report packet loss to its secondary before another node gets the second copy. */
+  readonly packetLossGraceMs: number;
   /** Interval for checking that a secondary has the images, and could run the replica. */
   readonly secondaryCheckMs: number;
   /** A configuration change that has no effect within this time is proposed again. */
@@ -87,6 +89,7 @@ export const defaultCohortOptions: CohortOptions = {
   trialMs: 10_000,
   balanceMs: 30_000,
   secondaryGraceMs: 5 * 60_000,
+  packetLossGraceMs: 15_000,
   secondaryCheckMs: 60_000,
   confChangeTimeoutMs: 5_000,
   transferTimeoutMs: 500,

@@ -141,6 +141,11 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
     return this.#stage === "synced" && !this.#isClosing ? this.#peer : undefined;
   }
 
+  /** The node with the second copy, which stays the same until a move has ended, and the node that the leader wants. */
+  get secondaries(): { readonly linked: NodeId | undefined; readonly wanted: NodeId | undefined } {
+    return { linked: this.#former ?? this.#wanted, wanted: this.#wanted };
+  }
+
   /** True during the short steps that carry a second current copy into a new generation. */
   get isCopyPending(): boolean {
     return (

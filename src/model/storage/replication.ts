@@ -30,8 +30,11 @@ export function isSameGeneration(a: Generation | undefined, b: Generation | unde
 
 /** A problem of a mounted copy that does not stop the replica. */
 export interface VolumeWarning {
-  /** `slow`: requests take long. `full`: no block or inode is free. `disk`: the primary's disk or image is at risk. */
-  readonly kind: OpenEnum<"slow" | "full" | "disk">;
+  /**
+   * `slow`: requests take long. `full`: no block or inode is free. `disk`: the primary's disk or image is at risk.
+   * `packet-loss`: the link to the secondary is much worse than the primary's other links, so the second copy should move.
+   */
+  readonly kind: OpenEnum<"slow" | "full" | "disk" | "packet-loss">;
   /** Says what is wrong, where, and what to do. */
   readonly message: string;
 }

@@ -259,12 +259,13 @@ export class Primary {
       if (this.#isStopped) return;
     }
     const isBehind = isFleetBehind(this.#ports);
-    const { ownFault, slowNode } = this.#machine;
+    const { ownFault, slowNode, secondaries } = this.#machine;
     const warnings = isBehind
       ? []
       : warningsOf(this.#ports, {
           ownFault,
           slowNode,
+          secondaries,
           usage: this.#usage,
           wasRepaired: this.#wasRepaired,
           lacksWriteThrough: this.#lacksWriteThrough,

@@ -15,6 +15,7 @@ import type { VolumeStore } from "../../ports/volume-store.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
 import type { ImageOwners } from "../fleet/directory/image-owners.ts";
 import type { VolumeLocations } from "../fleet/directory/volume-locations.ts";
+import type { Membership } from "../fleet/membership/membership.ts";
 import type { Keyring } from "../identity/keyring.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { MounterHost } from "../promises/mounts/volume-mounter.ts";
@@ -47,6 +48,7 @@ export interface ReplicationPorts extends MounterHost {
   readonly volumeLocations: Pick<VolumeLocations, "of" | "abandon">;
   readonly keyring: Pick<Keyring, "isForgotten">;
   readonly discovery: Pick<Discovery, "subscribe" | "behind" | "known">;
+  readonly membership: Pick<Membership, "packetLoss">;
   readonly peers: Peers;
   readonly clock: Clock;
   readonly store: Pick<Store, "get" | "commit">;

@@ -1,4 +1,5 @@
 /** The warnings that a primary reports. Each change is a log entry, so no message has a varying amount. */
+import type { PrimaryMachine } from "../../core/replication/primary.ts";
 import type { OwnFault } from "../../core/replication/protocol.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { VolumeWarning } from "../../model/storage/replication.ts";
@@ -9,6 +10,7 @@ import { errorLengthMax } from "./secondary.ts";
 interface Condition {
   readonly ownFault: OwnFault | undefined;
   readonly slowNode: NodeId | undefined;
+  readonly secondaries: PrimaryMachine["secondaries"];
   readonly usage: VolumeUsage | undefined;
   readonly wasRepaired: boolean;
   /** The template has `writeThrough`, but the mount sends flushes. */
@@ -19,18 +21,30 @@ interface Condition {
 const fullShare = 0.98;
 
 export function warningsOf(
-  { peers, nameOf }: ReplicationPorts,
-  { ownFault, slowNode, usage, wasRepaired, lacksWriteThrough }: Condition,
+  { peers, nameOf, membership }: ReplicationPorts,
+  { ownFault, slowNode, secondaries, usage, wasRepaired, lacksWriteThrough }: Condition,
 ): readonly VolumeWarning[] {
   const self = nameOf(peers.self);
   const warnings: VolumeWarning[] = [];
   const warn = (kind: VolumeWarning["kind"], message: string): void => void warnings.push({ kind, message });
+  const { linked, wanted } = secondaries;
   if (ownFault !== undefined) {
     const next =
       ownFault.kind === "unlinked"
         ? "keep the replica running until another copy has taken over"
         : "check that machine's disk";
     warn("disk", `the copy on ${self} is at risk: ${ownFault.detail.slice(0, errorLengthMax)}; ${next}`);
+  } else if (linked !== undefined && membership.packetLoss.percent(linked) !== undefined) {
+    const { isOwn, avoided } = membership.packetLoss.verdict;
+    // A move helps only if this node's other links are better. The leader moves the copy that it wants now.
+    const shouldMove = !isOwn && avoided.has(linked) && linked === wanted;
+    const next = isOwn
+      ? `check the network of ${self}, whose other links lose packets too`
+      : "check the network between them";
+    warn(
+      shouldMove ? "packet-loss" : "slow",
+      `the link between ${self} and ${nameOf(linked)} loses packets, which slows writes and resyncs; ${next}`,
+    );
   } else if (slowNode === peers.self)
     warn("slow", `the volume is slow because of the disk of ${self}; check that disk, or move the replica`);
   else if (slowNode !== undefined)

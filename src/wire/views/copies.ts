@@ -44,7 +44,9 @@ export function copiesViewOf(is: ViewRules): Checked<CopiesView> {
     growthProblem: v.exactOptional(text),
     replacement: v.exactOptional(is.object({ nodeName: text, sinceMs: is.count })),
     imageBytes: v.exactOptional(is.count),
-    warnings: v.exactOptional(v.array(is.object({ kind: is.word(["slow", "full", "disk"]), message: text }))),
+    warnings: v.exactOptional(
+      v.array(is.object({ kind: is.word(["slow", "full", "disk", "packet-loss"]), message: text })),
+    ),
     verification: v.exactOptional(
       is.object({
         isRequested: v.exactOptional(v.literal(true)),

@@ -58,3 +58,8 @@ export function forcedOn(node: NodeId, before?: SlotCopies): SlotCopies {
   const outdated = before?.outdated.filter((copy) => copy.node !== node) ?? [];
   return { generation, stored: generation, primary: node, current: [node], outdated, isForced: true };
 }
+
+/** Returns whether the primary asks for another secondary, because the link to this one loses packets. */
+export function hasLossyLink({ warnings = [] }: SlotCopies): boolean {
+  return warnings.some(({ kind }) => kind === "packet-loss");
+}

@@ -11,6 +11,7 @@ import { OfferRound } from "../scheduling/offer-round.ts";
 import type { PlacementPolicy } from "../scheduling/placement-policy.ts";
 import { backoffMs } from "../../../model/backoff.ts";
 import { userNeedsOf } from "../shared-volumes/volume-nodes.ts";
+import { hasLossyLink } from "./records.ts";
 import { groupSecondary } from "../shared-volumes/volume-group.ts";
 
 export interface SearchPorts {
@@ -63,7 +64,11 @@ export class SecondarySearch {
     this.#round = undefined;
     this.#retryAt = now + backoffMs(options.backoffMinMs, options.backoffMaxMs, this.#attempt++);
     const zone = step.fleet.alive.get(record.primary)?.zone;
-    const grouped = preferring(round.offers, (offer) => offer.node === groupSecondary(step, record));
+    const healthy = preferring(
+      round.offers,
+      (offer) => step.fleet.alive.get(offer.node)?.losesPackets !== true,
+    );
+    const grouped = preferring(healthy, (offer) => offer.node === groupSecondary(step, record));
     const apart = preferring(grouped, (offer) => offer.zone !== zone);
     const [node] = this.#ports.policy.assign(
       preferring(apart, (offer) => offer.hasCopy === true),
@@ -73,12 +78,8 @@ export class SecondarySearch {
     return node;
   }
 
-  #open(
-    step: LeaderStep,
-    slot: number,
-    { primary, secondary, outdated, current }: SlotCopies,
-    only?: NodeId,
-  ): OfferRound {
+  #open(step: LeaderStep, slot: number, record: SlotCopies, only?: NodeId): OfferRound {
+    const { primary, secondary, outdated, current } = record;
     const { deployment, spec, templateHash } = step.state;
     const old = step.fleet.alive.get(secondary ?? "");
     const isWorking = old !== undefined && old.isLeaving !== true && current.includes(old.id);
@@ -96,6 +97,8 @@ export class SecondarySearch {
         ({ id, isLeaving, isClosed }) =>
           id !== primary && id !== secondary && isLeaving !== true && isClosed !== true,
       )
+      // A copy on a lossy node is better than none, but no cure for a lossy link, and no reason to regroup copies.
+      .filter(({ losesPackets }) => losesPackets !== true || !(hasLossyLink(record) || only !== undefined))
       .filter((node) => node.id === (only ?? node.id) && supportsProtocol(node, protocolOfReplica(spec)));
     const zone = step.fleet.alive.get(primary)?.zone;
     const { policy, nextCallId } = this.#ports;

@@ -16,7 +16,7 @@ import { withFailoverVersion } from "../scheduling/filling.ts";
 import { prepareEffect } from "../scheduling/preparation.ts";
 import type { PromiseRecord } from "../state.ts";
 import type { SecondaryStep } from "./apply-roles.ts";
-import { hasUndecidedCopies } from "./records.ts";
+import { hasLossyLink, hasUndecidedCopies } from "./records.ts";
 import { detailLengthMax, SecondarySearch, type SearchPorts } from "./secondary-search.ts";
 import { maintenanceGraceMs } from "../../../model/fleet/maintenance.ts";
 import { canGroupSwap, groupSecondary } from "../shared-volumes/volume-group.ts";
@@ -161,6 +161,9 @@ export class SecondaryWatch {
     // No other node could pull a faulty image either, so that only ends a move.
     if (record.moveTo !== undefined && kind === "fault") return 0;
     if (keepsCopies === true) return maintenanceGraceMs;
+    // The search for a better node must not hold up a swap.
+    if (hasLossyLink(record) && moveReason === undefined && !isLost(secondary))
+      return options.packetLossGraceMs;
     const refuses = this.#response?.kind === "refusal" && lacksRoom(this.#response.refusal);
     const isFailing = record.problem !== undefined && !record.current.includes(secondary);
     return isLost(secondary) || isFailing || refuses ? options.secondaryGraceMs : undefined;

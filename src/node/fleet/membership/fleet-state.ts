@@ -13,6 +13,7 @@ import type { AgentOptions } from "../../options.ts";
 import { bytesOf } from "../node-settings/own-labels.ts";
 import { advertisedBy } from "../../../model/runtimes/advertised.ts";
 import { isUnreliable } from "../../../model/fleet/outages.ts";
+import { isPacketLoss } from "../../../model/usage/warnings.ts";
 import type { Maintenance } from "../../../model/fleet/maintenance.ts";
 
 /** Free memory is gossiped in steps of this size, so that small changes cause no gossip. */
@@ -92,6 +93,7 @@ export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): 
         ...(condition === "draining" ? { isDraining: true } : {}),
         ...(condition === "cordoned" || condition === "draining" ? { isClosed: true } : {}),
         ...(meta.relays === undefined ? {} : { isOutboundOnly: true }),
+        ...(meta.warnings?.some(isPacketLoss) === true ? { losesPackets: true } : {}),
         ...omitUndefined({ life: meta.life }),
       });
     else if (status === "suspect")
