@@ -127,11 +127,11 @@ describe.skipIf(missing.length > 0)("names", () => {
         const { out, errors } = await fleet.on(machine, command);
         return (out + errors).includes(text) || notYet(out + errors);
       });
+    await shows("ps", `the link from ${machine} to ${far.machine} loses packets`);
     await shows("net", "connections avoid this path");
     const [address] = await addresses(`${far.replica}.db`);
     expect(await addresses("replicas.db")).not.toContain(defined(address, "the replica's address"));
     for (let count = 0; count < 10; count++)
       expect(await hostAt("db")).toMatch(new RegExp(`^db-[^${far.replica}]$`));
-    await shows("ps", `the link from ${machine} to ${far.machine} loses packets`);
   });
 });

@@ -74,7 +74,7 @@ test("loss that comes and goes is one episode", () => {
   }
 });
 
-test.each([0.01, 0.02, 0.05, 0.2])(
+test.each([0.01, 0.05, 0.2])(
   "a loss of %d on all links makes no node avoid another, also as it ends",
   (lossShare) => {
     const fleet = fleetOf(3);

@@ -24,6 +24,10 @@ const RECOVERY_ACKS = 150;
 const WATCH_ACKS = 30;
 /** This many unanswered pings in a row are an outage, and no gap. */
 const OUTAGE_PINGS = 12;
+/** A ping is lost only this long after the ack of a later ping, because datagrams overtake each other. */
+const REORDERING_MS = 500;
+/** Maximum number of uncounted pings for each link. */
+const PINGS_MAX = 32;
 /** The time that the other nodes need to reach their own verdicts, which may change the meaning of this node's. */
 const SETTLE_MS = 5_000;
 /** Maximum number of links that a node names in its gossip. */
@@ -60,26 +64,34 @@ export class PacketLoss {
   onPing(id: NodeId, sequence: number): void {
     const member = this.#view.get(id);
     if (member === undefined) return;
-    const link = (member.link ??= { unanswered: [], skipped: [], acks: 0, gaps: [], isLossy: false });
-    if (link.unanswered.push(sequence) > OUTAGE_PINGS + 1) link.unanswered.shift();
+    const link = (member.link ??= { pings: [], lost: 0, acks: 0, gaps: [], isLossy: false });
+    if (link.pings.push({ sequence, answeredAt: Infinity }) <= PINGS_MAX) return;
+    link.pings.shift();
+    link.lost = OUTAGE_PINGS;
   }
 
-  onAck(id: NodeId, sequence: number): void {
+  onAck(id: NodeId, sequence: number, now: Instant): void {
     const { link, record } = this.#view.get(id) ?? {};
-    if (link === undefined) return;
-    const at = link.unanswered.indexOf(sequence);
-    if (at < 0) return void (link.skipped = link.skipped.filter((one) => one !== sequence));
-    const hasRestarted = link.life !== record?.meta.life;
-    link.life = record?.meta.life;
-    // A gap counts only at the next ack, because its acks may merely have been overtaken.
-    if (link.skipped.length > 0 && !hasRestarted) {
+    const ping = link?.pings.find((one) => one.sequence === sequence);
+    if (link === undefined || ping === undefined) return;
+    ping.answeredAt = now;
+    // A restart explains the missing acks before it.
+    if (link.life !== record?.meta.life) [link.life, link.pings, link.lost] = [record?.meta.life, [ping], 0];
+    const due = link.pings.findLastIndex(({ answeredAt }) => answeredAt <= now - REORDERING_MS);
+    for (const { answeredAt } of link.pings.splice(0, due + 1)) {
+      if (answeredAt < Infinity) this.#countAck(link);
+      else link.lost += 1;
+    }
+  }
+
+  #countAck(link: LinkSamples): void {
+    if (link.lost > 0 && link.lost < OUTAGE_PINGS) {
       link.gaps = [...gapsWithin(link, COMPARED_ACKS), link.acks];
       link.isLossy ||= gapsWithin(link, WINDOW_ACKS).length >= LOSSY_GAPS;
       this.#cleanAcks = 0;
       this.#calmVersion = undefined;
     }
-    link.skipped = at === OUTAGE_PINGS || hasRestarted ? [] : link.unanswered.slice(0, at);
-    link.unanswered.splice(0, at + 1);
+    link.lost = 0;
     link.acks += 1;
     this.#cleanAcks += 1;
   }
@@ -179,7 +191,7 @@ function acksSinceGap(link: LinkSamples | undefined): number {
 
 /** A link that is down gets no extra pings, because no ack would ever end them. */
 function isWatched({ link }: Member): boolean {
-  if (link === undefined || link.unanswered.length >= OUTAGE_PINGS) return false;
+  if (link === undefined || !link.pings.some(({ answeredAt }) => answeredAt < Infinity)) return false;
   return link.isLossy || acksSinceGap(link) < WATCH_ACKS;
 }
 

@@ -209,7 +209,7 @@ export class Prober {
   /** Handles an ack. `from` is the probed member, or the relay that forwarded the probed member's ack. */
   onAck(sequence: number, from: NodeId, now: Instant): void {
     this.#parts.roundTrips.onAck(from, sequence, now);
-    this.#parts.packetLoss.onAck(from, sequence);
+    this.#parts.packetLoss.onAck(from, sequence, now);
     const relay = this.#relays.get(sequence);
     const probe = this.#withSequence(sequence);
     if (relay !== undefined) {

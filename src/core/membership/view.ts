@@ -51,10 +51,10 @@ export interface Member {
 
 /** The results of the direct pings to one member (see packet-loss.ts). */
 export interface LinkSamples {
-  /** The sequence numbers of the newest pings since the last answered one, oldest first. */
-  readonly unanswered: number[];
-  /** The unanswered pings before the last answered one. */
-  skipped: readonly number[];
+  /** The pings that are not counted yet, oldest first. `answeredAt` is Infinity without an ack. */
+  pings: { readonly sequence: number; answeredAt: Instant }[];
+  /** The number of lost pings since the last counted ack. */
+  lost: number;
   acks: number;
   /** The value of `acks` at each recent gap. */
   gaps: readonly number[];
