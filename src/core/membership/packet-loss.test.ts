@@ -74,18 +74,21 @@ test("loss that comes and goes is one episode", () => {
   }
 });
 
-test.each([0.01, 0.05, 0.2])(
-  "a loss of %d on all links makes no node avoid another, also as it ends",
-  (lossShare) => {
-    const fleet = fleetOf(3);
-    fleet.faults = { ...lan, lossShare };
-    const during = verdicts(fleet, 300);
-    fleet.faults = lan;
-    expect([...during, ...verdicts(fleet, 60)].flat().filter((one) => !["", "own"].includes(one))).toEqual(
-      [],
-    );
-  },
-);
+test.each([
+  [0.01, 1],
+  [0.015, 2],
+  [0.02, 2],
+  [0.03, 1],
+  [0.03, 11],
+  [0.05, 1],
+  [0.2, 1],
+])("a loss of %d on all links makes no node avoid another, also as it ends (seed %d)", (lossShare, seed) => {
+  const fleet = fleetOf(3, seed);
+  fleet.faults = { ...lan, lossShare };
+  const during = verdicts(fleet, 300);
+  fleet.faults = lan;
+  expect([...during, ...verdicts(fleet, 60)].flat().filter((one) => !["", "own"].includes(one))).toEqual([]);
+});
 
 test("a machine that is much worse than the fleet's background loss is avoided", () => {
   const fleet = fleetOf(3);

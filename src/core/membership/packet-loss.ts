@@ -16,8 +16,14 @@ const WINDOW_ACKS = 100;
 const LOSSY_GAPS = 8;
 /** Links are compared by their gaps in this many acks. In a shorter window, chance makes equal links differ. */
 const COMPARED_ACKS = 300;
-/** With this many gaps on most links, the other nodes would have their own warnings if they were as lossy. */
+/** A member is avoided only after this many gaps in HEAVY_ACKS acks, which light loss rarely reaches. */
+const HEAVY_GAPS = 10;
+const HEAVY_ACKS = 80;
+/** With this many gaps in SEVERE_ACKS acks on most links, equally lossy nodes would have their own warnings. */
 const SEVERE_GAPS = 20;
+const SEVERE_ACKS = 150;
+/** With fewer neighbours, a node's own measurement is as quick as a member's warning. */
+const TRUSTING_NEIGHBOURS_MIN = 5;
 /** A lossy link recovers after this many acks without a gap. All links recover after twice as many in total. */
 const RECOVERY_ACKS = 150;
 /** A link gets extra pings for this many acks after a gap. */
@@ -131,7 +137,8 @@ export class PacketLoss {
       lossy >= Math.min(neighbours.length, (neighbours.length >> 1) + 1);
     if (isOwn) this.#ownAt = now;
     // If only this node is lossy, its own replicas are the ones that its clients reach without a lossy link.
-    const isSevere = neighbours.filter((one) => gapCount(one) >= SEVERE_GAPS).length > neighbours.length / 2;
+    const severe = neighbours.filter((one) => gapCount(one, SEVERE_ACKS) >= SEVERE_GAPS);
+    const isSevere = severe.length > neighbours.length / 2;
     const warned = neighbours.filter(({ record }) => hasWarning(record)).length;
     this.#isOnlyOne = isOwn && (isSevere || this.#isOnlyOne) && 2 * warned < Math.max(1, neighbours.length);
     const before = this.verdict;
@@ -160,18 +167,22 @@ export class PacketLoss {
   #findOutliers(members: readonly Member[], neighbours: readonly Member[], now: Instant): void {
     const before = this.#outliers;
     this.#outliers = new Map();
-    const counts = neighbours.map(gapCount).sort((a, b) => a - b);
+    const counts = neighbours.map((one) => gapCount(one)).sort((a, b) => a - b);
     for (const member of members.filter(({ link, record }) => link?.isLossy === true || hasWarning(record))) {
       const others = member.isRemote ? counts : counts.toSpliced(counts.indexOf(gapCount(member)), 1);
       const median = others[(others.length - 1) >> 1] ?? 0;
       const since = before.get(member.record.id);
       const isWorse =
         since === undefined
-          ? gapCount(member) >= 4 * median + LOSSY_GAPS && acksSinceGap(member.link) < WATCH_ACKS
+          ? gapCount(member) >= 4 * median + HEAVY_GAPS && gapCount(member, HEAVY_ACKS) >= HEAVY_GAPS
           : Math.max(gapCount(member), LOSSY_GAPS) >= 3 * median;
       // A member's own warning stands in for the measurement, which is slow in a large fleet. After loss on all
       // links, however, a warning may merely be the last to end.
-      const isTrusted = hasWarning(member.record) && median === 0 && now >= this.#ownAt + 4 * SETTLE_MS;
+      const isTrusted =
+        neighbours.length >= TRUSTING_NEIGHBOURS_MIN &&
+        hasWarning(member.record) &&
+        median === 0 &&
+        now >= this.#ownAt + 4 * SETTLE_MS;
       if (isWorse || isTrusted) this.#outliers.set(member.record.id, since ?? now);
     }
   }
@@ -181,8 +192,8 @@ function gapsWithin({ gaps, acks }: LinkSamples, windowAcks: number): readonly n
   return gaps.filter((ack) => ack >= acks - windowAcks);
 }
 
-function gapCount({ link }: Member): number {
-  return link === undefined ? 0 : gapsWithin(link, COMPARED_ACKS).length;
+function gapCount({ link }: Member, windowAcks = COMPARED_ACKS): number {
+  return link === undefined ? 0 : gapsWithin(link, windowAcks).length;
 }
 
 function acksSinceGap(link: LinkSamples | undefined): number {
