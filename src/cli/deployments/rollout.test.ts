@@ -45,8 +45,11 @@ test("while updates are paused, no replica is replaced and apply and ps report t
   await muster("apply -f - --wait", manifest(1));
   expect((await muster("rollout pause web")).out).toBe("default/web: updates are paused\n");
   expect((await muster("rollout pause web")).out).toBe("default/web: updates are paused already\n");
-  const waited = await muster("apply -f - --wait --timeout 1s", manifest(2));
-  expect([waited.code, waited.errors]).toEqual([4, expect.stringContaining("updates are paused")]);
+  const waited = await muster("apply -f - --wait", manifest(2));
+  expect([waited.code, waited.errors]).toEqual([
+    1,
+    expect.stringContaining("muster: default/web: updates are paused"),
+  ]);
   expect((await muster("ps")).out).toContain("updates are paused");
   expect((await muster("rollout resume web --wait")).out).toBe("default/web: running, 1 replica\n");
   expect((await muster("inspect web --manifest")).out).toContain('VERSION: "2"');
