@@ -149,10 +149,7 @@ export class Network {
         clientWaits: this.#clientWaits,
         published: this.#published,
         isReached: (node) => node === id || this.#peers.has(node),
-        isCutOff: (node) =>
-          this.#unresponsive.has(node) ||
-          ports.membership.isCutOff(node) ||
-          this.tunnels?.opening.has(node) === true,
+        isCutOff: (node) => this.isCutOff(node),
         isLossy: (node) => ports.membership.packetLoss.verdict.avoided.has(node),
         blockOf: (node) => (node === id ? this.#own.block : this.#peers.blockOf(node)),
         isReadyHere: (deployment, replica) => this.#replicas.isReady(deployment, replica),
@@ -264,6 +261,12 @@ export class Network {
     if (event.kind === "member-cut-off" || event.kind === "member-reached")
       this.#services.markNodes(new Set([event.member.id]));
     this.fleetChanged();
+  }
+
+  /** Returns whether this node's replicas cannot reach those of a live node. */
+  isCutOff(node: NodeId): boolean {
+    const isOpening = this.tunnels?.opening.has(node) === true;
+    return isOpening || this.#unresponsive.has(node) || this.#ports.membership.isCutOff(node);
   }
 
   packetLossChanged(): void {

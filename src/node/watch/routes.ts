@@ -6,7 +6,7 @@
  */
 import type { RoutesQuery } from "../../api/watch.ts";
 import { RouteFeed, type VersionedRoute } from "../../core/watch/route-feed.ts";
-import type { DeploymentId, DeploymentName } from "../../model/ids.ts";
+import type { DeploymentId, DeploymentName, NodeId } from "../../model/ids.ts";
 import { usesCertificate } from "../../model/ingress/claims.ts";
 import type { DocumentKey } from "../../model/storage/document.ts";
 import { replicaAddress } from "../../model/network/address.ts";
@@ -50,7 +50,8 @@ export interface RoutesPorts extends LeaderlessPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly discovery: Discovery;
-  readonly membership: Pick<Membership, "isSettled" | "isCutOff" | "packetLoss">;
+  readonly membership: Pick<Membership, "isSettled" | "packetLoss">;
+  readonly isCutOff: (node: NodeId) => boolean;
   readonly endpointsDriver: Pick<
     EndpointsDriver,
     "all" | "current" | "follow" | "unfollow" | "listenLast" | "doubtAbsenceOf" | "isConnecting"
@@ -247,12 +248,12 @@ export class Routes {
 
   /** Returns the replicas that drain because of packet loss. A replica behind a broken link is no alternative. */
   #avoided(replicas: readonly ReplicaEndpoint[]): readonly ReplicaEndpoint[] {
-    const { membership } = this.#ports;
+    const { membership, isCutOff } = this.#ports;
     const all = replicas.map((endpoint) => ({
       endpoint,
       isLossy: membership.packetLoss.verdict.avoided.has(endpoint.node),
     }));
-    const usable = all.filter(({ endpoint, isLossy }) => isLossy || !membership.isCutOff(endpoint.node));
+    const usable = all.filter(({ endpoint, isLossy }) => isLossy || !isCutOff(endpoint.node));
     const kept = withoutLossy(usable);
     return usable.filter((one) => !kept.includes(one)).map(({ endpoint }) => endpoint);
   }
