@@ -1,17 +1,21 @@
 /** The machines that could start a deployment without a registry. */
 import { deploymentName } from "../deployment/spec.ts";
 import { imagesOf, usesData } from "../deployment/template.ts";
+import { isScheduledJob } from "../deployment/workload.ts";
 import { standbyImagesSince } from "../fleet/protocol.ts";
 import { imageCopyStates } from "../images/image-copies.ts";
 import { ownImage } from "../images/own-image.ts";
-import { pinFor } from "../images/pin.ts";
+import { pinFor, tagsToResolve } from "../images/pin.ts";
 import { isAllowed, isCandidate } from "./admission.ts";
 import { isOutsideView, isPlanned, needsOfSpec, type FleetLoad, type Machine } from "./fleet-load.ts";
 import { distinct } from "./machines.ts";
 import type { FleetFacts, Risk, Subject } from "./risk.ts";
 
-/** `planned`: the apply will make a copy, on a machine that keeps copies. `unsupported`: the leader runs 0.4.0. */
-type CopyState = (typeof imageCopyStates)[number] | "planned" | "unsupported";
+/**
+ * `planned`: the apply will make a copy, on a machine that keeps copies. `unsupported`: the leader runs 0.4.0.
+ * `resolved`: each run of a scheduled job resolves a tag at its registry.
+ */
+type CopyState = (typeof imageCopyStates)[number] | "planned" | "unsupported" | "resolved";
 
 export class StandbyImages {
   readonly #load: FleetLoad;
@@ -68,6 +72,7 @@ export class StandbyImages {
     const state = this.#stateOf(subject);
     const [first, ...others] = keysOf(subject).map((key) => this.#holders.get(key) ?? new Set<string>());
     if (state === undefined || first === undefined) return undefined;
+    if (state === "resolved") return [];
     if (isOutsideView(this.#load, subject.view?.imageCopies?.nodes ?? [])) return undefined;
     if (state !== "planned")
       return [...first].flatMap((name) =>
@@ -89,6 +94,7 @@ export class StandbyImages {
       missing: `no other machine has the images${why === undefined ? "" : ` (${why})`}`,
       off: "the other machines have --standby-images off",
       planned: "the other machines have --standby-images off, or run an earlier release",
+      resolved: "each run has pull: always",
       unsupported: "the leader runs an earlier release, which keeps no standby copies of images",
     }[state];
     const pending = state === "copying" && { isPending: true as const };
@@ -100,6 +106,7 @@ export class StandbyImages {
     const { spec, view } = subject;
     const copies = view?.imageCopies;
     const state = copies && (imageCopyStates.find((one) => one === copies.state) ?? "missing");
+    if (isScheduledJob(spec) && tagsToResolve(spec.template, true).length > 0) return "resolved";
     // A secondary keeps the images whatever its release and its settings.
     if (usesData(spec.template)) return isPlanned(subject) ? undefined : state;
     if (this.#oldNodes.has(view?.steward ?? "")) return "unsupported";

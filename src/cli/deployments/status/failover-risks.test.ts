@@ -161,6 +161,12 @@ test.each<[NonNullable<DeploymentView["imageCopies"]>, string]>([
   expect(answer([on("n1", "web", size(200), { imageCopies }), full])).toContain(text);
 });
 
+test("a scheduled job with pull: always needs the registry, whatever the copies", () => {
+  const job = (pull: string) => planned("report", `pull: ${pull}, job: { schedule: "@daily" }`);
+  expect(answer([job("missing")])).toBe(survives);
+  expect(answer([job("always")])).toContain("needs the registry, because each run has pull: always");
+});
+
 test("a plan counts on a standby copy, unless the other machines keep none", () => {
   expect(answer([planned("web")])).toBe(survives);
   expect(answer([planned("web")], { keepsStandbyImages: false })).toContain("a failover needs the registry");
