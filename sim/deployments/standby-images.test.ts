@@ -5,7 +5,7 @@ import { defined } from "../../src/model/assert.ts";
 import { muster } from "../storage/command-line.ts";
 import { agent, agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
 import { pushBuild } from "../workloads/moving-tags.ts";
-import type { SimulatedNode } from "../world/world.ts";
+import type { Doubles, SimulatedNode } from "../world/world.ts";
 
 afterEach(closeWorld);
 
@@ -155,6 +155,33 @@ test("the copy respects constraints, node policies and architectures", async () 
   expect(await copies()).toMatchObject({ nodes: [], state: "missing" });
   expect((await copies())?.detail).toMatch(/n2: takes no image web/);
   expect((await copies())?.detail).toMatch(/n3: web has no image for linux\/arm64/);
+});
+
+test("the copy moves on from a node whose image store fails", async () => {
+  const broken = new Set<string>();
+  const images: Doubles["images"] = (store, { name }) => {
+    const find = store.find.bind(store);
+    return Object.assign(store, {
+      find: (one: string) => (broken.has(name) ? Promise.reject(new Error("EIO")) : find(one)),
+    });
+  };
+  await bootWorld({ seed: 1, nodes: 4, doubles: { images } });
+  await apply("place: {prefer: [node=n1]}");
+  const [first, ...rest] = [...new Set([await standby(), ...others()])];
+  for (const node of rest.slice(1)) await restart(node, { standbyImages: "off" });
+  broken.add(first?.name ?? "");
+  await restart(defined(first, "the first standby"));
+  await world.run(45_000);
+  expect((await standby()).name).toBe(rest[0]?.name ?? "");
+});
+
+test("a service that must run beside another has a copy, and follows it without the registry", async () => {
+  await bootWorld({ seed: 1, nodes: 3 });
+  await run("apply -f - --wait", "{name: db, image: job, command: [/web]}");
+  await apply("place: {on: [runs=db]}");
+  await standby();
+  await failOver();
+  expect(await world.until(() => world.running().length === 2, 20_000)).toBe(true);
 });
 
 test("a removed copy is reported and replaced, and prune keeps a copy until its deployment is deleted", async () => {

@@ -494,6 +494,7 @@ export class Modules {
       view,
       endpointsDriver: this.endpointsDriver,
       fleetPrefix: this.#options.fleetPrefix,
+      isCutOff: (node) => this.network?.isCutOff(node) ?? membership.isCutOff(node),
       stores: this.stores.route,
       nodes: (members) => requests.fleet.nodes(members),
       namespaceViews: async () => namespaces.list(),
@@ -504,8 +505,7 @@ export class Modules {
   }
 
   #createImageSources(fleet: () => Members): Pick<PromiseTableDriverPorts, "loads" | "peerImages"> {
-    const isSharing = this.#options.layerSharing !== "off";
-    const peerImages = new PeerImages({ ...this.ports, peers: this.peers, fleet }, isSharing);
+    const peerImages = new PeerImages({ ...this.ports, peers: this.peers, fleet }, this.#options);
     return { loads: this.loadedImages.resolver, peerImages };
   }
 

@@ -131,6 +131,11 @@ describe.skipIf(isSkipped)("a full disk", () => {
       Promise.all([unused, running, standby].map(async (one) => !!(await store.find(one ?? ""))));
     await store.ensure(unused ?? "", { signal });
     await copy(running);
+    await writeFile(filler(), Buffer.alloc(8 * megabyte));
+    expect([await copy(standby).catch(() => "refused"), await stored()]).toEqual([
+      "refused",
+      [true, true, false],
+    ]);
     await writeFile(filler(), Buffer.alloc(2 * megabyte));
     await copy(standby);
     expect(await copy(large).catch(String)).toContain("standby copies may fill it to 50 %");

@@ -3,7 +3,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import type { OciImageStoreOptions } from "../../src/adapters/images/oci/oci-image-store.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { defined } from "../../src/model/assert.ts";
-import { PeerImages } from "../../src/node/images/peer-images.ts";
+import { PeerImages, type PeerImagesOptions } from "../../src/node/images/peer-images.ts";
 import { nodeId, SharingFleet } from "../sharing-fleet.ts";
 import { goArchitecture, openOciStore, type OciStoreHarness } from "./oci-store-harness.ts";
 import { digestOf, type ImageServer, serveImage, startImageServer } from "./served-image.ts";
@@ -48,7 +48,7 @@ describe.skipIf(isSkipped)("a pinned image of a registry", () => {
     for (const one of stores.splice(0)) await one.dispose();
   });
 
-  async function startNode(options: Partial<OciImageStoreOptions> = {}, isSharing = true) {
+  async function startNode(options: Partial<OciImageStoreOptions> = {}, settings: PeerImagesOptions = {}) {
     const id = nodeId(stores.length);
     const { store } = (stores[stores.length] = await openOciStore({ attemptsMax: 1, ...options }));
     await fleet.start(id, store, { failureTimeoutFactor: 100 });
@@ -69,7 +69,7 @@ describe.skipIf(isSkipped)("a pinned image of a registry", () => {
           dead: [],
         }),
       },
-      isSharing,
+      settings,
     );
     const ensure = (namespace = "shop", holders: string[] = []) =>
       peerImages.ensure(tag, { signal, digest, access: { namespace, logins: [] } }, holders);
@@ -114,8 +114,22 @@ describe.skipIf(isSkipped)("a pinned image of a registry", () => {
     expect(await asOther()).toMatchObject({ info: { code: "unauthorized" } });
   });
 
+  test("does not reach a namespace that its holder refuses, even through a copy", async () => {
+    const [holder, node] = [
+      await startNode({}, { policy: { refuseNamespaces: ["other"] } }),
+      await startNode(),
+    ];
+    await holder.ensure();
+    fault = denied;
+    await node.ensure("shop");
+    expect(await node.ensure("other").catch((error: unknown) => error)).toMatchObject({
+      info: { code: "unauthorized" },
+    });
+  });
+
   test.each([0, 1])("is not copied if node %d has layerSharing: off", async (off) => {
-    const [holder, node] = [await startNode({}, off !== 0), await startNode({}, off !== 1)];
+    const start = (at: number) => startNode({}, { layerSharing: at === off ? "off" : "on" });
+    const [holder, node] = [await start(0), await start(1)];
     await holder.ensure();
     fault = denied;
     expect(await node.ensure("shop", [holder.id]).catch(String)).toContain("app");

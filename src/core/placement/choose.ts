@@ -166,9 +166,10 @@ function compareForSpread(
   );
 }
 
-function compareForPack(a: Taker, b: Taker, { resources: needs }: PlacementRequest): number {
+function compareForPack(a: Taker, b: Taker, { resources: needs, failoverImages }: PlacementRequest): number {
   return (
     compareReliability(a.offer, b.offer) ||
+    (failoverImages === undefined ? 0 : compareImages(a, b)) ||
     shareLeft(a, needs) - shareLeft(b, needs) ||
     promisesOf(b) - promisesOf(a)
   );

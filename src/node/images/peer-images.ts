@@ -3,6 +3,7 @@
  * verified as in a pull. A node offers a private image only to the namespaces that may run it there.
  */
 import type { Members } from "../../core/cohort/messages.ts";
+import type { NodePolicy } from "../../model/fleet/node-policy.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Image } from "../../model/images/image.ts";
 import { mayUseImage, type PullAccess } from "../../model/images/pull-access.ts";
@@ -23,6 +24,11 @@ export interface PeerImagesPorts {
   readonly discovery: Pick<Discovery, "isPartial" | "serve" | "query">;
   readonly fleet: () => Members;
   readonly clock: Clock;
+}
+
+export interface PeerImagesOptions {
+  readonly layerSharing?: "on" | "off" | undefined;
+  readonly policy?: Pick<NodePolicy, "refuseNamespaces"> | undefined;
 }
 
 type EnsureOptions = Parameters<ImageStore["ensure"]>[1] & { readonly access: PullAccess };
@@ -51,16 +57,19 @@ export class PeerImages {
   readonly #ports: PeerImagesPorts;
   readonly #isSharing: boolean;
 
-  constructor(ports: PeerImagesPorts, isSharing: boolean) {
+  constructor(ports: PeerImagesPorts, { layerSharing, policy }: PeerImagesOptions) {
     this.#ports = ports;
-    this.#isSharing = isSharing;
+    this.#isSharing = layerSharing !== "off";
+    const refused = policy?.refuseNamespaces ?? [];
     ports.discovery.serve(methods.findPulledImage, ({ isPrivate }) => isPrivate !== undefined);
     ports.peers.handle(methods.findPulledImage, async (_from, { name, digest, namespace }) => {
-      const image = isSharing ? await ports.images.find(`${name}@${digest}`) : undefined;
+      const isOffered = this.#isSharing && !refused.includes(namespace);
+      const image = isOffered ? await ports.images.find(`${name}@${digest}`) : undefined;
       if (image === undefined || !mayUseImage(image, namespace)) return {};
       // Loaded images have their own rules, and `load --local` keeps an image on its machine.
       if ((await ports.images.pinOf(name, image.digest))?.origin === "node") return {};
-      return { isPrivate: image.namespaces !== undefined };
+      // This node's own login may have pulled the image, so a refused namespace must not get it through the copy.
+      return { isPrivate: image.namespaces !== undefined || refused.length > 0 };
     });
   }
 

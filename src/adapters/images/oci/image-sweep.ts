@@ -26,6 +26,8 @@ export interface ImageSweepPorts {
   readonly pruneDerived?: () => Promise<void>;
 }
 
+type Predicate = (record: ImageRecord) => boolean;
+
 export class ImageSweep {
   readonly #ports: ImageSweepPorts;
 
@@ -67,11 +69,7 @@ export class ImageSweep {
    * Removes unused images one at a time, oldest first, until the disk would be at or below the low watermark
    * after writing `bytes` more. Images that match `isKept` may be needed again, and are removed last.
    */
-  async freeUpSpace(
-    bytes: number,
-    isUnused: (record: ImageRecord) => boolean,
-    isKept: (record: ImageRecord) => boolean,
-  ): Promise<void> {
+  async freeUpSpace(bytes: number, isUnused: Predicate, isKept: Predicate): Promise<void> {
     const { disk, log } = this.#ports;
     const before = await disk.free();
     await this.sweep((records) => records.filter((one) => one.isReplaced && isUnused(one) && !isKept(one)));
@@ -86,6 +84,31 @@ export class ImageSweep {
     }
     const freed = (await disk.free()) - before;
     log.warn("the disk is nearly full; unused images were removed", { bytes: freed });
+  }
+
+  /** Removes unused images that could be pulled again, unless even all of them would free too little. */
+  async makeRoomForStandby(bytes: number, isUnused: Predicate): Promise<void> {
+    const { index, disk } = this.#ports;
+    const mayRemove: Predicate = (one) => isUnused(one) && (one.origin === "registry" || one.isReplaced);
+    const sizes = index
+      .all()
+      .filter(mayRemove)
+      .map(({ sizeBytes }) => sizeBytes);
+    // As in a pull's estimate, an image takes twice its download size.
+    if (await disk.isBelowLowWatermark(sizes.reduce((left, size) => left - 2 * size, bytes)))
+      await this.freeUpSpace(bytes, mayRemove, () => false);
+  }
+
+  /** See `ImageStore.evictStandby`. `use` is costly, and is called only for a full disk. */
+  async evictStandby(use: () => readonly [isUnused: Predicate, isKept: Predicate]): Promise<boolean> {
+    const { index, disk } = this.#ports;
+    const copies = (): readonly ImageRecord[] => index.all().filter(({ isStandby }) => isStandby);
+    if (copies().length > 0 && (await disk.wouldOverflow(0))) {
+      const [isUnused, isKept] = use();
+      if (copies().some(isUnused))
+        await this.freeUpSpace(0, (one) => one.isStandby === true && isUnused(one), isKept);
+    }
+    return copies().length > 0;
   }
 
   async #discardUnused(records: readonly ImageRecord[], withBlobs = records): Promise<void> {

@@ -129,7 +129,6 @@ export class OciImageStore implements ImageStore, ImageExchange {
   readonly #sweeper: ImageSweep;
   readonly #exchange: OciImageExchange;
   readonly #own: OwnImage;
-  readonly #disk: DiskSpace;
   readonly #served: ServedBlobs;
   readonly #pulls = new Map<string, Pull>();
   /**
@@ -153,7 +152,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
       () => this.#use().digests,
     );
     const holds = new Holds();
-    const disk = (this.#disk = new DiskSpace(root, options, ports.dropLogs));
+    const disk = new DiskSpace(root, options, ports.dropLogs);
     this.#index = new ImageIndex(ports, join(root, "index.json"));
     this.#blobs = new BlobStore(join(root, "blobs"), staging);
     this.#served = new ServedBlobs(this.#blobs, holds);
@@ -170,10 +169,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
     const stores = { index: this.#index, blobs: this.#blobs, layers: this.#layers, holds, disk, log };
     this.#sweeper = new ImageSweep({ ...ports, ...stores });
     const freeUpSpace = async (bytes: number, isStandby: boolean): Promise<void> => {
-      if (isStandby) {
-        const isUnused = this.#unused();
-        return this.#evict(bytes, (one) => isUnused(one) && (one.origin === "registry" || one.isReplaced));
-      }
+      if (isStandby) return this.#sweeper.makeRoomForStandby(bytes, this.#unused());
       await ports.dropLogs?.(bytes);
       if (await disk.wouldOverflow(bytes))
         await this.#sweeper.freeUpSpace(bytes, this.#unused("needed"), negated(this.#unused()));
@@ -331,17 +327,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
 
   async evictStandby(): Promise<boolean> {
     await this.#open();
-    const hasStandby = (): boolean => this.#index.all().some(({ isStandby }) => isStandby);
-    if (hasStandby() && (await this.#disk.wouldOverflow(0))) {
-      const isUnneeded = this.#unused("needed");
-      await this.#evict(0, (record) => record.isStandby === true && isUnneeded(record));
-    }
-    return hasStandby();
-  }
-
-  async #evict(bytes: number, mayRemove: (record: ImageRecord) => boolean): Promise<void> {
-    if (this.#index.all().some(mayRemove))
-      await this.#sweeper.freeUpSpace(bytes, mayRemove, negated(this.#unused()));
+    return this.#sweeper.evictStandby(() => [this.#unused("needed"), negated(this.#unused())]);
   }
 
   async load(path: string, options: ArchiveOptions): Promise<readonly Image[]> {

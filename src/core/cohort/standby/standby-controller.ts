@@ -24,6 +24,7 @@ interface Copy {
   readonly request: number;
   response: StandbyResponse;
   askAt: Instant;
+  unanswered: number;
 }
 
 /** The delay after a change, which keeps copies out of the way of an apply or a failover. */
@@ -31,8 +32,8 @@ const settleMs = 2_000;
 /** The interval of requests for a copy in progress, in case a message is lost. */
 const pollMs = 10_000;
 const retryMs = { min: 10_000, max: 10 * 60_000 };
-/** The number of refusals after which no further node is asked until the retry. */
-const refusalsMax = 8;
+/** This many requests in a row without a response count as a refusal. */
+const unansweredMax = 3;
 const holdersMax = 3;
 
 export class StandbyController implements Controller {
@@ -55,7 +56,7 @@ export class StandbyController implements Controller {
     if (copy?.request !== request) return;
     // A copy that is evicted again and again must not shorten the backoff.
     if (copy.response.kind === "ready" && response.kind === "ready") this.#retries = 0;
-    copy.response = response;
+    [copy.response, copy.unanswered] = [response, 0];
     if (response.kind === "ready") copy.askAt = now + standbyKeptMs / 2;
     this.#dueAt = now;
   }
@@ -87,6 +88,9 @@ export class StandbyController implements Controller {
       node,
       ...this.#responseOf(need, node),
     }));
+    // A secondary that runs 0.4.0 keeps the images, but reports nothing.
+    if (need.followsVolume && candidates.some(({ node }) => !supportsProtocol(node, standbyImagesSince)))
+      return undefined;
     const nodes = candidates.flatMap(({ node, kind }) => (kind === "ready" ? node.name : [])).toSorted();
     const hasSpares = candidates.length === 0 && new Set(need.replicas.map(({ node }) => node)).size > 1;
     if (nodes.length >= need.count || hasSpares) return { nodes, state: "ready" };
@@ -109,6 +113,8 @@ export class StandbyController implements Controller {
     const { fleet, now, state } = step;
     const isRetry = now >= (this.#retryAt ?? Infinity);
     for (const [id, copy] of this.#copies) {
+      if (copy.unanswered >= unansweredMax && now >= copy.askAt)
+        copy.response = { kind: "refusal", detail: "does not respond to the request for a copy" };
       const node = fleet.alive.get(id);
       const isOutdated =
         node === undefined || copy.key !== keyOf(need, node) || copy.specVersion !== state.specVersion;
@@ -129,10 +135,8 @@ export class StandbyController implements Controller {
   }
 
   #choose(step: LeaderStep, need: StandbyNeed): readonly Candidate[] {
-    const refusals = [...this.#copies.values()].filter(({ response }) => isRefusal(response));
     return standbyCandidates(step, need)
       .filter((node) => !isRefusal(this.#responseOf(need, node)))
-      .filter(({ id }) => refusals.length < refusalsMax || this.#copies.has(id))
       .slice(0, need.count);
   }
 
@@ -154,7 +158,8 @@ export class StandbyController implements Controller {
     const holders = [...need.replicas.map((one) => one.node), ...step.state.voters].filter((id) =>
       step.fleet.alive.has(id),
     );
-    this.#copies.set(node.id, { key, specVersion, request, askAt, response: this.#responseOf(need, node) });
+    const [response, unanswered] = [this.#responseOf(need, node), (before?.unanswered ?? 0) + 1];
+    this.#copies.set(node.id, { key, specVersion, request, askAt, response, unanswered });
     step.emit({
       kind: "keep-images",
       to: node.id,

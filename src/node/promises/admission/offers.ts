@@ -120,7 +120,12 @@ export class Offers {
   async objection({ guestVolumes: _mountedLater, ...needs }: PlacementRequest): Promise<Cause | undefined> {
     const unfit = this.#missingSubnet(needs) ?? (await this.#missingMount(needs));
     if (unfit !== undefined) return unfit.detail;
-    const request = { ...needs, resources: { cpuMillis: 0, memoryBytes: 0 } };
+    // The deployments that the replica must run beside may move here in the same failover.
+    const place = needs.place && {
+      ...needs.place,
+      on: (needs.place.on ?? []).filter((one) => !one.startsWith("runs=")),
+    };
+    const request = { ...needs, ...omitUndefined({ place }), resources: { cpuMillis: 0, memoryBytes: 0 } };
     const summary = await this.#summary(request);
     const lines = summary.lines.filter(({ deployment }) => deployment !== request.deployment);
     const offer = quote({ ...summary, lines, isClosed: false }, request, true);

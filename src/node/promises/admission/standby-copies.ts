@@ -89,13 +89,15 @@ export class StandbyCopies {
     const detail =
       objection ?? (isSame && !isPresent && failure?.kind === "refusal" ? failure.detail : undefined);
     if (!isSame || detail !== undefined) this.#drop(needs.deployment);
+    // No other node can stand in for a secondary, so it protects the images even while it refuses.
+    if (detail === undefined || isRequired)
+      this.#ports.nodeImages.standby.keep(
+        needs.deployment,
+        template,
+        pins,
+        isRequired ? "required" : "optional",
+      );
     if (detail !== undefined) return { kind: "refusal", detail };
-    this.#ports.nodeImages.standby.keep(
-      needs.deployment,
-      template,
-      pins,
-      isRequired ? "required" : "optional",
-    );
     const copy: Copy = Object.assign(
       isSame ? known : { key, abort: new AbortController(), response: copying },
       {
