@@ -12,12 +12,13 @@ import { lanLink, World } from "../world/world.ts";
 const program = "muster/proxy";
 let world: World;
 let route: Route | undefined;
+let following: AbortController;
 
 const agentOf = (number: number): Agent => defined(world.node(number).agent, "an agent");
 
-async function followRoute(): Promise<void> {
-  const { watch } = agentOf(1);
-  const opened = watch.routes({ program, have: {}, signal: new AbortController().signal });
+async function followRoute(number: number, signal: AbortSignal): Promise<void> {
+  const { watch } = agentOf(number);
+  const opened = watch.routes({ program, have: {}, signal });
   assert(opened.ok, "a stream");
   for await (const lines of opened.value)
     for (const line of lines) {
@@ -36,11 +37,12 @@ beforeEach(async () => {
     programs: { [program]: {} },
   } as const;
   await world.settle(agentOf(1).deployments.declare(spec, { requestId: "r1", createOnly: true }), 5_000);
-  // The stream fails when its agent stops.
-  followRoute().catch(() => {});
+  following = new AbortController();
+  void followRoute(1, following.signal);
   expect(await world.until(() => backends() === "123 123 123", 10_000)).toBe(true);
 });
 afterEach(async () => {
+  following.abort();
   await world.close();
   expect(world.failures).toEqual([]);
 });
@@ -101,6 +103,30 @@ test("a lossy machine is named, and gets no new connections from others until it
   await world.run(45_000);
   expect([backends(), numbersOf(route?.replicas), await report()]).toEqual(["123 123 123", "123", []]);
   expect(world.running().map(({ promise }) => promise)).toEqual(before.map(({ promise }) => promise));
+});
+
+test("a route uses a lossy replica while the tunnel to the only other replica is blocked", async () => {
+  const key = { namespace: "default", name: "web" };
+  await world.settle(agentOf(1).deployments.scale(key, 2, { requestId: "r2" }), 5_000);
+  expect(await world.until(() => world.running().length === 2, 10_000)).toBe(true);
+  const [lossy = 0, healthy = 0] = world.running().map(({ node }) => world.nodes.indexOf(node) + 1);
+  const client = 6 - lossy - healthy;
+  following.abort();
+  following = new AbortController();
+  void followRoute(client, following.signal);
+  setLoss([lossy], 0.3);
+  await world.run(45_000);
+  expect(numbersOf(route?.draining)).toBe(`${lossy}`);
+
+  const { routes } = world.node(client);
+  routes.silent.add(world.node(healthy).id);
+  routes.pathsChanged();
+  await world.run(10);
+  expect(numbersOf(route?.replicas)).toContain(`${lossy}`);
+  routes.silent.clear();
+  routes.pathsChanged();
+  await world.run(10);
+  expect(numbersOf(route?.replicas)).toBe(`${healthy}`);
 });
 
 test("an agent that restarts again and again does not count as lossy", async () => {

@@ -463,6 +463,7 @@ export class Modules {
       peers,
       gossip: this.metaGossip,
       directory: this.directory,
+      cutOffChanged: () => this.watchService.cutOffChanged(),
       setNoOverlay: (isTainted: boolean) => this.condition.labelsAndTaints.setNoOverlay(isTainted),
       deploymentsOf: async (namespace: string) =>
         (await this.directory.get(indexRefOf(namespace))).entries.flatMap(({ id, isPresent }) =>

@@ -34,6 +34,8 @@ export interface NetworkPorts
     "has" | "isInUse" | "ensureLoaded" | "ensureKnown" | "open" | "networkIds" | "listenForIds"
   >;
   readonly deploymentsOf: (namespace: string) => Promise<readonly DeploymentId[]>;
+  /** Called when the result of `Network.isCutOff` has changed for some node. */
+  readonly cutOffChanged: () => void;
   /** If undefined, replicas use the host's resolvers. */
   readonly nameServer?: NameServer;
 }

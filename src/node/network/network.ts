@@ -165,7 +165,7 @@ export class Network {
         ...ports,
         isConfigured: (node) => this.#syncedPeers.some((peer) => peer.node === node),
         opened: (node) => {
-          this.#services.markNodes(new Set([node]));
+          this.#cutOffChanged(new Set([node]));
           return this.#passes.changed();
         },
       });
@@ -259,7 +259,7 @@ export class Network {
       this.#seen.set(id, facts);
     }
     if (event.kind === "member-cut-off" || event.kind === "member-reached")
-      this.#services.markNodes(new Set([event.member.id]));
+      this.#cutOffChanged(new Set([event.member.id]));
     this.fleetChanged();
   }
 
@@ -370,9 +370,15 @@ export class Network {
     const unresponsive = new Set(
       paths.flatMap((path) => (path.roundTripMs === undefined ? [path.node] : [])),
     );
-    this.#services.markNodes(unresponsive.symmetricDifference(this.#unresponsive));
+    const changed = unresponsive.symmetricDifference(this.#unresponsive);
     this.#unresponsive = unresponsive;
+    this.#cutOffChanged(changed);
     await this.#passes.changed();
+  }
+
+  #cutOffChanged(nodes: ReadonlySet<NodeId>): void {
+    this.#services.markNodes(nodes);
+    if (nodes.size > 0) this.#ports.cutOffChanged();
   }
 
   #followedChanged(followed: Followed): Promise<void> {

@@ -157,6 +157,11 @@ export class Routes {
     if (this.#readers.size > 0) this.#updateAllRoutes([...this.#readers.values()]);
   }
 
+  /** A broken link affects a route only by deciding whether a lossy replica has an alternative. */
+  cutOffChanged(): void {
+    if (this.#ports.membership.packetLoss.verdict.avoided.size > 0) this.fleetChanged();
+  }
+
   close(closeReason: Problem): void {
     this.#closeReason = closeReason;
     for (const { leave } of this.#readers.values()) leave();

@@ -116,6 +116,10 @@ export class WatchService implements WatchApi {
     for (const driver of this.#drivers.values()) driver.fleetChanged(isLoadOnly);
   }
 
+  cutOffChanged(): void {
+    this.#routes.cutOffChanged();
+  }
+
   namespacesChanged(): void {
     for (const driver of this.#drivers.values()) driver.namespacesChanged();
   }
