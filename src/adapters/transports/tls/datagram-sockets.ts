@@ -54,13 +54,7 @@ export class DatagramSockets {
     try {
       socket.send(bytes, port, host);
     } catch {
-      try {
-        // The failure may be a pending ICMP error from another peer. The kernel reports such an error only
-        // once, so retry.
-        socket.send(bytes, port, host);
-      } catch {
-        return;
-      }
+      // A retry would hide the drops of this machine's packet filter from the measurement of packet loss.
     }
   }
 
@@ -98,7 +92,7 @@ function isLoopback(host: string): boolean {
 
 /**
  * Disables IP_RECVERR, which is on for Bun's unconnected UDP sockets. With that option, an ICMP error from a
- * dead peer fails the next send to a healthy peer. If the option cannot be disabled, `send` retries instead.
+ * dead peer fails the next send to a healthy peer.
  */
 function ignoreIcmpErrors(socket: object): void {
   const fd = "fd" in socket && typeof socket.fd === "number" ? socket.fd : undefined;
