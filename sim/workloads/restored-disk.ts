@@ -119,11 +119,12 @@ function hasOtherLeader({ leader }: CohortMember, node: SimulatedNode): boolean 
 
 /** The applied state would not do, because a member that has just restarted has not applied its whole log. */
 function positionsOf(logs: LogReader, node: SimulatedNode): Positions {
-  const stored = logs.statesOn(node);
+  // The last entry wins, so that a cancelled creation does not hide the deployment's real group.
+  const stored = logs.statesOn(node).toSorted((a, b) => a.epoch - b.epoch || a.index - b.index);
   return new Map(
-    (node.agent?.cohorts() ?? []).flatMap((member) => {
-      const state = stored.find(({ group }) => group === member.id);
-      if (state === undefined) return [];
+    stored.flatMap((state) => {
+      const member = node.agent?.cohorts().find(({ id }) => id === state.group);
+      if (member === undefined) return [];
       const { voters, commitIndex } = member.status();
       return [[state.deployment, { state, voters, commitIndex }]];
     }),
