@@ -91,7 +91,7 @@ async function backUp(node: SimulatedNode, flags = "") {
 /** A request for each reading route about the fleet. */
 const reads = [
   ...["self", "access", "invites", "nodes", "nodes/page", "promises", "usage", "usage/past", "namespaces"],
-  ...["network", "network/copy-links", "names?name=web&namespace=default", "images/loaded"],
+  ...["placement", "network", "network/copy-links", "names?name=web&namespace=default", "images/loaded"],
   ...[
     "volumes/all",
     "volumes/moves",
