@@ -3,7 +3,6 @@
  * that they received. Each client must end with the fleet's true states and events (invariants W1 to W5 in
  * docs/internals/protocols/watch.md).
  */
-import { bootstrapIndex } from "../../src/core/cohort/bootstrap.ts";
 import type { WatchQuery } from "../../src/api/watch.ts";
 import type { CohortState } from "../../src/core/cohort/state.ts";
 import type { Rng } from "../../src/core/rng.ts";
@@ -131,8 +130,6 @@ export class WatchChecker {
    * created (see `firstEpochOf`).
    */
   readonly #deleted = new Map<string, number>();
-  /** The deployments whose cohort has applied an entry after its bootstrap. */
-  readonly #created = new Set<string>();
   readonly #lineages = new Map<string, Set<string>>();
   /**
    * For each event label, the greatest number of times that the event occurred in any one cohort's history.
@@ -173,8 +170,8 @@ export class WatchChecker {
   }
 
   /**
-   * Runs the final checks on a converged fleet, and disconnects the clients. After a failed bootstrap, or
-   * if it has lost entries, a client may keep a deployment that the fleet has forgotten, as `unsure`.
+   * Runs the final checks on a converged fleet, and disconnects the clients. A client may keep a deployment
+   * that has lost entries and that the fleet has forgotten, as `unsure`.
    */
   async checkFinal(lostEntries: readonly string[] = []): Promise<void> {
     const world = this.#world;
@@ -202,11 +199,7 @@ export class WatchChecker {
     lostEntries: readonly string[],
   ): readonly string[] {
     const leading = leaderStates(this.#world);
-    const forgotten = new Set(
-      unsure?.filter(
-        (name) => (lostEntries.includes(name) || !this.#created.has(name)) && !leading.has(name),
-      ),
-    );
+    const forgotten = new Set(unsure?.filter((name) => lostEntries.includes(name) && !leading.has(name)));
     const found = [...states.keys()]
       .filter((name) => !leading.has(name) && !forgotten.has(name))
       .map((name) => `W1: a client still has the deleted ${name}`);
@@ -294,7 +287,6 @@ export class WatchChecker {
         this.#noteLog(state, member.isCurrentLeader);
         const name = deploymentName(state.spec);
         this.#lineages.set(name, (this.#lineages.get(name) ?? new Set<string>()).add(state.group));
-        if (state.index > bootstrapIndex) this.#created.add(name);
         if (state.status !== "active")
           this.#deleted.set(name, Math.max(this.#deleted.get(name) ?? 0, firstEpochOf(state)));
         for (const [label, { length }] of Map.groupBy(state.history, labelOf))

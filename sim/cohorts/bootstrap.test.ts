@@ -5,6 +5,7 @@ import { defined } from "../../src/model/assert.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { methods } from "../../src/wire/rpc/methods.ts";
 import { rounds } from "../../test/rounds.ts";
+import { WatchClient } from "../checkers/watch.ts";
 import { templateOf } from "../workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 
@@ -126,6 +127,23 @@ test("a voter ignores the rollback of a creation that it knows to be published",
   };
   // One node of four is not a voter, so the bootstrap node publishes the record before it responds.
   await withFleet(1, play, 4);
+});
+
+test("a watch client does not keep a deployment whose creation has failed", async () => {
+  const play = async (world: World): Promise<void> => {
+    await beginBootstrap(world, world.node(1));
+    const voter = defined(world.nodes.slice(1).find(isNewlyCreated), "another voter");
+    const others = world.nodes.filter((node) => node !== voter);
+    for (const node of others) world.powerOff(node);
+    expect(others.filter(isNewlyCreated)).toHaveLength(0);
+    const client = new WatchClient(world).moveTo(voter);
+    await world.run(4_500);
+    for (const node of others) await world.startAgent(node);
+    await world.run(60_000);
+    expect(world.live.flatMap(({ agent }) => agent?.cohorts() ?? [])).toEqual([]);
+    expect([[...client.states.keys()], client.unsure]).toEqual([[], []]);
+  };
+  await withFleet(1, play);
 });
 
 test("an unacknowledged creation yields to a deployment that was accepted later", async () => {

@@ -96,6 +96,18 @@ test("a deployment without a leader is listed as unsure, also for a new client, 
   expect(reader.lines.filter((line) => "gone" in line)).toEqual([]);
 });
 
+test("a new client gets a deployment without a leader that has never changed since its creation", async () => {
+  await fleet(3);
+  await declare({ replicas: 0, guarantee: "exclusive" });
+  await world.run(1_000);
+  for (const index of [1, 2]) world.powerOff(world.node(index));
+  await world.run(10_000);
+  const reader = new WatchClient(world).moveTo(world.node(3));
+  await eventually(() => reader.unsure !== undefined);
+  expect(reader.unsure).toEqual(["shop/web"]);
+  expect(reader.states.get("shop/web")?.version).toStartWith("1.1.1-");
+});
+
 test("a client returns to an earlier deployment of the same name only when no node is unreachable", async () => {
   await fleet(3);
   await declare({ replicas: 0 });

@@ -1,4 +1,5 @@
 /** Builds the initial state of a cohort, which becomes the bootstrap snapshot of its Raft group. */
+import { bootstrapIndex } from "../../model/cohort/cohort-record.ts";
 import { causeText } from "../../model/causes/cause.ts";
 import type { Run } from "../../model/jobs/job.ts";
 import { assert } from "../../model/assert.ts";
@@ -67,8 +68,6 @@ export interface BootstrapParams {
   readonly atMs: number;
 }
 
-/** Index of the bootstrap snapshot: the log's first entry follows it. */
-export const bootstrapIndex = 1;
 /** Raft term of the bootstrap snapshot. */
 export const bootstrapTerm = 1;
 

@@ -2,6 +2,7 @@
  * One deployment as seen by the node that serves watch streams: which cohort members send status updates,
  * which state is current, and whether the deployment is deleted.
  */
+import { bootstrapIndex } from "../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { StatusUpdate } from "../../model/watch/status-update.ts";
 import type { Instant } from "../machine.ts";
@@ -46,6 +47,8 @@ export class WatchedDeployment {
   #named:
     | { readonly lineage: string; readonly requestedAt: Instant; readonly mayBePartitioned: boolean }
     | undefined;
+  /** The lineage in the last cohort record that any directory node has returned. */
+  #recordedLineage: string | undefined;
   #confirmed: (Pick<Position, "lineage" | "index"> & { readonly requestedAt: Instant }) | undefined;
   #isListed = false;
   #listedVoters: readonly NodeId[] = [];
@@ -78,7 +81,9 @@ export class WatchedDeployment {
 
   /** The cohort members' status updates, ordered from the oldest position to the newest. */
   get updates(): readonly MemberUpdate[] {
-    return this.#streamed.toSorted((a, b) => this.#compare(a.statusUpdate, b.statusUpdate));
+    return this.#streamed
+      .filter(({ statusUpdate }) => this.#isCreated(statusUpdate))
+      .toSorted((a, b) => this.#compare(a.statusUpdate, b.statusUpdate));
   }
 
   /**
@@ -204,6 +209,7 @@ export class WatchedDeployment {
     now: Instant,
   ): void {
     this.#listedVoters = voters ?? this.#listedVoters;
+    this.#recordedLineage = record?.lineage ?? this.#recordedLineage;
     const requestedAt = this.#requestedAt ?? -Infinity;
     this.#requestedAt = undefined;
     this.#confirmed = confirmed && { ...confirmed, requestedAt };
@@ -265,6 +271,15 @@ export class WatchedDeployment {
     }
     const isDeleted = this.shown?.is.status === "deleted";
     if ((isDeleted && !wasDeleted) || (this.#isDisputed && !wasDisputed)) this.resetLookupBackoff();
+  }
+
+  /**
+   * Returns false for the first snapshot of a creation that may still be rolled back. A rollback leaves no
+   * tombstone, so a client that had received the snapshot would keep the deployment forever.
+   */
+  #isCreated({ isSteward, index, epoch, firstEpoch, group }: StatusUpdate): boolean {
+    if (isSteward || index > bootstrapIndex || epoch > firstEpoch) return true;
+    return [this.#recordedLineage, this.#shown?.position.lineage].includes(lineageIn(group));
   }
 
   #mayShow(position: Position): boolean {

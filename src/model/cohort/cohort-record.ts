@@ -9,6 +9,9 @@ import type { DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
 
 const lineageLength = 8;
 
+/** Index of the bootstrap snapshot: the log's first entry follows it. */
+export const bootstrapIndex = 1;
+
 /** Maximum number of groups in `CohortRecord.series`. */
 export const seriesMax = 9;
 

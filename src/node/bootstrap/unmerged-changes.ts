@@ -2,11 +2,15 @@
  * Warns of the acknowledged changes that a merge discards without a conflict event, because they are not part of the
  * spec (rule R1 in docs/internals/protocols/bootstrap.md).
  */
-import { bootstrapIndex } from "../../core/cohort/bootstrap.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import { waitingUpdate } from "../../core/cohort/versions/held-update.ts";
 import { commonVersion } from "../../model/cohort/ancestry.ts";
-import { isDescendant, type Ancestor, type CohortRecord } from "../../model/cohort/cohort-record.ts";
+import {
+  bootstrapIndex,
+  isDescendant,
+  type Ancestor,
+  type CohortRecord,
+} from "../../model/cohort/cohort-record.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { GroupId } from "../../model/ids.ts";
 import { formatCohortName } from "../../model/storage/store.ts";

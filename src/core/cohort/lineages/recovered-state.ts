@@ -4,10 +4,10 @@
  * as usual.
  */
 import { causeText, type Cause } from "../../../model/causes/cause.ts";
-import type { Ancestor, Ancestry } from "../../../model/cohort/cohort-record.ts";
+import { bootstrapIndex, type Ancestor, type Ancestry } from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
-import { bootstrapIndex, bootstrapTerm } from "../bootstrap.ts";
+import { bootstrapTerm } from "../bootstrap.ts";
 import { jobRecovered } from "../jobs/recovery.ts";
 import { closeDraft, openDraft } from "../log/draft.ts";
 import { applyRelease } from "../log/release.ts";

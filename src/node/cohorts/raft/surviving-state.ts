@@ -2,7 +2,7 @@
  * A member's surviving cohort state, including uncommitted log entries. Used for recovery after quorum loss.
  */
 import { applyCommand } from "../../../core/cohort/log/apply.ts";
-import { bootstrapIndex } from "../../../core/cohort/bootstrap.ts";
+import { bootstrapIndex } from "../../../model/cohort/cohort-record.ts";
 import type { CohortState } from "../../../core/cohort/state.ts";
 import type { LogDump } from "../../../core/consensus/consensus-machine.ts";
 import type { StoredState } from "../../../core/consensus/entry-log.ts";
