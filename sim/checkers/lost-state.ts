@@ -12,6 +12,7 @@ export class LostStateChecker {
   readonly #world: World;
   /** The names of the nodes that were seen with each cohort's state. */
   readonly #holders = new Map<GroupId, Set<string>>();
+  /** Each cohort with its first epoch, which rises if the cohort wins over a recovery. */
   readonly #cohorts = new Map<GroupId, Pick<CohortState, "deployment" | "epoch">>();
   /** The causes of the recoveries that blame only voters that never had the state, or have handed it over. */
   readonly #excused = new Set<string>();
@@ -24,7 +25,8 @@ export class LostStateChecker {
     for (const { name, state } of this.#states()) {
       const holders = this.#holders.get(state.group);
       this.#holders.set(state.group, (holders ?? new Set<string>()).add(name));
-      this.#cohorts.set(state.group, { deployment: state.deployment, epoch: state.epoch });
+      if (holders === undefined)
+        this.#cohorts.set(state.group, { deployment: state.deployment, epoch: state.epoch });
       const ancestor = state.relations?.line.at(-1);
       if (holders !== undefined || ancestor === undefined) continue;
       const cause = state.history.findLast(({ kind }) => kind === "founded")?.cause ?? "";

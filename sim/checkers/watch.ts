@@ -131,10 +131,8 @@ export class WatchChecker {
    */
   readonly #deleted = new Map<string, number>();
   readonly #lineages = new Map<string, Set<string>>();
-  /**
-   * For each event label, the greatest number of times that the event occurred in any one cohort's history.
-   */
-  readonly #written = new Map<string, number>();
+  /** For each event label, its line numbers in all histories. Rival recoveries can each write an equal event. */
+  readonly #written = new Map<string, Set<number>>();
   /**
    * Lineages from which a client switched to a lineage that was created earlier. This is allowed only if the
    * abandoned lineage does not survive.
@@ -189,7 +187,7 @@ export class WatchChecker {
     for (const follower of this.#followers) {
       follower.leave();
       for (const [label, same] of Map.groupBy([...follower.events.values()].flat(), labelOf))
-        if (same.length > (this.#written.get(label) ?? 0))
+        if (same.length > (this.#written.get(label)?.size ?? 0))
           this.violations.push(`watch W5: delivered ${same.length} times: ${label}`);
     }
   }
@@ -289,8 +287,10 @@ export class WatchChecker {
         this.#lineages.set(name, (this.#lineages.get(name) ?? new Set<string>()).add(state.group));
         if (state.status !== "active")
           this.#deleted.set(name, Math.max(this.#deleted.get(name) ?? 0, firstEpochOf(state)));
-        for (const [label, { length }] of Map.groupBy(state.history, labelOf))
-          this.#written.set(label, Math.max(length, this.#written.get(label) ?? 0));
+        for (const [at, event] of state.history.entries()) {
+          const [label, number] = [labelOf(event), state.historyCount - state.history.length + at];
+          this.#written.set(label, (this.#written.get(label) ?? new Set<number>()).add(number));
+        }
       }
   }
 }

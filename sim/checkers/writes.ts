@@ -343,7 +343,11 @@ export class WriteLedger {
     const declared = ({ state: { group, relations } }: Seen): number =>
       creationEpochOf({ group, ...(relations === undefined ? {} : { ancestry: relations }) });
     const newest = Math.max(...groups.map(declared));
-    const isDeleted = groups.some((one) => declared(one) === newest && one.state.status !== "active");
+    const latest = groups.filter((one) => declared(one) === newest);
+    // An older cohort can win over a later creation, and then be deleted in its place (rule R5).
+    const isLatest = (one: Seen): boolean =>
+      latest.includes(one) || latest.some(({ state }) => this.#hasAbsorbed(one.state, state.group));
+    const isDeleted = groups.some((one) => one.state.status !== "active" && isLatest(one));
     if (!isDeleted)
       this.violations.push(
         `X1: ${name} is gone without a delete request (${acknowledged.map(({ requestId }) => requestId).join()})`,
