@@ -134,6 +134,36 @@ test("a creation that has begun to yield continues if the other creation is dele
   expect(ledger.activeCohort("web")?.spec).toMatchObject({ application: "r2", replicas: 2 });
 });
 
+test("a cohort that has begun to yield still wins over a deployment that its minority has created again", async () => {
+  const cut = (side: readonly SimulatedNode[]): void => {
+    for (const a of side) for (const b of world.nodes) if (!side.includes(b)) world.net.cut(a.id, b.id);
+  };
+  await boot(7);
+  ledger.canTie = true;
+  const [quorum, minority] = [world.nodes.slice(0, 2), world.node(3)];
+  cut([...quorum, minority]);
+  await world.run(10_000);
+  await write(world.node(1), "r1", "declare");
+  await write(world.node(4), "r2", "declare");
+  cut([minority]);
+  await world.run(15_000);
+  await write(world.node(1), "r3", "scale");
+  await write(minority, "r4", "delete");
+  await world.run(5_000);
+  await write(minority, "r5", "declare");
+  world.net.healAll();
+  cut([minority]);
+  const isYielding = (node: SimulatedNode): boolean => memberOn(node)?.standing.kind === "yielding";
+  expect(await world.until(() => quorum.some(isYielding), 20_000, 0.1)).toBe(true);
+  world.net.healAll();
+  cut([...quorum, minority]);
+  await world.run(30_000);
+  await heal();
+  const groups = world.nodes.flatMap((node) => agentOf(node).cohorts()).map(({ id }) => id);
+  expect(new Set(groups).size).toBe(1);
+  expect(await lostWrites()).toEqual([]);
+});
+
 test.each([0, 1])(
   "a voter that missed its quorum's deletion does not undo it if the other side deleted too, and %d voters are off",
   async (off) => {

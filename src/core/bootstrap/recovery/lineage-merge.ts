@@ -118,15 +118,18 @@ export class LineageMerger {
       this.#context.emit({ kind: "stand", group, news: "holds" });
       return over();
     }
-    // The winner was deleted during the handover, and its tombstone does not end this cohort (rule R5).
-    if (member?.isYielding === true && holding.deleted && isActiveAndUnrelated(member, holding)) {
+    const isRecovered = asDescendant(holding, group, member) !== undefined;
+    // During the handover, the winner was replaced by a tombstone that does not end this cohort (rule R5), or by a
+    // descendant of this cohort (rule R4). Only an active leader can outrank either.
+    const mayOutrank = isRecovered || (holding.deleted && isActiveAndUnrelated(member, holding));
+    if (member?.isYielding === true && mayOutrank) {
       this.#context.emit({ kind: "stand", group, news: "holds" });
       return again();
     }
     if (member?.isCurrentLeader !== true) return this.#pollOwnVoters(round, here);
     // This leader never lost its quorum, so it does not yield to a cohort that recovery created from the
     // local cohort (rule R4).
-    if (asDescendant(holding, group, member) !== undefined) return this.#hold(round, member);
+    if (isRecovered) return this.#hold(round, member);
     const stepDown = (now: LocalCohortState): void => {
       this.#context.emit({ kind: "stand", group, news: "yields" });
       this.#pollOwnVoters(round, now);
