@@ -70,6 +70,8 @@ export class WriteLedger {
   readonly #reads: Read[] = [];
   readonly #beginnings: CohortCreations;
   readonly #excused = new Set<string>();
+  /** Violations by request ID. A storm knows only at its end which writes a restored disk has lost. */
+  readonly #moved = new Map<string, string>();
   readonly logs: LogReader;
   readonly contents: ContentChecker;
   readonly failedWrites: FailedWriteChecker;
@@ -174,8 +176,8 @@ export class WriteLedger {
       for (const [id, response] of state.requests) {
         if (!response.ok) continue;
         const known = seen.requests.get(id);
-        if (known !== undefined && known !== response.value.index && !this.isExcused(id))
-          this.violations.push(`X1: ${id} moved from ${known} to ${response.value.index} in ${record.group}`);
+        if (known !== undefined && known !== response.value.index)
+          this.#moved.set(id, `X1: ${id} moved from ${known} to ${response.value.index} in ${record.group}`);
         seen.requests.set(id, response.value.index);
       }
     }
@@ -214,6 +216,7 @@ export class WriteLedger {
   async checkFinal(names: readonly string[]): Promise<void> {
     for (const name of names) await this.contents.readEvents(name);
     this.observe();
+    for (const [id, violation] of this.#moved) if (!this.isExcused(id)) this.violations.push(violation);
     for (const name of names) this.#checkFinal(name);
     this.violations.push(...this.failedWrites.violations);
   }
