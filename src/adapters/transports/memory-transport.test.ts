@@ -3,6 +3,7 @@ import { createRng } from "../../core/rng.ts";
 import type { Clock } from "../../ports/clock.ts";
 import {
   TransportError,
+  type Duplex,
   type PeerAddress,
   type Transport,
   type TransportHandlers,
@@ -47,13 +48,16 @@ async function world(link: Partial<LinkConditions>, seed = 1) {
   const clock = new BackwardClock();
   const network = new MemoryNetwork({ clock, rng: createRng(seed) }, { link: { ...perfectLink, ...link } });
   const trace: string[] = [];
+  const record = async ({ incoming }: Duplex): Promise<void> => {
+    for await (const chunk of incoming) trace.push(`stream ${chunk[0]}`);
+  };
   const handlers = (name: string): TransportHandlers => ({
     datagram: (from, payload) =>
       trace.push(`${clock.now().toFixed(2)} ${name} datagram ${from} ${payload[0]}`),
     post: (from, channel, payload) =>
       trace.push(`${clock.now().toFixed(2)} ${name} ${channel} ${from[0]} ${payload[0]}`),
     call: async (_, __, payload) => payload,
-    open: () => undefined,
+    open: (_, __, ___, stream) => void record(stream).catch(() => undefined),
   });
   const start = async (id: string): Promise<Transport> => {
     const transport = new MemoryTransport(network, addressOf(id));
@@ -147,4 +151,18 @@ test("a stream breaks when its other end loses power", async () => {
   await clock.runUntil(5_000);
   expect(await reading).toBe("unreachable");
   expect(await codeOf(stream.write(new Uint8Array(1)))).toBe("unreachable");
+});
+
+test("a stream loses no data in a partition that is too short to break it", async () => {
+  const { clock, network, trace, a } = await world({ latencyMs: 1 });
+  const opening = a.open(addressOf(ids.b), "logs", new Uint8Array(), { timeoutMs: 100 });
+  await clock.runUntil(10);
+  const stream = await opening;
+  network.cut(ids.a, ids.b);
+  await stream.write(Uint8Array.of(1));
+  await clock.runUntil(500);
+  network.healAll();
+  await stream.write(Uint8Array.of(2));
+  await clock.runUntil(2_000);
+  expect(trace).toEqual(["stream 1", "stream 2"]);
 });

@@ -32,6 +32,9 @@ interface Reverse {
   readonly closed: () => void;
 }
 
+/** TCP's minimum retransmission timeout on Linux. */
+const retransmitMs = 200;
+
 /** How long a relay remembers that a client's machine closed its reverse connection, as in `ReverseLink`. */
 const closeMemoryMs = 120_000;
 
@@ -324,9 +327,17 @@ export class MemoryTransport implements Transport {
     link: Link,
     deliver: (signal: StreamSignal) => void,
   ): StreamEnd {
+    // As in TCP, a partition delays the signals until it heals or breaks the stream, and never leaves a gap.
+    const delayed: StreamSignal[] = [];
+    const retransmit = (): void => {
+      const { clock } = this.#network.ports;
+      if (!link.isCut && this.#network.isConnected(this.#machine, peer))
+        for (const signal of delayed.splice(0)) deliver(signal);
+      else if (this.#streams.has(end)) clock.at(clock.now() + retransmitMs, retransmit);
+    };
     const transmit = (signal: StreamSignal): void => {
       link.inOrder(() => {
-        if (!link.isCut && this.#network.isConnected(this.#machine, peer)) deliver(signal);
+        if (delayed.push(signal) === 1) retransmit();
       });
     };
     const end: StreamEnd = new StreamEnd({
