@@ -69,12 +69,24 @@ export const lostChanges: readonly Regression[] = [
     patches: [
       {
         file: "core/bootstrap/recovery/lineage-merge.ts",
-        original: "member?.isYielding === true && holding.deleted",
-        replacement: "false",
+        original: "isRecovered || (holding.deleted",
+        replacement: "isRecovered || (false",
       },
     ],
     testFile,
-    testName: "has begun to yield",
+    testName: "has begun to yield continues",
+  },
+  {
+    bug: "a yielding leader never wins over its descendant",
+    patches: [
+      {
+        file: "core/bootstrap/recovery/lineage-merge.ts",
+        original: "mayOutrank = isRecovered",
+        replacement: "mayOutrank = false",
+      },
+    ],
+    testFile,
+    testName: "has begun to yield still wins",
   },
   {
     bug: "a lagging voter brings back a deployment that both sides have deleted",
