@@ -41,7 +41,7 @@ export type Note =
   /** Other replicas may use a mount, and would not see the file locks of a VM or a gVisor sandbox. */
   | { readonly kind: "private-locks"; readonly target: string }
   /** The update stops the only replica before its successor starts. */
-  | { readonly kind: "stops-first" }
+  | { readonly kind: "stops-first"; readonly reason: string }
   /** A shared volume with data gains or loses its second copy. */
   | { readonly kind: "volume-replicated" | "volume-made-plain" }
   /** A network volume replaces a local volume, or the reverse. */

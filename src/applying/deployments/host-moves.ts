@@ -13,6 +13,7 @@ import { programsBytesMax } from "../../model/deployment/programs.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { portsOf } from "../../model/deployment/template.ts";
 import { problemsOf } from "../../model/problems/diagnosis.ts";
+import { readyWithinMsDefault } from "../../model/deployment/update-policy.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { OwnersStore } from "../../client/ingress/owners-store.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -20,7 +21,6 @@ import { writeEach, type SeveralWrites } from "../batch-writes.ts";
 import { isPublished } from "../../client/queries/diagnosis-context.ts";
 import type { DeploymentWrite } from "../changes.ts";
 
-const readyWithinMs = 300_000;
 const pollMs = 250;
 /**
  * Number of consecutive polls that must report a problem before the move is abandoned. One poll is not
@@ -196,7 +196,8 @@ export class HostMoves {
     moves: readonly HostMove[],
     declare: Declare,
   ): Promise<{ readonly ready: readonly HostMove[]; readonly refusals: readonly unknown[] }> {
-    const deadlineMs = performance.now() + readyWithinMs;
+    const timeouts = moves.flatMap(({ to }) => to.map(({ update }) => update?.readyWithinMs ?? 0));
+    const deadlineMs = performance.now() + Math.max(readyWithinMsDefault, ...timeouts);
     const ready: HostMove[] = [];
     const refusals: unknown[] = [];
     for (const move of moves)
@@ -242,7 +243,7 @@ export async function untilServing(
     });
   const needsReplica = successor.replicas > 0 && wanted.some(({ site }) => site.kind !== "redirect");
   for (let stuckPolls = 0; stuckPolls < stuckPollsMax; await sleep(pollMs)) {
-    if (performance.now() > deadlineMs) throw staying(`is not ready after ${readyWithinMs / 60_000} minutes`);
+    if (performance.now() > deadlineMs) throw staying("was not ready in time");
     const view = await client.inspect(successor).catch((error: unknown) => {
       if (!(error instanceof ProblemError)) throw error;
       if (error.problem.code === "not-found") throw staying("was deleted");

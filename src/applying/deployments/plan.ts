@@ -26,6 +26,7 @@ import { isStopped } from "../../model/deployment/replica-count.ts";
 import { resizeProblem } from "../../model/storage/copies-conflicts.ts";
 import { exactBytes } from "../../format/bytes.ts";
 import { removedByScaling } from "../../client/queries/unnamed-data.ts";
+import { downtimeWarning } from "./notes/downtime.ts";
 import { unnamedDataWarnings } from "./notes/unnamed-data.ts";
 import type { DeploymentChange } from "../changes.ts";
 import { volumeSummary } from "../volumes/summary.ts";
@@ -79,7 +80,7 @@ export async function planDeployments(
         ...doubts,
         ...notesOf(written),
         ...tags.notes,
-        ...outageNotes(spec, view, tags),
+        ...outageNotes(declared, spec, view, tags),
         ...(!isOther && isReverted(view, templateHashOf(spec.template))
           ? [{ kind: "ends-failure" } as const]
           : []),
@@ -164,6 +165,7 @@ export function removedBy(spec: DeploymentSpec, view: DeploymentView, tags: Move
 }
 
 function outageNotes(
+  declared: Declared,
   spec: DeploymentSpec,
   view: DeploymentView | undefined,
   tags: MovedTags,
@@ -174,7 +176,7 @@ function outageNotes(
   const isReplaced = replacedBy(spec, view, tags).some(({ ready }) => ready);
   const isInterrupted =
     isReplaced && updateStopsFirst(view.spec.template, withCurrentReplicaCount(view.spec, spec));
-  return isInterrupted ? [{ kind: "stops-first" }] : [];
+  return isInterrupted ? [{ kind: "stops-first", reason: downtimeWarning(declared, spec, view.spec) }] : [];
 }
 
 /**

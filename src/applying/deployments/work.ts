@@ -15,6 +15,7 @@ import { joined, writeEach, type SeveralWrites } from "../batch-writes.ts";
 import { OrderedWrites } from "./ordered-writes.ts";
 import { asDeclared, changeOf, isOtherVersion, removedBy } from "./plan.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
+import { withDowntimeAdvice } from "./notes/downtime.ts";
 import { unnamedDataWarnings } from "./notes/unnamed-data.ts";
 import type { DeploymentWrite } from "../changes.ts";
 import { withoutConversionNotes, volumeSummary } from "../volumes/summary.ts";
@@ -54,7 +55,12 @@ export async function workOfDeployments(
     return {
       kind: "deployment",
       key: spec,
-      response: withoutConversionNotes(response, spec, sequence.volumesOf(spec)),
+      response: withDowntimeAdvice(
+        withoutConversionNotes(response, spec, sequence.volumesOf(spec)),
+        declared,
+        spec,
+        found.views.get(deploymentName(spec))?.spec,
+      ),
       job: spec.job,
       ...volumeSummary(spec),
       ...missingObjects(declared, spec),

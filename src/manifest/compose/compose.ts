@@ -25,7 +25,7 @@ import { hostsOfServices, declaresHosts } from "./services/hosts.ts";
 import { draftOf } from "./services/service.ts";
 import { reachOfServices } from "./networks/shared-networks.ts";
 import type { ServiceContext, ImageBuild } from "./services/service-context.ts";
-import { withStartFirst } from "./services/deploy/update.ts";
+import { withDerivedUpdates } from "./services/deploy/derived-update.ts";
 import type { ComposeHost } from "./files/compose-host.ts";
 import { placeOf } from "../yaml/tree.ts";
 import { memberOf, textOf, type MapTree } from "./files/tree.ts";
@@ -59,6 +59,8 @@ export interface Composed {
   readonly builds: ReadonlyMap<string, ImageBuild>;
   /** The position of each service, and of each volume under its holder's name, by `NAMESPACE/NAME`. */
   readonly places: ReadonlyMap<string, FilePlace>;
+  /** For each service whose updates stop the old replica first, the edit that avoids this, if there is one. */
+  readonly downtimeAdvice: ReadonlyMap<DeploymentName, string>;
   /** Warnings, with their positions. */
   readonly notes: readonly Fault[];
   /** Bind mount sources that do not exist on this machine. */
@@ -79,10 +81,11 @@ export function readCompose(
   const missing = new Map<string, MissingPath>();
   const namespace = options.namespace ?? labelOf(project?.name ?? "");
   const builds = options.build === true ? new Map<string, ImageBuild>() : undefined;
+  const downtimeAdvice = new Map<DeploymentName, string>();
   const specs =
     project === undefined
       ? []
-      : deploymentsOf({ project, composeHost: host, report, missing, namespace, builds });
+      : deploymentsOf({ project, composeHost: host, report, missing, namespace, builds, downtimeAdvice });
   const off = [...(project?.known ?? [])]
     .filter((service) => project?.services.has(service) === false)
     .map((service) => ({ namespace, name: labelOf(service) }));
@@ -101,6 +104,7 @@ export function readCompose(
         routed,
         builds: builds ?? new Map(),
         places: placesOf(project, namespace),
+        downtimeAdvice,
         notes: report.notes,
         missing: [...missing.values()],
         off,
@@ -157,16 +161,13 @@ function deploymentsOf(context: ServiceContext): readonly DeploymentSpec[] {
     if (apart !== undefined) draft.set("private", "true", apart);
     const spec = specOf(draft.document(), namespace, composeCopiesWording);
     // Store the project's name in the spec, because several projects may share a namespace through `-n`.
-    if (spec.ok)
-      specs.set(service, {
-        ...withStartFirst(spec.value, value, report),
-        application: labelOf(project.name),
-      });
+    if (spec.ok) specs.set(service, { ...spec.value, application: labelOf(project.name) });
     else draft.reportErrors(spec.error, report);
   }
   checkOrder(specs, needs, report);
   checkPublished(specs, project, report);
-  return inOrder(needs).flatMap((service) => specs.get(service) ?? []);
+  const complete = withDerivedUpdates(specs, context);
+  return inOrder(needs).flatMap((service) => complete.get(service) ?? []);
 }
 
 /** Reports errors in `depends_on`, such as cycles. A cycle is reported at its first service. */

@@ -49,3 +49,47 @@ test("plan and apply report services that shared volumes tie to one machine, and
     await close();
   }
 });
+
+test("the downtime warning names the edit that avoids the downtime, and that edit ends the warning", async () => {
+  const { muster, close } = await createMemoryNode();
+  const file = (version: number, files = {}): string => {
+    const service = (volumes: readonly string[], more = {}) => ({
+      image: "web",
+      environment: { VERSION: version },
+      volumes,
+      ...more,
+    });
+    const services = {
+      web: service(["files:/files"]),
+      worker: service(["files:/files"], { deploy: { update_config: { order: "stop-first" } } }),
+      db: service(["files:/files", "data:/data"]),
+      backup: service(["data:/data:ro"]),
+    };
+    return JSON.stringify({ name: "shop", services, volumes: { files, data: {} } });
+  };
+  const warnings = async (text: string): Promise<readonly string[]> => {
+    const planned = (await muster("plan -f -", text)).out;
+    const { errors } = await muster("apply -f - --wait", text);
+    const found = [...errors.matchAll(/^note: shop\/(\w+): (the update stops .*; to avoid that, (.*))$/gm)];
+    for (const [, , warning = ""] of found) expect(planned).toContain(warning);
+    return found.map(([, name, , edit = ""]) => `${name}: ${edit.replace(/, provided that .*/, "")}`);
+  };
+  const key = "add x-muster-multi-writer: true to";
+  const order = "set deploy.update_config.order to start-first";
+  try {
+    expect(await warnings(file(1))).toEqual([]);
+    expect(await warnings(file(2))).toEqual([
+      `web: ${key} files in the top-level volumes`,
+      `worker: ${order}, and ${key} files in the top-level volumes`,
+      `db: ${key} files and data in the top-level volumes`,
+      `backup: ${order}`,
+    ]);
+    expect(await warnings(file(3, { "x-muster-multi-writer": true }))).toEqual([
+      `worker: ${order}`,
+      `db: ${key} data in the top-level volumes`,
+      `backup: ${order}`,
+    ]);
+  } finally {
+    await close();
+  }
+});

@@ -1,7 +1,6 @@
 /** Formats the notes of `apply` and `plan` for the command line. */
 import { fastFailoverPrice } from "../../../model/storage/fast-failover.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
-import { stopsFirstWarning } from "../../../model/deployment/stop-first.ts";
 import type { Note } from "../../../applying/note.ts";
 import { formatBlock } from "../../../client/ingress/blocked-names.ts";
 import { formatSymptom, formatProblem } from "../../../format/deployment-status.ts";
@@ -31,7 +30,7 @@ export function formatNote(key: Key, note: Note): string {
     case "private-locks":
       return `under this runtime, other replicas do not see a replica's file locks in ${note.target}, so a database or log file with several writers can be corrupted: give each replica its own volume, or use runc`;
     case "stops-first":
-      return stopsFirstWarning;
+      return note.reason;
     case "copies-added":
       return `adding copies stops each replica once, while its data is copied into a volume of ${formatBytes(note.storageBytes)}; that space is reserved on two machines, and storage must leave room beyond the present data`;
     case "volume-replicated":

@@ -1,7 +1,7 @@
 /** Type checks for Compose values. Each reports an error and returns an empty result if the type is wrong. */
 import { describe } from "../../validation/check.ts";
 import { nearest } from "../../validation/nearest.ts";
-import { suggestExtensionKey } from "./extension-keys.ts";
+import { ownKeys, suggestExtensionKey } from "./extension-keys.ts";
 import { keysOf, namedValues } from "./merge.ts";
 import { suggestKey } from "../services/key-suggestions.ts";
 import type { Report } from "./report.ts";
@@ -66,7 +66,8 @@ export function withKnownKeys(map: MapTree, known: readonly string[], report: Re
     if (known.includes(name) || isExtension(name)) continue;
     // Only a service, whose known keys include `x-api`, can have all of Muster's `x-` keys.
     const extension = suggestExtensionKey(name);
-    const own = known.includes("x-api") || known.includes(extension ?? "") ? extension : undefined;
+    const fits = known.includes("x-api") ? ownKeys : known;
+    const own = fits.includes(extension ?? "") ? extension : undefined;
     const suggestion = suggestKey(name, known) ?? own ?? nearest(name, known);
     const next = suggestion === undefined ? "custom keys must begin with x-" : `did you mean ${suggestion}?`;
     report.refuse(key, `unknown Compose key ${describe(name)}; ${next}`);

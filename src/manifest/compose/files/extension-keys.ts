@@ -20,7 +20,7 @@ import { volumeRows } from "../../tables/volume-fields.ts";
 const prefix = "x-muster-";
 /** Names that work both as `x-muster-NAME` and as `x-NAME`. New keys get only the long form. */
 const shortNames = ["api", "hosts", "programs"];
-const names = [
+const serviceNames = [
   ...shortNames,
   "copies",
   "failover",
@@ -34,11 +34,17 @@ const names = [
   "warm",
   "write-through",
 ];
+const names = [...serviceNames, "multi-writer"];
 const shortKeys = shortNames.map((name) => `x-${name}`);
 const longKeys = names.map((name) => `${prefix}${name}`);
-const ownKeys = [...shortKeys, ...longKeys];
+const longServiceKeys = serviceNames.map((name) => `${prefix}${name}`);
+/** The keys of a service. */
+export const ownKeys = [...shortKeys, ...longServiceKeys];
+/** The keys of a top-level volume that set the fields of a volume document. */
+export const volumeDocumentKeys = volumeRows.flatMap(({ compose }) => compose?.key ?? []);
+export const multiWriterKey = `${prefix}multi-writer`;
 /** The keys of a top-level volume. */
-export const volumeKeys = volumeRows.flatMap(({ compose }) => compose?.key ?? []);
+export const volumeKeys = [...volumeDocumentKeys, multiWriterKey];
 
 /**
  * Returns the service with long keys renamed to short ones (`x-muster-hosts` to `x-hosts`), so that later
@@ -64,6 +70,7 @@ export function withShortKeys(service: Tree, report: Report): Tree {
 export function suggestExtensionKey(key: string): string | undefined {
   const [, first = "", rest] = /^(?:x[-_.])?([^-_.]+)(?:[-_.](.+))?$/.exec(key.toLowerCase()) ?? [];
   const isPrefixed = rest !== undefined && nearest(first, ["muster"]) !== undefined;
+  if (/^(?:x[-_.])?multi[-_.]?writers?$/i.test(key)) return multiWriterKey;
   if (rest !== undefined && !isPrefixed) return undefined;
   // A key without `muster` in it may belong to another tool: `x-app` is no typo of `x-api`. Such a key
   // matches only the exact name, in singular or plural.
@@ -120,10 +127,11 @@ function noteInService(service: Tree, report: Report): void {
     noteMisplaced(value, freeFormKeys.includes(key), report);
     if (!isExtension(key) || ownKeys.includes(key)) continue;
     const suggestion = suggestExtensionKey(key);
-    if (suggestion !== undefined)
+    if (suggestion === multiWriterKey) noteIgnored(at, key, report);
+    else if (suggestion !== undefined)
       report.noteEach(at, `${describe(key)} is ignored; did you mean ${suggestion}?`);
     else if (hasPrefix(key))
-      report.noteEach(at, `${describe(key)} is ignored: Muster's keys are ${longKeys.join(", ")}`);
+      report.noteEach(at, `${describe(key)} is ignored: Muster's keys are ${longServiceKeys.join(", ")}`);
   }
 }
 
@@ -162,10 +170,11 @@ function noteMisplaced(tree: Tree, isFreeForm: boolean, report: Report): void {
 
 function noteIgnored(at: Origin, key: string, report: Report): void {
   const orVolume = volumeKeys.includes(key) ? " or a top-level volume" : "";
-  report.noteEach(
-    at,
-    `${describe(key)} is ignored here: Muster reads its x- keys only directly below a service${orVolume}`,
-  );
+  const rule =
+    suggestExtensionKey(key) === multiWriterKey
+      ? `${multiWriterKey} only directly below a top-level volume`
+      : `its x- keys only directly below a service${orVolume}`;
+  report.noteEach(at, `${describe(key)} is ignored here: Muster reads ${rule}`);
 }
 
 function hasPrefix(key: string): boolean {

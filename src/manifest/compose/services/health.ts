@@ -3,9 +3,12 @@
  * container, so Muster only stops sending it connections.
  */
 import { probeOf } from "../../../model/container/health-check.ts";
+import type { Probes } from "../../../model/container/probe.ts";
+import { readyWithinMsDefault } from "../../../model/deployment/update-policy.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { describe } from "../../validation/check.ts";
 import { writtenProbe } from "../../schemas/probe-schema.ts";
+import { durationMsMax } from "../../values/fields.ts";
 import { durationMsOf } from "../amounts.ts";
 import type { DraftValue } from "./draft.ts";
 import { expectFlag, expectMap, expectText, expectTexts } from "../files/expect.ts";
@@ -23,11 +26,11 @@ export function readinessOf(service: MapTree, report: Report): DraftValue | unde
   if (expectFlag(memberOf(map, "disable"), report) === true) return undefined;
   const test = memberOf(map, "test");
   if (test === undefined || test.kind === "nothing") {
-    const [first] = [...map.entries].filter(([key]) => key !== "test" && key !== "disable");
+    const [first] = [...map.entries].filter(([key]) => !["test", "disable", "start_period"].includes(key));
     if (first === undefined) return ofImage;
     report.note(
       first[1].key,
-      "these options are ignored without test: the image's health check uses the image's settings",
+      "without test, only start_period applies: the image's health check uses the image's settings",
     );
     return ofImage;
   }
@@ -36,15 +39,36 @@ export function readinessOf(service: MapTree, report: Report): DraftValue | unde
   const intervalMs = durationOf(map, "interval", report);
   const timeoutMs = durationOf(map, "timeout", report);
   const retries = retriesOf(map, report);
-  // Muster does not use these two values, but still reports invalid ones.
-  durationOf(map, "start_period", report);
-  durationOf(map, "start_interval", report);
+  const startInterval = memberOf(map, "start_interval");
+  if (startInterval !== undefined && durationOf(map, "start_interval", report) !== undefined)
+    report.note(
+      startInterval.at,
+      "start_interval is ignored: a container that is not healthy is checked every 1 to 5 s, or at its interval if that is shorter",
+    );
   const probe = probeOf({
     command,
     ...omitUndefined({ intervalMs, timeoutMs }),
   });
   const value = { ...writtenProbe(probe), ...(retries === "0" ? {} : { failureThreshold: retries }) };
   return { value, from: map };
+}
+
+/**
+ * Returns how long a new replica may take to become healthy, or undefined for Muster's default. Docker gives up
+ * on a container after `start_period` and then `retries` failed checks, and Muster must not give up earlier.
+ */
+export function readyWithinMsOf(
+  service: MapTree,
+  { readiness, asksImage }: Probes,
+  report: Report,
+): number | undefined {
+  const map = memberOf(service, "healthcheck");
+  if (map?.kind !== "map") return undefined;
+  const startPeriodMs = durationOf(map, "start_period", report) ?? 0;
+  if (readiness === undefined && asksImage === undefined) return undefined;
+  const retriesMs = readiness === undefined ? 0 : readiness.failureThreshold * readiness.periodMs;
+  const readyWithinMs = Math.min(startPeriodMs + Math.max(readyWithinMsDefault, retriesMs), durationMsMax);
+  return readyWithinMs === readyWithinMsDefault ? undefined : readyWithinMs;
 }
 
 /** Returns the check's command, or undefined if it is disabled or invalid. */

@@ -1,4 +1,5 @@
 /** The inputs and collectors that all the functions that translate a Compose service share. */
+import type { DeploymentName } from "../../../model/ids.ts";
 import type { MissingPath } from "../volumes/inline-files.ts";
 import type { Project } from "../files/project.ts";
 import type { Report } from "../files/report.ts";
@@ -24,6 +25,8 @@ export interface ServiceContext {
   /** Collects the bind mount sources that do not exist, by path. */
   readonly missing: Map<string, MissingPath>;
   readonly namespace: string;
+  /** Collects `Composed.downtimeAdvice`. */
+  readonly downtimeAdvice: Map<DeploymentName, string>;
   /** Collects the images to build, by deployment name. Undefined if the caller builds no images. */
   readonly builds: Map<string, ImageBuild> | undefined;
 }

@@ -20,6 +20,11 @@ const databases: ReadonlyMap<string, string> = new Map([
   ["postgres", "/var/lib/postgresql"],
 ]);
 
+/** Returns the data directory of a well-known database image, or undefined for any other image. */
+export function databaseDirectoryOf(image: string): string | undefined {
+  return databases.get(/([^/:@]+)(?::[^/]*)?(?:@.*)?$/.exec(image)?.[1] ?? "");
+}
+
 /**
  * Returns the volume to add. Returns an empty list if a mount already covers the data directory or lies
  * inside it.
@@ -28,8 +33,7 @@ export function anonymousVolumes(
   image: TextTree | undefined,
   mounts: readonly DraftValue[],
 ): readonly DraftValue[] {
-  const name = /([^/:@]+)(?::[^/]*)?(?:@.*)?$/.exec(image?.value ?? "")?.[1] ?? "";
-  const place = databases.get(name);
+  const place = databaseDirectoryOf(image?.value ?? "");
   if (image === undefined || place === undefined) return [];
   const isKept = mounts.some(({ value }) => {
     const target = typeof value === "object" && "target" in value ? String(value["target"]) : "";

@@ -3,7 +3,7 @@ import { labelOf } from "../../../model/deployment/dns-label.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { volumeRows } from "../../tables/volume-fields.ts";
 import { volumeSpecOf } from "../../volume-document.ts";
-import { volumeKeys } from "../files/extension-keys.ts";
+import { volumeDocumentKeys } from "../files/extension-keys.ts";
 import type { Project } from "../files/project.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf } from "../files/tree.ts";
@@ -35,7 +35,7 @@ export function declaredVolumesOf(
   );
   const holders: DeploymentSpec[] = [];
   for (const [written, { key, value }] of entries) {
-    if (value.kind !== "map" || !volumeKeys.some((one) => value.entries.has(one))) continue;
+    if (value.kind !== "map" || !volumeDocumentKeys.some((one) => value.entries.has(one))) continue;
     const name = volumeNameOf(written);
     const owner = replicatingServiceOf(name, specs);
     if (owner !== undefined) {

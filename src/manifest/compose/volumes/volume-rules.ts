@@ -127,6 +127,11 @@ function checkVolume(volume: Tree | undefined, report: Report): void {
     );
 }
 
+/** Returns the distinct named volumes that a service mounts. */
+export function namedVolumesIn(service: Tree): readonly string[] {
+  return [...new Set(volumesOf(service).map(([name]) => name))];
+}
+
 /** Returns the named volumes that a service mounts, each with its source position. */
 function volumesOf(service: Tree): readonly (readonly [name: string, from: Tree])[] {
   const volumes = memberOf(service, "volumes");

@@ -12,7 +12,7 @@ export function awaitedJobOf(
   all: readonly DeploymentSpec[],
 ): DeploymentSpec | undefined {
   if (spec.job !== undefined || spec.template.copies !== undefined) return undefined;
-  if (!all.some(({ after }) => after?.[deploymentName(spec)] === "ended")) return undefined;
+  if (!isAwaitedToEnd(spec, all)) return undefined;
   const { restartLimit, ...template } = spec.template;
   const allowed = restartLimit === undefined ? jobDefaults.tries : restartLimit + 1;
   const tries = template.restart === "never" ? 1 : Math.min(allowed, triesMax);
@@ -24,4 +24,8 @@ export function awaitedJobOf(
     job: { ...jobDefaults, tries, completions, parallel: Math.min(completions, parallelMax) },
   };
   return jobConflicts(job).length === 0 ? job : undefined;
+}
+
+export function isAwaitedToEnd(spec: DeploymentSpec, all: readonly DeploymentSpec[]): boolean {
+  return all.some(({ after }) => after?.[deploymentName(spec)] === "ended");
 }

@@ -1,9 +1,7 @@
 /** Translates Swarm's `update_config` into the rolling update policy. */
 import { formatDuration } from "../../../../format/duration.ts";
-import { replicasMax, type DeploymentSpec } from "../../../../model/deployment/spec.ts";
-import { allVolumeMountsOf } from "../../../../model/deployment/template.ts";
+import { replicasMax } from "../../../../model/deployment/spec.ts";
 import { describe } from "../../../validation/check.ts";
-import { canonicalUpdate, orderConflict } from "../../../schemas/update-schema.ts";
 import { durationMsOf } from "../../amounts.ts";
 import type { Draft, DraftValue } from "../draft.ts";
 import { expectMap, expectText } from "../../files/expect.ts";
@@ -63,7 +61,7 @@ function durationOf(
 function setOrder(order: TextTree | undefined, fields: Map<string, DraftValue>, report: Report): void {
   if (order === undefined) return;
   if (order.value === "stop-first") fields.set("order", { value: order.value, from: order });
-  // `withStartFirst` handles start-first, because it needs the whole spec.
+  // derived-update.ts handles start-first, because it needs the whole spec.
   else if (order.value !== "start-first") report.refuse(order.at, "expected start-first or stop-first");
 }
 
@@ -77,25 +75,4 @@ function setFailureAction(
   else if (action.value === "continue")
     report.note(action.at, "continue is treated as rollback: a failed version is not rolled out further");
   else report.refuse(action.at, "expected rollback, pause or continue");
-}
-
-/**
- * Applies `order: start-first` if the service requests it and it is safe. Otherwise warns, with the reason.
- *
- * `docker compose` ignores the order, so files often set it for all services, including databases. Two
- * instances of a database must never run on the same data.
- */
-export function withStartFirst(spec: DeploymentSpec, service: MapTree, report: Report): DeploymentSpec {
-  const order = memberOf(memberOf(memberOf(service, "deploy"), "update_config"), "order");
-  if (order?.kind !== "text" || order.value !== "start-first" || spec.job !== undefined) return spec;
-  const candidate = { ...spec, ...canonicalUpdate({ ...spec.update, order: order.value }) };
-  const written = allVolumeMountsOf(spec.template).find(({ readOnly }) => !readOnly);
-  const why =
-    orderConflict(candidate, spec.template) ??
-    (written === undefined || spec.replicas > 1
-      ? undefined
-      : `cannot be start-first: it is the only writer of ${written.volume}, like a database; if two writers are safe, set replicas: 2, or use a manifest with this order`);
-  if (why === undefined) return candidate;
-  report.note(order.at, `the old replica of ${spec.name} stops first, because its order ${why}`);
-  return spec;
 }
