@@ -118,11 +118,14 @@ function pendingChanges(
       const view = views.get(deploymentName(spec)) ?? (await activeView(client, spec));
       // The write reports a spec that is refused.
       const sealed = (view && (await asDeclared(client, spec).catch(ignoreRefusal))) ?? spec;
-      const isChanged = sequence.runsAgain(spec) || changeOf(sealed, view, tagsOf(spec)).action !== "none";
-      return {
-        deployments: isChanged ? [{ name: spec.name, before: view && deploymentBefore(view, sealed) }] : [],
-        objects: [],
+      const { action, fields } = changeOf(sealed, view, tagsOf(spec));
+      const entry = {
+        name: spec.name,
+        ...(view === undefined ? { isCreated: true } : { before: deploymentBefore(view, sealed) }),
+        ...((view === undefined || isOtherVersion(sealed, view, tagsOf(spec))) && { isNewVersion: true }),
+        fields: fields.map(({ path }) => path),
       };
+      return { deployments: sequence.runsAgain(spec) || action !== "none" ? [entry] : [], objects: [] };
     },
   }));
   const pruned = (isPruning ? left : []).map((view) => ({

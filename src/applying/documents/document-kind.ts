@@ -9,7 +9,7 @@ import type { Declared } from "../declared.ts";
 import type { Kind } from "../kind.ts";
 import { findOrphanDocuments } from "./orphans.ts";
 import type { DocumentChange, DocumentWrite } from "../changes.ts";
-import { objectBefore } from "../releases/before.ts";
+import { changedObject } from "../releases/before.ts";
 
 export const documentKind: Kind<"document"> = {
   async plan(client, declared, { prune }) {
@@ -35,10 +35,17 @@ export const documentKind: Kind<"document"> = {
       pending: [...changed, ...(prune === true ? left : [])].map((spec) => ({
         spec,
         async read() {
-          const { before } = declared.resolved?.documents.get(deploymentName(spec)) ?? {
+          const { before, fields } = declared.resolved?.documents.get(deploymentName(spec)) ?? {
+            fields: undefined,
             before: await client.documents.get(spec),
           };
-          return { deployments: [], objects: [{ name: spec.name, before: objectBefore(before) }] };
+          const entry = changedObject(
+            spec.name,
+            before,
+            fields?.map(({ path }) => path),
+          );
+          const isPruned = left.some((one) => one === spec);
+          return { deployments: [], objects: [{ ...entry, ...(isPruned && { isPruned }) }] };
         },
       })),
       refusals: [],

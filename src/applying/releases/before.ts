@@ -41,8 +41,18 @@ export function deploymentBefore(view: DeploymentView, spec: DeploymentSpec | un
   };
 }
 
-export function objectBefore(document: Document | undefined): ChangedObject["before"] {
-  if (document === undefined) return undefined;
+/** Returns the entry of an object that is about to change. `document` is undefined if the object is new. */
+export function changedObject(
+  name: string,
+  document: Document | undefined,
+  fields?: string[],
+): ChangedObject {
+  return document === undefined
+    ? { name, isCreated: true }
+    : { name, before: { ...objectBefore(document), fields } };
+}
+
+function objectBefore(document: Document): ChangedObject["before"] {
   const { content, secret, application, byEditor, alias } = document;
   return secret === true || Buffer.byteLength(content) > objectBytesMax
     ? {}

@@ -6,10 +6,12 @@ import {
   releasesPrefix,
   type ApplicationKey,
   type Release,
+  type ReleaseChange,
 } from "../../model/deployment/release.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import { expectedVersions, readProgress } from "./progress.ts";
-import { readHistory, undoneBy, type History } from "./stored.ts";
+import { readHistory, undoneBy, type ChangedDeployment, type History } from "./stored.ts";
 import type { Key } from "../declared.ts";
 
 /** How long an unavailable history may delay a command that also works without it. */
@@ -31,8 +33,31 @@ export async function readReleases(client: MusterClient, key: ApplicationKey): P
       ...release,
       undoneBy: undoneBy(history, release),
       changed: [...deployments, ...objects].map(({ name }) => name),
+      changes: [...deployments, ...objects.map((one) => ({ ...one, fields: one.before?.fields }))].map(
+        changeOf,
+      ),
     }),
   );
+}
+
+function changeOf(entry: Omit<ChangedDeployment, "before">): ReleaseChange {
+  const { name, isCreated, isPruned, isNewVersion, templateHash, fields = [] } = entry;
+  const action = isPruned === true ? "delete" : isCreated === true ? "create" : "change";
+  return {
+    name,
+    action,
+    fields: action === "change" ? fields : [],
+    ...(isNewVersion === true && { templateHash }),
+  };
+}
+
+/** Returns the releases of a deployment's application, or none if they are unavailable. */
+export async function releasesOfDeployment(
+  client: MusterClient,
+  { namespace, application }: DeploymentSpec,
+): Promise<readonly Release[]> {
+  if (application === undefined) return [];
+  return readReleases(client.withTimeout(historyTimeoutMs), { namespace, application }).catch(() => []);
 }
 
 /** `apply` may exit before its rollout ends, so the outcome of the last release comes from its deployments. */

@@ -11,11 +11,15 @@ import { hasCode, ProblemError } from "../../model/problems/problem.ts";
 const releasesMax = 10;
 /** Older releases are dropped to stay below this size. */
 const historyBytesMax = 512 * 1024;
+/** The names of changed fields have their own limit, so that they never displace a release that an undo needs. */
+const fieldBytesMax = 128 * 1024;
 const attemptsMax = 8;
 
 const text = v.optional(v.string());
 const flag = v.optional(v.boolean());
 const count = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+/** The paths of changed fields, without values. Muster 0.4.0 ignores them, and drops them when it writes. */
+const fields = v.optional(v.array(v.string()));
 const pin = v.looseObject({ image: v.string(), digest: v.string(), origin: v.picklist(pinOrigins) });
 
 /** The agent validates `settings` and the templates when an undo declares them. */
@@ -55,17 +59,31 @@ const releaseSchema = v.object({
     v.object({
       name: v.string(),
       templateHash: text,
+      isCreated: flag,
       isPruned: flag,
+      isNewVersion: flag,
+      fields,
       expires: flag,
       before: v.optional(beforeSchema),
     }),
   ),
-  /** Kubernetes objects. The content of a Secret or of a very large object is not stored. */
+  /**
+   * Kubernetes objects. The content of a Secret or of a very large object is not stored. `fields` is in `before`,
+   * because viewers may not read objects.
+   */
   objects: v.array(
     v.object({
       name: v.string(),
+      isCreated: flag,
+      isPruned: flag,
       before: v.optional(
-        v.object({ content: text, application: text, alias: text, byEditor: v.optional(v.literal(true)) }),
+        v.object({
+          content: text,
+          application: text,
+          alias: text,
+          byEditor: v.optional(v.literal(true)),
+          fields,
+        }),
       ),
     }),
   ),
@@ -106,7 +124,7 @@ export async function updateHistory(
 ): Promise<History> {
   for (let attempt = 1; ; attempt++) {
     const { key, history, etag } = await readHistory(client, application);
-    const releases = trimmed(await change(history));
+    const releases = withinFieldLimit(trimmed(await change(history)));
     if (Bun.deepEquals(releases, history)) return history;
     try {
       const condition = { ifMatch: etag, createOnly: etag === undefined };
@@ -147,7 +165,7 @@ export function defaultTarget(history: History): number {
 /** Drops the oldest releases. If the oldest is the target of an undo, merges the two that follow it instead. */
 function trimmed(history: History): History {
   const [first, second, third, ...rest] = history;
-  const isTooLarge = Buffer.byteLength(JSON.stringify(history)) > historyBytesMax;
+  const isTooLarge = bytesOf(history.map(withoutFields)) > historyBytesMax;
   if (first === undefined || second === undefined || (history.length <= releasesMax && !isTooLarge))
     return history;
   if (first.number < defaultTarget(history)) return trimmed(history.slice(1));
@@ -158,6 +176,34 @@ function trimmed(history: History): History {
     { ...third, ...combined([second, third]), byEditor: second.byEditor ?? third.byEditor },
     ...rest,
   ]);
+}
+
+/** Drops the names of changed fields from the oldest releases, until the remaining names fit. */
+function withinFieldLimit(history: History): History {
+  let bytes = 0;
+  return history
+    .toReversed()
+    .map((one) => {
+      const bare = withoutFields(one);
+      bytes += bytesOf(one) - bytesOf(bare);
+      return bytes > fieldBytesMax ? bare : one;
+    })
+    .toReversed();
+}
+
+function withoutFields(release: StoredRelease): StoredRelease {
+  return {
+    ...release,
+    deployments: release.deployments.map((one) => ({ ...one, fields: undefined })),
+    objects: release.objects.map((one) => ({
+      ...one,
+      before: one.before && { ...one.before, fields: undefined },
+    })),
+  };
+}
+
+function bytesOf(value: unknown): number {
+  return Buffer.byteLength(JSON.stringify(value));
 }
 
 export async function updateRelease(
@@ -176,12 +222,16 @@ export type Changes = Pick<StoredRelease, "deployments" | "objects">;
 export function combined(all: readonly Changes[]): Changes {
   const deployments = new Map<string, ChangedDeployment>();
   for (const later of all.flatMap((one) => one.deployments)) {
-    const { before } = deployments.get(later.name) ?? later;
+    const earlier = deployments.get(later.name) ?? later;
+    const { before } = earlier;
     const isSameTemplate =
       baseHash(later.before?.templateHash ?? "") === baseHash(before?.templateHash ?? "");
     const settings = { ...later.before?.settings, ...before?.settings };
     deployments.set(later.name, {
       ...later,
+      isCreated: earlier.isCreated,
+      isNewVersion: earlier.isNewVersion ?? later.isNewVersion,
+      fields: mergedFields([earlier, later]),
       before: before && { ...(isSameTemplate && later.before), ...before, settings },
     });
   }
@@ -191,6 +241,19 @@ export function combined(all: readonly Changes[]): Changes {
   );
   return {
     deployments: [...deployments.values()],
-    objects: [...objects.values()].flatMap((same) => same.slice(0, 1)),
+    objects: [...objects.values()].flatMap((same) =>
+      same.slice(0, 1).map((first) => ({
+        ...first,
+        isPruned: same.at(-1)?.isPruned,
+        before: first.before && { ...first.before, fields: mergedFields(same.map(({ before }) => before)) },
+      })),
+    ),
   };
+}
+
+export function mergedFields(
+  all: readonly ({ readonly fields?: readonly string[] | undefined } | undefined)[],
+): string[] | undefined {
+  const paths = [...new Set(all.flatMap((one) => one?.fields ?? []))];
+  return paths.length === 0 ? undefined : paths;
 }

@@ -10,10 +10,18 @@ import { ignoreRefusal, ProblemError, withNext } from "../../model/problems/prob
 import { named } from "../batch-writes.ts";
 import type { Key } from "../declared.ts";
 import { reconcileNamespaces } from "../resolved.ts";
-import { deploymentBefore, objectBefore, withSettings } from "./before.ts";
+import { changedObject, deploymentBefore, withSettings } from "./before.ts";
 import { withCurrentOutcome } from "./history.ts";
+import { undoneFields } from "./undo-fields.ts";
 import { withMoreChanges, withRelease } from "./recorder.ts";
-import { combined, updateHistory, updateRelease, type ChangedDeployment, type Changes } from "./stored.ts";
+import {
+  combined,
+  mergedFields,
+  updateHistory,
+  updateRelease,
+  type ChangedDeployment,
+  type Changes,
+} from "./stored.ts";
 import { prepareUndo, rangeOf, type Prepared, type UndoOptions } from "./undo-plan.ts";
 import { restoredSpec, type Decision } from "./undo-steps.ts";
 import type { DeploymentView } from "../../model/views.ts";
@@ -99,11 +107,20 @@ export async function undoRelease(
     ...(await reconcileNamespaces(client, isKubernetes ? [namespace] : [])),
   ];
   const stuck = plan.kept.find(({ isBlocked }) => isBlocked);
-  if (refusals.length === 0)
-    await updateRelease(client, { ...key, number }, () => ({
+  const fields = await undoneFields(client, prepared);
+  await updateRelease(client, { ...key, number }, (release) => ({
+    deployments: release.deployments.map((one) => ({
+      ...one,
+      fields: mergedFields([one, { fields: fields.get(one.name) }]),
+    })),
+    ...(refusals.length === 0 && {
       outcome: stuck === undefined ? "in-progress" : "failed",
       cause: stuck && `${stuck.name} was not undone`,
-    }));
+    }),
+  })).catch((error: unknown) => {
+    // The refusals matter more than the names of the fields.
+    if (refusals.length === 0) throw error;
+  });
   return { plan, number, refusals };
 }
 
@@ -140,9 +157,13 @@ async function record(
       name,
       // With the expected version, the history shows when GitOps or another request has replaced the undo.
       templateHash: decision.version === undefined ? undefined : before?.templateHash,
+      ...(view === undefined && { isCreated: true }),
       before: view && deploymentBefore(view, restoredSpec(view.spec, decision)),
     })),
-    objects: objects.filter(hasStep).map(({ name, current }) => ({ name, before: objectBefore(current) })),
+    objects: objects.filter(hasStep).map(({ name, before, current }) => ({
+      ...changedObject(name, current, before?.fields),
+      ...(before === undefined && { isPruned: true }),
+    })),
   };
   const recorded = await updateHistory(client, plan, async (stored) => {
     rangeOf(plan, stored, plan);
@@ -171,7 +192,7 @@ function stepsOf({ deployments, objects }: Prepared, moves: readonly HostMove[])
     if (view?.heldUpdate !== undefined) add(name, (client) => declare(client, view, {}));
   for (const { name, before, current, decision } of objects) {
     if (decision.text === undefined) continue;
-    const { content, ...rest } = before ?? {};
+    const { content, fields: _fields, ...rest } = before ?? {};
     const condition = { ifMatch: current?.etag, createOnly: current === undefined };
     add(name, ({ documents }, key) =>
       content === undefined

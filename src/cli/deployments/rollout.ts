@@ -1,6 +1,8 @@
 /** `muster rollout`: shows, pauses, resumes and rolls back the updates of a deployment or application. */
 import type { RolloutChange } from "../../api/deployments.ts";
 import type { WriteResponse } from "../../api/writes.ts";
+import { releasesOfDeployment } from "../../applying/releases/history.ts";
+import { releaseOfVersion } from "../../model/deployment/release.ts";
 import { returnedValueNotes } from "../../format/rollback-notes.ts";
 import { pinFor, pinsField, shortDigest, type Pin } from "../../model/images/pin.ts";
 import { isReadyOrDone } from "../../model/cohort/promise.ts";
@@ -52,7 +54,7 @@ export function registerRollout(program: Program, context: CliContext): void {
     .command("status")
     .description("show the progress of the current rollout, the replicas it waits for, and failures")
     .argument(...nameArgument)
-    .action((name, _options, command) => showRollout(context, name, command.optsWithGlobals(), formatStatus));
+    .action((name, _options, command) => showStatus(context, name, command.optsWithGlobals()));
   rollout
     .command("history")
     .description("list the versions of a deployment, or the releases of an application")
@@ -67,7 +69,7 @@ export function registerRollout(program: Program, context: CliContext): void {
         explicitNamespace: explicitNamespace(command, flags, context),
       });
       if (typeof target !== "string") return showReleases(context, client, target, flags);
-      return showRollout(context, target, flags, formatHistory, failedVersions);
+      return showHistory(context, target, flags);
     });
   rollout
     .command("undo")
@@ -124,20 +126,45 @@ export function registerRollout(program: Program, context: CliContext): void {
     );
 }
 
-async function showRollout(
-  context: CliContext,
-  name: string,
-  flags: Parameters<typeof connect>[0] & { readonly namespace: string; readonly json?: true },
-  format: (view: DeploymentView, rollout: RolloutView) => string,
-  failed?: (rollout: RolloutView) => readonly number[],
-): Promise<void> {
+type ShowFlags = Parameters<typeof connect>[0] & { readonly namespace: string; readonly json?: true };
+
+async function readRollout(context: CliContext, name: string, flags: ShowFlags) {
   const client = connect(flags, context);
   const view = await client.inspect(deploymentTarget(name, flags.namespace));
-  const known = view.rollout;
-  if (known === undefined) throw unknownRollout(view);
-  const text =
-    flags.json === true ? "" : await formatFailedVersionOutput(context, client, view, failed?.(known));
-  await show(context, flags, known, () => format(view, known) + text);
+  if (view.rollout === undefined) throw unknownRollout(view);
+  return { client, view, rollout: view.rollout };
+}
+
+async function showStatus(context: CliContext, name: string, flags: ShowFlags): Promise<void> {
+  const { client, view, rollout } = await readRollout(context, name, flags);
+  const output = flags.json === true ? "" : await formatFailedVersionOutput(context, client, view, undefined);
+  await show(context, flags, rollout, () => formatStatus(view, rollout) + output);
+}
+
+async function showHistory(context: CliContext, name: string, flags: ShowFlags): Promise<void> {
+  const { client, view, rollout } = await readRollout(context, name, flags);
+  const output =
+    flags.json === true
+      ? ""
+      : await formatFailedVersionOutput(context, client, view, failedVersions(rollout));
+  const releases = await releasesOfDeployment(client, view.spec);
+  const changes = [...rollout.former, { ...rollout, templateHash: view.templateHash }]
+    .toSorted((a, b) => a.version - b.version)
+    .flatMap(({ version, templateHash }) => {
+      const found = releaseOfVersion(releases, view.name, templateHash);
+      return found === undefined
+        ? []
+        : { version, release: found.release.number, fields: found.change.fields };
+    });
+  const lines = changes
+    .filter(({ fields }) => fields.length > 0)
+    .map(
+      ({ version, release, fields }) =>
+        `version ${version} is from release ${release}, which changed ${fields.join(", ")}\n`,
+    );
+  await show(context, flags, { ...rollout, changes }, () =>
+    [...lines, lines.length === 0 ? "" : "\n", formatHistory(view, rollout), output].join(""),
+  );
 }
 
 async function changeRollout(

@@ -33,6 +33,18 @@ export interface Release {
   readonly undoneBy?: number | undefined;
   /** The names of the deployments and Kubernetes objects that the release changed. */
   readonly changed: readonly string[];
+  /** One entry for each name in `changed`. */
+  readonly changes: readonly ReleaseChange[];
+}
+
+export interface ReleaseChange {
+  readonly name: string;
+  /** Muster 0.4.0 records a creation as `change`. */
+  readonly action: "create" | "change" | "delete";
+  /** The paths that `plan` prints, without values. Empty if none are recorded, and for a viewer of an object. */
+  readonly fields: readonly string[];
+  /** Set if the release gave the deployment another version. */
+  readonly templateHash?: string | undefined;
 }
 
 export interface UndoPlan extends ApplicationKey {
@@ -48,6 +60,14 @@ export interface UndoPlan extends ApplicationKey {
     readonly isBlocked: boolean;
     readonly hasUnnamedData?: true | undefined;
   }[];
+}
+
+/** Returns the last release that declared a version's template, not counting undos, with its change. */
+export function releaseOfVersion(releases: readonly Release[], name: string, templateHash: string) {
+  return releases
+    .filter(({ undoTo }) => undoTo === undefined)
+    .flatMap((release) => release.changes.map((change) => ({ release, change })))
+    .findLast(({ change }) => change.name === name && change.templateHash === templateHash);
 }
 
 /** No Kubernetes object has a document with this prefix. */

@@ -1,19 +1,22 @@
 /** The texts about releases that both dashboards show. The texts are not sanitized. */
-import { formatCommit } from "../../../format/releases.ts";
-import { shortList } from "../../../model/short-list.ts";
+import { formatChanges, formatCommit } from "../../../format/releases.ts";
 import type { Release, UndoPlan } from "../../../model/deployment/release.ts";
 import type { SelfView } from "../../../model/permissions/caller.ts";
 
 /** The watch does not include releases, so an open history is polled. */
 export const releasesEveryMs = 3_000;
 
+/** `muster rollout history` prints all names. */
+const namesMax = 12;
+
 export const noReleasesText =
   "No release is recorded yet. The next apply that changes the application records one.";
 
-export function formatReleaseDetails({ commit, changed }: Release): readonly string[] {
+export function formatReleaseDetails(release: Release): readonly string[] {
+  const { commit } = release;
   return [
     ...(commit === undefined ? [] : [`commit ${formatCommit(commit)} ${commit.subject ?? ""}`]),
-    ...(changed.length === 0 ? [] : [`changed ${shortList(changed, 8)}`]),
+    ...formatChanges(release, namesMax),
   ];
 }
 

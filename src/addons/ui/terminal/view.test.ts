@@ -645,6 +645,7 @@ function releasesPage(more: Partial<Fleet> = {}): Harness {
     author: "bob",
     outcome: "succeeded" as const,
     changed: ["web"],
+    changes: [{ name: "web", action: "change" as const, fields: ["env.POOL_SIZE"] }],
     commit: { id: "abcdef012", subject: hostile },
   }));
   const { releases } = harness.state;
@@ -655,7 +656,7 @@ function releasesPage(more: Partial<Fleet> = {}): Harness {
 test("a viewer can read every release, and only an editor can ask for the plan of an undo", () => {
   const viewer = releasesPage({ self: { caller: "eve", role: "viewer", node: "n1" } });
   expect(viewer.press("G", "u").text).toMatch(
-    /› 1 .*bob +abcdef0[^]*changed web[^]*requires the editor role/,
+    /› 1 .*bob +abcdef0[^]*changed web: env.POOL_SIZE[^]*requires the editor role/,
   );
   expect(viewer.press("enter").effects).toEqual([]);
   expect(releasesPage().press("u", "y", "down", "enter").effects).toMatchObject([

@@ -7,7 +7,7 @@ import { CommandFailure } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { WaitOptions } from "../../../client/waiting/wait.ts";
 import { formatAge } from "../../../format/duration.ts";
-import { formatCommit, formatOutcome, releaseCommand } from "../../../format/releases.ts";
+import { formatChanges, formatCommit, formatOutcome, releaseCommand } from "../../../format/releases.ts";
 import { formatName, formatSubject } from "../../../format/volume-names.ts";
 import type { ApplicationKey, UndoPlan } from "../../../model/deployment/release.ts";
 import { shortList } from "../../../model/short-list.ts";
@@ -42,8 +42,14 @@ export async function showReleases(
     shortList(one.changed.map(formatName), 4) || "-",
     formatOutcome(one),
   ]);
+  // The table is enough for a record that has only names.
+  const details = releases
+    .filter(({ changes }) => changes.some(({ action, fields }) => action !== "change" || fields.length > 0))
+    .flatMap((one) => formatChanges(one).map((line) => `release ${one.number} ${line}\n`));
+  const table = formatTable(["RELEASE", "APPLIED", "BY", "COMMIT", "CHANGED", "OUTCOME"], rows);
+  // The table comes last, so that the last line is the newest release.
   await show(context, flags, releases, () =>
-    formatTable(["RELEASE", "APPLIED", "BY", "COMMIT", "CHANGED", "OUTCOME"], rows),
+    details.length === 0 ? table : `${details.join("")}\n${table}`,
   );
 }
 

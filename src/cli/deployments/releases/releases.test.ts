@@ -199,7 +199,12 @@ test("a viewer reads the history without earlier states, and cannot undo", async
   for (const value of ["private", "other"])
     await run(apply, object("ConfigMap", "app", `data: {A: ${value}}`));
   const viewer = userAt(node, { name: "viewer", role: "viewer" });
-  expect(await readReleases(viewer.client, shop)).toEqual(await readReleases(client, shop));
+  const [first, second] = await readReleases(client, shop);
+  expect(second?.changes).toEqual([{ name: "ConfigMap.app", action: "change", fields: ["data.A"] }]);
+  expect<unknown>(await readReleases(viewer.client, shop)).toEqual([
+    first,
+    { ...second, changes: [{ name: "ConfigMap.app", action: "change", fields: [] }] },
+  ]);
   expect((await viewer.client.documents.get(historyKey))?.content).not.toContain("private");
   expect((await viewer.muster(undo)).errors).toContain("requires the editor role");
   await viewer.close();

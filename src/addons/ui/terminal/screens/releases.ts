@@ -12,8 +12,8 @@ import type { Size } from "../screen.ts";
 import type { ReleaseUndo, State } from "../state.ts";
 import type { Sheet } from "./sheets.ts";
 
-/** The rows for the titles, and for the details of the selected release. */
-const otherRows = 7;
+/** The rows that neither the list nor the details of the selected release can use. */
+const otherRows = 4;
 
 export function releasesSheet({ releases, prompt, fleet }: State, { columns, rows }: Size): Sheet {
   if (releases === undefined) return { head: [], lines: [] };
@@ -57,15 +57,17 @@ export function releasesSheet({ releases, prompt, fleet }: State, { columns, row
       ].map((text = "") => [span(text)]),
     ),
   ]);
-  const count = Math.max(1, rows - otherRows);
+  const details = wrapped(
+    [formatOutcome(chosen), ...formatReleaseDetails(chosen)].map((text) => [span(text)]),
+  );
+  const count = Math.max(1, rows - otherRows - Math.max(3, details.length));
   const from = at - (at % count);
-  const details = [formatOutcome(chosen), ...formatReleaseDetails(chosen)];
   return {
     head: [...head, titles],
     lines: [
       ...lines.map((line, index) => (index === at ? styled(line, "chosen") : line)).slice(from, from + count),
       [],
-      ...wrapped(details.map((text) => [span(text)])),
+      ...details,
     ],
   };
 }
