@@ -59,6 +59,28 @@ test("--tail counts a replica's lines across machines", async () => {
     );
 });
 
+test("--until leaves out later lines, and --tail then counts from that time", async () => {
+  const lines = (await outputOf(`logs tails/other/0 ${since} -t`)).split("\n");
+  const until = `--until ${lines[2]?.split(" ")[0]}`;
+  expect(await outputOf(`logs tails/other/0 -t ${until}`)).toBe(`${lines[0]}\n${lines[1]}\n`);
+  expect(await outputOf(`logs tails/other/0 -t ${until} --tail 1`)).toBe(`${lines[1]}\n`);
+  expect(await node.muster(`logs web -f ${until}`)).toMatchObject({ code: 2 });
+});
+
+test("several names give each deployment's lines, with a prefix", async () => {
+  expect(await prefixesOf("web/1 tails/other")).toEqual(["web/1", expect.stringMatching(/^other\//)]);
+  expect((await node.muster("logs web nothing -f")).errors).toContain("no deployment");
+});
+
+test("--of-version finds a version from before its volume got copies", async () => {
+  const project = (keys: string): string =>
+    `name: copies\nservices: {web: {image: web, volumes: ["files:/f"]}}\nvolumes: {files: {${keys}}}`;
+  await outputOf("apply -f - --wait", project(""));
+  await outputOf("apply -f - --wait", project("x-muster-copies: 2, x-muster-storage: 128Mi"));
+  expect(await prefixesOf("copies/web --of-version 1")).toEqual(["web/0 v1"]);
+  expect(await prefixesOf(`copies/web ${since}`)).toEqual(["web/0 v1", expect.stringMatching(/ v2$/)]);
+});
+
 test("--previous of a version that never failed names the command that shows its logs", async () => {
   expect((await node.muster("logs web --previous --of-version 1")).errors).toContain(
     "logs default/web --of-version 1",

@@ -3,7 +3,7 @@ import type { DeploymentKey } from "../../api/deployments.ts";
 import { formatLogOrigin } from "../../format/log-origin.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { withoutControlChars } from "../../model/sanitize.ts";
-import { ProblemError, withNext } from "../../model/problems/problem.ts";
+import { hasCode, ProblemError, withNext } from "../../model/problems/problem.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { followLogsOfAll, readLogsOf, type SharedLogQuery } from "../../client/streams/logs-of-all.ts";
@@ -12,7 +12,9 @@ import { allOf, allOption, nameUnlessAll } from "../deployments/all-flag.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { SeveralFailures, usageFailure } from "../terminal/failure.ts";
 import { flag, parseCount } from "../terminal/flags.ts";
-import { connect, type AgentFlags, type Program } from "../root.ts";
+import { deployedFolderProject } from "../deployments/folder-project.ts";
+import { linesUntil } from "./lines-until.ts";
+import { connect, explicitNamespace, type AgentFlags, type Program } from "../root.ts";
 import { parseSince } from "./since.ts";
 import { BufferedOutput } from "../terminal/buffered-output.ts";
 import { replicaTarget } from "../terminal/target.ts";
@@ -27,12 +29,17 @@ interface LogFlags extends AgentFlags {
   readonly previous?: true;
   readonly ofVersion?: number;
   readonly run?: number;
+  readonly since?: number;
+  readonly until?: number;
+  readonly tail?: number;
+  /** More than one name was given. */
+  readonly hasSeveral?: boolean;
 }
 
 export function registerLogs(program: Program, context: CliContext): void {
   program
     .command("logs")
-    .argument("[name]", "[NAMESPACE/]NAME or [NAMESPACE/]NAME/REPLICA")
+    .argument("[name...]", "[NAMESPACE/]NAME or [NAMESPACE/]NAME/REPLICA")
     .option(...allOption)
     .option("-c, --container <name>", "container of each replica (default: the first)")
     .option("-f, --follow", "keep streaming new lines")
@@ -51,11 +58,18 @@ export function registerLogs(program: Program, context: CliContext): void {
       "show the lines since this time, also of removed replicas: a duration such as 10m, or 2026-01-31T12:00:00Z",
       flag(since),
     )
+    .option("--until <time>", "show the lines before this time, which is written as for --since", flag(since))
     .option("--tail <lines>", "show only this many of the most recent lines", flag(parseCount))
     .option("-t, --timestamps", "prefix each line with its timestamp")
-    .action(async (nameArgument, options, command) => {
+    .action(async (names, options, command) => {
       const flags = command.optsWithGlobals();
-      const name = nameUnlessAll(nameArgument, flags);
+      const name = nameUnlessAll(names[0], flags);
+      if (options.until !== undefined && options.follow === true)
+        throw usageFailure("--until cannot be used with --follow", "remove one of them");
+      if ((options.until ?? Infinity) < (options.since ?? 0))
+        throw usageFailure("--until is earlier than --since", "swap the two times");
+      if (names.length > 1 && (options.ofVersion ?? options.run) !== undefined)
+        throw usageFailure("--of-version and --run apply to one deployment", "give one name");
       if (options.ofVersion !== undefined && (options.run !== undefined || name === undefined))
         throw usageFailure(
           "--of-version selects a version of one deployment, so it cannot be used with --run or --all",
@@ -73,11 +87,63 @@ export function registerLogs(program: Program, context: CliContext): void {
         );
       const query = {
         signal: context.console.interrupted,
-        ...omitUndefined({ tail: options.tail, sinceMs: options.since }),
+        // The agent knows no end time, so `linesUntil` applies the tail.
+        ...omitUndefined(
+          options.until === undefined
+            ? { tail: options.tail, sinceMs: options.since }
+            : { sinceMs: options.since ?? 0 },
+        ),
       };
-      if (name === undefined) await showAll(context, query, flags);
-      else await showOne(context, name, { query, flags });
+      const showIn = (namespace: string): Promise<void> =>
+        name === undefined
+          ? showAll(context, query, { ...flags, namespace })
+          : showEach(context, names, { query, flags: { ...flags, namespace, hasSeveral: names.length > 1 } });
+      const hasNamespace = names.some((one) => one.replace(/\/\d+$/, "").includes("/"));
+      if (hasNamespace || explicitNamespace(command, flags, context) !== undefined)
+        return showIn(flags.namespace);
+      await showOrFallBack(context, names, flags, showIn);
     });
+}
+
+/** Uses the Compose project of the working directory if the default namespace has nothing to show. */
+async function showOrFallBack(
+  context: CliContext,
+  names: readonly string[],
+  flags: LogFlags,
+  showIn: (namespace: string) => Promise<void>,
+): Promise<void> {
+  const client = connect(flags, context);
+  const project = await deployedFolderProject(context, client, flags.namespace);
+  const isNamed = ({ name }: DeploymentKey): boolean =>
+    names.length === 0 || names.some((one) => replicaTarget(one, flags.namespace).key.name === name);
+  if (project?.listed.some(isNamed) !== true || (await client.deployments(flags.namespace)).some(isNamed))
+    return showIn(flags.namespace);
+  // The default namespace may still have the logs of a deleted deployment.
+  if (flags.since !== undefined && flags.follow !== true && names.length <= 1)
+    try {
+      return await showIn(flags.namespace);
+    } catch (error) {
+      if (!hasCode(error, "not-found")) throw error;
+    }
+  if (flags.json !== true) await context.console.writeError(project.note);
+  await showIn(project.namespace);
+}
+
+/** Shows one deployment after the other, or follows all of them until one fails. */
+async function showEach(
+  context: CliContext,
+  names: readonly string[],
+  { query, flags }: { readonly query: SharedLogQuery; readonly flags: LogFlags },
+): Promise<void> {
+  const ended = new AbortController();
+  const shared = { query: { ...query, signal: AbortSignal.any([query.signal, ended.signal]) }, flags };
+  const distinct = [...new Set(names)];
+  try {
+    if (flags.follow === true) await Promise.all(distinct.map((name) => showOne(context, name, shared)));
+    else for (const name of distinct) await showOne(context, name, shared);
+  } finally {
+    ended.abort();
+  }
 }
 
 async function showOne(
@@ -98,7 +164,7 @@ async function showOne(
   };
   const lines = connect(flags, context).logs(key, which);
   try {
-    await print(context, flags, lines, () => (replica === undefined ? key : undefined));
+    await print(context, flags, lines, () => (replica === undefined || flags.hasSeveral ? key : undefined));
   } catch (error) {
     throw withHint(error, name, flags);
   }
@@ -121,10 +187,11 @@ async function print(
   };
   let [origin, count] = ["", 0];
   try {
-    for await (const line of lines) {
+    for await (const line of flags.until === undefined ? lines : linesUntil(lines, flags.until, flags.tail)) {
       count += 1;
       const key = prefixOf(line);
-      if (flags.json === true) await output.add(`${JSON.stringify({ ...(flags.all && key), ...line })}\n`);
+      if (flags.json === true)
+        await output.add(`${JSON.stringify({ ...((flags.all ?? flags.hasSeveral) && key), ...line })}\n`);
       else if (line.isNote === true)
         await note(`${flags.all && line.name ? `${line.name}: ` : ""}${line.text}`);
       else {

@@ -49,6 +49,18 @@ export function baseHash(templateHash: string): string {
   return templateHash.split("+", 1)[0] ?? "";
 }
 
+const digestLength = 64;
+
+/** Returns the hash of an earlier version after its volumes were converted. It only has to differ from all others. */
+export function convertedHash(templateHash: string, declaration: number): string {
+  return `${declaration}${unconvertedHash(templateHash)}`;
+}
+
+/** Returns the hash that a version had before `convertedHash`. Its replicas' logs still have that hash. */
+export function unconvertedHash(templateHash: string): string {
+  return templateHash.slice(Math.max(0, baseHash(templateHash).length - digestLength));
+}
+
 export interface SpecVersion extends Omit<Reach, "aliasMaps" | "allowPorts"> {
   readonly templateHash: string;
   readonly replicas: number;

@@ -1,5 +1,4 @@
 /** Decides whether `rollout history` or `rollout undo` means a deployment or an application. */
-import { defaultComposeFiles } from "../../../applying/files.ts";
 import { readHistory } from "../../../applying/releases/stored.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { ApplicationKey } from "../../../model/deployment/release.ts";
@@ -7,7 +6,7 @@ import { hasCode, ignoreNotFound, ignoreRefusal } from "../../../model/problems/
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { deploymentTarget } from "../../terminal/target.ts";
-import { readFiles } from "../apply/file-flags.ts";
+import { folderProject } from "../folder-project.ts";
 
 interface Choice {
   readonly names: readonly string[];
@@ -41,12 +40,9 @@ export async function rolloutTarget(
   );
   if (names.length > (application === undefined && choice.all !== true ? 1 : 0)) throw usage;
   if (name === undefined) {
-    const options = { env: context.env, namespace: explicitNamespace, signal: context.console.interrupted };
-    if (defaultComposeFiles(options).length === 0) throw usage;
-    const flags = { file: [], envFile: [], profile: [], json: true, build: true } as const;
-    const spec = (await readFiles(flags, explicitNamespace, context)).composed?.specs[0];
-    if (spec?.application === undefined) throw usage;
-    return { namespace: spec.namespace, application: spec.application };
+    const project = folderProject(context);
+    if (project === undefined) throw usage;
+    return { namespace: explicitNamespace ?? project, application: project };
   }
   const key = deploymentTarget(name, choice.namespace);
   // The caller's role may exclude the default namespace.

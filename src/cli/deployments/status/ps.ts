@@ -7,7 +7,8 @@ import type { DeploymentView, NodeView } from "../../../model/views.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { diagnosisContextOf } from "../../../client/queries/diagnosis-context.ts";
 import { formatBriefProblems, formatStatus } from "../../../format/deployment-status.ts";
-import { connect, show, type Program } from "../../root.ts";
+import { deployedFolderProject } from "../folder-project.ts";
+import { connect, explicitNamespace, show, type Program } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { formatTable } from "../../terminal/table.ts";
 import { formatReason } from "../../../format/event-cause.ts";
@@ -52,9 +53,22 @@ export function registerPs(program: Program, context: CliContext): void {
     .option("--volumes", "list only the shared replicated volumes")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
-      const namespace = options.allNamespaces === true ? undefined : flags.namespace;
+      let namespace = options.allNamespaces === true ? undefined : flags.namespace;
       const client = connect(flags, context);
-      const listed = await client.deployments(namespace);
+      let listed = await client.deployments(namespace);
+      const isTable = flags.json !== true && options.volumes !== true;
+      if (
+        listed.length === 0 &&
+        isTable &&
+        namespace !== undefined &&
+        !explicitNamespace(command, flags, context)
+      ) {
+        const project = await deployedFolderProject(context, client, namespace);
+        if (project !== undefined) {
+          ({ namespace, listed } = project);
+          await context.console.writeError(project.note);
+        }
+      }
       const views = listed.map(withPlaceholders);
       const diagnosisContext = await diagnosisContextOf(client, views);
       const diagnosed = views.map((view) => withProblems(view, diagnosisContext));

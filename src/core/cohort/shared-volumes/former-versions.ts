@@ -3,7 +3,7 @@
  * would otherwise restore a mount that no node accepts.
  */
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
-import { baseHash } from "../../../model/deployment/spec-version.ts";
+import { convertedHash } from "../../../model/deployment/spec-version.ts";
 import { heldVolumesOf } from "../../../model/storage/guest.ts";
 import { sharedVolumeNamesOf, withHeldVolumes } from "../../../model/storage/held-mounts.ts";
 import type { Draft } from "../log/draft.ts";
@@ -12,8 +12,6 @@ import type { FormerVersion } from "../versions/versions.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 
 type Version = Pick<FormerVersion, "template" | "templateHash">;
-
-const digestLength = 64;
 
 /** Takes a report of the desired version. Until that version has mounted, the conversion may still fail. */
 export function convertFormerVersions(draft: Draft, report: InstanceReport): void {
@@ -52,9 +50,8 @@ function converted<T extends Version>(draft: Draft, version: T, spec: Deployment
   const replicated = new Set([...heldVolumesOf(spec.template), ...unknown]);
   const { template } = withHeldVolumes({ ...spec, template: version.template }, replicated);
   if (heldVolumesOf(template).join() === before.join()) return version;
-  // A core cannot hash, and the new hash only has to differ from all others.
-  const base = baseHash(version.templateHash);
-  const templateHash = version.templateHash.replace(base, `${specVersion}${base.slice(-digestLength)}`);
+  // A core cannot compute a digest.
+  const templateHash = convertedHash(version.templateHash, specVersion);
   addPins(draft, templateHash, draft.pins.get(version.templateHash));
   return { ...version, template, templateHash };
 }

@@ -7,7 +7,7 @@ import { withShortKeys } from "./extension-keys.ts";
 import { Loader } from "./load.ts";
 import { withoutResets } from "./merge.ts";
 import { budgetOfProject, readTrees } from "./read-tree.ts";
-import { formatUnset, type Report } from "./report.ts";
+import { formatUnset, Report } from "./report.ts";
 import { checkKeys } from "./section-keys.ts";
 import type { ComposeHost } from "./compose-host.ts";
 import { memberOf, textOf, type Entry, type Lookup, type MapTree, type Tree } from "./tree.ts";
@@ -23,6 +23,8 @@ export interface ProjectOptions {
   /** Env files to use instead of `.env`. Later files override earlier ones. */
   readonly envFiles?: readonly string[];
   readonly profiles?: readonly string[];
+  /** Returns the value of `${COMPOSE_PROJECT_NAME}`, which is the project's name by default. Called at each use. */
+  readonly nameVariable?: (name: string) => string;
 }
 
 export interface Project {
@@ -47,16 +49,14 @@ export function readProject(
   host: ComposeHost,
   report: Report,
 ): Project | undefined {
-  const [first] = files;
-  // A pipe such as `<(command)` has no project directory.
-  const isPipe = first === undefined || first.name === "-" || /^\/(dev|proc)\//.test(first.name);
-  const folder = isPipe ? host.folder : dirname(resolve(host.folder, first.name));
+  const folder = projectFolder(files, host);
   const lookup = variablesOf(folder, options, host, report);
   const budget = budgetOfProject();
   let name = "";
   // The files may use `${COMPOSE_PROJECT_NAME}`, but the name is known only after they are parsed. This
   // lookup therefore reads `name` at the time of interpolation.
-  const withName: Lookup = (variable) => (variable === "COMPOSE_PROJECT_NAME" ? name : lookup(variable));
+  const withName: Lookup = (variable) =>
+    variable === "COMPOSE_PROJECT_NAME" ? (options.nameVariable?.(name) ?? name) : lookup(variable);
   const documents = files.flatMap((file) => readTrees({ ...file, folder, lookup: withName }, budget, report));
   name = projectName(documents, folder, lookup, report);
   const merged = new Loader(host, budget, report).load(documents);
@@ -92,6 +92,22 @@ export function readProject(
   if (on.length === 0)
     report.refuse(services.at, "all services are disabled by their profiles: enable some with --profile");
   return { name, tree, services: new Map(on), known: new Set(services.entries.keys()) };
+}
+
+/** Returns the project's name without checking its services, or undefined if the files give none. */
+export function readProjectName(files: readonly ComposeFile[], host: ComposeHost): string | undefined {
+  const [folder, report] = [projectFolder(files, host), new Report()];
+  const lookup = variablesOf(folder, {}, host, new Report());
+  const budget = budgetOfProject();
+  const documents = files.flatMap((file) => readTrees({ ...file, folder, lookup }, budget, new Report()));
+  const name = projectName(documents, folder, lookup, report);
+  return report.faults.length === 0 ? name : undefined;
+}
+
+function projectFolder([first]: readonly ComposeFile[], host: ComposeHost): string {
+  // A pipe such as `<(command)` has no project directory.
+  const isPipe = first === undefined || first.name === "-" || /^\/(dev|proc)\//.test(first.name);
+  return isPipe ? host.folder : dirname(resolve(host.folder, first.name));
 }
 
 /** Returns the variable lookup. Shell variables take precedence over env files. */

@@ -2,7 +2,7 @@
 import { containerLabels } from "../../../core/supervisor/containers/container-ids.ts";
 import { logOwnerOf } from "../../../model/container/labels.ts";
 import type { LogLine } from "../../../model/container/log-line.ts";
-import { awardedHash } from "../../../model/deployment/spec-version.ts";
+import { awardedHash, unconvertedHash } from "../../../model/deployment/spec-version.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { RuntimeError, type LogReadOptions } from "../../../ports/container-runtime.ts";
 import type { ArchivedLog, LogArchive } from "../../../ports/log-archive.ts";
@@ -48,7 +48,8 @@ export async function localLogs(
       log.name === (name ?? log.name) &&
       log.replica === (replica ?? log.replica) &&
       (container === undefined ? log.isMain : log.container === container) &&
-      (templateHash === undefined || awardedHash(log.templateHash ?? "") === templateHash),
+      (templateHash === undefined ||
+        unconvertedHash(awardedHash(log.templateHash ?? "")) === unconvertedHash(templateHash)),
   );
 }
 

@@ -114,6 +114,8 @@ export class LogHistory {
       try {
         for await (const line of mergeNodes(clock, [...sources, ...others], tail)) {
           const version = versionOf(viewsByName.get(line.name), line.templateHash);
+          // The selection also matches another version that differs only in the storage of its volumes.
+          if (given.version !== undefined && (version ?? given.version) !== given.version) continue;
           yield version === undefined ? line : { ...line, version };
         }
       } catch (error) {

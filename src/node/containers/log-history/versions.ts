@@ -1,5 +1,5 @@
 /** Maps between template hashes, which are stored with logs, and the version numbers that users see. */
-import { awardedHash } from "../../../model/deployment/spec-version.ts";
+import { awardedHash, unconvertedHash } from "../../../model/deployment/spec-version.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { advise, briefly } from "../../../model/problems/advice-text.ts";
@@ -11,7 +11,11 @@ function versionsOf({ rollout, templateHash }: DeploymentView) {
 }
 
 export function versionOf(view: DeploymentView | undefined, templateHash = ""): number | undefined {
-  return view && versionsOf(view).find((one) => one.templateHash === awardedHash(templateHash))?.version;
+  const [versions, hash] = [view === undefined ? [] : versionsOf(view), awardedHash(templateHash)];
+  const found =
+    versions.find((one) => one.templateHash === hash) ??
+    versions.find((one) => unconvertedHash(one.templateHash) === unconvertedHash(hash));
+  return found?.version;
 }
 
 export function hashOf(
@@ -19,7 +23,12 @@ export function hashOf(
   version: number | undefined,
 ): Outcome<string | undefined, Problem> {
   const found = versionsOf(view).find((one) => one.version === version);
-  if (version === undefined || found !== undefined) return ok(found?.templateHash);
+  if (version === undefined) return ok(undefined);
+  // A node of 0.4.0 compares whole hashes, and a former version most likely ran before its conversion.
+  if (found !== undefined)
+    return ok(
+      found.templateHash === view.templateHash ? found.templateHash : unconvertedHash(found.templateHash),
+    );
   const name = deploymentName(view);
   const advised = advise`${briefly({ kind: "list-versions", deployment: name })} ${name} lists the retained versions`;
   return refused({ code: "not-found", message: `${name} has no version ${version}`, ...advised });
