@@ -3,7 +3,7 @@ import { afterAll, expect, test } from "bun:test";
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { buildArchive, findBuilder, makeBuildDirectory, type Builder } from "../../src/cli/images/builder.ts";
+import { buildImage, findBuilder, makeBuildDirectory, type Builder } from "../../src/cli/images/builder.ts";
 import { mustRun } from "../e2e/binary.ts";
 import { installBuildah } from "../e2e/buildah.ts";
 import { isLong } from "../rounds.ts";
@@ -14,10 +14,10 @@ const env = { PATH: `${directory}:${process.env["PATH"]}` };
 let builds = 0;
 afterAll(() => rmSync(directory, { recursive: true }));
 
-function build(builder: Builder, architecture: string): Promise<string> {
+async function build(builder: Builder, architecture: string): Promise<string> {
   const inlineDockerfile = "FROM scratch\nCOPY file /\n";
   const settings = { architectures: [architecture], pullsBase: false, flags: [], secrets: new Map() };
-  return buildArchive(
+  const built = await buildImage(
     builder,
     { ...settings, image: "app:1", context: join(directory, "context"), inlineDockerfile },
     { architecture, folder: join(directory, String((builds += 1))) },
@@ -25,6 +25,7 @@ function build(builder: Builder, architecture: string): Promise<string> {
       console: { interrupted: new AbortController().signal, terminal: undefined, writeError: async () => {} },
     },
   );
+  return built.exportArchive();
 }
 
 /**

@@ -76,16 +76,20 @@ export function makeBuildDirectory(builder: Builder): string {
   return mkdtempSync(join(parent, "muster-build-"));
 }
 
-/**
- * Builds an image, and returns the path of its archive, which may lack the image's name. Creates `folder`,
- * which the caller must delete.
- */
-export async function buildArchive(
+export interface BuiltImage {
+  /** The builder's image ID, which is the same for the same content. */
+  readonly id: string;
+  /** Returns the path of the image's archive, which may lack the image's name. */
+  exportArchive(): Promise<string>;
+}
+
+/** Builds an image. Creates `folder`, which the caller must delete. */
+export async function buildImage(
   builder: Builder,
   build: ImageBuild,
   { architecture, folder }: { readonly architecture: string; readonly folder: string },
   { console }: { readonly console: Pick<CliContext["console"], "interrupted" | "writeError" | "terminal"> },
-): Promise<string> {
+): Promise<BuiltImage> {
   mkdirSync(folder);
   const written = (name: string, content: string | Uint8Array): string => {
     writeFileSync(join(folder, name), content, { mode: 0o600 });
@@ -169,12 +173,15 @@ export async function buildArchive(
       message: `${builder.name} built ${image} for linux/${other} instead of linux/${architecture}`,
       next: "check build.platforms and the Dockerfile's last FROM, and use BuildKit with Docker; nothing was loaded or applied",
     });
-  await console.writeError(`exporting ${image}\n`);
-  await withSteps({ context: { console }, flags: {} }, async (setStep) => {
-    setStep(`exporting ${image}`);
-    // Another build on this computer may have moved the tag.
-    if (builder.name === "docker") await run("save", `--output=${archiveName}`, id);
-    else await run("push", "--quiet", id, `docker-archive:${archiveName}:${image}`);
-  });
-  return join(folder, archiveName);
+  const exportArchive = async (): Promise<string> => {
+    await console.writeError(`exporting ${image}\n`);
+    await withSteps({ context: { console }, flags: {} }, async (setStep) => {
+      setStep(`exporting ${image}`);
+      // Another build on this computer may have moved the tag.
+      if (builder.name === "docker") await run("save", `--output=${archiveName}`, id);
+      else await run("push", "--quiet", id, `docker-archive:${archiveName}:${image}`);
+    });
+    return join(folder, archiveName);
+  };
+  return { id, exportArchive };
 }

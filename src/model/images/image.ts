@@ -58,6 +58,8 @@ export interface ImageLayer {
 
 /** The full metadata of an image. */
 export interface ImageDetails extends StoredImage {
+  /** The digest of the image's configuration, which Docker calls the image ID. A node of 0.4.0 omits it. */
+  readonly id?: string;
   /** Such as `linux/amd64`. */
   readonly platform: string;
   /** An RFC 3339 timestamp, or undefined if the image has none. */

@@ -77,6 +77,7 @@ const prune: Checked<PruneReport> = strictObject({ images: texts, bytes: count }
 
 const details: Checked<ImageDetails> = strictObject({
   ...stored,
+  id: exactOptional(string()),
   platform: string(),
   created: exactOptional(string()),
   labels: record(string(), string()),

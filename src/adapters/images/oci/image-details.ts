@@ -35,6 +35,7 @@ export async function readDetails(
   });
   const { platform, about, diffIds } = parseConfig(bytes, manifest, record.written);
   return {
+    id: manifest.config.digest,
     platform: formatPlatform(platform),
     ...about,
     layerDetails: manifest.layers.map(({ digest, size }, at) => ({

@@ -7,14 +7,28 @@ import { loadedImagesOf, loadsOfTag } from "../../../client/queries/loaded-image
 import { deploymentsIn } from "../../../model/deployment/declaration.ts";
 import { canonicalReference } from "../../../model/images/image-name.ts";
 import { taggedOf } from "../../../model/images/pin.ts";
-import { ProblemError } from "../../../model/problems/problem.ts";
-import { buildArchive, findBuilder, makeBuildDirectory, type BuilderName } from "../../images/builder.ts";
+import type { LoadedImage } from "../../../model/images/loaded-image.ts";
+import { ignoreRefusal, ProblemError } from "../../../model/problems/problem.ts";
+import {
+  buildImage,
+  findBuilder,
+  makeBuildDirectory,
+  type BuilderName,
+  type BuiltImage,
+} from "../../images/builder.ts";
 import { printLoadWarnings } from "../../images/image-archive.ts";
 import { loadArchive } from "../../images/load-archive.ts";
 import { formatImage } from "../../images/image-pull.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import type { ImageBuild } from "../../../manifest/compose/services/service-context.ts";
+
+type BuildResult = BuiltImage & { readonly image: string };
+
+interface LoadedBuild {
+  readonly image: string;
+  readonly digest: string;
+}
 
 /** Returns the digest to pin for each canonical image name. Loads nothing unless every build succeeds. */
 export async function buildImages(
@@ -40,25 +54,19 @@ export async function buildImages(
   const ownDigests = new Set<string>();
   const directory = makeBuildDirectory(builder);
   try {
-    const archives: { readonly image: string; readonly path: string }[] = [];
+    const results: BuildResult[] = [];
     for (const build of runnable)
       for (const architecture of build.architectures) {
         const { image } = build;
         await context.console.writeError(
           `building ${image} for linux/${architecture} with ${builder.name}\n`,
         );
-        const folder = join(directory, String(archives.length));
-        archives.push({ image, path: await buildArchive(builder, build, { architecture, folder }, context) });
+        const folder = join(directory, String(results.length));
+        results.push({ image, ...(await buildImage(builder, build, { architecture, folder }, context)) });
       }
-    for (const [at, { image, path }] of archives.entries()) {
-      const loaded = await loadArchive(client, { path, label: image }, { name: image, build: true }, context);
-      await context.console.writeError(loaded.map((one) => `loaded ${formatImage(one)}`).join(""));
-      // An earlier load would warn about the architectures that are still to come.
-      if (archives[at + 1]?.image !== image) await printLoadWarnings(loaded, context);
-      for (const { digest } of loaded) {
-        digests.set(canonicalReference(image), digest);
-        ownDigests.add(digest);
-      }
+    for (const { image, digest } of await loadResults(client, results, context)) {
+      digests.set(canonicalReference(image), digest);
+      ownDigests.add(digest);
     }
   } finally {
     rmSync(directory, { recursive: true, force: true });
@@ -76,6 +84,56 @@ export async function buildImages(
       );
   }
   return digests;
+}
+
+/** Exports each image ID once, and only if the fleet lacks the image under one of its names. */
+async function loadResults(
+  client: MusterClient,
+  results: readonly BuildResult[],
+  context: CliContext,
+): Promise<readonly LoadedBuild[]> {
+  const { console } = context;
+  const inFleet = await loadedImagesOf(client);
+  const done: LoadedBuild[] = [];
+  const archives = new Map<string, string>();
+  const toLoad: (readonly [image: string, path: string])[] = [];
+  for (const result of results) {
+    const { image, id } = result;
+    const digest = await presentDigest(client, inFleet, result);
+    if (digest === undefined) {
+      const path = archives.get(id) ?? (await result.exportArchive());
+      archives.set(id, path);
+      toLoad.push([image, path]);
+    } else {
+      done.push({ image, digest });
+      await console.writeError(`${image} is unchanged, and the fleet has it\n`);
+    }
+  }
+  const warned = new Set<string>();
+  for (const [at, [image, path]] of toLoad.entries()) {
+    const loaded = await loadArchive(client, { path, label: image }, { name: image, build: true }, context);
+    await console.writeError(loaded.map((one) => `loaded ${formatImage(one)}`).join(""));
+    done.push(...loaded.map(({ digest }) => ({ image, digest })));
+    // An earlier load would warn about the architectures that are still to come.
+    if (toLoad[at + 1]?.[0] === image || warned.has(path)) continue;
+    warned.add(path);
+    await printLoadWarnings(loaded, context);
+  }
+  return done;
+}
+
+/** Returns the digest of the tag's newest load, if that load is this image and the connected node has it. */
+async function presentDigest(
+  client: MusterClient,
+  inFleet: readonly LoadedImage[],
+  { image, id }: BuildResult,
+): Promise<string | undefined> {
+  const [newest] = loadsOfTag(inFleet, image);
+  if (newest === undefined) return undefined;
+  const details = await client.image(image).catch(ignoreRefusal);
+  return details?.digest === newest.digest && [details.id, details.digest].includes(id)
+    ? newest.digest
+    : undefined;
 }
 
 /** Drops the platforms that no running machine has, because such a machine must load the image. */
