@@ -87,10 +87,10 @@ export function registerDelete(program: Program, context: CliContext): void {
           ...(warning === undefined ? [] : [warning]),
           ...all
             .filter(isKnown)
-            .filter(isBackupAddOn)
+            .filter(({ spec: { template } }) => template.api && template.labels["muster.program"])
             .map(
               (one) =>
-                `the deletion includes the add-on ${deploymentName(one)}, so its backups end; muster stop --all would keep it`,
+                `the deletion includes the add-on ${deploymentName(one)}, ${isBackupAddOn(one) ? "so its backups end" : "which no apply brings back"}; muster stop --all or muster delete -f FILE would keep it`,
             ),
         ]);
         if (options.yes !== true)

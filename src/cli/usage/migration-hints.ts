@@ -12,7 +12,7 @@ export const otherCommands: ReadonlyMap<string, string> = new Map([
   ["compose convert", "muster compose config"],
   ["compose cp", "muster cp SERVICE:PATH TARGET -n PROJECT"],
   ["compose create", "muster apply -f FILE"],
-  ["compose down", "muster delete --all -n PROJECT --yes"],
+  ["compose down", "muster delete -f compose.yaml"],
   ["compose events", "muster events -n PROJECT"],
   ["compose exec", "muster exec SERVICE -n PROJECT -- COMMAND"],
   ["compose images", "muster compose config --images, or muster image ls"],
