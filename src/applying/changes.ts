@@ -35,8 +35,10 @@ export interface DeploymentChange {
   readonly awaits?: Dependencies;
   /** The Kubernetes objects that the workload needs and that do not exist, such as `secret/db`. */
   readonly missing?: readonly string[];
-  /** For a job: `once` if the new version will run, `again` if a failed run will be repeated. */
+  /** For a job: `once` if the new version will run, `again` if a failed or outdated run will be repeated. */
   readonly runs?: "once" | "again";
+  /** The job's data was replaced after its last run. */
+  readonly isOutdated?: true;
 }
 
 export interface DocumentChange extends Key {

@@ -13,6 +13,7 @@ import type { Projects } from "./projects.ts";
 import { formatMessage, resolveObjects } from "./resolved.ts";
 import { resolveVolumes } from "./volumes/resolve.ts";
 import { holdersOf } from "../model/storage/held-mounts.ts";
+import { isAwaitedJob } from "./deployments/outdated-jobs.ts";
 import { sleepNotes } from "./deployments/notes/sleep.ts";
 
 /** How a deployment or document differs from its declaration. */
@@ -29,6 +30,8 @@ export interface DesiredDeployment extends Drift, SyncStatus {
   readonly newHostOwners: readonly string[];
   /** Whether the deployment exists and should have replicas, but none is running. */
   readonly isDown: boolean;
+  /** Another deployment waits for this one to complete. */
+  readonly isAwaited?: boolean;
 }
 
 /** `specs` and `notes` include those of the Kubernetes workloads. */
@@ -150,6 +153,7 @@ async function compareDeployments(
         ...holdersOf(spec).map(({ name }) => name),
       ],
       newHostOwners: moves.find(({ from }) => from.name === spec.name)?.to.map(({ name }) => name) ?? [],
+      isAwaited: isAwaitedJob(spec, specs),
       isDown: spec.replicas > 0 && view?.running === 0,
       ...(await syncStatusOf(client, spec, view)),
     });

@@ -29,6 +29,8 @@ export interface Coverage {
   readonly folder: string;
   readonly within?: string | undefined;
   readonly isCheckout?: boolean | undefined;
+  /** The files are not on a machine of the fleet. */
+  readonly isRemote?: boolean | undefined;
 }
 
 export interface ResolvedDocument {
@@ -72,6 +74,8 @@ export interface Declared {
   readonly places?: ReadonlyMap<string, FilePlace>;
   /** Extra data and notes from Compose files. Their services are included in `declarations`. */
   readonly composed?: Composed;
+  /** The Compose project uses `COMPOSE_PROJECT_NAME`, with the namespace in place of its own name. */
+  readonly followsNamespace?: boolean;
   /**
    * The services whose hosts come from Traefik labels. Overrides `composed.routed` when the services come
    * from several Compose projects.

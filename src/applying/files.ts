@@ -79,7 +79,14 @@ export async function readDeclarations(sources: readonly Source[], options: Read
   const named: InputFile[] = [];
   const found: InputFile[] = [];
   const read: string[] = [];
-  const coverage = { roots: rootsOf(sources, options), read, folder: resolve(folder), within, isCheckout };
+  const coverage = {
+    roots: rootsOf(sources, options),
+    read,
+    folder: resolve(folder),
+    within,
+    isCheckout,
+    isRemote: options.farArchitecture !== undefined,
+  };
   for (const source of sources) {
     if (typeof source === "string") {
       for (const file of await readPath(source, options)) {

@@ -57,6 +57,12 @@ export type Note =
    * rolled back.
    */
   | { readonly kind: "ends-failure" }
+  /** An unchanged job runs again, because its data was replaced. */
+  | { readonly kind: "job-outdated" }
+  /** A new version starts without a new run of the job that it waits for. */
+  | { readonly kind: "job-skipped"; readonly job: string }
+  /** Bind-mounted files have changed since a replica started. */
+  | { readonly kind: "files-edited"; readonly paths: readonly string[] }
   /** The deployment has hosts, but the fleet has no ingress. */
   | { readonly kind: "no-entrance" }
   /** The port for an ingress host name was guessed, or is missing. */

@@ -112,6 +112,12 @@ function beginsProject(path: string, first: string): boolean {
  * volume. The groups share a namespace, so the names would collide.
  */
 function refuseOverlap(all: readonly Declared[], groups: readonly (readonly string[])[]): void {
+  const [first, second] = groups.filter((_, at) => all[at]?.followsNamespace);
+  if (first !== undefined && second !== undefined)
+    throw usageFailure(
+      `${first.join()} and ${second.join()} both use COMPOSE_PROJECT_NAME, which is the name of their common namespace`,
+      "write each project's name in place of the variable",
+    );
   const owners = new Map<string, string>();
   for (const [at, { declarations, composed }] of all.entries()) {
     const source = groups[at]?.join(",") ?? "";

@@ -2,7 +2,7 @@
 import type { DocumentsClient } from "../client/documents-client.ts";
 import { ignoreNotFound, ProblemError } from "../model/problems/problem.ts";
 import { formatDocument, type SavedDocument } from "../model/storage/document.ts";
-import { isReleaseHistory } from "../model/deployment/release.ts";
+import { isApplyRecord } from "../model/deployment/release.ts";
 
 interface SavedDocuments {
   readonly documents: SavedDocument[];
@@ -20,7 +20,7 @@ export async function savedDocuments(client: DocumentsClient, isPartial: boolean
     return [];
   });
   // A release history refers to earlier versions of deployments, which a backup does not contain.
-  for (const key of keys.filter((one) => !isReleaseHistory(one))) {
+  for (const key of keys.filter((one) => !isApplyRecord(one))) {
     try {
       const saved = await client.saved(key).catch(ignoreNotFound);
       if (saved !== undefined) result.documents.push(saved.document);

@@ -70,6 +70,9 @@ export function decide(
   const free = all.filter(({ name }) => !blocked.has(name));
   const differing = free.filter(({ has }) => has !== "same" && (has !== "held" || isNew));
   const declared = new Set(differing.map(({ name }) => name));
+  // `apply` runs an awaited job again if one of its dependencies gets other data.
+  for (const { name, after, isAwaited } of isNew ? free : [])
+    if (isAwaited === true && differing.some((one) => after.includes(one.name))) declared.add(name);
   for (const name of declared) {
     const { after = [], newHostOwners = [] } = free.find((one) => one.name === name) ?? {};
     for (const other of [...after, ...newHostOwners])

@@ -26,12 +26,23 @@ export const sourceOf = (values: Values): string =>
  * the add-on later recognizes the deployments that it manages.
  */
 export async function readCommit(
-  { self, values, signal }: Pick<RunContext, "self" | "values" | "signal">,
+  {
+    client,
+    self,
+    values,
+    signal,
+  }: Pick<RunContext, "self" | "values" | "signal"> & Partial<Pick<RunContext, "client">>,
   folder: string,
   onAccess: (path: string) => void = () => {},
 ): Promise<Projects> {
   const farArchitecture = async (): Promise<string> => (process.arch === "x64" ? "amd64" : process.arch);
-  const where = { folder, within: folder, isCheckout: true, namespace: self.namespace };
+  const where = {
+    folder,
+    within: folder,
+    isCheckout: true,
+    namespace: self.namespace,
+    fleet: client && (() => client),
+  };
   const projects = await readProjects(pathsOf(values), { ...where, farArchitecture, onAccess, signal });
   if (projects.specs.length + (projects.kubernetes?.objects.length ?? 0) === 0)
     throw usageFailure("the repository's files declare no deployment");

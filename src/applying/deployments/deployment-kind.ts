@@ -41,12 +41,13 @@ function formatChange({
   replaced,
   images,
   runs,
+  isOutdated,
   awaits,
   job,
   volume,
 }: DeploymentChange): string {
   if (volume !== undefined) return formatVolumeChange(volume, action);
-  if (runs === "again") return "failed, will run again";
+  if (runs === "again") return `${isOutdated ? "its data was replaced" : "failed"}, will run again`;
   if (runs === "once") return awaits === undefined ? "runs once" : "runs";
   if (job !== undefined && action !== "delete")
     return formatJob(action === "none" ? "unchanged" : action, job, desired === 0);

@@ -89,7 +89,8 @@ export class OrderedWrites {
         return [name, { templateHash, epoch, index }];
       }),
     );
-    const again = sequence.runsAgain(spec) ? ({ runsAgain: true } as const) : {};
+    const isAgain = sequence.runsAgain(spec) || sequence.startsInOrder(spec, awaited);
+    const again = isAgain ? ({ runsAgain: true } as const) : {};
     const write = await this.#declare(spec, { afterVersions, ...again });
     const isEarly =
       this.#lacksResponses(spec) || sequence.dependenciesOf(spec).some((one) => this.isEarly(one));
@@ -102,6 +103,11 @@ export class OrderedWrites {
     const undoTo = before.rollout?.version;
     return {
       ...write,
+      notes: [
+        ...(write.notes ?? []),
+        ...(sequence.isOutdated(spec) ? [{ kind: "job-outdated" } as const] : []),
+        ...sequence.skippedJobNotes(spec, awaited),
+      ],
       ...(sequence.hasOrder && spec.holder === undefined
         ? { update: isLasting || undoTo === undefined ? {} : { undoTo } }
         : {}),

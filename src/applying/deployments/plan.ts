@@ -36,7 +36,7 @@ export async function planDeployments(
   declared: Declared,
   options: ApplyOptions,
 ): Promise<Plan> {
-  const { specs, left, quota, sequence, tagsOf, notesOf } = await survey(client, declared, options);
+  const { specs, left, quota, sequence, tagsOf, notesOf, editsOf } = await survey(client, declared, options);
   const toPrune = options.prune === true ? left : [];
   const gone = new Set(toPrune.map(deploymentName));
   const sharers = (await portHoldersOf(client, specs))
@@ -63,13 +63,15 @@ export async function planDeployments(
     if (shrinking !== undefined) refusals.push(new ProblemError(shrinking));
     const isOther = view === undefined || isOtherVersion(spec, view, tags);
     const isAgain = !isOther && sequence.runsAgain(written);
-    const awaits =
-      isOther || isAgain ? sequence.awaitedBy(written, (one) => steps.has(deploymentName(one))) : {};
+    const awaited = sequence.awaitedBy(written, (one) => steps.has(deploymentName(one)));
+    const isStarted = view !== undefined && isStopped(view.spec) && !isStopped(spec);
+    const awaits = isOther || isAgain || isStarted ? awaited : {};
     const before = Object.keys(awaits).map((name) => steps.get(name) ?? 0);
-    if (isOther || isAgain) steps.set(deploymentName(spec), 1 + Math.max(0, ...before));
+    if (isOther || isAgain || isStarted) steps.set(deploymentName(spec), 1 + Math.max(0, ...before));
     changes.set(written, {
       ...changeOf(spec, view, tags),
       ...(isAgain ? ({ action: "change", runs: "again" } as const) : {}),
+      ...(isAgain && sequence.isOutdated(written) ? ({ isOutdated: true } as const) : {}),
       ...(isOther && view !== undefined && sequence.runsWhenDeclared(written)
         ? ({ runs: "once" } as const)
         : {}),
@@ -80,6 +82,8 @@ export async function planDeployments(
         ...doubts,
         ...notesOf(written),
         ...tags.notes,
+        ...(isOther ? [] : editsOf(written)),
+        ...(isOther && view !== undefined ? sequence.skippedJobNotes(written, awaits) : []),
         ...outageNotes(declared, spec, view, tags),
         ...(!isOther && isReverted(view, templateHashOf(spec.template))
           ? [{ kind: "ends-failure" } as const]

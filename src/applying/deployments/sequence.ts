@@ -9,6 +9,9 @@ import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { isScheduledJob, workloadOf } from "../../model/deployment/workload.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
+import type { Note } from "../note.ts";
+import { readAll } from "../../client/queries/known-views.ts";
+import { isAwaitedJob, readOutdatedJobs } from "./outdated-jobs.ts";
 import { holdersOf } from "../../model/storage/held-mounts.ts";
 import { holderNameOf } from "../../model/storage/guest-volume.ts";
 
@@ -17,8 +20,15 @@ export class Sequence {
   readonly hasOrder: boolean;
   readonly #specs: ReadonlyMap<DeploymentName, DeploymentSpec>;
   readonly #views: ReadonlyMap<DeploymentName, DeploymentView>;
+  readonly #outdated: ReadonlySet<DeploymentName>;
 
-  constructor(specs: readonly DeploymentSpec[], views: readonly DeploymentView[]) {
+  /** `outdated` has the jobs whose data was replaced after their last run. */
+  constructor(
+    specs: readonly DeploymentSpec[],
+    views: readonly DeploymentView[],
+    outdated: readonly DeploymentView[] = [],
+  ) {
+    this.#outdated = new Set(outdated.map(deploymentName));
     this.#specs = new Map(specs.map((spec) => [deploymentName(spec), spec]));
     this.#views = new Map(views.map((view) => [deploymentName(view), view]));
     this.hasOrder = specs.some((spec) => this.dependenciesOf(spec).length > 0);
@@ -90,11 +100,51 @@ export class Sequence {
     return this.isJob(spec) && !isScheduledJob(spec) && !isStopped(spec) && !spec.job?.paused;
   }
 
-  /** Returns true for a failed job, which `apply` runs again. A successful job is not repeated. */
+  /** Returns true for a job that has failed or is outdated. `apply` repeats no other job. */
   runsAgain(spec: DeploymentSpec): boolean {
     const view = this.viewOf(spec);
-    return view !== undefined && this.runsWhenDeclared(spec) && hasFailed(view);
+    return view !== undefined && this.runsWhenDeclared(spec) && (hasFailed(view) || this.isOutdated(spec));
   }
+
+  /** Returns a note for each job that Compose would run before the new version of `spec`, and `apply` does not. */
+  skippedJobNotes(spec: DeploymentSpec, awaited: Dependencies): readonly Note[] {
+    return this.dependenciesOf(spec)
+      .filter((job) => isAwaitedJob(job, [spec]) && !(deploymentName(job) in awaited))
+      .map((job) => ({ kind: "job-skipped", job: deploymentName(job) }));
+  }
+
+  /**
+   * Returns true for a stopped deployment that starts as a new version, because only a new version waits for its
+   * dependencies, or can be awaited as a new run.
+   */
+  startsInOrder(spec: DeploymentSpec, awaited: Dependencies): boolean {
+    const view = this.viewOf(spec);
+    if (view === undefined || !isStopped(view.spec) || isStopped(spec)) return false;
+    return Object.keys(awaited).length > 0 || isAwaitedJob(spec, [...this.#specs.values()]);
+  }
+
+  /** Returns true for an awaited job whose data was restored, or whose dependency gets other data in this apply. */
+  isOutdated(spec: DeploymentSpec): boolean {
+    if (this.#outdated.has(deploymentName(spec))) return true;
+    if (this.viewOf(spec) === undefined || !isAwaitedJob(spec, [...this.#specs.values()])) return false;
+    // Iterating over a Set also visits the entries added during the loop.
+    const needed = new Set(this.dependenciesOf(spec));
+    for (const one of needed) for (const other of this.dependenciesOf(one)) needed.add(other);
+    return [...needed].some((one) => {
+      const before = this.viewOf(one)?.spec;
+      return dataOf(one).some((data) => before === undefined || !dataOf(before).includes(data));
+    });
+  }
+}
+
+/** Returns the names of the volumes, and the host paths, to which a deployment can write. */
+function dataOf({ template }: DeploymentSpec): readonly string[] {
+  return template.containers
+    .flatMap(({ mounts }) => mounts)
+    .flatMap((mount) => {
+      if (mount.kind === "bind") return mount.readOnly ? [] : mount.source;
+      return mount.kind === "volume" && !mount.readOnly && mount.cache === undefined ? mount.volume : [];
+    });
 }
 
 /** Builds the sequence. Queries the fleet only if there are dependencies or jobs. */
@@ -106,13 +156,17 @@ export async function sequenceOf(client: MusterClient, specs: readonly Deploymen
   if (concerned.length === 0) return withoutViews;
   const namespaces = [...new Set(concerned.map(({ namespace }) => namespace))];
   const views = await Promise.all(
-    namespaces.map((namespace) => client.deployments(namespace).catch(noneWhenRefused)),
+    namespaces.map((namespace) => readAll(() => client.deployments(namespace)).catch(noneWhenRefused)),
   );
   const active = views
     .flat()
     .filter(isKnown)
     .filter(({ status }) => status === "active");
-  return new Sequence(specs, active);
+  const withJobs = new Set(
+    specs.filter((spec) => withoutViews.runsWhenDeclared(spec)).map(({ namespace }) => namespace),
+  );
+  const outdated = await Promise.all([...withJobs].map((one) => readOutdatedJobs(client, one, active)));
+  return new Sequence(specs, active, outdated.flat());
 }
 
 /**
@@ -133,6 +187,7 @@ function hasReached(view: DeploymentView | undefined, condition: DependencyCondi
   if (view?.freshness.source !== "steward" || view.awaits !== undefined) return false;
   // The result of an earlier scheduled run is irrelevant to this apply.
   if (isScheduledJob(view.spec)) return true;
+  if (isStopped(view.spec)) return false;
   if (view.job !== undefined) return resultOf(view) === "ok";
   const replicas = view.replicas.filter(({ phase }) => phase !== "broken");
   const isAlone = replicas.every(({ templateHash }) => templateHash === view.templateHash);

@@ -27,6 +27,8 @@ import { conversionNotes, copiesNotes, nodesForCopies } from "./notes/copies.ts"
 import { networkVolumeNotes } from "./notes/network-volumes.ts";
 import { csiDriversFor, csiNotes } from "./notes/csi.ts";
 import { fileLockNotes } from "./notes/file-locks.ts";
+import { editedFileNotes } from "./notes/edited-files.ts";
+import { refuseUnbuilt } from "./unbuilt-images.ts";
 import { guestNotes } from "./notes/guests.ts";
 import { refuseChangedOwners } from "./volume-owners.ts";
 import { allVolumeMountsOf, imagesOf } from "../../model/deployment/template.ts";
@@ -46,6 +48,8 @@ export interface Survey {
   readonly tagsOf: (spec: DeploymentSpec) => MovedTags;
   /** Returns the notes for a spec, except those about image tags. */
   readonly notesOf: (spec: DeploymentSpec) => readonly Note[];
+  /** Returns the note about edited files, which applies only if the spec starts no new version. */
+  readonly editsOf: (spec: DeploymentSpec) => readonly Note[];
 }
 
 export async function survey(
@@ -55,6 +59,7 @@ export async function survey(
 ): Promise<Survey> {
   const routed = declared.routed ?? declared.composed?.routed ?? [];
   const declaredSpecs = await specsForFleet(client, declared);
+  await refuseUnbuilt(client, declaredSpecs, declared);
   const { built } = options;
   const builds = built === undefined ? [...(declared.composed?.builds.values() ?? [])] : [];
   const unbuilt = builds.map(({ image }) => canonicalReference(image));
@@ -95,6 +100,7 @@ export async function survey(
   const hosts = await surveyHosts(client, specs, toPrune);
   const nodes = await nodesForCopies(client, specs);
   const guests = await guestNotes(client, specs, toPrune);
+  const editsOf = await editedFileNotes(client, [...views.values()], declared.coverage);
   const notesOf = (spec: DeploymentSpec): readonly Note[] => [
     ...portNotes(spec, network),
     ...csiNotes(spec, before(spec), csiDrivers),
@@ -109,7 +115,7 @@ export async function survey(
     ...hosts.notesOf(spec),
     ...(colocation.get(deploymentName(spec)) ?? []),
   ];
-  return { specs, left, views, there, quota, sequence, hosts, tagsOf, notesOf };
+  return { specs, left, views, there, quota, sequence, hosts, tagsOf, notesOf, editsOf };
 }
 
 /** Reads the active deployments whose images or volumes are compared with those of `specs`. */

@@ -20,6 +20,9 @@ import { unnamedDataWarnings } from "./notes/unnamed-data.ts";
 import type { DeploymentWrite } from "../changes.ts";
 import { withoutConversionNotes, volumeSummary } from "../volumes/summary.ts";
 import { deploymentBefore } from "../releases/before.ts";
+import { distinctPins, type Pin } from "../../model/images/pin.ts";
+import { dropReplacedRuns } from "./outdated-jobs.ts";
+import { hasFailed } from "./sequence.ts";
 import { activeView } from "../releases/progress.ts";
 
 export async function workOfDeployments(
@@ -49,9 +52,11 @@ export async function workOfDeployments(
   const declare = async (spec: DeploymentSpec, order: DeclaredOrder): Promise<DeploymentWrite> => {
     const tags = tagsOf(spec);
     const missing = pathsToCreate(declared.composed?.missing ?? [], spec, there);
+    const pins = order.runsAgain ? await pinsToRunAgain(client, found, spec) : tags.pins;
     const response = await withMountSources(spec, missing, () =>
-      send(moves.current(spec), { createOnly: false, pins: tags.pins, ...order }),
+      send(moves.current(spec), { createOnly: false, pins, ...order }),
     );
+    const isSameVersion = response.templateHash === found.views.get(deploymentName(spec))?.templateHash;
     return {
       kind: "deployment",
       key: spec,
@@ -64,7 +69,7 @@ export async function workOfDeployments(
       job: spec.job,
       ...volumeSummary(spec),
       ...missingObjects(declared, spec),
-      notes: [...notesOf(spec), ...tagNotes(tags)],
+      notes: [...notesOf(spec), ...tagNotes(tags), ...(isSameVersion ? found.editsOf(spec) : [])],
     };
   };
   const ordered = new OrderedWrites(sequence, declare, async (spec) => {
@@ -100,11 +105,29 @@ export async function workOfDeployments(
       .filter((spec) => !successors.includes(spec) && !last.includes(spec))
       .map((spec) => ({ namespace: spec.namespace, name: spec.name, write: () => write(spec) })),
     reportOrder: quota.inOrder,
-    finish: (written) => moves.complete(written, write),
+    async finish(written) {
+      const repeated = specs.filter((spec) => sequence.isOutdated(spec));
+      // An entry that stays behind matches no later run.
+      for (const namespace of new Set(repeated.map((spec) => spec.namespace)))
+        await dropReplacedRuns(client, namespace).catch(ignoreRefusal);
+      return moves.complete(written, write);
+    },
     left,
     prune,
     heldUp: blockedErrors(handover, facts),
   };
+}
+
+/** An unchanged version keeps its images. Only a failed job gets those that its tags point to now. */
+async function pinsToRunAgain(
+  client: MusterClient,
+  { sequence, tagsOf }: Survey,
+  spec: DeploymentSpec,
+): Promise<readonly Pin[]> {
+  const [view, tags] = [sequence.viewOf(spec), tagsOf(spec)];
+  if (view === undefined || hasFailed(view) || isOtherVersion(await asDeclared(client, spec), view, tags))
+    return tags.pins;
+  return distinctPins([...tags.pins, ...(view.pins ?? [])]);
 }
 
 function pendingChanges(

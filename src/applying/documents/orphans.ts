@@ -5,7 +5,7 @@ import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { DocumentView } from "../../model/storage/document.ts";
 import { declaredNamespaces, type Declared } from "../declared.ts";
-import { isReleaseHistory } from "../../model/deployment/release.ts";
+import { isApplyRecord } from "../../model/deployment/release.ts";
 
 export async function findOrphanDocuments(
   client: MusterClient,
@@ -21,7 +21,7 @@ export async function findOrphanDocuments(
       .list(namespace)
       .catch((error: unknown) => noneIfUnavailable(error, declared));
     const holdsOnlyOwn = async (): Promise<boolean> =>
-      all.every((one) => isOwn(one) || isReleaseHistory(one)) &&
+      all.every((one) => isOwn(one) || isApplyRecord(one)) &&
       (await client.deployments(namespace)).every((one) => isKnown(one) && isOwn(one.spec));
     for (const view of all.filter((one) => isOwn(one) && !named.has(deploymentName(one))))
       if (view.name !== `Namespace.${namespace}` || (await holdsOnlyOwn())) orphans.push(view);

@@ -1,11 +1,13 @@
 /** The Compose format. All Compose files of one apply form one project. */
-import { readCompose } from "../../manifest/compose/compose.ts";
+import { AgentUnreachable } from "../../client/failures.ts";
+import { readCompose, type ComposeOptions } from "../../manifest/compose/compose.ts";
 import { isComposeText } from "../../manifest/compose/files/detect.ts";
 import { manifestProblem } from "../../manifest/manifest.ts";
 import { manualCommand } from "../../model/problems/advice-text.ts";
 import { labelOf } from "../../model/deployment/dns-label.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { ok, refused } from "../../model/outcome.ts";
+import { chooseReading, type Names } from "./project-name.ts";
 import { fieldsOf, type Format } from "./format.ts";
 
 const next = `fix the errors above; ${manualCommand("reference/compose")} lists the supported keys`;
@@ -17,18 +19,45 @@ export const composeFormat: Format = {
       ? named.filter(({ text }) => isComposeText(text, true))
       : [];
   },
-  async read(files, { namespace, isCheckout, envFiles = [], profiles = [], build, farArchitecture }, host) {
+  async read(files, options, host) {
+    const { namespace, isCheckout, envFiles = [], profiles = [], build, farArchitecture, fleet } = options;
     const architecture = await farArchitecture?.();
-    const composed = readCompose(
-      files.map(({ file, text }) => ({ name: file, text })),
-      { envFiles, profiles, build, refusesUnset: isCheckout, ...omitUndefined({ namespace }) },
-      architecture === undefined ? host : { ...host, architecture, isOutside: true },
-    );
+    const read = (more: Pick<ComposeOptions, "nameVariable">) =>
+      readCompose(
+        files.map(({ file, text }) => ({ name: file, text })),
+        {
+          envFiles,
+          profiles,
+          build,
+          refusesUnset: isCheckout,
+          keepsBuilds: isCheckout !== true,
+          ...omitUndefined({ namespace }),
+          ...more,
+        },
+        architecture === undefined ? host : { ...host, architecture, isOutside: true },
+      );
+    let names: Names | undefined;
+    let composed = read({
+      nameVariable(own) {
+        if (namespace === undefined || namespace === labelOf(own)) return own;
+        names = { own, namespace };
+        return namespace;
+      },
+    });
+    const own = names && read({});
+    if (names !== undefined && own?.ok === true && fleet !== undefined) {
+      const followed = composed;
+      composed = await chooseReading(fleet(), { followed, own: own.value }, names).catch((error: unknown) => {
+        if (options.mayBeOffline === true && error instanceof AgentUnreachable) return followed;
+        throw error;
+      });
+    }
     if (!composed.ok) return refused(manifestProblem(composed.error, next));
     return ok({
       declarations: composed.value.specs.map((spec) => ({ kind: "deployment", spec })),
       fullyDeclared: new Set([composed.value.project]),
       composed: composed.value,
+      followsNamespace: own?.ok === true && !Bun.deepEquals(own.value.specs, composed.value.specs),
     });
   },
   declaringKey: /\bservices["']?\s*:/,

@@ -1,5 +1,6 @@
 /** The interface that each file format implements for `apply`, `plan`, pruning and GitOps. */
 import type { ComposeHost } from "../../manifest/compose/files/compose-host.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { Declared } from "../declared.ts";
@@ -44,6 +45,10 @@ export interface ReadOptions {
    * For a remote client: fetches the fleet's CPU architecture, in OCI notation. Only Compose files need it.
    */
   readonly farArchitecture?: () => Promise<string>;
+  /** Connects to the fleet, for a Compose project that may be deployed with another `COMPOSE_PROJECT_NAME`. */
+  readonly fleet?: (() => MusterClient) | undefined;
+  /** Without a running agent, such a project counts as new. */
+  readonly mayBeOffline?: boolean | undefined;
   /** Aborts reading from a source that stalls. */
   readonly signal: AbortSignal;
 }

@@ -3,6 +3,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import {
   isReleaseHistory,
+  outdatedRunsName,
   releasesPrefix,
   type ApplicationKey,
   type Release,
@@ -13,6 +14,7 @@ import { ignoreRefusal } from "../../model/problems/problem.ts";
 import { expectedVersions, readProgress } from "./progress.ts";
 import { readHistory, undoneBy, type ChangedDeployment, type History } from "./stored.ts";
 import type { Key } from "../declared.ts";
+import { dropReplacedRuns } from "../deployments/outdated-jobs.ts";
 
 /** How long an unavailable history may delay a command that also works without it. */
 export const historyTimeoutMs = 10_000;
@@ -105,7 +107,9 @@ export async function removeUnusedHistories(client: MusterClient, deleted: reado
 }
 
 async function removeUnusedIn(client: MusterClient, namespace: string): Promise<void> {
-  for (const view of (await client.documents.list(namespace)).filter(isReleaseHistory))
+  const documents = await client.documents.list(namespace);
+  if (documents.some(({ name }) => name === outdatedRunsName)) await dropReplacedRuns(client, namespace);
+  for (const view of documents.filter(isReleaseHistory))
     if (!(await hasDeployments(client, { namespace, application: view.name.slice(releasesPrefix.length) })))
       await client.documents.delete(view, { ifMatch: view.etag });
 }

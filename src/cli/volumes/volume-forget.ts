@@ -18,6 +18,7 @@ import { connect, show } from "../root.ts";
 import { confirm } from "../terminal/confirm.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
+import { noteOutdatedJobs } from "./outdated-jobs-note.ts";
 import { refusePart } from "./data-name.ts";
 import type { VolumeCommand } from "./volume-command.ts";
 import {
@@ -75,6 +76,7 @@ export function registerForget(volume: VolumeCommand, context: CliContext): void
         { ...key, node, forgotten: true, ...abandoned },
         () => `${formatSubject(key)}: the data on ${node} is abandoned.${outcome}\n`,
       );
+      await noteOutdatedJobs({ client, context, flags }, key);
     });
 }
 

@@ -41,6 +41,8 @@ export interface ComposeOptions extends ProjectOptions {
   readonly refusesUnset?: boolean | undefined;
   /** Reads each service's `build`, and accepts a service that has no `image` beside it. */
   readonly build?: boolean | undefined;
+  /** Without `build`: accepts a service that has no `image`, and lists it in `unbuilt`. */
+  readonly keepsBuilds?: boolean;
 }
 
 export interface Composed {
@@ -57,6 +59,8 @@ export interface Composed {
   readonly routed: readonly DeploymentName[];
   /** The images to build, by deployment name. Empty without the option `build`. */
   readonly builds: ReadonlyMap<string, ImageBuild>;
+  /** The services that need an earlier build, by `NAMESPACE/NAME`, each with the error for a missing one. */
+  readonly unbuilt: ReadonlyMap<string, Fault>;
   /** The position of each service, and of each volume under its holder's name, by `NAMESPACE/NAME`. */
   readonly places: ReadonlyMap<string, FilePlace>;
   /** For each service whose updates stop the old replica first, the edit that avoids this, if there is one. */
@@ -82,10 +86,20 @@ export function readCompose(
   const namespace = options.namespace ?? labelOf(project?.name ?? "");
   const builds = options.build === true ? new Map<string, ImageBuild>() : undefined;
   const downtimeAdvice = new Map<DeploymentName, string>();
+  const unbuilt = options.keepsBuilds === true ? new Map<string, Fault>() : undefined;
   const specs =
     project === undefined
       ? []
-      : deploymentsOf({ project, composeHost: host, report, missing, namespace, builds, downtimeAdvice });
+      : deploymentsOf({
+          project,
+          composeHost: host,
+          report,
+          missing,
+          namespace,
+          builds,
+          unbuilt,
+          downtimeAdvice,
+        });
   const off = [...(project?.known ?? [])]
     .filter((service) => project?.services.has(service) === false)
     .map((service) => ({ namespace, name: labelOf(service) }));
@@ -103,6 +117,7 @@ export function readCompose(
         beforeJobs: specs.filter((spec) => awaitedJobOf(spec, specs) !== undefined),
         routed,
         builds: builds ?? new Map(),
+        unbuilt: unbuilt ?? new Map(),
         places: placesOf(project, namespace),
         downtimeAdvice,
         notes: report.notes,

@@ -77,6 +77,14 @@ export function isReleaseHistory({ name }: { readonly name: string }): boolean {
   return name.startsWith(releasesPrefix);
 }
 
+/** The document that names the runs of a namespace's jobs whose data has since been replaced. */
+export const outdatedRunsName = "muster-outdated-runs";
+
+/** Returns whether `apply` keeps the document for itself, so that it is no object of the user's. */
+export function isApplyRecord(key: { readonly name: string }): boolean {
+  return isReleaseHistory(key) || key.name === outdatedRunsName;
+}
+
 /** Returns a history's content for viewers: without the earlier states and the digest of the specs. */
 export function withoutEarlierStates(content: string): string {
   try {

@@ -3,7 +3,7 @@
  * `sources` in the JSON of `template.document`, which agents of every release store. A final `*` matches any rest.
  */
 import { isKnown, unknownProblem, type ListedDeployment } from "../deployment/listed-deployment.ts";
-import { isReleaseHistory } from "../deployment/release.ts";
+import { isApplyRecord } from "../deployment/release.ts";
 import { deploymentName } from "../deployment/spec.ts";
 import { isMap } from "../is-map.ts";
 import type { Problem } from "../problems/problem.ts";
@@ -19,7 +19,7 @@ export function sourceProblem(
   document: DocumentKey,
   isByOperator: boolean,
 ): Problem | undefined {
-  if (isReleaseHistory(document)) return undefined;
+  if (isApplyRecord(document)) return undefined;
   const { name } = document;
   for (const view of deployments) {
     if (view.status !== "active") continue;

@@ -64,7 +64,7 @@ export function registerApply(program: Program, context: CliContext): void {
       if (options.builder !== undefined && options.build !== true)
         throw usageFailure("--builder has no effect without --build", "add --build");
       const declared = await readChosen(
-        { ...flags, command: "apply", names },
+        { ...flags, command: "apply", names, mayBeOffline: options.manifest === true },
         explicitNamespace(command, flags, context),
         context,
       );

@@ -58,3 +58,27 @@ test("no directory is created without an agent, and a directory that cannot be c
   expect((await node.muster("apply -f -", project(folder))).code).toBe(3);
   expect(existsSync(folder)).toBe(false);
 });
+
+test("a mounted file that was edited after the start gets a note, until the service restarts", async () => {
+  const [path, data] = [join(node.directory, "app.conf"), join(node.directory, "rows")];
+  const file = `name: shop\nservices:\n  web: { image: web, volumes: ["${path}:/app.conf", "${data}:/rows"] }\n`;
+  const outputOf = async (words: string): Promise<string> => {
+    const { out, errors } = await node.muster(words, file);
+    return out + errors;
+  };
+  const machine = node.world.node(1);
+  const setClock = (aheadMs: number): void => {
+    machine.skewMs = Date.now() + aheadMs - machine.machine.clock.wallMs();
+  };
+  writeFileSync(path, "a=b");
+  writeFileSync(data, new Uint8Array([0, 255, 0]));
+  setClock(-3_600_000);
+  expect(await outputOf("apply -f - --wait")).not.toContain("muster restart");
+  for (const words of ["plan -f -", "apply -f -"])
+    expect(await outputOf(words)).toContain(
+      "app.conf changed after the service started; if it reads that file",
+    );
+  setClock(1_000);
+  await outputOf("restart shop/web --wait");
+  expect(await outputOf("apply -f -")).not.toContain("muster restart");
+});

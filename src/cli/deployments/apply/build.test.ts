@@ -77,6 +77,28 @@ test("no prune removes the build of a deleted service that an undo creates again
   );
 });
 
+test("services with the same build share one export", async () => {
+  compose("", "worker: {build: .}, cron: {build: .}");
+  const { errors } = await muster("apply --build --wait", "one");
+  expect([errors.match(/^exporting /gm)?.length, errors.match(/^loaded /gm)?.length]).toEqual([1, 3]);
+  expect(await buildsAfter("apply --build", "two")).toBe("two,two,two");
+});
+
+test("a service without image needs --build only until it has a build", async () => {
+  compose("", "worker: {build: .}, db: {image: web}");
+  expect(await muster("apply db")).toMatchObject({ code: 0 });
+  const file = join(node.directory, "compose.yaml");
+  expect((await muster(`compose config --images -f ${file}`)).out).toContain("shop-worker");
+  for (const command of ["apply", "plan", "apply worker"])
+    expect((await muster(command)).errors).toMatch(/nothing was changed[^]*worker has no image/);
+  expect(await buildsAfter("apply --build", "one")).toBe(",one,one");
+  expect(await muster("plan")).toMatchObject({ code: 0 });
+  compose("", "worker: {build: ., environment: {A: b}}, db: {image: web}");
+  expect(await buildsAfter("apply")).toBe(",one,one");
+  await muster("delete --all --yes --wait -n shop");
+  expect(await buildsAfter("apply")).toBe(",one,one");
+});
+
 test("plan --build leaves a host's port open until the first build", async () => {
   compose("x-hosts: [shop.example.com]");
   expect((await muster("plan --build")).out).toContain("gets its port from the image, after the build");

@@ -31,7 +31,11 @@ export function registerCompose(program: Program, context: CliContext): void {
     .option("--images", "print the images of the services")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
-      const declared = await readFiles(flags, explicitNamespace(command, flags, context), context);
+      const declared = await readFiles(
+        { ...flags, mayBeOffline: true },
+        explicitNamespace(command, flags, context),
+        context,
+      );
       const declarations = await equivalentDeployments(context, declared);
       const specs = deploymentsIn(declarations);
       if (options.quiet === true) return;

@@ -6,6 +6,7 @@ import type { MusterClient } from "../../../client/muster-client.ts";
 import { parseName } from "../../../manifest/values/fields.ts";
 import { formatPlace } from "../../../manifest/manifest.ts";
 import { withoutControlChars } from "../../../model/sanitize.ts";
+import { connect, type AgentFlags } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { flag } from "../../terminal/flags.ts";
@@ -66,12 +67,14 @@ export function pullOption() {
   ] as const);
 }
 
-interface FileFlags {
+interface FileFlags extends AgentFlags {
   readonly file: readonly string[];
   readonly envFile: readonly string[];
   readonly profile: readonly string[];
   readonly application?: string;
   readonly build?: true;
+  /** Set by the commands that only print the files. */
+  readonly mayBeOffline?: boolean;
   readonly json?: true;
 }
 
@@ -82,8 +85,9 @@ interface FileFlags {
 export async function readFiles(
   flags: FileFlags,
   namespace: string | undefined,
-  { env, console, remote }: CliContext,
+  context: CliContext,
 ): Promise<Declared> {
+  const { env, console, remote } = context;
   const options = {
     namespace,
     env,
@@ -92,6 +96,8 @@ export async function readFiles(
     build: flags.build,
     areSourcesFound: flags.file.length === 0,
     signal: console.interrupted,
+    mayBeOffline: flags.mayBeOffline,
+    fleet: () => connect(flags, context),
     ...(remote === undefined ? {} : { farArchitecture: () => architectureOf(remote.client) }),
   };
   const paths = flags.file.length === 0 ? defaultComposeFiles(options) : flags.file;

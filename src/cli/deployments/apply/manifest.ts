@@ -29,7 +29,11 @@ export function registerManifest(program: Program, context: CliContext): void {
     .option("--seal", "include the content of secret files, encrypted by the agent for this fleet")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
-      const declared = await readFiles(flags, explicitNamespace(command, flags, context), context);
+      const declared = await readFiles(
+        { ...flags, mayBeOffline: true },
+        explicitNamespace(command, flags, context),
+        context,
+      );
       const declarations = await equivalentDeployments(context, declared);
       if (options.seal !== true) return writeManifests(context, flags, declarations);
       const client = connect(flags, context);

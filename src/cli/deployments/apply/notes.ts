@@ -51,6 +51,12 @@ export function formatNote(key: Key, note: Note): string {
       return `two machines cannot fail over automatically: if the primary's machine is lost, the ${isHolderName(key.name) ? "volume" : "replica"} waits for it, or for muster recover ${asArgument(deploymentName(key))} --may-run-twice; a third machine of any size can vote without keeping data (muster node taint)`;
     case "ends-failure":
       return "this apply clears the failure of the version that was rolled back";
+    case "job-outdated":
+      return "the job runs again, because its data was restored or replaced after its last run";
+    case "job-skipped":
+      return `${note.job} is unchanged, so it does not run again; muster restart ${note.job} runs it`;
+    case "files-edited":
+      return `${formatList(note.paths)} changed after the service started; if it reads ${note.paths.length === 1 ? "that file" : "those files"} only at its start, run muster restart ${deploymentName(key)}`;
     case "host-taken": {
       const { cause, next } = formatBlock(note.host, note);
       return `${note.name} is not routed: ${cause}; ${next}`;

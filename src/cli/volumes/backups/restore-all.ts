@@ -19,8 +19,8 @@ import { formatData, type DataRef, type SnapshotOperation } from "../../../model
 import { deploymentsOf } from "../../../model/storage/volumes.ts";
 import { show } from "../../root.ts";
 import { SeveralFailures } from "../../terminal/failure.ts";
-import { printNotes, runOperation, type Invocation } from "../snapshots/progress.ts";
-import { awaitUsers, formatDamage } from "../snapshots/run-restore.ts";
+import { printNotes, type Invocation } from "../snapshots/progress.ts";
+import { awaitUsers, formatDamage, restoreData } from "../snapshots/run-restore.ts";
 import { chooseBackup, formatSource, latestFailure, noBackup } from "./choose.ts";
 import { withDownload } from "./download.ts";
 import { findAddOns, readCatalog, readState, type AddOn, type FoundCatalog } from "./list.ts";
@@ -162,9 +162,11 @@ async function restoreMissing(run: Run, data: DataRef): Promise<Restored | undef
     data,
     { catalog, skipDamaged },
     async (request, damagedFiles) => ({
-      ...(await runOperation(invocation, ({ snapshots }) =>
-        snapshots.restore({ ...request, ...consent, ...(missing.length > 0 && { replace: true }) }),
-      )),
+      ...(await restoreData(invocation, {
+        ...request,
+        ...consent,
+        ...(missing.length > 0 && { replace: true }),
+      })),
       ...(damagedFiles.length > 0 && { damagedFiles }),
     }),
   ).catch((error: unknown) => {

@@ -3,9 +3,27 @@ import { waitForUsers } from "../../../client/waiting/restored-users.ts";
 import { joined } from "../../../format/counting.ts";
 import type { ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
 import { formatData, type RestoreRequest, type SnapshotOperation } from "../../../model/storage/snapshot.ts";
+import { outdateJobs } from "../../../applying/deployments/outdated-jobs.ts";
+import { historyTimeoutMs } from "../../../applying/releases/history.ts";
+import { noteOutdatedJobs } from "../outdated-jobs-note.ts";
 import { show } from "../../root.ts";
 import { Progress } from "../../terminal/progress-line.ts";
 import { resultOf, runOperation, type Invocation } from "./progress.ts";
+
+/** Runs the restore, and has the next apply repeat the migrations that ran on the replaced data. */
+export async function restoreData(
+  invocation: Invocation,
+  request: RestoreRequest,
+): Promise<SnapshotOperation> {
+  const done = await runOperation(invocation, async (client) => {
+    const operation = await client.snapshots.restore(request);
+    // The restore continues if this command is killed.
+    await outdateJobs(client.withTimeout(historyTimeoutMs), request.into).catch(() => {});
+    return operation;
+  });
+  await noteOutdatedJobs(invocation, request.into);
+  return done;
+}
 
 /** Prints the result before it waits for the deployments, so that the user can undo a restore that breaks them. */
 export async function runRestore(
@@ -18,7 +36,7 @@ export async function runRestore(
 ): Promise<void> {
   const { client, context, flags } = invocation;
   const before = await client.deployments(request.into.namespace);
-  const done = await runOperation(invocation, ({ snapshots }) => snapshots.restore(request));
+  const done = await restoreData(invocation, request);
   await onRestored?.();
   const replaced = done.name === undefined ? undefined : (await resultOf(client, done)).argument;
   // A restore of lost data replaces only what the disk had instead, which is usually nothing.

@@ -5,17 +5,17 @@ import { describe } from "../../validation/check.ts";
 import { expectText } from "../files/expect.ts";
 import { memberOf, textOf, type MapTree, type TextTree } from "../files/tree.ts";
 import { shellQuote } from "../../../format/shell-quote.ts";
+import { placeOf } from "../../yaml/tree.ts";
 import { buildOf } from "./build.ts";
 import type { ServiceContext } from "./service-context.ts";
 
 export function imageOf(name: string, service: MapTree, context: ServiceContext): TextTree | undefined {
-  const { project, namespace, builds, report } = context;
+  const { project, namespace, builds, unbuilt, report } = context;
   const image = expectText(memberOf(service, "image"), "an image", report);
   const build = service.entries.get("build");
+  const generated = (at: TextTree["at"]): TextTree => ({ kind: "text", at, value: `${namespace}-${name}` });
   if (builds !== undefined && build !== undefined && build.value.kind !== "nothing") {
-    const built: TextTree = image?.value
-      ? image
-      : { kind: "text", at: build.key, value: `${namespace}-${name}` };
+    const built: TextTree = image?.value ? image : generated(build.key);
     const { name: repository, tag = "latest", digest } = splitVersion(asRegistryImage(built.value));
     if (digest !== undefined) report.refuse(built.at, "an image that is built needs a tag, and no digest");
     builds.set(name, buildOf(build.value, `${repository}:${tag}`, context));
@@ -44,11 +44,14 @@ export function imageOf(name: string, service: MapTree, context: ServiceContext)
   const { folder } = build.value.at.source;
   const file = textOf(memberOf(build.value, "dockerfile"));
   const dockerfile = file === undefined ? "" : ` -f ${quotedWord(`${directory.replace(/\/$/, "")}/${file}`)}`;
-  report.refuse(
-    build.key,
-    `${name} has no image: use muster apply --build, or a registry. In ${describe(folder)}: docker build -t ${reference}${dockerfile}${word("target", "--target")} ${quotedWord(directory)} && docker push ${reference}; then write image: ${reference}`,
-  );
-  return undefined;
+  const message = `${name} has no image: use muster apply --build, or a registry. In ${describe(folder)}: docker build -t ${reference}${dockerfile}${word("target", "--target")} ${quotedWord(directory)} && docker push ${reference}; then write image: ${reference}`;
+  if (unbuilt === undefined || build.value.kind === "nothing") {
+    report.refuse(build.key, message);
+    return undefined;
+  }
+  unbuilt.set(`${namespace}/${name}`, { ...placeOf(build.key), message });
+  report.note(build.key, `only muster apply --build builds ${name}; other commands use its last build`);
+  return generated(build.key);
 }
 
 function quotedWord(text: string): string {

@@ -1,6 +1,7 @@
 /** The inputs and collectors that all the functions that translate a Compose service share. */
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { MissingPath } from "../volumes/inline-files.ts";
+import type { Fault } from "../../yaml/source.ts";
 import type { Project } from "../files/project.ts";
 import type { Report } from "../files/report.ts";
 import type { ComposeHost } from "../files/compose-host.ts";
@@ -29,4 +30,6 @@ export interface ServiceContext {
   readonly downtimeAdvice: Map<DeploymentName, string>;
   /** Collects the images to build, by deployment name. Undefined if the caller builds no images. */
   readonly builds: Map<string, ImageBuild> | undefined;
+  /** Collects the services that need an earlier build. Undefined if such a service is an error. */
+  readonly unbuilt: Map<string, Fault> | undefined;
 }

@@ -45,7 +45,8 @@ export function draftOf(name: string, service: MapTree, context: ServiceContext)
   setPlainKeys(service, draft, report);
   setStopTimeout(service, draft, report);
   // A registry has no newer version of an image that was just built.
-  if (context.builds?.has(name) !== true) setPull(service, draft, report);
+  if (!context.builds?.has(name) && !context.unbuilt?.has(`${context.namespace}/${name}`))
+    setPull(service, draft, report);
   // On Docker Hub, a generated name would refer to an unrelated image.
   else if (image !== memberOf(service, "image")) draft.set("pull", "never", service);
   setKernel(service, draft, report);

@@ -12,7 +12,7 @@ import { DocumentCache } from "./document-cache.ts";
 import { isKnown } from "../../../../model/deployment/listed-deployment.ts";
 import { ingressProgram } from "../../../../model/ingress/site.ts";
 import { ingressKey } from "../../../../model/ingress/status.ts";
-import { isReleaseHistory } from "../../../../model/deployment/release.ts";
+import { isApplyRecord } from "../../../../model/deployment/release.ts";
 import { generationsName } from "../../../../kubernetes/claims/stored-claims.ts";
 
 export class FleetCache {
@@ -177,5 +177,5 @@ export class FleetCache {
 
 /** Returns false for the records that outlive a deleted namespace. */
 function keepsNamespace(key: { readonly name: string }): boolean {
-  return !isReleaseHistory(key) && key.name !== generationsName;
+  return !isApplyRecord(key) && key.name !== generationsName;
 }

@@ -1,0 +1,121 @@
+/** The namespace of a Compose project and `COMPOSE_PROJECT_NAME`, against an in-memory fleet. */
+import { afterEach, beforeEach, expect, test } from "bun:test";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
+import { runAgainst } from "../../testing/cli-harness.ts";
+
+let node: MemoryNode;
+beforeEach(async () => {
+  node = await createMemoryNode();
+});
+afterEach(() => node.close());
+
+const variable = "${COMPOSE_PROJECT_NAME}";
+
+function write(keys: string, name = "shop", service = "db"): void {
+  const file = `name: ${name}\nservices:\n  ${service}: {image: web, ${keys}}`;
+  writeFileSync(join(node.directory, "compose.yaml"), file);
+}
+
+function muster(words: string, env = {}, socket = node.socketPath) {
+  const variables = { COMPOSE_FILE: join(node.directory, "compose.yaml"), ...env };
+  return runAgainst(socket, words.split(" "), "", { env: variables });
+}
+
+/** Declares the specs that Muster 0.4.0 made of the file. */
+async function deployAsBefore(keys: string, namespace: string): Promise<void> {
+  write(keys.replaceAll(variable, "shop"));
+  expect(await muster(`apply -n ${namespace}`)).toMatchObject({ code: 0 });
+  write(keys);
+}
+
+const specOf = async (name: string): Promise<string> => (await muster(`inspect ${name} --manifest`)).out;
+const bind = `volumes: ["./data/${variable}:/data"]`;
+
+test("a new project follows -n, even against .env, and keeps doing so", async () => {
+  write(bind);
+  writeFileSync(join(node.directory, ".env"), "COMPOSE_PROJECT_NAME=shop");
+  await muster("apply");
+  expect(await muster("apply -n shop-staging")).toMatchObject({ code: 0 });
+  expect(await specOf("shop/db")).toMatch(/data\/shop\b(?!-)/);
+  expect(await specOf("shop-staging/db")).toContain("data/shop-staging");
+  expect(await muster("plan -n shop-staging")).toMatchObject({ code: 0 });
+  expect((await muster("compose config -n pr-1", {}, join(node.directory, "none"))).out).toContain(
+    "data/pr-1",
+  );
+});
+
+test.each([
+  bind,
+  `environment: {URL: "db/${variable}"}`,
+  `x-hosts: ["${variable}.example.org"], expose: [80]`,
+])("a deployed project keeps its name in %s, with a warning", async (keys) => {
+  await deployAsBefore(keys, "staging");
+  expect(await muster("plan -n staging")).toMatchObject({
+    code: 0,
+    errors: expect.stringContaining("COMPOSE_PROJECT_NAME: stays shop in the namespace staging"),
+  });
+  expect((await muster("manifest -n staging")).out).toMatch(/shop(?!\n)|\/shop\n/);
+});
+
+test.each([
+  ["shop-staging", "shop"],
+  ["sh", "shop"],
+  ["shop-staging", "shop-staging"],
+  ["sh", "sh"],
+])("in the namespace %s, an edit of the only use keeps the value %s", async (namespace, value) => {
+  write(`environment: {URL: "shop:pw@db/${value}?a"}`);
+  await muster(`apply -n ${namespace}`);
+  write(`environment: {URL: "shop:pw@db/${variable}?b"}`);
+  await muster(`apply -n ${namespace}`);
+  expect(await specOf(`${namespace}/db`)).toContain(`db/${value}?b`);
+});
+
+test("a renamed service keeps the deployed path, and one apply with the variable switches", async () => {
+  await deployAsBefore(bind, "staging");
+  write(bind, "shop", "database");
+  await muster("apply -n staging --prune");
+  expect(await specOf("staging/database")).toContain("data/shop");
+  await muster("apply -n staging", { COMPOSE_PROJECT_NAME: "staging" });
+  expect((await muster("apply -n staging")).errors).not.toContain("stays");
+  expect(await specOf("staging/database")).toContain("data/staging");
+});
+
+test("a deleted project does not start on an empty directory beside its data", async () => {
+  await deployAsBefore(bind, "prod");
+  await muster("delete --all --yes --wait -n prod");
+  expect((await muster("apply -n prod")).errors).toMatch(/would start without the data in \S+data\/shop,/);
+  mkdirSync(join(node.directory, "data/prod"));
+  expect(await muster("apply -n prod")).toMatchObject({ code: 0 });
+});
+
+test("a deployed project that starts to use the variable gets its namespace", async () => {
+  await deployAsBefore("environment: {A: b}", "staging");
+  write(bind);
+  await muster("apply -n staging");
+  expect(await specOf("staging/db")).toContain("data/staging");
+});
+
+test("two projects of one namespace cannot get the same directory from the variable", async () => {
+  write(bind, "blog");
+  await muster("apply -n prod");
+  write(bind, "wiki", "pages");
+  expect((await muster("apply -n prod")).errors).toContain("would share a directory with db");
+});
+
+test("only logs and the table of ps fall back to the directory's project, and say so", async () => {
+  write("environment: {A: b}", "my_shop");
+  await muster("apply --wait");
+  // Variables that only `apply` needs do not matter.
+  write("environment: {A: '${A:?}'}", "my_shop");
+  const shown = { code: 0, errors: expect.stringContaining("this shows my-shop") };
+  for (const words of ["ps", "logs db", "logs db/0", "logs --all", "logs db --since 1970-01-02"])
+    expect(await muster(words), words).toMatchObject({ ...shown, out: expect.stringMatching(/db|hello/) });
+  expect(await muster("ps --json")).toMatchObject({ out: "[]\n" });
+  for (const words of ["logs db -n default", "logs default/db", "restart db", "stop --all", "delete db"])
+    expect((await muster(words)).code, words).not.toBe(0);
+  await node.muster("apply -f - --wait", "{name: db, image: web}");
+  for (const words of ["ps", "logs db", "logs --all"])
+    expect((await muster(words)).errors, words).not.toContain("my-shop");
+});
