@@ -27,6 +27,7 @@ import { resizeProblem } from "../../model/storage/copies-conflicts.ts";
 import { exactBytes } from "../../format/bytes.ts";
 import { removedByScaling } from "../../client/queries/unnamed-data.ts";
 import { downtimeWarning } from "./notes/downtime.ts";
+import { editedFileNotes } from "./notes/edited-files.ts";
 import { unnamedDataWarnings } from "./notes/unnamed-data.ts";
 import type { DeploymentChange } from "../changes.ts";
 import { volumeSummary } from "../volumes/summary.ts";
@@ -36,7 +37,7 @@ export async function planDeployments(
   declared: Declared,
   options: ApplyOptions,
 ): Promise<Plan> {
-  const { specs, left, quota, sequence, tagsOf, notesOf, editsOf } = await survey(client, declared, options);
+  const { specs, left, quota, sequence, tagsOf, notesOf } = await survey(client, declared, options);
   const toPrune = options.prune === true ? left : [];
   const gone = new Set(toPrune.map(deploymentName));
   const sharers = (await portHoldersOf(client, specs))
@@ -82,7 +83,7 @@ export async function planDeployments(
         ...doubts,
         ...notesOf(written),
         ...tags.notes,
-        ...(isOther ? [] : editsOf(written)),
+        ...(isOther ? [] : editedFileNotes(view, declared.coverage)),
         ...(isOther && view !== undefined ? sequence.skippedJobNotes(written, awaits) : []),
         ...outageNotes(declared, spec, view, tags),
         ...(!isOther && isReverted(view, templateHashOf(spec.template))

@@ -27,7 +27,6 @@ import { conversionNotes, copiesNotes, nodesForCopies } from "./notes/copies.ts"
 import { networkVolumeNotes } from "./notes/network-volumes.ts";
 import { csiDriversFor, csiNotes } from "./notes/csi.ts";
 import { fileLockNotes } from "./notes/file-locks.ts";
-import { editedFileNotes } from "./notes/edited-files.ts";
 import { refuseUnbuilt } from "./unbuilt-images.ts";
 import { guestNotes } from "./notes/guests.ts";
 import { refuseChangedOwners } from "./volume-owners.ts";
@@ -48,8 +47,6 @@ export interface Survey {
   readonly tagsOf: (spec: DeploymentSpec) => MovedTags;
   /** Returns the notes for a spec, except those about image tags. */
   readonly notesOf: (spec: DeploymentSpec) => readonly Note[];
-  /** Returns the note about edited files, which applies only if the spec starts no new version. */
-  readonly editsOf: (spec: DeploymentSpec) => readonly Note[];
 }
 
 export async function survey(
@@ -100,7 +97,6 @@ export async function survey(
   const hosts = await surveyHosts(client, specs, toPrune);
   const nodes = await nodesForCopies(client, specs);
   const guests = await guestNotes(client, specs, toPrune);
-  const editsOf = await editedFileNotes(client, [...views.values()], declared.coverage);
   const notesOf = (spec: DeploymentSpec): readonly Note[] => [
     ...portNotes(spec, network),
     ...csiNotes(spec, before(spec), csiDrivers),
@@ -115,7 +111,7 @@ export async function survey(
     ...hosts.notesOf(spec),
     ...(colocation.get(deploymentName(spec)) ?? []),
   ];
-  return { specs, left, views, there, quota, sequence, hosts, tagsOf, notesOf, editsOf };
+  return { specs, left, views, there, quota, sequence, hosts, tagsOf, notesOf };
 }
 
 /** Reads the active deployments whose images or volumes are compared with those of `specs`. */

@@ -16,6 +16,7 @@ import { OrderedWrites } from "./ordered-writes.ts";
 import { asDeclared, changeOf, isOtherVersion, removedBy } from "./plan.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import { withDowntimeAdvice } from "./notes/downtime.ts";
+import { editedFileNotes } from "./notes/edited-files.ts";
 import { unnamedDataWarnings } from "./notes/unnamed-data.ts";
 import type { DeploymentWrite } from "../changes.ts";
 import { withoutConversionNotes, volumeSummary } from "../volumes/summary.ts";
@@ -56,7 +57,9 @@ export async function workOfDeployments(
     const response = await withMountSources(spec, missing, () =>
       send(moves.current(spec), { createOnly: false, pins, ...order }),
     );
-    const isSameVersion = response.templateHash === found.views.get(deploymentName(spec))?.templateHash;
+    const view = found.views.get(deploymentName(spec));
+    const edits =
+      response.templateHash === view?.templateHash ? editedFileNotes(view, declared.coverage) : [];
     return {
       kind: "deployment",
       key: spec,
@@ -69,7 +72,7 @@ export async function workOfDeployments(
       job: spec.job,
       ...volumeSummary(spec),
       ...missingObjects(declared, spec),
-      notes: [...notesOf(spec), ...tagNotes(tags), ...(isSameVersion ? found.editsOf(spec) : [])],
+      notes: [...notesOf(spec), ...tagNotes(tags), ...edits],
     };
   };
   const ordered = new OrderedWrites(sequence, declare, async (spec) => {
