@@ -22,7 +22,7 @@ all_checks=(types format lint simulation fleets years build cross house unit con
 # The simulation tests in the `sample` check.
 sample_files=(./sim/{cohorts/voters,deployments/rollout,fleet/join,network/dns,scheduling/draining}.test.ts)
 # Parts group the contract, integration and e2e files by subject. A file belongs to the first part that matches its path.
-parts=(upgrade ingress failover data network vm runtime soak mediawiki commands)
+parts=(upgrade ingress failover data network vm runtime soak mediawiki compose commands)
 declare -A part_pattern=(
   [upgrade]='/(upgrade|upgrade-partition|replicated-volume-upgrade|kubernetes-fleet-upgrade|outdated|old-tombstone|stored-fleet|packages)\.'
   [ingress]='/(ingress|floating-ip|token-proxy|routes)'
@@ -33,6 +33,7 @@ declare -A part_pattern=(
   [runtime]='/(container|daemon|wasm|oci|image|node-images|process|runtime|guard|prober|apparmor|systemd|exec|spec|several|streams)'
   [soak]='/soak\.'
   [mediawiki]='/mediawiki[.-]'
+  [compose]='/compose-comparison\.'
   [commands]='.'
 )
 names=(quick all sample smoke package site servers "${all_checks[@]}" "${parts[@]}")

@@ -378,4 +378,5 @@ install_tools_for_long() {
   has mkfs.xfs || install_packages xfsprogs
   install_kubernetes_libraries
   install_peers
+  install_from_conda docker-compose docker-compose docker-compose=5.5.1
 }

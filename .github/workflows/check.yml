@@ -22,7 +22,7 @@ jobs:
         # Each part of the long run gets a job. The empty name runs ./check.sh all.
         part: >-
           ${{ fromJSON(github.event_name == 'schedule'
-          && '["unit", "simulation", "fleets", "years", "upgrade", "ingress", "failover", "data", "network", "vm", "runtime", "soak", "mediawiki", "commands", "servers"]'
+          && '["unit", "simulation", "fleets", "years", "upgrade", "ingress", "failover", "data", "network", "vm", "runtime", "soak", "mediawiki", "compose", "commands", "servers"]'
           || '[""]') }}
     steps:
       - uses: actions/checkout@v4
