@@ -70,8 +70,12 @@ export function formatAffected({ members }: CauseGroup): readonly string[] {
   );
 }
 
-function formatApplicationName({ namespace, application }: ApplicationHealth): string {
-  if (application === undefined) return sanitize(`the namespace ${namespace}`);
+function formatApplicationName({ namespace, application, addOn, isRest }: ApplicationHealth): string {
+  if (addOn !== undefined)
+    return `${namespace}/${addOn}` === ingressProgram
+      ? "the ingress"
+      : sanitize(`the ${addOn} add-on in ${namespace}`);
+  if (application === undefined) return sanitize(`the ${isRest ? "rest of the " : ""}namespace ${namespace}`);
   return sanitize(application === namespace ? application : `${namespace}/${application}`);
 }
 
@@ -98,13 +102,16 @@ export function formatApplicationHealth(application: ApplicationHealth): string 
   return `${formatApplicationName(application)} is ${formatServing(application)}${which}${why}`;
 }
 
+/** Returns whether a summary names the group. Healthy add-ons are omitted, and Muster's own unless they are down. */
+export function isInSummary({ serving, severity, namespace, addOn }: ApplicationHealth): boolean {
+  if (serving === "idle") return false;
+  if (ingressProgram.startsWith(`${namespace}/`)) return severity === "down";
+  return addOn === undefined || needsAttention(severity);
+}
+
 /** Returns a sentence such as `shop is down; blog and wiki are serving`, or undefined if nothing is meant to serve. */
 export function formatFleetHealth(applications: readonly ApplicationHealth[]): string | undefined {
-  const shown = applications.filter(
-    ({ serving, severity, namespace }) =>
-      serving !== "idle" && (!ingressProgram.startsWith(`${namespace}/`) || severity === "down"),
-  );
-  const parts = [...Map.groupBy(shown, formatServing)].map(
+  const parts = [...Map.groupBy(applications.filter(isInSummary), formatServing)].map(
     ([state, same]) =>
       `${joined(same.map(formatApplicationName))} ${same.length === 1 ? "is" : "are"} ${state}`,
   );

@@ -26,7 +26,16 @@ export interface ApplicationHealth extends Group {
   readonly namespace: string;
   /** Undefined for the namespace's deployments that belong to no application. */
   readonly application: string | undefined;
+  /** Set if the group is an add-on outside any application, such as `backup`. */
+  readonly addOn?: string | undefined;
+  /** The group has no application, but its namespace has one. */
+  readonly isRest: boolean;
   readonly serving: Health["serving"] | "partly";
+}
+
+/** Returns the name of the add-on that a deployment claims to run. Any editor can set the label. */
+export function addOnOf({ view }: Pick<RatedDeployment, "view">): string | undefined {
+  return view?.labels["muster.program"];
 }
 
 /** Groups the deployments that need attention. The most severe group comes first. */
@@ -42,6 +51,7 @@ export function groupByCause(rated: Iterable<RatedDeployment>): readonly CauseGr
 /**
  * Returns the health of each application, most severe first. A shared volume belongs to the applications of its
  * users. A deployment without a known spec may belong to any application of its namespace, so it counts in each.
+ * An add-on has a group of its own, because an application serves with or without it.
  */
 export function groupByApplication(
   rated: Iterable<RatedDeployment>,
@@ -56,16 +66,33 @@ export function groupByApplication(
           : one.view.outline.isHolder && used.has(one.name),
       );
       const own = all.filter((one) => !shared.includes(one) && one.view?.outline.isOneOff !== true);
-      const groups = Map.groupBy(own, applicationOf);
+      const addOns = own.filter((one) => applicationOf(one) === undefined && addOnOf(one) !== undefined);
+      const groups = Map.groupBy(
+        own.filter((one) => !addOns.includes(one)),
+        applicationOf,
+      );
       if (groups.size === 0 && shared.length > 0) groups.set(undefined, []);
-      return [...groups].map(([application, group]) => {
+      const applications = [...groups].map(([application, group]): ApplicationHealth => {
         const needed = new Set(group.flatMap(dependencyNames));
         const members = [
           ...group,
           ...shared.filter(({ name, view }) => view === undefined || needed.has(name)),
         ];
-        return { namespace, application, serving: servingOf(members, application), ...groupOf(members) };
+        const isRest = application === undefined && groups.size > 1;
+        return {
+          namespace,
+          application,
+          isRest,
+          serving: servingOf(members, application),
+          ...groupOf(members),
+        };
       });
+      const ofAddOns = [...Map.groupBy(addOns, addOnOf)].map(([addOn, members]) => ({
+        ...{ namespace, application: undefined, addOn, isRest: false },
+        serving: servingOf(members, undefined),
+        ...groupOf(members),
+      }));
+      return [...applications, ...ofAddOns];
     })
     .toSorted(bySeverity);
 }

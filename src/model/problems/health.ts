@@ -38,7 +38,7 @@ export interface Health {
 export interface HealthInput {
   readonly name: DeploymentName;
   /** Undefined if no member of the cohort responds. */
-  readonly view: Omit<WatchedDeployment, "images" | "labels"> | undefined;
+  readonly view: Omit<WatchedDeployment, "images"> | undefined;
   readonly problems: readonly DeploymentProblem[];
 }
 
@@ -56,6 +56,7 @@ export function healthInputOf(view: DiagnosedDeployment): HealthInput {
   const { template, application, after, programs } = view.spec;
   const fromSpec = {
     outline: outlineOf(template),
+    labels: template.labels,
     ports: allPortsOf(view.spec),
     ...omitUndefined({ application, after, programs }),
   };

@@ -16,6 +16,7 @@ import { joined } from "../../../format/counting.ts";
 import type { DeploymentName, NodeId, PromiseId } from "../../../model/ids.ts";
 import { formatBlocked } from "../../../format/health.ts";
 import { needsAttention, type Health, type RatedDeployment } from "../../../model/problems/health.ts";
+import { addOnOf } from "../../../model/problems/health-groups.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import type { ContainerRate } from "../../../model/usage/usage-rates.ts";
 import type { NodeView, ReplicaView } from "../../../model/views.ts";
@@ -44,6 +45,8 @@ export interface ResourceUsage {
   /** Thousandths of a core. */
   readonly cpuMillis: number | undefined;
   readonly memoryBytes: number | undefined;
+  /** The sum of the containers' limits. Absent if a container has none. */
+  readonly memoryLimitBytes?: number;
 }
 
 export interface DeploymentRow extends ResourceUsage {
@@ -52,6 +55,10 @@ export interface DeploymentRow extends ResourceUsage {
   /** The display name, such as `web` or `shop/mailer`. */
   readonly label: string;
   readonly application: Application | undefined;
+  /** For an add-on outside any application: the application with which it is listed. */
+  readonly listedWith?: Application | undefined;
+  /** The name of the add-on that the deployment runs, such as `backup`. */
+  readonly addOn: string | undefined;
   /** Set if the row shows a shared replicated volume. Such a row has no replicas and no images. */
   readonly volume: { readonly name: string; readonly users: readonly string[] } | undefined;
   /** The deployment's state. Undefined if no member of its cohort has ever responded. */
@@ -211,6 +218,7 @@ export function deploymentRow(
     application:
       state.applications[name] ??
       (is?.application === undefined ? undefined : { name: is.application, kind: "files" }),
+    addOn: addOnOf({ view: is }),
     volume,
     is,
     isUnsure,
@@ -435,5 +443,8 @@ function usageOf(rates: readonly ContainerRate[], { measured }: DashboardState):
   return {
     cpuMillis: isMeasured ? rates.reduce((sum, one) => sum + one.cpuMillis, 0) : undefined,
     memoryBytes: rates.reduce((sum, one) => sum + one.memoryBytes, 0),
+    ...(rates.every((one) => one.memoryLimitBytes > 0) && {
+      memoryLimitBytes: rates.reduce((sum, one) => sum + one.memoryLimitBytes, 0),
+    }),
   };
 }

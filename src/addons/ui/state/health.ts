@@ -1,17 +1,19 @@
 /** The view model of the fleet's health: which applications serve, and the causes of the problems. */
-import { formatCause, formatFleetHealth, formatServing } from "../../../format/health.ts";
+import { formatCause, formatFleetHealth, formatServing, isInSummary } from "../../../format/health.ts";
 import {
   groupByApplication,
   groupByCause,
   type ApplicationHealth,
 } from "../../../model/problems/health-groups.ts";
 import {
+  needsAttention,
   worstOf,
   type RatedDeployment,
   type RootCause,
   type Severity,
 } from "../../../model/problems/health.ts";
 import type { DeploymentRow } from "./deployment-row.ts";
+import { isUpdating } from "./run-state.ts";
 
 export interface Statement {
   readonly text: string;
@@ -28,7 +30,10 @@ export interface CauseRow extends Statement {
 
 export interface HealthViewModel {
   readonly applications: readonly ApplicationHealth[];
-  /** Sentences such as `shop is down.`, most severe first. Empty if nothing is meant to serve. */
+  /**
+   * Sentences such as `shop is down.`, most severe first. Healthy applications are named only if all are healthy.
+   * Empty if nothing is meant to serve.
+   */
   readonly serving: readonly Statement[];
   readonly causes: readonly CauseRow[];
 }
@@ -48,12 +53,7 @@ export function healthViewModel(
   const applications = groupByApplication(all, ({ name }) => byName.get(name)?.application?.name);
   return {
     applications,
-    serving: [...Map.groupBy(applications, formatServing).values()].flatMap((same) => {
-      const text = formatFleetHealth(same)?.replace(/^the /, "The ");
-      return text === undefined
-        ? []
-        : { text: `${text}.`, severity: worstOf(same.map(({ severity }) => severity)) };
-    }),
+    serving: statementsOf(applications.filter(isInSummary)),
     causes: groupByCause(all).map((group) => ({
       cause: group.cause,
       severity: group.severity,
@@ -62,6 +62,26 @@ export function healthViewModel(
       isShared: group.members.some(({ name }) => name !== group.cause.name),
     })),
   };
+}
+
+function statementsOf(applications: readonly ApplicationHealth[]): readonly Statement[] {
+  const troubled = applications.filter(
+    ({ serving, severity }) => serving !== "yes" || needsAttention(severity),
+  );
+  // An update explains an outage only if the worst problems all start in deployments that are updating.
+  const suffixOf = ({ members, severity }: ApplicationHealth): string => {
+    const causes = members.flatMap(({ health }) =>
+      health.severity === severity ? (health.cause ?? []) : [],
+    );
+    const updating = members.flatMap(({ name, view }) => (isUpdating(view) ? name : []));
+    const isExplained = causes.every(({ kind, name }) => kind === "deployment" && updating.includes(name));
+    return troubled.length > 0 && updating.length > 0 && isExplained ? " during an update" : "";
+  };
+  const shown = troubled.length > 0 ? troubled : applications;
+  return [...Map.groupBy(shown, (one) => formatServing(one) + suffixOf(one)).values()].map((same) => ({
+    text: `${formatFleetHealth(same)?.replace(/^the /, "The ")}${same[0] && suffixOf(same[0])}.`,
+    severity: worstOf(same.map(({ severity }) => severity)),
+  }));
 }
 
 export function capitalized(text: string): string {

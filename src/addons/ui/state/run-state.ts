@@ -1,7 +1,18 @@
-/** The phrase that follows a deployment's name in the heading of its page. */
+/** The phrase that follows a deployment's name in the heading of its page, and whether the deployment is updating. */
 import { counted } from "../../../format/counting.ts";
 import type { DeploymentRow } from "./deployment-row.ts";
 import { sanitize } from "../../../model/sanitize.ts";
+import type { DeploymentView } from "../../../model/views.ts";
+
+/** Returns whether a later version is waiting or rolling out. A job's rollout never ends, and so does not count. */
+export function isUpdating(
+  view: Pick<DeploymentView, "rollout" | "heldUpdate" | "job" | "desired" | "templateHash"> | undefined,
+): boolean {
+  if (view?.heldUpdate !== undefined) return true;
+  if (view?.rollout === undefined || view.job !== undefined || view.desired === 0) return false;
+  const { status, failure, former } = view.rollout;
+  return status === "under-way" && former.length > 0 && failure?.templateHash !== view.templateHash;
+}
 
 export function formatRunState({
   is,

@@ -24,12 +24,13 @@ import { formatNodeRuntimes } from "../../../format/runtimes.ts";
 import { formatOutages } from "../../../format/outages.ts";
 import { stopsWithout } from "../../../model/problems/critical-nodes.ts";
 import { formatNodeStatus } from "../../../format/node-status.ts";
-import { isPacketLoss } from "../../../model/usage/warnings.ts";
+import { isPacketLoss, warningKey, type ResourceWarning } from "../../../model/usage/warnings.ts";
 import { formatNodeWarning, type NodeWarningText } from "../../../format/resource-warnings.ts";
 import { problemsOfWatched } from "../../../model/problems/diagnosis.ts";
 import { rateDeployments, severities, type HealthInput } from "../../../model/problems/health.ts";
 import { capitalized, healthViewModel, type HealthViewModel } from "./health.ts";
 import { formatEndedBackups } from "../../../format/backup-advice.ts";
+import { withAddOnsListed } from "./groups.ts";
 import { shortList } from "../../../model/short-list.ts";
 
 export interface FleetViewModel extends HealthViewModel {
@@ -136,7 +137,7 @@ export function viewModelOf(state: DashboardState, localNowMs: number): FleetVie
     deploymentRow(one, { state, machines: nodes, nowMs, rates: rates.get(one.name) ?? [] }),
   );
   const ingress = ingressViewModel(state, nowMs);
-  const rows = withIngress(plain, ingress).toSorted(
+  const rows = withAddOnsListed(withIngress(plain, ingress)).toSorted(
     (a, b) =>
       urgencyOf(b) - urgencyOf(a) ||
       Number(a.volume !== undefined) - Number(b.volume !== undefined) ||
@@ -194,6 +195,35 @@ export function otherWarningsOf(
   const disks = warnings.filter((_, at) => is.warnings?.[at]?.kind === "space");
   // With several full disks, the cause does not say which of them it means.
   return warnings.filter((one) => !(isCause && disks.length === 1 && one === disks[0]));
+}
+
+/** Returns the warnings of `otherWarningsOf`. Nodes with the same warning share one entry. */
+export function mergedWarningsOf({ machines, causes }: Pick<FleetViewModel, "machines" | "causes">) {
+  const all = machines.flatMap((machine) =>
+    otherWarningsOf(machine, causes).flatMap((text) => {
+      const warning = machine.is.warnings?.[machine.warnings.indexOf(text)];
+      return warning === undefined ? [] : { name: machine.name, warning, text };
+    }),
+  );
+  const merged = [...Map.groupBy(all, ({ warning }) => warningKey(warning)).values()].flatMap((same) =>
+    same.slice(0, 1).map(({ warning, text }) => ({
+      names: same.map(({ name }) => name),
+      text: same.length === 1 ? text : warningText("each of these machines", warning),
+    })),
+  );
+  return [...Map.groupBy(merged, ({ names }) => names.join()).values()].map((same) => ({
+    names: same[0]?.names ?? [],
+    warnings: same.map(({ text }) => text),
+  }));
+}
+
+function warningText(subject: string, warning: ResourceWarning): NodeWarningText {
+  const { brief, what, next } = formatNodeWarning(subject, warning);
+  return {
+    brief: sanitize(brief),
+    what: sanitize(what).replace(/^(the|each) /, capitalized),
+    next: sanitize(next),
+  };
 }
 
 function urgencyOf({ needsAttention, health }: DeploymentRow): number {
@@ -254,14 +284,7 @@ export function nodeRow(
     outages: formatOutages(is, nowMs),
     // Packet loss often makes a node a suspect, and then explains why.
     warnings: (isUnresponsive && is.warnings?.some(isPacketLoss) !== true ? [] : (is.warnings ?? [])).map(
-      (warning) => {
-        const { brief, what, next } = formatNodeWarning(name, warning);
-        return {
-          brief: sanitize(brief),
-          what: sanitize(what).replace(/^the /, "The "),
-          next: sanitize(next),
-        };
-      },
+      (warning) => warningText(name, warning),
     ),
     relays: sanitize(formatRelays(is)),
     zone: sanitize(is.zone ?? ""),
