@@ -1,7 +1,7 @@
 /** Texts about releases, for the CLI and the dashboards. */
 import type { ApplicationKey, GitCommit, Release } from "../model/deployment/release.ts";
 import { shortList } from "../model/short-list.ts";
-import { formatName } from "./volume-names.ts";
+import { formatName, isHolderName } from "./volume-names.ts";
 
 export function formatOutcome({ outcome, cause, author, undoTo, undoneBy }: Release): string {
   if (author === undefined) return "applied before the history began";
@@ -17,7 +17,10 @@ export function formatChanges({ changes }: Release, max = Infinity): readonly st
     (same) =>
       same.slice(0, 1).map(({ action, fields }) => {
         const names = shortList(
-          same.map(({ name }) => formatName(name)),
+          same
+            .map(({ name }) => name)
+            .toSorted((a, b) => Number(isHolderName(a)) - Number(isHolderName(b)))
+            .map(formatName),
           max,
         );
         return `${action}d ${names}${fields.length === 0 ? "" : `: ${shortList(fields, max)}`}`;

@@ -264,9 +264,10 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await shows(named.locator("section", { hasText: "Host names and ports" }), "shop.example.org/api");
   });
 
-  test("an application with long names fits 390 px, and the page rolls it back", async () => {
+  test("the pages of an application with long names fit 390 px, and roll a service back", async () => {
     await page.setViewportSize({ width: 390, height: 844 });
     const [namespace, name] = ["customer-communications", "notification-preferences-database"];
+    const data = "/var/lib/postgresql/subscriptions/production/current";
     const file = join(fleet.directory, "long.yaml");
     await Bun.write(file, "hunter2");
     await fleet.text("n1", "secret", "set", `${namespace}/administrator-password`, file);
@@ -276,7 +277,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
         command: ["httpd", "-f"],
         init: true,
         env: { RELEASE: release, POSTGRES_ADMINISTRATOR_PASSWORD: { from: "administrator-password" } },
-        mounts: ["subscriptions:/var/lib/postgresql/subscriptions/production/current"],
+        mounts: [`subscriptions:${data}`],
         programs: { entrance: [{ host: "preferences.notifications.communications.example.org", port: 80 }] },
       };
       await Bun.write(file, JSON.stringify(manifest));
@@ -287,7 +288,16 @@ describe.skipIf(missing.length > 0)("the page", () => {
     const group = page.locator(".matrix tbody", { hasText: `${namespace} / internationalization` });
     await shows(group, name);
     expect(await layoutFaults(page)).toEqual([]);
-    await group.getByRole("link", { name }).click();
+    await group.getByRole("link", { name: "Services and releases" }).click();
+    await shows(page.locator(".hosts"), "preferences.notifications.communications.example.org");
+    await fleet.text("n1", "exec", `${namespace}/${name}`, "--", "sh", "-c", `seq 400000 >${data}/rows`);
+    await page.reload();
+    await shows(page.locator(".volumes"), "2.6 MiB");
+    await shows(page.locator(".backups"), `muster add backup -n ${namespace}`);
+    await shows(page.locator(".releases"), `changed ${name}: env.RELEASE`);
+    expect(await page.locator("main").innerText()).not.toMatch(/hunter2|second/);
+    expect([...(await layoutFaults(page)), ...(await accessibilityFaults(page))]).toEqual([]);
+    await page.locator(".services").getByRole("link", { name }).click();
     await shows(page.locator(".versions"), "by root");
     const headings = (await page.locator("h2").allInnerTexts()).slice(0, 5);
     expect(headings).toEqual(["Replicas", "Host names and ports", "Volumes", "Secrets", "Versions"]);

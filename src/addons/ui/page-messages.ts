@@ -3,7 +3,7 @@
  * build, so the messages are not a public API and are not versioned.
  */
 import type { LogOrigin } from "../../format/log-origin.ts";
-import type { Release, UndoPlan } from "../../model/deployment/release.ts";
+import type { GitCommit, Release, UndoPlan } from "../../model/deployment/release.ts";
 import type { StoresLine } from "../../model/storage/store.ts";
 import type { HeldThere } from "../../client/waiting/drained.ts";
 import type { OldCopyView } from "../../model/storage/volume-move.ts";
@@ -32,6 +32,11 @@ export interface PageRequests {
   /** Restarts all replicas one by one, or the containers of one replica. */
   readonly restart: { readonly given: Named & { readonly replica?: number }; readonly answer: Notes };
   readonly details: { readonly given: Named; readonly answer: DeploymentDetails };
+  /** Returns the volumes of a deployment, or of all deployments of an application. */
+  readonly volumes: {
+    readonly given: Named & { readonly isApplication: boolean };
+    readonly answer: readonly VolumeUsage[];
+  };
   /** Returns a warning if GitOps or Helm can revert a manual change. */
   readonly management: { readonly given: Named; readonly answer: Notes };
   /** Returns the files that would be deleted with the replicas. */
@@ -87,10 +92,31 @@ export interface DeploymentDetails {
   readonly versions: readonly {
     readonly version: number;
     readonly author: string | undefined;
-    readonly commit: { readonly id: string; readonly subject: string } | undefined;
+    readonly commit: GitCommit | undefined;
+    /** The earlier version that a rollback has restored under this number. */
+    readonly sameAs: number | undefined;
+    /** The release that declared the version's template, and the names of the fields that it changed. */
+    readonly release: { readonly number: number; readonly fields: readonly string[] } | undefined;
   }[];
   /** The reason why the commits are missing. */
   readonly commitsNote: string | undefined;
+}
+
+/** The texts are not sanitized. */
+export interface VolumeUsage {
+  readonly volume: string;
+  /** The deployment that owns the volume. Undefined for a shared volume. */
+  readonly owner: string | undefined;
+  readonly kind: string;
+  /** The deployments that mount the volume. */
+  readonly users: readonly string[];
+  /** The deployment whose state and backups cover the data. Undefined if the fleet does not keep the data. */
+  readonly storedBy: string | undefined;
+  readonly nodes: readonly string[];
+  /** The sum for all replicas. Undefined if a node has not measured its part. */
+  readonly usedBytes: number | undefined;
+  /** Only a replicated volume has a size. */
+  readonly sizeBytes: number | undefined;
 }
 
 export interface NodeData {

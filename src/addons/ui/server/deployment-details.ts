@@ -2,6 +2,9 @@
  * Reads the facts for a deployment's page that the watch does not include. The spec may contain passwords, so
  * the page gets only names and paths from it.
  */
+import { releasesOfDeployment } from "../../../applying/releases/history.ts";
+import { parseEvent } from "../../../model/causes/parse.ts";
+import { releaseOfVersion } from "../../../model/deployment/release.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { managerOf, revertNote } from "../../../client/queries/gitops.ts";
 import { findTemplate, readCommits } from "../../../client/queries/version-commits.ts";
@@ -24,9 +27,10 @@ export async function readDetails(
 ): Promise<DeploymentDetails> {
   const view = await client.inspect(key);
   const { spec, rollout, templateHash } = view;
-  const [events, { commits, commitsNote }] = await Promise.all([
+  const [events, { commits, commitsNote }, releases] = await Promise.all([
     Array.fromAsync(client.events(key, { follow: false, sinceIndex: 0, signal })).catch(() => []),
     commitsOf(client, view),
+    releasesOfDeployment(client, spec),
   ]);
   const versions = rollout === undefined ? [] : [...rollout.former, { ...rollout, templateHash }];
   return {
@@ -40,11 +44,16 @@ export async function readDetails(
     ),
     secrets: secretsOf(spec.template),
     contents: versionContents(spec.template),
-    versions: versions.map((one) => ({
-      version: one.version,
-      author: authorOf(events, one.declaredMs),
-      commit: findTemplate(commits, key.name, one.templateHash),
-    })),
+    versions: versions.map((one) => {
+      const found = releaseOfVersion(releases, key.name, one.templateHash);
+      return {
+        version: one.version,
+        author: authorOf(events, one.declaredMs),
+        commit: findTemplate(commits, key.name, one.templateHash) ?? found?.release.commit,
+        sameAs: restoredVersionOf(events, one.declaredMs),
+        release: found && { number: found.release.number, fields: found.change.fields },
+      };
+    }),
     commitsNote,
   };
 }
@@ -97,7 +106,19 @@ function authorOf(events: readonly HistoryEvent[], declaredMs: number): string |
   return request.by?.replace(/\/\d+$/, "") ?? "root";
 }
 
-function volumeKind(spec: DeploymentSpec, mount: VolumeMount): string {
+/** Returns the version that a rollback restored at that time, while the history has the event. */
+function restoredVersionOf(events: readonly HistoryEvent[], declaredMs: number): number | undefined {
+  const [version] = events
+    .filter(({ atMs }) => atMs === declaredMs)
+    .flatMap(parseEvent)
+    .flatMap((cause) => {
+      if (cause.code === "version-rolled-back") return Number.parseInt(cause.fields.former);
+      return cause.code === "rollback" ? Number(cause.fields.version) : [];
+    });
+  return version;
+}
+
+export function volumeKind(spec: DeploymentSpec, mount: VolumeMount): string {
   const { remote, csi, from } = mount;
   const { name, storage, stores, perReplica } = useOf(spec, mount);
   if (remote !== undefined) return `on a file server (${remote.type})`;

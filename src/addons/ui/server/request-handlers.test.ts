@@ -69,6 +69,33 @@ test("the details name volumes, secrets and authors, and contain no value from t
   expect(await authorsOf("db")).toEqual(["bob", "bob", "bob"]);
 });
 
+test("a restored version names its original, and the release that declared it", async () => {
+  const { versions } = await ask(viewer, "details", named("db"));
+  expect(versions).toMatchObject([
+    { version: 2, sameAs: undefined, release: { number: 2, fields: ["env.B"] } },
+    { version: 3, sameAs: 1, release: { number: 1, fields: [] } },
+    { sameAs: undefined, release: undefined },
+  ]);
+});
+
+test("the application's page has names but no values, and only for the user's namespaces", async () => {
+  const own = userAt(fleet, { name: "cy", role: "editor", namespaces: ["shop"] });
+  const other = userAt(fleet, { name: "di", role: "editor", namespaces: ["blog"] });
+  await using stack = new AsyncDisposableStack();
+  for (const user of [own, other]) stack.defer(() => user.close());
+  const store = { ...named("store"), isApplication: true };
+  for (const user of [viewer, own]) {
+    const [volumes, releases] = [await ask(user, "volumes", store), await ask(user, "releases", store)];
+    expect(volumes).toMatchObject([{ volume: "data", kind: "local", users: ["db"], nodes: [node] }]);
+    expect(releases[0]?.changes).toMatchObject([{ name: "db", fields: ["env.B"] }]);
+    expect(JSON.stringify([volumes, releases])).not.toContain("hunter2");
+  }
+  for (const request of ["volumes", "releases"] as const) {
+    await expect(ask(other, request, store)).rejects.toMatchObject(forbidden);
+    await expect(ask(root, request, store, { namespace: "blog" })).rejects.toMatchObject(forbidden);
+  }
+});
+
 test("a version from GitOps has its commit, and a rollback is announced as temporary", async () => {
   await apply(root, "name: gitops, api: namespace, labels: { muster.program: gitops }");
   await apply(root, "name: web, application: gitops");

@@ -19,6 +19,7 @@ import {
   type PageAccess,
 } from "./page-access.ts";
 import { listReleases, previewUndo, sendReleaseUndo } from "./releases.ts";
+import { readVolumeUsage } from "./volume-usage.ts";
 
 type Handler<Result> = (access: PageAccess, body: string, signal: AbortSignal) => Promise<Result>;
 
@@ -68,6 +69,11 @@ const handlers: { readonly [Name in keyof PageRequests]: Handler<PageRequests[Na
   ),
   details: handlerOf("look", v.object(namedEntries), (client, key, _input, signal) =>
     readDetails(client, key, signal),
+  ),
+  volumes: handlerOf(
+    "look",
+    v.object({ ...namedEntries, isApplication: v.boolean() }),
+    (client, _key, input) => readVolumeUsage(client, input),
   ),
   management: handlerOf("look", v.object(namedEntries), managementNotes),
   unnamedData: handlerOf("look", v.object(namedEntries), readUnnamedData),

@@ -20,6 +20,15 @@ export function formatReleaseDetails(release: Release): readonly string[] {
   ];
 }
 
+/** Returns a sentence such as `Release 4 of shop (commit 15c39d7) is in progress.`, unless the release has ended. */
+export function formatReleaseInProgress(release: Release, application: string): string | undefined {
+  const { number, outcome, commit, undoTo } = release;
+  if (outcome !== "in-progress" && outcome !== "incomplete") return undefined;
+  const origin =
+    undoTo !== undefined ? ` (undo to ${undoTo})` : commit && ` (commit ${formatCommit(commit)})`;
+  return `Release ${number} of ${application}${origin ?? ""} is in progress.`;
+}
+
 /** Returns the words after "return", such as `shop to release 3`. */
 export function formatUndoTarget({ application, to }: UndoPlan): string {
   return `${application} to ${to === 0 ? "the state before its first release" : `release ${to}`}`;

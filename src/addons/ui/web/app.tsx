@@ -9,7 +9,7 @@ import { Changes } from "./changes.tsx";
 import { DeploymentPage, NoDeployment } from "./deployment/deployment-page.tsx";
 import { FleetPage } from "./fleet/fleet-page.tsx";
 import { NodePage } from "./node/node-page.tsx";
-import { ReleasesPage } from "./releases.tsx";
+import { ApplicationPage } from "./application/application-page.tsx";
 import { SignIn } from "./sign-in.tsx";
 import { Keys } from "./keys.tsx";
 import { useLive, type Live, type Loss } from "./live.ts";
@@ -63,7 +63,7 @@ export function App() {
             ) : node !== undefined ? (
               <NodePage key={node} live={live} name={node} />
             ) : application !== undefined ? (
-              <ReleasesPage key={hash} live={live} application={application} />
+              <ApplicationPage key={hash} live={live} application={application} />
             ) : route === undefined ? (
               <FleetPage live={live} find={find} onFind={setFind} />
             ) : row === undefined ? (

@@ -179,14 +179,18 @@ function RollbackDialog({ row, to, onDone, onClose }: DialogProps & { readonly t
   const warning = useRevertWarning(row);
   const { label, key, is, job } = row;
   const target = is?.rollout?.former.find(({ version }) => version === to);
+  const hasFailed = target?.outcome === "failed";
   async function send(): Promise<void> {
     const notes = await callServer("rollback", { ...key, to });
-    onDone(withNotes(`Rolling ${label} back to version ${to}.`, [warning ?? "", ...notes]));
+    const result = hasFailed
+      ? `Trying version ${to} of ${label} again.`
+      : `Rolling ${label} back to version ${to}.`;
+    onDone(withNotes(result, [warning ?? "", ...notes]));
   }
   return (
     <Confirm
-      title={`Roll ${label} back to version ${to}?`}
-      verb="Roll back"
+      title={hasFailed ? `Try version ${to} of ${label} again?` : `Roll ${label} back to version ${to}?`}
+      verb={hasFailed ? "Try again" : "Roll back"}
       isLoading={warning === undefined}
       send={send}
       onClose={onClose}

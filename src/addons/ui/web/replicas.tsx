@@ -1,19 +1,21 @@
 /** The replicas of a deployment or of a node, with failing replicas first. */
-import { formatByteSize } from "../../../format/bytes.ts";
 import { counted } from "../../../format/counting.ts";
 import { formatCpuPercent } from "../../../format/cpu.ts";
 import { byName, type ReplicaRow } from "../state/deployment-row.ts";
 import { hrefOf } from "./route.ts";
 import { Table } from "./table.tsx";
+import { formatMemory } from "./usage.tsx";
 import { Name, NodeLink } from "./widgets.tsx";
 
 interface Props {
   readonly replicas: readonly ReplicaRow[];
   /** The column that tells the replicas apart, besides their numbers. */
   readonly column: "Node" | "Deployment";
+  /** The errors that the page has shown already. */
+  readonly shown?: readonly string[];
 }
 
-export function Replicas({ replicas, column }: Props) {
+export function Replicas({ replicas, column, shown = [] }: Props) {
   const sorted = replicas.toSorted(
     (a, b) =>
       Number(b.mark === "fails") - Number(a.mark === "fails") ||
@@ -49,14 +51,14 @@ export function Replicas({ replicas, column }: Props) {
                   one.age,
                   one.vm && `VM (${one.vm})`,
                   one.restarts > 0 ? counted(one.restarts, "restart") : "",
-                  one.message,
+                  shown.some((text) => text.includes(one.message)) ? "" : one.message,
                 ]
                   .filter((part) => part !== "")
                   .join(", ")}
               </small>
             </td>
             <td class="figure">{formatCpuPercent(one.cpuMillis)}</td>
-            <td class="figure">{formatByteSize(one.memoryBytes)}</td>
+            <td class="figure">{formatMemory(one)}</td>
           </tr>
         )}
       </Table>

@@ -68,7 +68,7 @@ export function releasesHref({ namespace, name }: Named): string {
   return `#/${namespace}/@${name}`;
 }
 
-/** Returns the application whose releases the URL fragment selects. */
+/** Returns the application whose page the URL fragment selects. */
 export function applicationOf(hash: string): Named | undefined {
   const [, namespace, name] = /^#\/([\w.-]+)\/@([\w.-]+)$/.exec(hash) ?? [];
   return namespace === undefined || name === undefined ? undefined : { namespace, name };

@@ -35,9 +35,9 @@ export function NodeLink({ name }: { readonly name: string }) {
 
 export function ReleasesLink({ row }: { readonly row: DeploymentRow | undefined }) {
   const application = row && releasedApplicationOf(row);
-  return application === undefined ? null : (
+  return application === undefined || releasesHref(application) === location.hash ? null : (
     <a class="node to-releases" href={releasesHref(application)}>
-      Releases<span class="unseen"> of {sanitize(application.name)}</span>
+      Services and releases<span class="unseen"> of {sanitize(application.name)}</span>
     </a>
   );
 }

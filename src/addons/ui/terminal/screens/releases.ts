@@ -1,6 +1,7 @@
 /** Renders an application's releases, or the plan of an undo while it awaits confirmation. */
 import { formatAge } from "../../../../format/duration.ts";
 import { formatCommit, formatOutcome } from "../../../../format/releases.ts";
+import { formatName } from "../../../../format/volume-names.ts";
 import {
   formatReleaseDetails,
   formatUndoAuthor,
@@ -29,7 +30,7 @@ export function releasesSheet({ releases, prompt, fleet }: State, { columns, row
             [],
             [bold(heading)],
             ...items.flatMap(({ name, text }) =>
-              paragraph([gap(2)], [bold(name), span(` ${text}`)], columns),
+              paragraph([gap(2)], [bold(formatName(name)), span(` ${text}`)], columns),
             ),
           ];
     const warning = revertWarning === undefined ? [] : [[bad(`! ${fleet.aimed(revertWarning)}`)]];

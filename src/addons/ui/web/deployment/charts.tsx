@@ -63,6 +63,7 @@ export function Charts({ row, nowMs }: { readonly row: DeploymentRow; readonly n
           untilMs={untilMs}
           now={row.memoryBytes}
           format={formatByteSize}
+          limit={row.memoryLimitBytes}
           topMin={2 ** 20}
         />
       </div>
@@ -83,12 +84,13 @@ interface ChartProps {
   readonly isPartial: readonly boolean[];
   readonly untilMs: number;
   readonly now: number | undefined;
+  readonly limit?: number | undefined;
   readonly format: (figure: number | undefined) => string;
   /** The y-axis always reaches at least this value, so that noise near zero does not look like a spike. */
   readonly topMin: number;
 }
 
-function Chart({ name, figures, isPartial, untilMs, now, format, topMin }: ChartProps) {
+function Chart({ name, figures, isPartial, untilMs, now, limit, format, topMin }: ChartProps) {
   const [chosen, choose] = useState<number>();
   const known = figures.filter((figure) => figure !== null);
   const most = Math.max(0, ...known);
@@ -104,7 +106,7 @@ function Chart({ name, figures, isPartial, untilMs, now, format, topMin }: Chart
   const figure = chosen === undefined ? undefined : (figures[chosen] ?? undefined);
   const valueText =
     chosen === undefined
-      ? format(now)
+      ? `${format(now)}${limit === undefined ? "" : ` of ${format(limit)}`}`
       : `${format(figure) || "no data"}${isPartial[chosen] === true ? " or more" : ""} at ${formatTimeOfDay(untilMs - (last - chosen) * pastStepMs)}`;
   const point = (at: number): void => choose(last < 0 ? undefined : Math.max(0, Math.min(last, at)));
   return (

@@ -1,19 +1,22 @@
 /** The page of one deployment: its problems, followed by its overview, its logs or a shell. */
 import { formatSeverity } from "../../../../format/health.ts";
+import { formatReason } from "../../../../format/event-cause.ts";
 import { formatRunState } from "../../state/run-state.ts";
-import type { DeploymentRow } from "../../state/deployment-row.ts";
+import { seriousProblemsOf, type DeploymentRow } from "../../state/deployment-row.ts";
 import { usePropose } from "../changes.tsx";
 import { formatApplication } from "../../state/groups.ts";
 import type { Live } from "../live.ts";
 import { fleetHref, hrefOf, type Route, type Tab } from "../route.ts";
 import { ProblemItem } from "../problem.tsx";
+import { withoutRepeatedErrors } from "../repeated-errors.ts";
 import { Replicas } from "../replicas.tsx";
 import { useAnswer } from "../use-answer.ts";
 import { Name, ReadFailure, ReleasesLink } from "../widgets.tsx";
+import { Updates } from "../application/updates.tsx";
 import { Charts } from "./charts.tsx";
 import { Cohort } from "./cohort.tsx";
 import { Logs } from "./logs.tsx";
-import { Addresses, Secrets, Volumes, Copies, Backup } from "./resources.tsx";
+import { Addresses, Secrets, Volumes, Copies, Backup, SharedVolumeUsage } from "./resources.tsx";
 import { Runs } from "./runs.tsx";
 import { Shell } from "./shell.tsx";
 import { Timeline } from "./timeline.tsx";
@@ -47,7 +50,8 @@ export function DeploymentPage({ live, row, route }: Props) {
         {application !== undefined && `, part of the ${formatApplication(application)}`}
         <ReleasesLink row={row} />
       </p>
-      <Problems row={row} />
+      <Updates rows={[row]} nowMs={live.viewModel.nowMs} />
+      <Problems row={row} volumes={volumeRowsOf(row, live)} />
       <div class="tabs">
         <nav aria-label="Views">
           {link("story", "Overview", "t")}
@@ -99,6 +103,7 @@ function VolumePage({ live: { state, viewModel }, row }: Omit<Props, "route">) {
       <div class="two">
         <section>
           <h2>Copies</h2>
+          <SharedVolumeUsage row={row} nowMs={nowMs} />
           {is !== undefined && <Copies is={is} nowMs={nowMs} />}
           <Backup backup={row.backup} nowMs={nowMs} />
         </section>
@@ -131,15 +136,36 @@ function RunState({ row }: Pick<Props, "row">) {
   );
 }
 
-function Problems({ row }: Pick<Props, "row">) {
-  if (row.problems.length === 0) return null;
+/** Returns the rows of the shared replicated volumes that the deployment mounts. */
+function volumeRowsOf({ key, is }: DeploymentRow, { viewModel }: Live): readonly DeploymentRow[] {
+  return viewModel.rows.filter(
+    ({ volume, key: { namespace } }) =>
+      namespace === key.namespace && volume !== undefined && is?.outline.heldVolumes?.includes(volume.name),
+  );
+}
+
+/** Lists the deployment's problems, and then those of its `volumes`. */
+function Problems({
+  row,
+  volumes = [],
+}: Pick<Props, "row"> & { readonly volumes?: readonly DeploymentRow[] }) {
+  const problems = withoutRepeatedErrors([
+    ...row.problems.map((problem) => ({ ...problem, of: row })),
+    ...volumes
+      .filter(({ needsAttention }) => needsAttention)
+      .flatMap((of) => seriousProblemsOf(of).map((problem) => ({ ...problem, of }))),
+  ]);
+  if (problems.length === 0) return null;
   return (
     <ul class="troubles" aria-label="Problems">
-      {row.problems.map((problem) => (
-        <li key={`${problem.kind} ${problem.id}`}>
-          <i class={`dot ${problem.needs === "time" ? "starts" : row.health.severity}`} />
+      {problems.map(({ of, ...problem }) => (
+        <li key={`${of.name} ${problem.kind} ${problem.id}`}>
+          <i class={`dot ${problem.needs === "time" ? "starts" : of.health.severity}`} />
           <div>
-            <ProblemItem row={row} problem={problem} />
+            <ProblemItem
+              row={of}
+              problem={of === row ? problem : { ...problem, what: `${of.label}: ${problem.what}` }}
+            />
           </div>
         </li>
       ))}
@@ -161,21 +187,24 @@ function Overview({ live: { state, viewModel }, row }: Omit<Props, "route">) {
     Math.floor(nowMs / pollIntervalMs),
   ].join();
   const { answer: details, problem } = useAnswer("details", row.key, revision);
+  const shown = row.problems.map(({ what }) => what);
+  const causes =
+    rollout?.former.flatMap(({ cause }) => (cause === undefined ? [] : formatReason(cause))) ?? [];
   return (
     <>
       <div class="two">
         {row.job !== undefined && <Runs job={row.job} />}
         {(row.job === undefined || row.replicas.length > 0) && (
-          <Replicas replicas={row.replicas} column="Node" />
+          <Replicas replicas={row.replicas} column="Node" shown={shown} />
         )}
         <Addresses row={row} details={details} />
         <Volumes row={row} details={details} nowMs={nowMs} rows={viewModel.rows} />
         <Secrets secrets={details?.secrets ?? []} />
       </div>
       <ReadFailure problem={problem} />
-      <Versions row={row} details={details} nowMs={nowMs} />
+      <Versions row={row} details={details} nowMs={nowMs} shown={shown} />
       <Charts row={row} nowMs={nowMs} />
-      <Timeline row={row} state={state} nowMs={nowMs} />
+      <Timeline row={row} state={state} nowMs={nowMs} shown={[...shown, ...causes]} />
       <Cohort row={row} machines={machines} />
     </>
   );

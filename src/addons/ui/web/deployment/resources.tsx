@@ -11,10 +11,11 @@ import { activeCopies } from "../../../../model/problems/copies-diagnosis.ts";
 import { sanitize } from "../../../../model/sanitize.ts";
 import type { WatchedDeployment } from "../../../../model/watch/stream.ts";
 import type { DeploymentDetails } from "../../page-messages.ts";
-import type { DeploymentRow } from "../../state/deployment-row.ts";
+import { mountedVolumes, type DeploymentRow } from "../../state/deployment-row.ts";
 import { HostLink } from "../fleet/hosts.tsx";
 import { sentence } from "../sentences.ts";
 import { Table } from "../table.tsx";
+import { Usage, useVolumes } from "../usage.tsx";
 import { Name, NodeLink } from "../widgets.tsx";
 import { hrefOf } from "../route.ts";
 import { wordedFor } from "../../../../format/volume-names.ts";
@@ -74,39 +75,42 @@ export function Addresses({ row: { is, key, names }, details }: Props) {
   );
 }
 
-export function Volumes({
-  row: { is, dataText, backup },
-  details,
-  nowMs,
-  rows,
-}: Props & { readonly nowMs: number; readonly rows: readonly DeploymentRow[] }) {
-  const pageOf = (name: string): string | undefined =>
-    is?.outline.heldVolumes?.includes(name) === true
-      ? rows.find(({ key, volume }) => key.namespace === is.namespace && volume?.name === name)?.name
-      : undefined;
-  const volumes =
-    details?.volumes ?? is?.outline.dataVolumes.map((name) => ({ name, targets: [], kind: "" })) ?? [];
-  if (volumes.length === 0) return null;
+interface VolumesProps extends Props {
+  readonly nowMs: number;
+  readonly rows: readonly DeploymentRow[];
+}
+
+export function Volumes({ row, details, nowMs, rows }: VolumesProps) {
+  const { is, key, dataText, backup } = row;
+  const mounts = details?.volumes ?? mountedVolumes(row).map((name) => ({ name, targets: [], kind: "" }));
+  const related = rows.filter(
+    (one) => one === row || (one.key.namespace === key.namespace && one.volume?.users.includes(key.name)),
+  );
+  const { answer: usages } = useVolumes({ ...key, isApplication: false }, related, nowMs);
+  if (mounts.length === 0) return null;
   return (
-    <section>
+    <section class="volumes">
       <h2>Volumes</h2>
       <ul class="facts">
-        {volumes
-          .map((volume) => ({ ...volume, page: pageOf(volume.name) }))
-          .map(({ name, targets, kind, page }) => (
+        {mounts.map(({ name, targets, kind }) => {
+          const usage = usages?.find(({ volume }) => volume === name);
+          const shared = related.find(({ volume }) => volume?.name === name);
+          return (
             <li key={name}>
-              {page !== undefined ? (
-                <a href={hrefOf(page)}>
+              {shared !== undefined ? (
+                <a class="node" href={hrefOf(shared.name)}>
                   <Name text={name} />
                 </a>
               ) : (
                 <Name text={name} />
               )}{" "}
-              <small>
+              {usage !== undefined && <Usage volume={usage} store={shared ?? row} />}
+              <small class="line">
                 <Name text={[...targets, kind].join(", ")} />
               </small>
             </li>
-          ))}
+          );
+        })}
       </ul>
       {is?.copies === undefined ? (
         dataText !== undefined && <p class="remark">{sentence(dataText)}</p>
@@ -115,6 +119,18 @@ export function Volumes({
       )}
       <Backup backup={backup} nowMs={nowMs} />
     </section>
+  );
+}
+
+export function SharedVolumeUsage({ row, nowMs }: Pick<VolumesProps, "row" | "nowMs">) {
+  const [volume] = useVolumes({ ...row.key, isApplication: false }, [row], nowMs).answer ?? [];
+  if (volume === undefined) return null;
+  return (
+    <ul class="facts">
+      <li>
+        <span>Usage</span> <Usage volume={volume} store={row} />
+      </li>
+    </ul>
   );
 }
 

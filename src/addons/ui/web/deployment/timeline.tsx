@@ -7,6 +7,7 @@ import { incidentsOf } from "../../../../format/timeline/incidents.ts";
 import type { DeploymentRow } from "../../state/deployment-row.ts";
 import type { DashboardState } from "../../state/dashboard-state.ts";
 import { callServer, problemOf } from "../connection.ts";
+import { withoutRepeatedError } from "../repeated-errors.ts";
 import { formatProblemSentences } from "../sentences.ts";
 import { Moment, Name } from "../widgets.tsx";
 import { isHolderName } from "../../../../format/volume-names.ts";
@@ -15,11 +16,13 @@ interface Props {
   readonly row: DeploymentRow;
   readonly state: DashboardState;
   readonly nowMs: number;
+  /** The errors that the page has shown already. */
+  readonly shown?: readonly string[];
 }
 
 const incidentsFew = 12;
 
-export function Timeline({ row, state, nowMs }: Props) {
+export function Timeline({ row, state, nowMs, shown = [] }: Props) {
   const recent = state.timeline(row.name);
   const [isAll, setAll] = useState(false);
   const [fullHistory, setFullHistory] = useState<readonly Incident[]>();
@@ -48,6 +51,7 @@ export function Timeline({ row, state, nowMs }: Props) {
             isNewest={at === 0}
             isWrong={at === 0 && incident.isBad && row.needsAttention}
             nowMs={nowMs}
+            shown={shown}
           />
         ))}
       </ol>
@@ -74,10 +78,11 @@ interface IncidentItemProps {
   readonly incident: Incident;
   readonly isNewest: boolean;
   readonly isWrong: boolean;
+  readonly shown: readonly string[];
   readonly nowMs: number;
 }
 
-function IncidentItem({ incident, isNewest, isWrong, nowMs }: IncidentItemProps) {
+function IncidentItem({ incident, isNewest, isWrong, shown, nowMs }: IncidentItemProps) {
   // Each item has its own open state, so that the arrival of a newer incident does not close the incident
   // being read.
   const [isOpen, setOpen] = useState(isNewest && incident.isBad);
@@ -87,7 +92,7 @@ function IncidentItem({ incident, isNewest, isWrong, nowMs }: IncidentItemProps)
         <summary data-row>
           <Moment atMs={incident.atMs} nowMs={nowMs} />
           <span class={isWrong ? "bad" : undefined}>
-            <Name text={incident.headline} />
+            <Name text={withoutRepeatedError(incident.headline, shown)} />
           </span>
           <small>{incident.tookMs !== undefined && formatElapsed(incident.tookMs)}</small>
         </summary>
@@ -97,7 +102,9 @@ function IncidentItem({ incident, isNewest, isWrong, nowMs }: IncidentItemProps)
             {incident.steps.map(({ afterMs, words }, at) => (
               <li key={at}>
                 <small>{formatOffset(afterMs)} s</small>
-                <Name text={words} />
+                <Name
+                  text={withoutRepeatedError(words, incident.isBad ? [...shown, incident.headline] : shown)}
+                />
               </li>
             ))}
           </ol>

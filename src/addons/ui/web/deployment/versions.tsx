@@ -1,10 +1,14 @@
-/** A deployment's versions, newest first, with their authors, Git commits and rollback buttons. */
+/** A deployment's versions, newest first, with their digests, origins and rollback buttons. */
 import { formatAge } from "../../../../format/duration.ts";
 import { formatReason } from "../../../../format/event-cause.ts";
+import { formatCommit } from "../../../../format/releases.ts";
+import { shortDigest } from "../../../../model/images/pin.ts";
+import { shortList } from "../../../../model/short-list.ts";
 import { sanitize } from "../../../../model/sanitize.ts";
 import type { DeploymentDetails } from "../../page-messages.ts";
 import type { DeploymentRow } from "../../state/deployment-row.ts";
 import { usePropose } from "../changes.tsx";
+import { withoutRepeatedError } from "../repeated-errors.ts";
 import { sentence } from "../sentences.ts";
 import { Table } from "../table.tsx";
 import { Name } from "../widgets.tsx";
@@ -13,11 +17,13 @@ interface Props {
   readonly row: DeploymentRow;
   readonly details: DeploymentDetails | undefined;
   readonly nowMs: number;
+  /** The errors that the page has shown already. */
+  readonly shown: readonly string[];
 }
 
 const currentStates: Readonly<Record<string, string>> = { "under-way": "rolling out", paused: "paused" };
 
-export function Versions({ row: { is, name: deployment, images }, details, nowMs }: Props) {
+export function Versions({ row: { is, name: deployment, images }, details, nowMs, shown }: Props) {
   const propose = usePropose();
   if (is?.rollout === undefined) return null;
   const { rollout } = is;
@@ -26,6 +32,7 @@ export function Versions({ row: { is, name: deployment, images }, details, nowMs
   const current = {
     ...rollout,
     images: images.join(", "),
+    pins: is.pins,
     contents: originOf(rollout.version) && details?.contents,
     outcome: cause === undefined ? (currentStates[rollout.status] ?? "") : "failed",
     cause,
@@ -35,27 +42,42 @@ export function Versions({ row: { is, name: deployment, images }, details, nowMs
     <section class="versions">
       <h2>Versions</h2>
       <Table heads={["Version", "Content", "Applied", "Rollback"]} items={versions} few={5}>
-        {(one) => {
-          const { author, commit } = originOf(one.version) ?? {};
+        {(one, at) => {
+          const { author, commit, sameAs, release } = originOf(one.version) ?? {};
+          const newer = versions
+            .slice(0, at)
+            .flatMap((other) => (other.cause === undefined ? [] : formatReason(other.cause)));
+          const outcome =
+            one.cause === undefined
+              ? one.outcome
+              : withoutRepeatedError(`${one.outcome}: ${formatReason(one.cause)}`, [...shown, ...newer]);
+          const hasFailed = one.outcome === "failed";
           return (
             <tr key={one.version}>
               <th scope="row" class="number">
                 {one.version}
               </th>
               <td>
+                {sameAs !== undefined && `same as ${sameAs}: `}
                 <Name text={one.contents ?? one.images} />{" "}
+                {one.pins?.map(({ image, digest }) => (
+                  <small key={image}>
+                    <code title={sanitize(digest)}>{sanitize(shortDigest(digest))}</code>{" "}
+                  </small>
+                ))}
                 <small class={one === current && cause !== undefined ? "bad" : undefined}>
-                  {sanitize(
-                    one.cause === undefined ? one.outcome : `${one.outcome}: ${formatReason(one.cause)}`,
-                  )}
+                  {sanitize(outcome)}
                 </small>
                 {commit !== undefined && (
-                  <div>
-                    <small>
-                      <code title={sanitize(commit.id)}>{sanitize(commit.id.slice(0, 7))}</code>{" "}
-                      {sanitize(commit.subject)}
-                    </small>
-                  </div>
+                  <small class="line">
+                    commit <span title={sanitize(commit.id)}>{sanitize(formatCommit(commit))}</span>{" "}
+                    {sanitize(commit.subject ?? "")}
+                  </small>
+                )}
+                {release !== undefined && release.fields.length > 0 && (
+                  <small class="line">
+                    <Name text={`release ${release.number} changed ${shortList(release.fields, 6)}`} />
+                  </small>
                 )}
               </td>
               <td>
@@ -79,7 +101,10 @@ export function Versions({ row: { is, name: deployment, images }, details, nowMs
                         class="offer"
                         onClick={() => propose({ kind: "rollback", deployment, to: one.version })}
                       >
-                        Roll back<span class="unseen"> to version {one.version}</span>
+                        {hasFailed ? "Try again" : "Roll back"}
+                        <span class="unseen">
+                          {hasFailed ? " with" : " to"} version {one.version}
+                        </span>
                       </button>
                     )}
               </td>
@@ -87,7 +112,9 @@ export function Versions({ row: { is, name: deployment, images }, details, nowMs
           );
         }}
       </Table>
-      {details?.commitsNote !== undefined && <p class="remark">{sentence(details.commitsNote)}</p>}
+      {details?.commitsNote !== undefined && details.versions.some(({ commit }) => commit === undefined) && (
+        <p class="remark">{sentence(details.commitsNote)}</p>
+      )}
     </section>
   );
 }

@@ -1,34 +1,41 @@
-/** The overview's problems: one entry for each cause, and one for each node with warnings. */
+/** The overview's problems: one entry for each cause, and one for each group of nodes with equal warnings. */
 import { Fragment } from "preact";
 import { useState } from "preact/hooks";
 import { formatSeverity } from "../../../../format/health.ts";
 import { causeKey } from "../../../../model/problems/health.ts";
 import { seriousProblemsOf, type DeploymentRow } from "../../state/deployment-row.ts";
 import type { CauseRow } from "../../state/health.ts";
-import { otherWarningsOf, type FleetViewModel } from "../../state/view-model.ts";
+import { mergedWarningsOf, type FleetViewModel } from "../../state/view-model.ts";
 import { NodeWarnings, ProblemItem } from "../problem.tsx";
+import { withoutRepeatedErrors } from "../repeated-errors.ts";
 import { capitalize } from "../sentences.ts";
 import { hrefOf, nodeHref } from "../route.ts";
 import { More, Name } from "../widgets.tsx";
 
 const few = 8;
 
-export function Causes({ viewModel: { causes, machines } }: { readonly viewModel: FleetViewModel }) {
+export function Causes({ viewModel }: { readonly viewModel: Pick<FleetViewModel, "causes" | "machines"> }) {
   const [isAll, setAll] = useState(false);
   const entries = [
-    ...causes.map((one) => <Cause key={causeKey(one.cause)} {...one} />),
-    ...machines
-      .map((one) => ({ ...one, warnings: otherWarningsOf(one, causes) }))
-      .filter(({ warnings }) => warnings.length > 0)
-      .map(({ id, name, warnings }) => (
-        <li key={id}>
-          <i class="dot at-risk" />
-          <a data-row href={nodeHref(name)}>
-            <Name text={`Machine ${name}`} />
-          </a>
-          <NodeWarnings warnings={warnings} />
-        </li>
-      )),
+    ...viewModel.causes.map((one) => <Cause key={causeKey(one.cause)} {...one} />),
+    ...mergedWarningsOf(viewModel).map(({ names, warnings }) => (
+      <li key={names.join()}>
+        <i class="dot at-risk" />
+        <span>
+          {names.length > 1 && "Machines "}
+          {names.slice(0, few).map((name, at) => (
+            <Fragment key={name}>
+              {at > 0 && ", "}
+              <a data-row href={nodeHref(name)}>
+                <Name text={names.length > 1 ? name : `Machine ${name}`} />
+              </a>
+            </Fragment>
+          ))}
+          {names.length > few && ` and ${names.length - few} more`}
+        </span>
+        <NodeWarnings warnings={warnings} />
+      </li>
+    )),
   ];
   if (entries.length === 0) return null;
   return (
@@ -60,7 +67,7 @@ function Cause({ cause, text, severity, rows, isShared }: CauseRow) {
           </div>
         ))}
         {main !== undefined &&
-          seriousProblemsOf(main).map((problem) => (
+          withoutRepeatedErrors(seriousProblemsOf(main)).map((problem) => (
             <ProblemItem
               key={`${problem.kind} ${problem.id}`}
               row={main}

@@ -3,6 +3,7 @@ import { useLayoutEffect, useState } from "preact/hooks";
 import type { Live } from "../live.ts";
 import { sentence } from "../sentences.ts";
 import { Command, Name, useWithTarget } from "../widgets.tsx";
+import { Updates } from "../application/updates.tsx";
 import { Causes } from "./causes.tsx";
 import { layoutOf } from "./layout.ts";
 import { Machines } from "./nodes.tsx";
@@ -50,6 +51,7 @@ export function FleetPage({ live: { viewModel }, find, onFind }: Props) {
           <Name text={next} />
         </p>
       ))}
+      <Updates rows={rows} nowMs={viewModel.nowMs} />
       <Causes viewModel={viewModel} />
       {rows.length === 0 ? (
         <p class="muted">

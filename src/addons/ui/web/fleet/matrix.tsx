@@ -8,7 +8,14 @@ import { formatSeverity, shortName } from "../../../../format/health.ts";
 import type { HealthViewModel, Statement } from "../../state/health.ts";
 import { hrefOf, nodeHref } from "../route.ts";
 import { More, Name, ReleasesLink } from "../widgets.tsx";
-import { applicationKinds, groupHealth, formatGroupName, groupsOf, type Group } from "../../state/groups.ts";
+import {
+  applicationKinds,
+  byKindAndName,
+  groupHealth,
+  formatGroupName,
+  groupsOf,
+  type Group,
+} from "../../state/groups.ts";
 import type { Column, Layout } from "./layout.ts";
 import { Meters, nodeTitle } from "./nodes.tsx";
 
@@ -30,11 +37,7 @@ export function Matrix({ rows, applications, layout, find, onFind }: Props) {
     ),
   );
   // Sort by name only, so that a row does not move from under the pointer or the focus when its health changes.
-  const groups = groupsOf(
-    found.toSorted(
-      (a, b) => Number(a.volume !== undefined) - Number(b.volume !== undefined) || byName(a.name, b.name),
-    ),
-  ).toSorted((a, b) => byName(a.key, b.key));
+  const groups = groupsOf(found.toSorted(byKindAndName)).toSorted((a, b) => byName(a.key, b.key));
   return (
     <>
       <div class="scrolls">
@@ -216,6 +219,7 @@ function Row({ row, layout }: { readonly row: DeploymentRow; readonly layout: La
           </a>
           <small class={row.health.severity}>
             {row.volume === undefined ? (row.sleep ?? row.runs) : "volume"}
+            {row.listedWith !== undefined && ", add-on"}
             {row.replicas.some(({ vm }) => vm !== "") && " VM"}
             {row.needsAttention && `, ${formatSeverity(row.health).replace("serving, ", "")}`}
             {row.needsAttention &&

@@ -1,41 +1,34 @@
-/** The page of an application's releases, and the dialog that confirms an undo. */
+/** The list of an application's releases, and the dialog that confirms an undo. */
 import { useState } from "preact/hooks";
-import { formatAge } from "../../../format/duration.ts";
-import { formatOutcome } from "../../../format/releases.ts";
-import type { UndoPlan } from "../../../model/deployment/release.ts";
-import { sanitize } from "../../../model/sanitize.ts";
-import type { DashboardUser, Named, UndoTarget } from "../page-messages.ts";
-import { formatServing } from "../../../format/health.ts";
+import { formatAge } from "../../../../format/duration.ts";
+import { formatOutcome } from "../../../../format/releases.ts";
+import { formatName } from "../../../../format/volume-names.ts";
+import type { UndoPlan } from "../../../../model/deployment/release.ts";
+import { sanitize } from "../../../../model/sanitize.ts";
+import type { DashboardUser, Named, UndoTarget } from "../../page-messages.ts";
 import {
   formatReleaseDetails,
   formatUndoAuthor,
   formatUndoTarget,
   noReleasesText,
   releasesEveryMs,
-} from "../state/release-texts.ts";
-import { Confirm } from "./confirm.tsx";
-import { callServer } from "./connection.ts";
-import type { Live } from "./live.ts";
-import { useAnnounce } from "./changes.tsx";
-import { formatProblemSentences, sentence, withNotes } from "./sentences.ts";
-import { Table } from "./table.tsx";
-import { useAnswer } from "./use-answer.ts";
-import { Name, ReadFailure, useWithTarget } from "./widgets.tsx";
+} from "../../state/release-texts.ts";
+import { Confirm } from "../confirm.tsx";
+import { callServer } from "../connection.ts";
+import type { Live } from "../live.ts";
+import { useAnnounce } from "../changes.tsx";
+import { formatProblemSentences, sentence, withNotes } from "../sentences.ts";
+import { Table } from "../table.tsx";
+import { useAnswer } from "../use-answer.ts";
+import { Name, ReadFailure, useWithTarget } from "../widgets.tsx";
 
-export function ReleasesPage({ live, application }: { readonly live: Live; readonly application: Named }) {
-  const [{ nowMs, applications }, user] = [live.viewModel, live.onlooker];
-  const { namespace, name } = application;
+export function Releases({ live, application }: { readonly live: Live; readonly application: Named }) {
+  const [{ nowMs }, user] = [live.viewModel, live.onlooker];
   const [target, setTarget] = useState<UndoTarget>();
   const revision = `${Math.floor(nowMs / releasesEveryMs)} ${target === undefined}`;
   const { answer: releases, problem } = useAnswer("releases", application, revision);
-  const health = applications.find((one) => one.namespace === namespace && one.application === name);
   return (
     <>
-      <h1 tabIndex={-1}>
-        <Name text={name} />{" "}
-        {health !== undefined && <span class={`muted ${health.severity}`}>is {formatServing(health)}</span>}
-      </h1>
-      <p class="muted lead">Application in the namespace {namespace}</p>
       <section class="releases">
         <h2>Releases</h2>
         {releases?.length === 0 && <p class="muted">{noReleasesText}</p>}
@@ -50,7 +43,9 @@ export function ReleasesPage({ live, application }: { readonly live: Live; reado
                   {sanitize(formatOutcome(one))}
                 </div>
                 {formatReleaseDetails(one).map((text) => (
-                  <small key={text}>{sanitize(text)}</small>
+                  <small key={text}>
+                    <Name text={text} />
+                  </small>
                 ))}
               </td>
               <td>
@@ -136,7 +131,7 @@ function PlanList({ title, items }: { readonly title: string; readonly items: Un
       <ul>
         {items.map((one, at) => (
           <li key={at} class={"isBlocked" in one && one.isBlocked ? "bad" : undefined}>
-            <b>{sanitize(one.name)}</b> <Name text={one.text} />
+            <b>{sanitize(formatName(one.name))}</b> <Name text={one.text} />
           </li>
         ))}
       </ul>
