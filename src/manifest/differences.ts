@@ -201,7 +201,7 @@ function addContainer(
 
 function formatMount(mount: Mount): string {
   if (mount.kind === "tmpfs")
-    return mount.sizeBytes === 0 ? "tmpfs" : `tmpfs of ${exactBytes(mount.sizeBytes)}`;
+    return `tmpfs${mount.sizeBytes === 0 ? "" : ` of ${exactBytes(mount.sizeBytes)}`}${mount.exec ? ", exec" : ""}`;
   const access = mount.kind === "configSet" || mount.readOnly ? ", read-only" : "";
   if (mount.kind === "volume" && mount.snapshot !== undefined) return `snapshot ${mount.snapshot}${access}`;
   const source =

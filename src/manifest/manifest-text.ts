@@ -188,6 +188,7 @@ function shortMount(mount: Mount): Written {
         (mount.propagation ?? mount.subpath ?? mount.create ?? mount.group) !== undefined;
   if (isLong || target.includes(":") || (mount.kind === "bind" && mount.source.includes(":")))
     return writtenMount(mount);
+  if (mount.kind === "tmpfs" && mount.exec === true) return writtenMount(mount);
   if (mount.kind === "tmpfs")
     return `${tmpfsSource}:${target}${mount.sizeBytes === 0 ? "" : `:${exactBytes(mount.sizeBytes)}`}`;
   return `${mount.kind === "bind" ? mount.source : mount.volume}:${target}${mount.readOnly ? ":ro" : ""}`;

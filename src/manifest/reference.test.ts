@@ -38,6 +38,7 @@ const companions: readonly { readonly below: RegExp; readonly text: Readonly<Rec
   { below: /\.mounts\.(propagation|create|group)$/, text: { bind: "/srv" } },
   { below: /\.mounts\.groupChange$/, text: { volume: "data", group: "1" } },
   { below: /^hosts\.(?!redirectTo)/, text: { port: "80" } },
+  { below: /\.mounts\.exec$/, text: { tmpfs: "64Mi" } },
   { below: /^hosts\.listen$/, text: { protocol: "tls" } },
   { below: /^job\.concurrentRuns$/, text: { schedule: "0 2 * * *" } },
   { below: /^disruption\.(evictUnready|with)$/, text: { maxUnavailable: "1" } },

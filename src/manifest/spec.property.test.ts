@@ -162,7 +162,10 @@ const mount: fc.Arbitrary<Mount> = fc.oneof(
         { ...scratch, name: "ram", memory: true, sizeBytes: 2 ** 26 },
       ),
     ),
-  fc.record({ kind: fc.constant("tmpfs" as const), target: path, sizeBytes: bytes }),
+  fc.record(
+    { kind: fc.constant("tmpfs" as const), target: path, sizeBytes: bytes, exec: fc.constant(true as const) },
+    { requiredKeys: ["kind", "target", "sizeBytes"] },
+  ),
 );
 
 /** Includes names that YAML would parse as non-strings. */

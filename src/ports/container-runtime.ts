@@ -66,7 +66,13 @@ export type ContainerMount =
        */
       readonly propagation?: Propagation;
     }
-  | { readonly kind: "tmpfs"; readonly target: string; readonly sizeBytes: number };
+  | {
+      readonly kind: "tmpfs";
+      readonly target: string;
+      readonly sizeBytes: number;
+      /** Mounts without `noexec`. */
+      readonly exec?: true;
+    };
 
 /**
  * The description of a container to create. Undefined fields take the template defaults, and a limit of 0

@@ -205,6 +205,17 @@ for (const program of ociProgramsOfRun()) {
         expect(text).toMatch(isSandbox ? /noexec/ : /nosuid,nodev,noexec/);
       });
 
+      test("only a tmpfs with exec can run its files", async () => {
+        const tmpfs = { kind: "tmpfs", sizeBytes: 0 } as const;
+        const script =
+          "for d in /plain /open; do echo '#!/bin/sh' >$d/run; busybox chmod +x $d/run; $d/run 2>/dev/null && echo $d; done";
+        const mounts = [
+          { ...tmpfs, target: "/plain" },
+          { ...tmpfs, target: "/open", exec: true },
+        ] as const;
+        expect(await outputOf(script, { mounts })).toBe("/open\n");
+      });
+
       test("a tmpfs is writable by every user, even over a directory of the image", async () => {
         const memory = ["/new", "/root", "/tmp"].map(
           (target) => ({ kind: "tmpfs", target, sizeBytes: 0 }) as const,

@@ -148,6 +148,14 @@ const longMount = v.pipe(
         example: "64Mi",
       }),
     ),
+    exec: v.optional(
+      field(parsedText("true or false", parseFlag), {
+        type: "true or false",
+        meaning: "Allows the execution of files in `tmpfs`.",
+        example: "true",
+      }),
+      "false",
+    ),
     scratch: v.optional(
       field(parsedText("the name of a scratch directory", parseVolumeName), {
         type: "name",
@@ -239,7 +247,8 @@ const longMount = v.pipe(
     const { target, volume, subpath, bind, tmpfs, readOnly, propagation, cache, perReplica, shared } =
       dataset.value;
     const { remote, from, bare, scratch, memory, size, snapshot } = dataset.value;
-    const { configSet } = dataset.value;
+    const { configSet, exec } = dataset.value;
+    if (exec && tmpfs === undefined) addIssue({ message: "has exec, which applies only to tmpfs mounts" });
     if (remote !== undefined && volume === undefined) {
       addIssue({ message: "has remote, which applies only to volumes: set volume to a name" });
       return NEVER;
@@ -318,7 +327,7 @@ const longMount = v.pipe(
         ...ownership,
       };
     if (readOnly) addIssue({ message: "is a tmpfs, which cannot be read-only: leave readOnly out" });
-    return { kind: "tmpfs", target, sizeBytes: tmpfs ?? 0 };
+    return { kind: "tmpfs", target, sizeBytes: tmpfs ?? 0, ...(exec ? { exec } : {}) };
   }),
 );
 
@@ -461,7 +470,8 @@ export function writtenMode(mode: number): string {
 
 export function writtenMount(mount: Mount): { readonly [key: string]: Written } {
   const { target } = mount;
-  if (mount.kind === "tmpfs") return { target, tmpfs: exactBytes(mount.sizeBytes) };
+  if (mount.kind === "tmpfs")
+    return { target, tmpfs: exactBytes(mount.sizeBytes), ...(mount.exec && { exec: "true" }) };
   if (mount.kind === "configSet")
     return {
       target,

@@ -49,6 +49,7 @@ function choicesOf(randomBoolean: () => boolean) {
       what.kind === "configSet" ||
       target.includes(":") ||
       (what.kind === "bind" && what.source.includes(":")) ||
+      "exec" in what ||
       randomBoolean()
     )
       return writtenMount(what);

@@ -168,7 +168,13 @@ export type Mount =
    * A tmpfs, which counts towards the container's memory. Size 0 means the kernel's default of half the
    * host's memory.
    */
-  | { readonly kind: "tmpfs"; readonly target: string; readonly sizeBytes: number };
+  | {
+      readonly kind: "tmpfs";
+      readonly target: string;
+      readonly sizeBytes: number;
+      /** Mounts without `noexec`. */
+      readonly exec?: true;
+    };
 
 /**
  * A read-only file that is written before the container starts, with literal content or the content of a

@@ -267,7 +267,7 @@ function mountOf(is: TemplateRules): Checked<ContainerTemplate["mounts"][number]
       subpath: optional(is.subpath),
       group: optional(is.groupId),
     }),
-    is.object({ kind: v.literal("tmpfs"), target, sizeBytes: is.size }),
+    is.object({ kind: v.literal("tmpfs"), target, sizeBytes: is.size, exec: optional(is.mark) }),
     is.object({
       kind: v.literal("scratch"),
       name: is.volume,

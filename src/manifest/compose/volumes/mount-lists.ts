@@ -46,6 +46,8 @@ interface MountParts {
   readonly target: string;
   readonly isReadOnly: boolean;
   readonly size?: string;
+  /** For a tmpfs, true if its files may be executed. */
+  readonly isExecutable?: boolean;
   /** For a volume, the subdirectory or file to mount. */
   readonly subpath?: string | undefined;
   /** The mount propagation mode in manifest notation. Undefined for Docker's default, `rprivate`. */
@@ -234,15 +236,16 @@ const tmpfsModeNote = "mode and owner are ignored: a tmpfs is writable by all us
 /** Parses `TARGET[:size=64m,mode=1777]`. */
 function memoryMount(text: TextTree, report: Report): MountParts {
   const [target = "", options = ""] = text.value.split(":");
-  const parts: MountParts = { type: "tmpfs", source: "", target, isReadOnly: false };
+  const isExecutable = options.split(",").findLast((option) => /^(no)?exec$/.test(option)) === "exec";
+  const parts: MountParts = { type: "tmpfs", source: "", target, isReadOnly: false, isExecutable };
   let size: string | undefined;
   for (const option of options.split(",")) {
     const [name = "", value = ""] = option.split("=");
     if (name === "size") size = sizeOf({ ...text, value }, report);
     else if (/^(uid|gid|mode)=0?(?!0?1?777$)/.test(option)) report.note(text.at, tmpfsModeNote);
-    // These options match Muster's tmpfs defaults: world-writable, nodev and noexec.
-    else if (!/^(|rw|nosuid|nodev|noexec|mode=0?1?777)$/.test(option))
-      report.refuse(text.at, `the tmpfs option ${describe(name)} is not supported; only size is`);
+    // Except for `exec`, these options match Muster's defaults.
+    else if (!/^(|rw|nosuid|nodev|noexec|exec|mode=0?1?777)$/.test(option))
+      report.refuse(text.at, `the tmpfs option ${describe(name)} is not supported; only size and exec are`);
   }
   return size === undefined ? parts : { ...parts, size };
 }
@@ -266,7 +269,7 @@ function writtenMount(
   noteTemplate(type === "bind" ? source : "", from.at, report);
   if (type === "tmpfs" && isReadOnly)
     report.note(from.at, "read_only is ignored: a tmpfs is always writable");
-  if (type === "tmpfs") return { target, tmpfs: size ?? "0" };
+  if (type === "tmpfs") return { target, tmpfs: size ?? "0", exec: `${parts.isExecutable === true}` };
   if (type === "bind")
     return {
       target,

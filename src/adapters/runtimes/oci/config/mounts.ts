@@ -81,7 +81,9 @@ function depth(path: string): number {
 function userMount(mount: ContainerMount, { canRecurseReadOnly, sharesKernel }: MountsInput): OciMount {
   if (mount.kind === "tmpfs") {
     const size = mount.sizeBytes > 0 ? [`size=${mount.sizeBytes}`] : [];
-    const options = [...sealed, "mode=1777", ...size];
+    // Docker adds `noexec` unless the options say `exec`.
+    const flags = mount.exec === true ? ["nosuid", "exec", "nodev"] : sealed;
+    const options = [...flags, "mode=1777", ...size];
     return { destination: mount.target, type: "tmpfs", source: "tmpfs", options };
   }
   // crun creates a directory as the mount point of any `rbind`, even for a file.

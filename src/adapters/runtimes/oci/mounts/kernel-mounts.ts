@@ -54,8 +54,9 @@ export class KernelMounts {
     return result === 0 ? 0 : this.#libc.errno();
   }
 
-  tmpfs(target: string, options: string): void {
-    const errno = this.mountFileSystem("tmpfs", target, options, sealedFlags);
+  tmpfs(target: string, options: string, isExecutable = false): void {
+    const flags = isExecutable ? sealedFlags & ~noPrograms : sealedFlags;
+    const errno = this.mountFileSystem("tmpfs", target, options, flags);
     if (errno !== 0) throw new SystemCallError(`cannot mount tmpfs on ${target}`, errno);
   }
 

@@ -156,7 +156,7 @@ class MountTrees {
     } else if (part.mount.kind === "tmpfs") {
       const { owner } = this.#input;
       const size = part.mount.sizeBytes > 0 ? `,size=${part.mount.sizeBytes}` : "";
-      this.#kernel.tmpfs(at, `mode=1777,uid=${owner},gid=${owner}${size}`);
+      this.#kernel.tmpfs(at, `mode=1777,uid=${owner},gid=${owner}${size}`, part.mount.exec);
       this.#kernel.isolatePropagation(at);
     } else {
       this.#kernel.bindTree(part.mount.source, at);
