@@ -32,6 +32,7 @@ import { guestNotes } from "./notes/guests.ts";
 import { refuseChangedOwners } from "./volume-owners.ts";
 import { allVolumeMountsOf, imagesOf } from "../../model/deployment/template.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
+import { currentRemarks } from "./notes/remarks.ts";
 import { sleepNotes } from "./notes/sleep.ts";
 
 export interface Survey {
@@ -84,6 +85,7 @@ export async function survey(
   const sequence = await sequenceOf(client, specs);
   const views = await currentViews(client, specs);
   const before = (spec: DeploymentSpec): DeploymentSpec | undefined => views.get(deploymentName(spec))?.spec;
+  await options.onMessages?.(currentRemarks(declared, specs, before));
   const tagsOf = await tagsOfSpecs(client, specs, views, options);
   const toPrune = options.prune === true ? left : [];
   const quota = await withinQuota(

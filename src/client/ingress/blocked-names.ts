@@ -31,7 +31,8 @@ export function formatBlock(
     return { cause, next: `use another host name; ${shows}`, command };
   }
   const release = isNamespace ? `. Once ${takenBy} has dropped it, ${releaseCommand(host)} frees it` : "";
-  const next = `remove the name from one of the two; ${shows}${release}`;
+  const override = isNamespace ? " (a Compose override file replaces names only with !override)" : "";
+  const next = `remove the name from one of the two${override}; ${shows}${release}`;
   return { cause: `${owner} has claimed it first`, next, command };
 }
 

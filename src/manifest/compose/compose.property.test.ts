@@ -9,7 +9,7 @@ import { splitArguments } from "./amounts.ts";
 import { readCompose } from "./compose.ts";
 import { parseEnvLines } from "./files/env-lines.ts";
 import { notedKeys, refusedKeys } from "../validation/not-supported.ts";
-import { ignoredKeys, supportedKeys } from "./services/service-keys.ts";
+import { supportedKeys } from "./services/service-keys.ts";
 import { interpolate } from "./files/variables.ts";
 import { rounds } from "../../../test/rounds.ts";
 
@@ -38,7 +38,7 @@ test("any service becomes a deployment or is rejected with a position", () => {
     fc.array(scalar, { maxLength: 3 }),
     fc.dictionary(fc.constantFrom("a", "test", "limits", "source", "target", "type", "driver"), scalar),
   );
-  const known = [...supportedKeys, ...ignoredKeys, ...Object.keys(notedKeys), ...Object.keys(refusedKeys)];
+  const known = [...supportedKeys, ...Object.keys(notedKeys), ...Object.keys(refusedKeys)];
   const key = fc.constantFrom(...known, "extends");
   fc.assert(
     fc.property(fc.dictionary(key, value, { maxKeys: 5 }), (service) => {

@@ -7,7 +7,6 @@
 import { describe, expect, test } from "bun:test";
 import { readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { ok, refused } from "../../model/outcome.ts";
 import { differences, secretPlaceholder } from "../differences.ts";
 import { deploymentsIn } from "../../model/deployment/declaration.ts";
 import { parseManifests } from "../../applying/manifests.ts";
@@ -15,29 +14,7 @@ import { formatPlace } from "../manifest.ts";
 import { manifestText, shortManifest } from "../manifest-text.ts";
 import { readCompose, type Composed } from "./compose.ts";
 import { isComposeText } from "./files/detect.ts";
-import type { ComposeHost } from "./files/compose-host.ts";
-
-const folder = "/srv/shop";
-
-function inMemory(files: ReadonlyMap<string, string>, env: ComposeHost["env"] = {}): ComposeHost {
-  const at = (path: string): string | undefined => files.get(path);
-  return {
-    env,
-    folder,
-    architecture: "amd64",
-    read(path) {
-      const text = at(path);
-      return text === undefined
-        ? refused({ isMissing: true, message: "is not there" })
-        : ok(new TextEncoder().encode(text));
-    },
-    stat: (path) => (at(path) === undefined ? undefined : { isFile: true, mode: 0o644 }),
-    filesBelow(path) {
-      const inside = [...files.keys()].filter((file) => file.startsWith(`${path}/`));
-      return inside.length === 0 ? undefined : inside.map((file) => file.slice(path.length + 1));
-    },
-  };
-}
+import { folder, inMemory } from "./testing/memory-host.ts";
 
 function outcomeOf(input: string): string {
   const [head = "", ...parts] = input.split(/^>>> /m);
@@ -160,8 +137,16 @@ test("a project with more than 1000 services is rejected", () => {
   expect(outcomeOf(`>>> compose.yaml\nservices:\n${services.join("")}`)).toContain("1000 services at most");
 });
 
-test("error messages never show the values of variables", () => {
-  const secret = "S3cret Wort";
+test.each(["com", "a", "is", "size", "1"])(
+  "the value %s of a variable does not garble a message",
+  (value) => {
+    const file = (size: string): string =>
+      `$ TLD=${value}\n>>> compose.yaml\nservices: {a: {image: x, shm_size: "welcome.${size}"}}\n`;
+    expect(outcomeOf(file("${TLD}"))).toBe(outcomeOf(file("org")).replace("org", "${TLD}"));
+  },
+);
+
+test.each(["S3cret Wort", "wort"])("error messages never show the value %s of a variable", (secret) => {
   const fields = [
     ...["image", "restart", "user", "hostname", "working_dir", "stop_signal", "pull_policy", "network_mode"],
     ...[

@@ -19,8 +19,9 @@ import { labelOf } from "../../model/deployment/dns-label.ts";
 import { checkNetworks } from "./networks/network-rules.ts";
 import { aliasesOf } from "./networks/aliases.ts";
 import { readProject, type ComposeFile, type Project, type ProjectOptions } from "./files/project.ts";
+import { noteJoinedLists } from "./files/joined-lists.ts";
 import { checkPublished } from "./networks/port-conflicts.ts";
-import { Report } from "./files/report.ts";
+import { Report, type ComposeNote } from "./files/report.ts";
 import { hostsOfServices, declaresHosts } from "./services/hosts.ts";
 import { draftOf } from "./services/service.ts";
 import { reachOfServices } from "./networks/shared-networks.ts";
@@ -66,7 +67,7 @@ export interface Composed {
   /** For each service whose updates stop the old replica first, the edit that avoids this, if there is one. */
   readonly downtimeAdvice: ReadonlyMap<DeploymentName, string>;
   /** Warnings, with their positions. */
-  readonly notes: readonly Fault[];
+  readonly notes: readonly ComposeNote[];
   /** Bind mount sources that do not exist on this machine. */
   readonly missing: readonly MissingPath[];
   /** Services that are in the files but not enabled by any profile. */
@@ -90,16 +91,18 @@ export function readCompose(
   const specs =
     project === undefined
       ? []
-      : deploymentsOf({
-          project,
-          composeHost: host,
-          report,
-          missing,
-          namespace,
-          builds,
-          unbuilt,
-          downtimeAdvice,
-        });
+      : report.about([...project.services.keys()], () =>
+          deploymentsOf({
+            project,
+            composeHost: host,
+            report,
+            missing,
+            namespace,
+            builds,
+            unbuilt,
+            downtimeAdvice,
+          }),
+        );
   const off = [...(project?.known ?? [])]
     .filter((service) => project?.services.has(service) === false)
     .map((service) => ({ namespace, name: labelOf(service) }));
@@ -155,8 +158,9 @@ function deploymentsOf(context: ServiceContext): readonly DeploymentSpec[] {
         report.refuse(key, `${service} is empty: a service must be a map with an image`);
       continue;
     }
-    const draft = draftOf(name, value, context);
-    const before = dependenciesOf(service, value, project, report);
+    const draft = report.about([service], () => draftOf(name, value, context));
+    const before = report.about([service], () => dependenciesOf(service, value, project, report));
+    noteJoinedLists(value, report);
     needs.set(service, before);
     draft.setMap(
       "after",

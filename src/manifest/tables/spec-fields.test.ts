@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { ignoredKeys, supportedKeys } from "../compose/services/service-keys.ts";
+import { supportedKeys } from "../compose/services/service-keys.ts";
 import { notedKeys, refusedFlags, refusedKeys } from "../validation/not-supported.ts";
 import { allRows } from "./spec-fields.ts";
 
@@ -10,8 +10,8 @@ test("top-level manifest field names are unique", () => {
   expect(twice(allRows.map(({ name }) => name))).toEqual([]);
 });
 
-test("each Compose key is in only one of the supported, ignored, noted and rejected lists", () => {
-  const keys = [...supportedKeys, ...ignoredKeys, ...Object.keys(notedKeys), ...Object.keys(refusedKeys)];
+test("each Compose key is in only one of the supported, noted and rejected lists", () => {
+  const keys = [...supportedKeys, ...Object.keys(notedKeys), ...Object.keys(refusedKeys)];
   expect(twice(keys)).toEqual([]);
 });
 

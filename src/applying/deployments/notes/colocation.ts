@@ -11,7 +11,7 @@ import type { Key } from "../../declared.ts";
 
 /**
  * Returns notes by deployment name. Each group of co-located deployments is reported once, under the one that
- * comes first in `specs`.
+ * comes first in `specs`, and only if the apply changes the group.
  */
 export function colocationNotes(
   specs: readonly DeploymentSpec[],
@@ -41,9 +41,16 @@ export function colocationNotes(
       }
     }
     const note = noteOf(first, [...members], members.size > 1 ? [...binding] : sharedVolumesOf(first));
-    if (note !== undefined) notes.set(deploymentName(first), [note]);
+    const isNew = [...members].some((spec) => !isPlacedAlike(spec, existing.get(deploymentName(spec))));
+    if (note !== undefined && isNew) notes.set(deploymentName(first), [note]);
   }
   return notes;
+}
+
+function isPlacedAlike(spec: DeploymentSpec, before: DeploymentSpec | undefined): boolean {
+  const keyOf = (one: DeploymentSpec): string =>
+    JSON.stringify([isEverywhere(one.place) || (one.scale ?? one.replicas), sharedVolumesOf(one)]);
+  return before !== undefined && keyOf(before) === keyOf(spec);
 }
 
 function noteOf(

@@ -2,6 +2,7 @@ import { expect, test } from "bun:test";
 import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
+import type { CliResult } from "../../testing/cli-harness.ts";
 
 test("apply creates the directory of a new mount, but not of a mount that is already deployed", async () => {
   const { muster, directory, close } = await createMemoryNode();
@@ -89,6 +90,33 @@ test("the downtime warning names the edit that avoids the downtime, and that edi
       `db: ${key} data in the top-level volumes`,
       `backup: ${order}`,
     ]);
+  } finally {
+    await close();
+  }
+});
+
+test("plan and apply print a note about a correct file only when its subject is new or changed", async () => {
+  const { muster, close } = await createMemoryNode();
+  const file = (web: object = {}): string => {
+    const service = { image: "web", mem_limit: "64m", volumes: ["files:/files"] };
+    const services = { worker: { ...service, attach: false }, web: { ...service, ...web } };
+    return JSON.stringify({ name: "shop", services, volumes: { files: {} } });
+  };
+  const subjectsIn = ({ out, errors }: CliResult): readonly string[] =>
+    `${errors}${out}`.match(/no swap|attach is|share the volume|annotations are/g)?.toSorted() ?? [];
+  const subjects = async (text: string): Promise<readonly string[]> => {
+    const planned = subjectsIn(await muster("plan -f -", text));
+    expect(subjectsIn(await muster("apply -f - --wait", text))).toEqual(planned);
+    return planned;
+  };
+  try {
+    expect(await subjects(file())).toEqual(["attach is", "no swap", "share the volume"]);
+    expect(await subjects(file())).toEqual([]);
+    expect(await subjects(file({ user: "app" }))).toEqual([]);
+    expect(await subjects(file({ mem_limit: "96m", scale: 2 }))).toEqual(["no swap", "share the volume"]);
+    const annotated = file({ mem_limit: "96m", scale: 2, annotations: ["a=b"] });
+    expect(await subjects(annotated)).toEqual(["annotations are"]);
+    expect(subjectsIn(await muster("compose config -f -", file()))).toEqual(["attach is", "no swap"]);
   } finally {
     await close();
   }

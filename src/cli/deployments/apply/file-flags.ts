@@ -75,6 +75,8 @@ interface FileFlags extends AgentFlags {
   readonly build?: true;
   /** Set by the commands that only print the files. */
   readonly mayBeOffline?: boolean;
+  /** The caller compares the files with the fleet, which decides which remarks to print. */
+  readonly defersRemarks?: boolean;
   readonly json?: true;
 }
 
@@ -112,8 +114,9 @@ export async function readFiles(
   const sources = paths.map((path) => (path === "-" ? input : path));
   const declared = await readDeclarations(sources, options);
   if (flags.json !== true)
-    for (const { message, ...place } of declared.composed?.notes ?? [])
-      await console.writeError(withoutControlChars(`note: ${formatPlace(place)}: ${message}\n`));
+    for (const { message, about, ...place } of declared.composed?.notes ?? [])
+      if (about === undefined || flags.defersRemarks !== true)
+        await console.writeError(withoutControlChars(`note: ${formatPlace(place)}: ${message}\n`));
   return flags.application === undefined ? declared : asApplication(declared, flags.application);
 }
 
@@ -122,6 +125,7 @@ interface ChoiceFlags extends FileFlags {
   readonly names: readonly string[];
   readonly only?: true;
   readonly prune?: true;
+  readonly manifest?: true;
 }
 
 /** Like `readFiles`, but returns only the named deployments if names are given. */
@@ -141,7 +145,7 @@ export async function readChosen(
       "--prune cannot be used with deployment names: it needs everything that the files declare",
       "omit the names, or omit --prune",
     );
-  const declared = await readFiles(flags, namespace, context);
+  const declared = await readFiles({ ...flags, defersRemarks: flags.manifest !== true }, namespace, context);
   return names.length === 0 ? declared : selectDeclarations(declared, names, { only });
 }
 

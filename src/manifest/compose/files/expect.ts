@@ -104,3 +104,23 @@ export function expectKeys(tree: Tree | undefined, what: string, report: Report)
   report.refuse(tree.at, `expected a list or a map of ${what}, found a string`);
   return new Map();
 }
+
+/** Warns about unknown keys in a map whose keys earlier releases did not check. */
+export function noteUnknownKeys(tree: Tree | undefined, known: readonly string[], report: Report): void {
+  for (const [name, { key }] of tree?.kind === "map" ? tree.entries : [])
+    if (!known.includes(name) && !isExtension(name))
+      report.note(key, `the unknown key ${describe(name)} is ignored; the keys here are ${known.join(", ")}`);
+}
+
+/** Adds a remark for each of `keys` that the map has. Only for keys that no running service depends on. */
+export function remarkIgnored(
+  tree: Tree | undefined,
+  keys: readonly string[],
+  why: string,
+  report: Report,
+): void {
+  for (const key of keys) {
+    const entry = tree?.kind === "map" ? tree.entries.get(key) : undefined;
+    if (entry !== undefined) report.remark(entry.key, `${key} is ignored: ${why}`);
+  }
+}

@@ -1,6 +1,7 @@
 /** Merges Compose files into one tree, with variables interpolated and `extends` and `include` resolved. */
 import { dirname, resolve } from "node:path";
 import { envOfFiles } from "./env-files.ts";
+import { noteUnknownKeys } from "./expect.ts";
 import { interpolateTree } from "./interpolate-tree.ts";
 import { merged, mergedMaps } from "./merge.ts";
 import type { Budget } from "../../yaml/tree-reader.ts";
@@ -125,6 +126,7 @@ export class Loader {
 
   #included(item: Tree, chain: Chain): MapTree | undefined {
     const { folder, lookup } = item.at.source;
+    noteUnknownKeys(item, ["path", "project_directory", "env_file"], this.#report);
     const paths = textsIn(item.kind === "map" ? memberOf(item, "path") : item);
     const [first] = paths;
     if (first === undefined) {
@@ -188,6 +190,7 @@ class Bases {
     const extended = memberOf(service, "extends");
     if (service.kind !== "map" || extended === undefined) return service;
     const own = withMember(service, "extends", undefined);
+    noteUnknownKeys(extended, ["service", "file"], this.#report);
     const file = memberOf(extended, "file");
     const target = extended.kind === "map" ? memberOf(extended, "service") : extended;
     if (target?.kind !== "text") {

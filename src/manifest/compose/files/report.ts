@@ -8,9 +8,19 @@ import type { Origin, TextTree } from "./tree.ts";
 /** Maximum number of errors, and of notes, to collect. */
 const faultsMax = 1_000;
 
+export interface ComposeNote extends Fault {
+  /**
+   * Set for a remark: a note about a correct file, which would otherwise repeat forever. `plan` and `apply` print
+   * it only if they create one of the services, or change a manifest field that matches `fields`.
+   */
+  readonly about?: { readonly services: readonly string[]; readonly fields: RegExp | undefined };
+}
+
 export class Report {
   readonly #faults = new Map<string, Fault>();
-  readonly #notes = new Map<string, Fault>();
+  readonly #notes = new Map<string, ComposeNote>();
+  /** The services that the current remarks concern. */
+  #services: readonly string[] = [];
   /**
    * The warning texts seen so far, before redaction. Finding a duplicate here saves the cost of redacting it.
    */
@@ -28,7 +38,7 @@ export class Report {
     return [...this.#faults.values()];
   }
 
-  get notes(): readonly Fault[] {
+  get notes(): readonly ComposeNote[] {
     return [...this.#notes.values()];
   }
 
@@ -51,6 +61,24 @@ export class Report {
     this.#noted.add(message);
     const note = this.#faultOf(at, message);
     if (!this.#notes.has(note.message)) this.#notes.set(note.message, note);
+  }
+
+  /** Runs `read`, whose remarks concern the given services. */
+  about<Result>(services: readonly string[], read: () => Result): Result {
+    const outer = this.#services;
+    this.#services = services;
+    const result = read();
+    this.#services = outer;
+    return result;
+  }
+
+  /** Adds a remark (see `ComposeNote.about`). Each message is reported once, at its first position. */
+  remark(at: Origin, message: string, fields?: RegExp): void {
+    const key = `remark ${message}`;
+    const known = this.#notes.get(key);
+    if (known === undefined && this.#notes.size >= faultsMax) return;
+    const services = [...new Set([...(known?.about?.services ?? []), ...this.#services])];
+    this.#notes.set(key, { ...(known ?? this.#faultOf(at, message)), about: { services, fields } });
   }
 
   /** Adds a warning that is reported at each of its positions. `message` must not contain a variable's value. */
@@ -112,15 +140,38 @@ function keyOf({ source, offset }: Origin): string {
   return `${offset} ${source.name}`;
 }
 
+/** Matches a value that a message may contain by chance, as one of its own words or numbers or a part of one. */
+const commonText = /^(?:.{0,3}|[A-Za-z][a-z]{0,11}|\d{1,5})$/s;
+
+/** Redacts the quoted input in a message. Outside quotes, only a value that cannot be the message's own text is redacted. */
 function withoutValues(message: string, { value, filled }: TextTree, lengthMin: number): string {
   if (filled === undefined) return message;
-  let shown = message;
-  if (value.length >= lengthMin) shown = shown.replaceAll(describe(value), () => describe(filled.written));
-  const values = filled.values.toSorted((a, b) => b.value.length - a.value.length);
-  for (const { name, value: secret } of values)
-    for (const form of new Set([secret, JSON.stringify(secret).slice(1, -1)]))
-      if (form.length >= lengthMin) shown = shown.replaceAll(form, () => `\${${name}}`);
-  return shown;
+  const pairs = filled.values.flatMap(({ name, value: secret }) =>
+    [secret, JSON.stringify(secret).slice(1, -1)].map((form) => [form, name] as const),
+  );
+  // A message may show the value in lower case.
+  const names = new Map(pairs.map(([form, name]) => [form.toLowerCase(), name]));
+  const forms = pairs
+    .map(([form]) => form)
+    .filter(({ length }) => length >= lengthMin)
+    .toSorted((a, b) => b.length - a.length);
+  const redacted = (text: string, secrets: readonly string[]): string =>
+    secrets.length === 0
+      ? text
+      : text.replace(
+          new RegExp(secrets.map(RegExp.escape).join("|"), "gi"),
+          (form) => `\${${names.get(form.toLowerCase())}}`,
+        );
+  const parts = message.split(/("(?:[^"\\]|\\.)*")/).map((part, index) => {
+    if (index % 2 === 0) return part;
+    return value.length >= lengthMin && part === describe(value)
+      ? describe(filled.written)
+      : redacted(part, forms);
+  });
+  return redacted(
+    parts.join(""),
+    forms.filter((form) => !commonText.test(form)),
+  );
 }
 
 function withUnset(message: string, { filled }: TextTree): string {

@@ -2,7 +2,7 @@
 import { expectMap, withKnownKeys } from "./expect.ts";
 import type { Report } from "./report.ts";
 import { notedKeys, refusedKeys } from "../../validation/not-supported.ts";
-import { ignoredKeys, supportedKeys } from "../services/service-keys.ts";
+import { supportedKeys } from "../services/service-keys.ts";
 import { memberOf, type MapTree } from "./tree.ts";
 import { volumeKeys } from "./extension-keys.ts";
 
@@ -16,7 +16,7 @@ export const sectionKeys = {
   volumes: ["driver", "driver_opts", "external", "labels", "name", ...volumeKeys],
   configs: [...stored, "content"],
   secrets: [...stored, "driver", "driver_opts"],
-  services: [...supportedKeys, ...ignoredKeys, ...Object.keys(notedKeys), ...Object.keys(refusedKeys)],
+  services: [...supportedKeys, ...Object.keys(notedKeys), ...Object.keys(refusedKeys)],
 } as const;
 
 const topKeys = ["version", "name", "include", "models", ...Object.keys(sectionKeys)];
@@ -27,6 +27,8 @@ const topKeys = ["version", "name", "include", "models", ...Object.keys(sectionK
  */
 export function checkKeys(tree: MapTree, report: Report): void {
   withKnownKeys(tree, topKeys, report);
+  const models = tree.entries.get("models");
+  if (models !== undefined) report.note(models.key, "models is ignored: run a model as a separate service");
   for (const [section, keys] of Object.entries(sectionKeys)) {
     const members = memberOf(tree, section);
     if (members?.kind === "map")

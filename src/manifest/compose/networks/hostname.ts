@@ -40,7 +40,7 @@ function withDomain(name: string, service: MapTree, report: Report): TextTree | 
   const hostname = template === undefined ? written : undefined;
   const domain = expectText(memberOf(service, "domainname"), "a string", report);
   if (domain === undefined || domain.value === "") return hostname;
-  report.note(domain.at, "domainname is appended to the host name, so hostname prints both");
+  report.remark(domain.at, "domainname is appended to the host name, so hostname prints both", /^hostname/);
   return { ...domain, value: `${hostname?.value ?? name}.${domain.value}` };
 }
 
@@ -48,9 +48,10 @@ function withDomain(name: string, service: MapTree, report: Report): TextTree | 
 function plainName(hostname: TextTree, report: Report): string {
   const plain = hostname.value.toLowerCase().replaceAll("_", "-");
   if (plain === hostname.value || !parseHostname(plain).ok) return hostname.value;
-  report.note(
+  report.remark(
     hostname.at,
     `host names cannot have capitals or underscores: ${describe(writtenText(hostname))} is converted to lower case and hyphens`,
+    /^hostname/,
   );
   return plain;
 }

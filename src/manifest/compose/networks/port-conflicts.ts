@@ -22,11 +22,15 @@ export function checkPublished(
     for (const place of own) {
       const other = taken.find((one) => portsConflict(one.place, place));
       const ports = memberOf(services.get(service)?.value, "ports");
-      if (other !== undefined && ports !== undefined)
-        report.refuse(
-          ports.at,
-          `port ${formatHostPort(place)} is published by ${other.service} already: publish another one`,
-        );
+      if (other === undefined || ports === undefined) continue;
+      const isInherited = ports.kind === "list" && ports.items.some(({ at }) => at.path[1] !== service);
+      const next = isInherited
+        ? `${service} inherits ports through extends, so write ports: !override [...]`
+        : "publish another one";
+      report.refuse(
+        ports.at,
+        `port ${formatHostPort(place)} is published by ${other.service} already: ${next}`,
+      );
     }
     taken.push(...own.map((place) => ({ service, place })));
   }

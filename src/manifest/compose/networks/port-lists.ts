@@ -3,7 +3,7 @@ import { listLengthMax } from "../../values/fields.ts";
 import { describe } from "../../validation/check.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
 import type { DraftValue } from "../services/draft.ts";
-import { expectList, expectMap, expectText } from "../files/expect.ts";
+import { expectList, expectMap, expectText, remarkIgnored } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, writtenText, type TextTree, type Tree } from "../files/tree.ts";
 
@@ -55,6 +55,7 @@ function longPort(item: Tree, report: Report): PortParts | undefined {
   const target = stringField("target");
   if (target === undefined) report.refuse(item.at, "target is missing: the port that the program listens on");
   if (target === undefined) return undefined;
+  remarkIgnored(map, ["name", "app_protocol"], "a port is identified by its number and protocol", report);
   const mode = stringField("mode");
   if (mode !== undefined && !/^(|host|ingress)$/.test(mode.value))
     report.note(mode.at, "expected host or ingress; the port is published on every node, as with ingress");
@@ -80,7 +81,11 @@ function expandPorts(
   const [first = ""] = range ?? [];
   const published = targets.length === 1 && range !== undefined ? [first] : range;
   if (published !== undefined && published.length !== range?.length)
-    report.note(item.at, `the same port is published on every machine: ${first}, the first of the range`);
+    report.remark(
+      item.at,
+      `the same port is published on every machine: ${first}, the first of the range`,
+      /^ports/,
+    );
   const problem =
     targets.length > listLengthMax
       ? `a deployment has ${listLengthMax} ports at most`

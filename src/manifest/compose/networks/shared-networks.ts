@@ -2,6 +2,7 @@
  * Translates Compose networks into the manifest fields `allow` and `private`, so that services can reach each
  * other only if they share a network.
  */
+import { describe } from "../../validation/check.ts";
 import type { DraftValue } from "../services/draft.ts";
 import { expectFlag, expectKeys } from "../files/expect.ts";
 import { labelOf } from "../../../model/deployment/dns-label.ts";
@@ -106,13 +107,14 @@ function externalNamespaces(
       if (name !== `${project.name}_${key}` && outside !== namespace)
         report.note(
           (memberOf(value, "name") ?? value).at,
-          `naming a network does not share it: a project that joins ${name} can reach these services only if it is applied with -n ${namespace}`,
+          `naming a network does not share it: a project that joins ${describe(name)} can reach these services only if it is applied with -n ${namespace}`,
         );
     } else if (outside !== namespace) {
       externalNamespaceOf.set(name, outside);
-      report.note(
+      report.remark(
         external.at,
         `the external network ${name} maps to the namespace ${outside}: projects applied with -n ${outside} reach these services as SERVICE.${namespace}; their services are SERVICE.${outside}, and are reachable once they allow ${namespace}/*, or if both are applied with the same -n`,
+        /^allow/,
       );
     } else if (apart.length > 0)
       // The other projects share this namespace. They can reach its services as in Docker, except the

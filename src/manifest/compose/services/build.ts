@@ -1,7 +1,15 @@
 /** Translates a service's `build` into the flags that `docker build` and `buildah build` have in common. */
 import { resolve } from "node:path";
 import { describe } from "../../validation/check.ts";
-import { expectFlag, expectList, expectMap, expectNamed, expectText, expectTexts } from "../files/expect.ts";
+import {
+  expectFlag,
+  expectList,
+  expectMap,
+  expectNamed,
+  expectText,
+  expectTexts,
+  remarkIgnored,
+} from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, writtenText, type MapTree, type TextTree, type Tree } from "../files/tree.ts";
 import { architectureOf } from "./platform.ts";
@@ -114,6 +122,7 @@ function secretOf(item: Tree, context: ServiceContext): (readonly [string, strin
   };
   const map =
     item.kind === "text" ? undefined : expectMap(item, ["source", "target", "uid", "gid", "mode"], report);
+  remarkIgnored(map, ["uid", "gid", "mode"], "set it in the --mount of the Dockerfile", report);
   const source = item.kind === "text" ? item : textIn(map, "source", report);
   if (source === undefined) return refuse(item, "expected the name of a secret");
   const id = textIn(map, "target", report) ?? source;
@@ -134,6 +143,6 @@ function secretOf(item: Tree, context: ServiceContext): (readonly [string, strin
     );
   const value = variable.at.source.lookup(variable.value);
   return value === undefined
-    ? refuse(variable, `the variable ${variable.value} is not set`)
+    ? refuse(variable, `the variable ${describe(variable.value)} is not set`)
     : [[id.value, value]];
 }

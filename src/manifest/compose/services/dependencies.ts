@@ -1,5 +1,6 @@
 /** Translates `depends_on` and `links` into startup dependencies, for the manifest field `after`. */
 import type { DependencyCondition } from "../../../model/deployment/start-order.ts";
+import { describe } from "../../validation/check.ts";
 import { expectFlag, expectKeys, expectMap, expectText, expectTexts } from "../files/expect.ts";
 import { readinessOf } from "./health.ts";
 import type { Project } from "../files/project.ts";
@@ -49,6 +50,13 @@ function conditionsOf(tree: Tree | undefined, project: Project, report: Report):
         written.at,
         "expected service_started, service_healthy or service_completed_successfully",
       );
+    const required = memberOf(map, "required");
+    if (required !== undefined && other !== undefined && textOf(required) === "false")
+      report.remark(
+        required.at,
+        `required applies only while ${service} is disabled or absent: if ${service} fails, its dependent services keep waiting`,
+        /^after/,
+      );
     const restart = memberOf(map, "restart");
     if (restart !== undefined && expectFlag(restart, report) === true)
       report.note(
@@ -67,9 +75,10 @@ function checkHealth(name: string, service: MapTree, condition: Tree, report: Re
   const discarded = new Report();
   const readiness = readinessOf(service, discarded);
   if (readiness?.value === "image")
-    report.note(
+    report.remark(
       condition.at,
       `${name} has no healthcheck in this file: the image's check is used, and without one the service is healthy as soon as it runs`,
+      /^after/,
     );
   else if (readiness === undefined && discarded.faults.length === 0)
     report.refuse(condition.at, `the healthcheck of ${name} is disabled: add one, or use service_started`);
@@ -98,7 +107,7 @@ function checkDependencyExists(
       at,
       known.has(service)
         ? `${service} is disabled by its profiles: enable it with --profile`
-        : `there is no service ${service}`,
+        : `there is no service ${describe(service)}`,
     );
   }
   return false;

@@ -58,7 +58,9 @@ function tcpPortsOf(service: MapTree): readonly string[] {
         ? [String(Reflect.get(value, "container"))]
         : [],
     );
-  return [...new Set(["ports", "expose"].flatMap((key) => tcpOf(memberOf(service, key))))];
+  return [...new Set(["ports", "expose"].flatMap((key) => tcpOf(memberOf(service, key))))].filter((port) =>
+    /^\d+$/.test(port),
+  );
 }
 
 function hasTarget(item: Tree): boolean {

@@ -18,7 +18,7 @@ const driverWarnings: Readonly<Record<string, string>> = {
 };
 
 /** Options that affect only the format of Docker's log files, and are ignored. */
-const ignoredOptions: ReadonlySet<string> = new Set([
+export const ignoredOptions: ReadonlySet<string> = new Set([
   ...["compress", "mode", "max-buffer-size"],
   ...["env", "env-regex", "labels", "labels-regex", "tag"],
 ]);
@@ -43,7 +43,9 @@ export function setLogs(tree: Tree | undefined, draft: Draft, report: Report): v
     if (size?.ok === true) fields.set("size", { value: size.value, from: text });
     else if (size?.ok === false) report.refuse(text.at, `${describe(text.value)} ${size.error}`);
     else if (name === "max-file") fields.set("files", { value: text.value, from: text });
-    else if (!ignoredOptions.has(name))
+    else if (ignoredOptions.has(name))
+      report.remark(text.at, `the log option ${name} is ignored: Muster has its own format for log files`);
+    else
       report.refuse(text.at, `the log option ${describe(name)} is not supported: use max-size or max-file`);
   }
   draft.setMap("logs", fields);

@@ -25,7 +25,7 @@ export function checkPlatform(tree: Tree | undefined, { composeHost, report }: S
   if (platform === undefined || platform.value === "" || platform.value === "linux") return;
   const { architecture } = composeHost;
   if (architectureOf(platform.value) === architecture)
-    report.note(
+    report.remark(
       platform.at,
       "platform does not affect placement: each node runs the image for its own architecture",
     );

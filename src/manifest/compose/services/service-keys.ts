@@ -1,14 +1,6 @@
 /** The supported keys of a Compose service. Unsupported keys are in not-supported.ts. */
 import { allRows } from "../../tables/spec-fields.ts";
 
-/** Keys that can safely be ignored without a warning. */
-export const ignoredKeys: ReadonlySet<string> = new Set([
-  // These control how `docker compose up` shows output, watches sources and selects services.
-  ...["attach", "develop", "profiles"],
-  // `expose` is unnecessary, because services in a namespace can reach all of each other's ports.
-  "expose",
-]);
-
 /**
  * Keys that need translation, each by the module for its subject. The other supported keys are copied by
  * plain-keys.ts.
@@ -21,7 +13,7 @@ const translatedKeys = [
   ...["logging", "mem_limit", "mem_reservation", "memswap_limit", "network_mode", "networks"],
   ...["pid", "pids_limit", "platform", "ports", "pre_stop", "pull_policy"],
   ...["restart", "scale", "secrets", "security_opt", "shm_size", "stop_grace_period"],
-  ...["tmpfs", "ulimits", "volumes"],
+  ...["tmpfs", "ulimits", "volumes", "attach", "develop", "expose", "profiles"],
 ];
 
 export const supportedKeys: readonly string[] = [

@@ -6,7 +6,7 @@ import { toManifestDuration } from "../amounts.ts";
 import { imageOf } from "./image.ts";
 import { labelsOf, restartOf, setDeploy, setRestart } from "./deploy/deploy.ts";
 import { Draft } from "./draft.ts";
-import { expectText } from "../files/expect.ts";
+import { expectText, remarkIgnored } from "../files/expect.ts";
 import { readinessOf } from "./health.ts";
 import { isJob, setJob } from "./deploy/job.ts";
 import { setKernel } from "./kernel-settings.ts";
@@ -36,6 +36,8 @@ export function draftOf(name: string, service: MapTree, context: ServiceContext)
     const note = notedKeys[key];
     if (note !== undefined) report.note(at, note);
   }
+  remarkIgnored(service, ["attach"], "muster logs shows the output of any service", report);
+  remarkIgnored(service, ["develop"], "Muster does not watch source files", report);
   const draft = new Draft(service);
   draft.set("name", name, service);
   const image = imageOf(name, service, context);
@@ -104,9 +106,10 @@ function setPull(service: MapTree, draft: Draft, report: Report): void {
   else if (/^(always|never)$/.test(pull.value)) draft.set("pull", pull.value, pull);
   else if (/^(daily|weekly|every_.+)$/.test(pull.value)) {
     draft.set("pull", "always", pull);
-    report.note(
+    report.remark(
       pull.at,
       "treated as always: the registry is checked for a newer image on every apply and restart",
+      /^pull/,
     );
   } else
     report.refuse(pull.at, "expected missing, always, never, daily, weekly or an interval such as every_12h");

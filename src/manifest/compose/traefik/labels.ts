@@ -45,6 +45,8 @@ export interface SkipReason {
 export interface Difference {
   readonly from: Tree;
   readonly message: string;
+  /** True if no edit of the labels removes the difference. */
+  readonly isRemark?: true;
 }
 
 /**

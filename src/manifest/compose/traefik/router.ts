@@ -62,6 +62,10 @@ const timeoutNotes = {
   tcp: "Traefik has no idle timeout for TCP, but the ingress closes an idle connection after 1 h: set a timeout in x-hosts to raise it",
 };
 
+function timeoutRemark(layer: keyof typeof timeoutNotes, { from }: Part): Difference {
+  return { from, message: timeoutNotes[layer], isRemark: true };
+}
+
 /**
  * Converts a router. Returns undefined if it only redirects HTTP to HTTPS, which the ingress does by default.
  */
@@ -152,8 +156,7 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
         ? { ...target.value.fields, ...fields }
         : { redirectTo, users, addresses, headers, rateLimit };
       differences.push(...converted.value.differences);
-      if (hasBackend)
-        differences.push(...target.value.differences, { from: part.from, message: timeoutNotes[layer] });
+      if (hasBackend) differences.push(...target.value.differences, timeoutRemark(layer, part));
       found.push(
         ...variants.map((variant) => ({ host: match.host, path: pathOf(match), ...variant, ...rest })),
       );

@@ -107,7 +107,10 @@ function overlapIndex(all: readonly Router[]): (router: Router) => readonly Rout
 }
 
 function reportRouter({ service, part, items, differences }: Router, report: Report): void {
-  if (items.ok) for (const { from, message } of differences) report.note(from.at, message);
+  if (items.ok)
+    for (const { from, message, isRemark } of differences)
+      if (isRemark === true) report.about([service], () => report.remark(from.at, message, /^hosts/));
+      else report.note(from.at, message);
   else
     report.note(
       items.error.from.at,

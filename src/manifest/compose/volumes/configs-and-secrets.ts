@@ -9,7 +9,7 @@ import { describe } from "../../validation/check.ts";
 import { readText } from "../../yaml/decoding.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
 import type { DraftValue } from "../services/draft.ts";
-import { expectFlag, expectList, expectMap, expectText } from "../files/expect.ts";
+import { expectFlag, expectList, expectMap, expectText, remarkIgnored } from "../files/expect.ts";
 import { sectionKeys } from "../files/section-keys.ts";
 import { noteIgnoredLabels } from "../services/ignored-labels.ts";
 import type { ServiceContext } from "../services/service-context.ts";
@@ -85,8 +85,11 @@ function originOf(
   const { report } = context;
   const map = expectMap(declared, sectionKeys[kind], report);
   noteIgnoredLabels(map, report);
+  const options = memberOf(map, "driver_opts");
+  if (options !== undefined) report.note(options.at, "driver_opts is ignored: secrets have no drivers");
   const external = memberOf(map, "external");
   if (external === undefined || (external.kind !== "map" && expectFlag(external, report) !== true)) {
+    remarkIgnored(map, ["name"], "without external, the content is part of the deployment", report);
     const content = contentOf(declared, map, context);
     return content === undefined ? undefined : { ...content, secret: "true" };
   }
@@ -109,12 +112,18 @@ function contentOf(declared: Tree, map: MapTree | undefined, context: ServiceCon
     const driver = memberOf(map, key);
     if (driver !== undefined) report.refuse(driver.at, `${key} is not supported: name a file with file`);
   }
+  const sources = ["content", "environment", "file"].filter(
+    (key) => textOf(memberOf(map, key)) !== undefined,
+  );
+  for (const key of sources.slice(1))
+    report.note(memberOf(map, key)?.at ?? declared.at, `${key} is ignored, because ${sources[0]} is set too`);
   const content = textOf(memberOf(map, "content"));
   if (content !== undefined) return { content };
   const variable = expectText(memberOf(map, "environment"), "the name of a variable", report);
   if (variable !== undefined) {
     const value = variable.at.source.lookup(variable.value);
-    if (value === undefined) report.refuse(variable.at, `the variable ${variable.value} is not set`);
+    if (value === undefined)
+      report.refuse(variable.at, `the variable ${describe(variable.value)} is not set`);
     return value === undefined ? undefined : { content: value };
   }
   const file = expectText(memberOf(map, "file"), "a path", report);
@@ -138,6 +147,10 @@ function contentIn(file: TextTree, { composeHost, report }: ServiceContext): Con
   if (binary !== true) return { content };
   const { text, unreadable } = readText(read.value);
   if (unreadable !== undefined) return { content, binary: "true" };
-  report.note(file.at, `${describe(file.value)} is text in UTF-16, and the container gets it in UTF-8`);
+  report.remark(
+    file.at,
+    `${describe(file.value)} is text in UTF-16, and the container gets it in UTF-8`,
+    /^files/,
+  );
   return { content: text };
 }

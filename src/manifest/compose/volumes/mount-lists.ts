@@ -4,6 +4,8 @@ import { posix } from "node:path";
 import { describe } from "../../validation/check.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
 import { toManifestSize } from "../amounts.ts";
+import { absolutePath, boundPath, isRelative } from "./bind-sources.ts";
+import { noteIgnoredOptions, selinuxRemark } from "./ignored-options.ts";
 import { boundFolderOf } from "./bound-volumes.ts";
 import { inlineFileOf, inlineKeys, withFile, type InlineFile } from "./inline-files.ts";
 import { bytesOf, embeddedBytesMax, embeddedFiles, type EmbeddedFile } from "./embedded-files.ts";
@@ -13,7 +15,6 @@ import type { Report } from "../files/report.ts";
 import { noteIgnoredLabels } from "../services/ignored-labels.ts";
 import { noteTemplate } from "../services/swarm-templates.ts";
 import type { ServiceContext } from "../services/service-context.ts";
-import type { ComposeHost } from "../files/compose-host.ts";
 import { memberOf, textOf, writtenText, type MapTree, type TextTree, type Tree } from "../files/tree.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { hasCopies } from "./replicated-volumes.ts";
@@ -69,7 +70,11 @@ export function mountsOf(
     if (parts === undefined) return;
     const target = posix.resolve("/", parts.target);
     if (parts.source === "/sys" && target === "/sys") {
-      report.note(from.at, `the container keeps its own /sys; only the host's ${controlGroups} is mounted`);
+      report.remark(
+        from.at,
+        `the container keeps its own /sys; only the host's ${controlGroups} is mounted`,
+        /^mounts/,
+      );
       all.set(controlGroups, { parts: { ...parts, source: controlGroups, target: controlGroups }, from });
     } else all.set(target, { parts, from });
   };
@@ -160,8 +165,8 @@ function shortMount(item: Tree, { report, project }: ServiceContext): MountParts
     );
     return undefined;
   }
-  // Most known options are accepted and ignored, because they control SELinux labels, Docker Desktop's
-  // caching or copying from the image.
+  if (/(^|,)[zZ](,|$)/.test(options)) report.remark(text.at, selinuxRemark);
+  // Most other known options have no effect in Docker on Linux either, such as Docker Desktop's caching.
   const unknown = options.split(",").find((option) => !knownOptions.test(option));
   if (unknown !== undefined)
     report.note(text.at, `the unknown volume option ${describe(unknown)} is ignored; use ro for read-only`);
@@ -196,12 +201,7 @@ function longMount(item: Tree, { report, project }: ServiceContext): MountParts 
   const propagation = expectText(memberOf(bind, "propagation"), "a string", report);
   const volume = expectMap(memberOf(map, "volume"), ["nocopy", "subpath", "labels"], report);
   noteIgnoredLabels(volume, report);
-  const recursive = expectText(memberOf(bind, "recursive"), "a string", report);
-  if (recursive !== undefined && /^(disabled|writable)$/.test(recursive.value))
-    report.note(
-      recursive.at,
-      "recursive is ignored: submounts are always included, and are read-only if the mount is",
-    );
+  noteIgnoredOptions(item, type.value, report);
   const subpath = expectText(memberOf(volume, "subpath"), "a path", report)?.value ?? "";
   const nocopy = memberOf(volume, "nocopy");
   checkNoCopy(nocopy, remoteOf(project, textOf(memberOf(map, "source"))), report);
@@ -282,9 +282,10 @@ function writtenMount(
   if (source === "") return { ...ownVolume(target), ...part, readOnly };
   const folder = boundFolderOf(memberOf(memberOf(project.tree, "volumes"), source));
   if (folder !== undefined) {
-    report.note(
+    report.remark(
       folder.at,
       "this volume is a bind mount, so an empty directory is not initialized from the image",
+      /^mounts/,
     );
     // Reject `subpath`: anyone who can write to the directory could plant a symlink, and host paths are not
     // checked for symlinks.
@@ -301,7 +302,11 @@ function writtenMount(
   if (remote !== undefined) {
     // `checkVolumes` reports an invalid source once, at the volume's definition.
     if (sourceProblem(remote) !== undefined) return undefined;
-    report.note(from.at, "an empty network volume does not get the image's files, as with nocopy");
+    report.remark(
+      from.at,
+      "an empty network volume does not get the image's files, as with nocopy",
+      /^mounts/,
+    );
     return { target, volume: volumeNameOf(source), remote: { ...remote }, ...part, readOnly, ...passed };
   }
   // Mark the volume as shared between deployments even if only one service mounts it, because a later version
@@ -309,100 +314,9 @@ function writtenMount(
   return { target, volume: volumeNameOf(source), ...part, shared: "true", readOnly, ...passed };
 }
 
-function boundPath(
-  source: string,
-  { mustExist, brought }: Pick<MountParts, "mustExist" | "brought">,
-  from: Tree,
-  { composeHost: host, report, missing }: ServiceContext,
-): string {
-  const path = absolutePath(source, from, host);
-  if (/^[a-z]:|\\/i.test(source))
-    report.refuse(
-      from.at,
-      `${describe(source)} is a Windows path: use a path on the node that runs the service`,
-    );
-  // Docker would treat `~name` as a directory inside the current user's home.
-  if (/^~[^/]/.test(source))
-    report.refuse(
-      from.at,
-      `${describe(source)} refers to another user's home, which only a shell expands: write the full path`,
-    );
-  if (host.isOutside === true) {
-    checkFromOutside({ source, brought }, from, report);
-    return path;
-  }
-  const exists = host.stat(path) !== undefined;
-  if (/\/docker\.sock$/.test(path)) checkSocket(exists, from, report);
-  else if (!exists && mustExist !== true) {
-    missing.set(path, brought === undefined ? { path } : { path, file: brought });
-    if (brought === undefined && /[^/]\.(?!d$)[a-z]\w{1,9}$/i.test(path))
-      report.note(
-        from.at,
-        `${describe(source)} does not exist and will be created as a directory; create it first if it should be a file`,
-      );
-  }
-  // Warn only about paths in the project or the home directory. Other nodes probably lack those, while system
-  // paths exist on every node.
-  if (isRelative(source) || source.startsWith("~")) {
-    const canEmbed =
-      isRelative(source) && embeddedFiles({ source: path, target: "/" }, embeddedBytesMax, host);
-    report.note(
-      from.at,
-      `this local path is bind-mounted, so the service runs only on a node that has it${canEmbed ? "; with :ro its text files are embedded in the spec, and it can run anywhere" : ""}`,
-    );
-  }
-  return path;
-}
-
-function checkFromOutside(
-  { source, brought }: Pick<MountParts, "source" | "brought">,
-  from: Tree,
-  report: Report,
-): void {
-  const alternatives =
-    "mount text files from the project directory with :ro to embed them, use a volume, or use an absolute path on the node";
-  if (brought !== undefined)
-    report.refuse(
-      from.at,
-      `${describe(source)} cannot be created on a node from this computer: ${alternatives}`,
-    );
-  else if (!source.startsWith("/"))
-    report.refuse(
-      from.at,
-      `${describe(source)} is on this computer, and the service runs on another: ${alternatives}`,
-    );
-  else
-    report.note(
-      from.at,
-      `${describe(source)} is not created from this computer: the service runs on a node that has it`,
-    );
-}
-
-/**
- * Allows a mount of the Docker socket if the socket exists, so that tools that manage Docker's own containers
- * keep working.
- */
-function checkSocket(exists: boolean, from: Tree, report: Report): void {
-  if (exists) report.note(from.at, "the Docker socket shows only Docker's containers, not Muster's");
-  else
-    report.refuse(
-      from.at,
-      "this machine has no Docker socket, and Muster does not provide one: remove the mount if the service works without it",
-    );
-}
-
-/** Returns whether the path is relative to the Compose file. */
-function isRelative(source: string): boolean {
-  return !/^[/~]/.test(source);
-}
-
 /** Returns whether the source is a path rather than a volume name. */
 export function isPath(source: string): boolean {
   return /^[./~]/.test(source);
-}
-
-function absolutePath(source: string, from: Tree, { env }: ComposeHost): string {
-  return posix.resolve(from.at.source.folder, source.replace(/^~(?=\/|$)/, env["HOME"] ?? "/root"));
 }
 
 /**

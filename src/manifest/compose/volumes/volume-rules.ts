@@ -3,7 +3,7 @@ import { describe } from "../../validation/check.ts";
 import { nearest } from "../../validation/nearest.ts";
 import { noteIgnoredLabels } from "../services/ignored-labels.ts";
 import { boundFolderOf } from "./bound-volumes.ts";
-import { expectFlag, expectMap, expectText } from "../files/expect.ts";
+import { expectFlag, expectMap, expectText, noteUnknownKeys } from "../files/expect.ts";
 import { isPath, volumeNameOf } from "./mount-lists.ts";
 import type { Project } from "../files/project.ts";
 import { templateMessage } from "../services/swarm-templates.ts";
@@ -92,7 +92,7 @@ function checkUndeclared(volume: string, unused: readonly string[], from: Tree, 
   else
     report.note(
       from.at,
-      `${shown} is treated as a volume although the top-level volumes does not define it; for a directory, write ./${volume}`,
+      `${shown} is treated as a volume although the top-level volumes does not define it; for a directory, write ${describe(`./${volume}`)}`,
     );
 }
 
@@ -109,6 +109,7 @@ function checkVolume(volume: Tree | undefined, report: Report): void {
   const options = memberOf(map, "driver_opts");
   const folder = boundFolderOf(map);
   const remote = remoteSourceOf(map);
+  if (folder !== undefined) noteUnknownKeys(options, ["type", "device", "o"], report);
   if (driver !== undefined && driver.value !== "local")
     report.refuse(
       driver.at,

@@ -158,19 +158,27 @@ function setResources(service: MapTree, tree: Tree | undefined, draft: Draft, re
   };
   const amount = (text: TextTree | undefined): string | undefined =>
     text === undefined ? undefined : sizeOf(text, report);
-  const cpus = amountField(limits, "cpus") ?? amountField(service, "cpus");
+  /** Returns a value of `deploy.resources`, or else that of the equivalent key of the service. */
+  const either = (map: MapTree | undefined, key: string, serviceKey: string): TextTree | undefined => {
+    const [nested, own] = [amountField(map, key), memberOf(service, serviceKey)];
+    if (nested === undefined) return amountField(service, serviceKey);
+    if (own?.kind === "text" && own.value.toLowerCase() !== nested.value.toLowerCase())
+      report.note(own.at, `${serviceKey} is ignored, because deploy.resources sets it too`);
+    return nested;
+  };
+  const cpus = either(limits, "cpus", "cpus");
   add("cpu", cpus?.value, cpus);
   const reservedCpus = amountField(reservations, "cpus");
   add("cpuReservation", reservedCpus?.value ?? reservesNothing, reservedCpus ?? cpus);
-  const memory = amountField(limits, "memory") ?? amountField(service, "mem_limit");
+  const memory = either(limits, "memory", "mem_limit");
   add("memory", amount(memory), memory);
-  const reservedMemory = amountField(reservations, "memory") ?? amountField(service, "mem_reservation");
+  const reservedMemory = either(reservations, "memory", "mem_reservation");
   add(
     "memoryReservation",
     reservedMemory === undefined ? reservesNothing : amount(reservedMemory),
     reservedMemory ?? memory,
   );
-  const pids = amountField(limits, "pids") ?? amountField(service, "pids_limit");
+  const pids = either(limits, "pids", "pids_limit");
   add("pids", pids === undefined || /^(0|-1)$/.test(pids.value) ? pidsUnlimited : pids.value, pids);
   draft.setMap("resources", fields);
   noteNoSwap(service, memory, report);
@@ -188,13 +196,17 @@ function setResources(service: MapTree, tree: Tree | undefined, draft: Draft, re
 function noteNoSwap(service: MapTree, memory: TextTree | undefined, report: Report): void {
   const both = expectText(memberOf(service, "memswap_limit"), "an amount", report);
   const limit = toManifestSize(memory?.value ?? "0");
-  if (memory === undefined || !limit.ok || limit.value === "0") return;
+  if (memory === undefined || !limit.ok || limit.value === "0") {
+    if (both !== undefined && limit.ok)
+      report.note(both.at, "memswap_limit is ignored without a memory limit");
+    return;
+  }
   const total = toManifestSize(both?.value ?? "0");
-  if (!total.ok || total.value !== limit.value)
-    report.note(
-      (both ?? memory).at,
-      "a container with a memory limit gets no swap, unlike in Docker: the limit must cover all of its memory",
-    );
+  if (total.ok && total.value === limit.value) return;
+  const message =
+    "a container with a memory limit gets no swap, unlike in Docker: the limit must cover all of its memory";
+  if (both === undefined) report.remark(memory.at, message, /^resources\.memory$/);
+  else report.note(both.at, message);
 }
 
 /**

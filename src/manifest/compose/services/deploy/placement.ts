@@ -49,6 +49,8 @@ function constraintOf(text: TextTree, report: Report): readonly string[] {
 
 function noteIgnoredPreferences(placement: MapTree | undefined, report: Report): void {
   const list = memberOf(placement, "preferences");
+  if (list !== undefined && list.kind !== "list" && list.kind !== "nothing")
+    report.note(list.at, "preferences is ignored, because it is not a list");
   if (list?.kind !== "list") return;
   for (const item of list.items) {
     const spread = expectText(memberOf(expectMap(item, ["spread"], report), "spread"), "a label", report);

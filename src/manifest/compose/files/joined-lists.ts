@@ -1,0 +1,76 @@
+/**
+ * Warns where an override file or `extends` adds to a fleet-wide setting that its author probably meant to
+ * replace. Compose merges in the same way, but there a second project usually runs on another machine.
+ */
+import { portsOf } from "../networks/port-lists.ts";
+import { traefikLabelsOf } from "../traefik/labels.ts";
+import { writtenOf } from "../services/programs.ts";
+import { ownKeys } from "./extension-keys.ts";
+import { Report } from "./report.ts";
+import { memberOf, type ListTree, type MapTree, type Origin, type Tree } from "./tree.ts";
+
+/** Takes the merged service, so that a later `!override` ends the warning. */
+export function noteJoinedLists(service: MapTree, report: Report): void {
+  for (const key of ownKeys) noteExtension(memberOf(service, key), report);
+  notePorts(memberOf(service, "ports"), report);
+  noteRouters(service, report);
+}
+
+function noteExtension(tree: Tree | undefined, report: Report): void {
+  if (tree?.kind === "map") for (const { value } of tree.entries.values()) noteExtension(value, report);
+  if (tree?.kind !== "list") return;
+  const [earlier, later] = partsOf(tree);
+  const kept = earlier.find((item) => !later.some((one) => Bun.deepEquals(writtenOf(one), writtenOf(item))));
+  if (kept !== undefined)
+    report.noteEach(
+      tree.at,
+      `this list is added to the one at ${lineOf(kept.at)}, so the service has the entries of both: to replace them, write ${tree.at.path.at(-1)}: !override [...]`,
+    );
+}
+
+/** A second published port for the same container port was probably meant as a replacement. */
+function notePorts(ports: Tree | undefined, report: Report): void {
+  if (ports?.kind !== "list") return;
+  const [earlier = [], later = []] = partsOf(ports).map((items) =>
+    portsOf({ ...ports, items }, new Report()).map(({ value, from }) => {
+      const field = (name: string): unknown => Reflect.get(Object(value), name);
+      return { from, target: `${field("container")}/${field("protocol")}`, published: field("published") };
+    }),
+  );
+  const kept = earlier.find(({ target, published }) => {
+    const again = later.filter((one) => one.target === target);
+    return published !== "auto" && again.length > 0 && again.every((one) => one.published !== published);
+  });
+  if (kept !== undefined)
+    report.noteEach(
+      ports.at,
+      `this list is added to the one at ${lineOf(kept.from.at)}, whose port is still published: to replace it, write ports: !override [...]`,
+    );
+}
+
+function noteRouters(service: MapTree, report: Report): void {
+  const labels = memberOf(service, "labels") ?? memberOf(memberOf(service, "deploy"), "labels");
+  if (labels === undefined || service.entries.has("x-hosts")) return;
+  const rules = traefikLabelsOf(service, new Report()).routers.flatMap(
+    (router) => router.labels.get("rule") ?? [],
+  );
+  const isOwn = ({ source, path }: Origin): boolean =>
+    source === labels.at.source && path[1] === labels.at.path[1];
+  const own = rules.filter(({ from }) => isOwn(from.at));
+  const kept = rules.find(({ value }) => own.every((one) => one.value !== value));
+  if (own[0] !== undefined && kept !== undefined)
+    report.noteEach(
+      own[0].from.at,
+      `the rule at ${lineOf(kept.from.at)} applies too, so the service has the hosts of both: to replace it, set the same label here, or write labels: !override`,
+    );
+}
+
+/** Splits a list into the items that it inherits and those of the last list. Both are empty for a single list. */
+function partsOf({ items }: ListTree): readonly [earlier: readonly Tree[], later: readonly Tree[]] {
+  const start = items.findLastIndex(({ at }) => at.path.at(-1) === 0);
+  return start > 0 ? [items.slice(0, start), items.slice(start)] : [[], []];
+}
+
+function lineOf({ source, offset }: Origin): string {
+  return `${source.name}:${source.placeAt(offset).line}`;
+}
