@@ -7,6 +7,8 @@ import { manualCommand } from "../../model/problems/advice-text.ts";
 import { labelOf } from "../../model/deployment/dns-label.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { ok, refused } from "../../model/outcome.ts";
+import type { Key } from "../declared.ts";
+import { activeView } from "../releases/progress.ts";
 import { chooseReading, type Names } from "./project-name.ts";
 import { fieldsOf, type Format } from "./format.ts";
 
@@ -22,6 +24,12 @@ export const composeFormat: Format = {
   async read(files, options, host) {
     const { namespace, isCheckout, envFiles = [], profiles = [], build, farArchitecture, fleet } = options;
     const architecture = await farArchitecture?.();
+    const asked = new Map<string, Key>();
+    const deployed = new Set<string>();
+    const isDeployed = (key: Key): boolean => (asked.set(key.name, key), deployed.has(key.name));
+    const offline = (error: unknown): undefined => {
+      if (options.mayBeOffline !== true || !(error instanceof AgentUnreachable)) throw error;
+    };
     const read = (more: Pick<ComposeOptions, "nameVariable">) =>
       readCompose(
         files.map(({ file, text }) => ({ name: file, text })),
@@ -29,6 +37,7 @@ export const composeFormat: Format = {
           envFiles,
           profiles,
           build,
+          isDeployed,
           refusesUnset: isCheckout,
           keepsBuilds: isCheckout !== true,
           ...omitUndefined({ namespace }),
@@ -37,20 +46,21 @@ export const composeFormat: Format = {
         architecture === undefined ? host : { ...host, architecture, isOutside: true },
       );
     let names: Names | undefined;
-    let composed = read({
-      nameVariable(own) {
-        if (namespace === undefined || namespace === labelOf(own)) return own;
-        names = { own, namespace };
-        return namespace;
-      },
-    });
+    const nameVariable = (own: string): string => {
+      if (namespace === undefined || namespace === labelOf(own)) return own;
+      names = { own, namespace };
+      return namespace;
+    };
+    // The reader is synchronous, so a first pass collects its questions about the fleet.
+    let composed = read({ nameVariable });
+    for (const key of asked.values())
+      if (fleet !== undefined && (await activeView(fleet(), key).catch(offline))) deployed.add(key.name);
+    if (deployed.size > 0) composed = read({ nameVariable });
     const own = names && read({});
     if (names !== undefined && own?.ok === true && fleet !== undefined) {
       const followed = composed;
-      composed = await chooseReading(fleet(), { followed, own: own.value }, names).catch((error: unknown) => {
-        if (options.mayBeOffline === true && error instanceof AgentUnreachable) return followed;
-        throw error;
-      });
+      composed =
+        (await chooseReading(fleet(), { followed, own: own.value }, names).catch(offline)) ?? followed;
     }
     if (!composed.ok) return refused(manifestProblem(composed.error, next));
     return ok({

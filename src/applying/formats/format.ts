@@ -45,7 +45,7 @@ export interface ReadOptions {
    * For a remote client: fetches the fleet's CPU architecture, in OCI notation. Only Compose files need it.
    */
   readonly farArchitecture?: () => Promise<string>;
-  /** Connects to the fleet, for a Compose project that may be deployed with another `COMPOSE_PROJECT_NAME`. */
+  /** Connects to the fleet, for a Compose project whose meaning depends on what is deployed already. */
   readonly fleet?: (() => MusterClient) | undefined;
   /** Without a running agent, such a project counts as new. */
   readonly mayBeOffline?: boolean | undefined;

@@ -42,7 +42,8 @@ export async function chooseReading(
     if (current === undefined) continue;
     verdicts.push(
       next === undefined
-        ? !followed.ok && differences(current, await sealed(spec)).length === 0
+        ? !followed.ok &&
+            differences(current, await sealed(spec)).every(({ path }) => path.startsWith("update."))
         : hasOwnName(current, { own: await sealed(spec), followed: await sealed(next) }, names),
     );
   }

@@ -30,6 +30,7 @@ import { withDerivedUpdates } from "./services/deploy/derived-update.ts";
 import type { ComposeHost } from "./files/compose-host.ts";
 import { placeOf } from "../yaml/tree.ts";
 import { memberOf, textOf, type MapTree } from "./files/tree.ts";
+import { skippedTraefiks } from "./traefik/own-service.ts";
 import { checkVolumes } from "./volumes/volume-rules.ts";
 import { awaitedJobOf } from "./services/deploy/awaited-job.ts";
 import { checkReplicatedVolumes, withGuests, composeCopiesWording } from "./volumes/replicated-volumes.ts";
@@ -44,6 +45,8 @@ export interface ComposeOptions extends ProjectOptions {
   readonly build?: boolean | undefined;
   /** Without `build`: accepts a service that has no `image`, and lists it in `unbuilt`. */
   readonly keepsBuilds?: boolean;
+  /** Called only where the result depends on the fleet. By default, nothing is deployed. */
+  readonly isDeployed?: ServiceContext["isDeployed"];
 }
 
 export interface Composed {
@@ -70,7 +73,7 @@ export interface Composed {
   readonly notes: readonly ComposeNote[];
   /** Bind mount sources that do not exist on this machine. */
   readonly missing: readonly MissingPath[];
-  /** Services that are in the files but not enabled by any profile. */
+  /** Services that are in the files but not enabled by any profile, or skipped. Their deployments are not pruned. */
   readonly off: readonly DeploymentKey[];
   /** The project as `NAMESPACE/APPLICATION`. `specs` holds all of its enabled services. */
   readonly project: string;
@@ -88,23 +91,23 @@ export function readCompose(
   const builds = options.build === true ? new Map<string, ImageBuild>() : undefined;
   const downtimeAdvice = new Map<DeploymentName, string>();
   const unbuilt = options.keepsBuilds === true ? new Map<string, Fault>() : undefined;
-  const specs =
+  const { isDeployed = () => false } = options;
+  const context = {
+    composeHost: host,
+    report,
+    missing,
+    namespace,
+    builds,
+    unbuilt,
+    downtimeAdvice,
+    isDeployed,
+  };
+  const { specs = [], skipped } =
     project === undefined
-      ? []
-      : report.about([...project.services.keys()], () =>
-          deploymentsOf({
-            project,
-            composeHost: host,
-            report,
-            missing,
-            namespace,
-            builds,
-            unbuilt,
-            downtimeAdvice,
-          }),
-        );
+      ? {}
+      : report.about([...project.services.keys()], () => deploymentsOf({ ...context, project }));
   const off = [...(project?.known ?? [])]
-    .filter((service) => project?.services.has(service) === false)
+    .filter((service) => project?.services.has(service) === false || skipped?.has(service))
     .map((service) => ({ namespace, name: labelOf(service) }));
   const routed = [...(project?.services ?? [])].flatMap(([service, { value }]) =>
     value.kind === "map" && !declaresHosts(value) ? `${namespace}/${labelOf(service)}` : [],
@@ -141,17 +144,22 @@ function placesOf(project: Project | undefined, namespace: string): Composed["pl
   return places;
 }
 
-function deploymentsOf(context: ServiceContext): readonly DeploymentSpec[] {
+function deploymentsOf(context: ServiceContext): {
+  readonly specs: readonly DeploymentSpec[];
+  readonly skipped: ReadonlySet<string>;
+} {
   const { project, report, namespace } = context;
   checkNetworks(project, report);
   checkVolumes(project, namespace, report);
   const names = namesOf(project, report);
   const aliases = aliasesOf(project, names, report);
   const reach = reachOfServices(project, { names, namespace }, report);
-  const hosts = hostsOfServices(project, report);
+  const converted = hostsOfServices(project, report);
+  const skipped = skippedTraefiks(context, converted);
   const specs = new Map<string, DeploymentSpec>();
   const needs = new Map<string, readonly Dependency[]>();
   for (const [service, { key, value }] of project.services) {
+    if (skipped.has(service)) continue;
     const name = names.get(service) ?? service;
     if (value.kind !== "map") {
       if (value.kind === "nothing")
@@ -159,7 +167,9 @@ function deploymentsOf(context: ServiceContext): readonly DeploymentSpec[] {
       continue;
     }
     const draft = report.about([service], () => draftOf(name, value, context));
-    const before = report.about([service], () => dependenciesOf(service, value, project, report));
+    const before = report
+      .about([service], () => dependenciesOf(service, value, project, report))
+      .filter((need) => !skipped.has(need.service));
     noteJoinedLists(value, report);
     needs.set(service, before);
     draft.setMap(
@@ -172,7 +182,7 @@ function deploymentsOf(context: ServiceContext): readonly DeploymentSpec[] {
       ),
     );
     setPrograms(value, draft);
-    draft.setList("hosts", hosts.get(service) ?? []);
+    draft.setList("hosts", converted.hosts.get(service) ?? []);
     checkContainerName(value, report);
     draft.setList("aliases", aliases.get(service) ?? []);
     const { allow = [], apart } = reach.get(service) ?? {};
@@ -186,7 +196,7 @@ function deploymentsOf(context: ServiceContext): readonly DeploymentSpec[] {
   checkOrder(specs, needs, report);
   checkPublished(specs, project, report);
   const complete = withDerivedUpdates(specs, context);
-  return inOrder(needs).flatMap((service) => complete.get(service) ?? []);
+  return { specs: inOrder(needs).flatMap((service) => complete.get(service) ?? []), skipped };
 }
 
 /** Reports errors in `depends_on`, such as cycles. A cycle is reported at its first service. */

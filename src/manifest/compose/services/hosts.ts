@@ -7,15 +7,12 @@ import { expectList } from "../files/expect.ts";
 import { Report } from "../files/report.ts";
 import { memberOf, textOf, type MapTree, type Tree } from "../files/tree.ts";
 import { portsOf } from "../networks/port-lists.ts";
-import { hostsOfLabels } from "../traefik/routers.ts";
+import { hostsOfLabels, type ConvertedLabels } from "../traefik/routers.ts";
 import type { DraftValue } from "./draft.ts";
 import { writtenOf } from "./programs.ts";
 
 /** Returns the hosts of each service. */
-export function hostsOfServices(
-  project: Project,
-  report: Report,
-): ReadonlyMap<string, readonly DraftValue[]> {
+export function hostsOfServices(project: Project, report: Report): ConvertedLabels {
   const services = new Map(
     [...project.services].flatMap(([name, { value: tree }]) =>
       tree.kind === "map"
@@ -23,7 +20,8 @@ export function hostsOfServices(
         : [],
     ),
   );
-  const hosts = new Map(hostsOfLabels(services, report));
+  const converted = hostsOfLabels(services, report);
+  const hosts = new Map(converted.hosts);
   for (const [name, { tree, ports }] of services) {
     const items = expectList(memberOf(tree, "x-hosts"), "hosts", report, { orText: true });
     const lacking = ports.length > 1 ? items.find((item) => !hasTarget(item)) : undefined;
@@ -38,7 +36,7 @@ export function hostsOfServices(
         items.map((from) => ({ value: withPort(from, ports), from })),
       );
   }
-  return hosts;
+  return { ...converted, hosts };
 }
 
 export function declaresHosts(service: MapTree): boolean {

@@ -1,4 +1,5 @@
 /** The inputs and collectors that all the functions that translate a Compose service share. */
+import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { MissingPath } from "../volumes/inline-files.ts";
 import type { Fault } from "../../yaml/source.ts";
@@ -26,6 +27,7 @@ export interface ServiceContext {
   /** Collects the bind mount sources that do not exist, by path. */
   readonly missing: Map<string, MissingPath>;
   readonly namespace: string;
+  readonly isDeployed: (key: DeploymentKey) => boolean;
   /** Collects `Composed.downtimeAdvice`. */
   readonly downtimeAdvice: Map<DeploymentName, string>;
   /** Collects the images to build, by deployment name. Undefined if the caller builds no images. */

@@ -4,7 +4,7 @@
  */
 import { expectNamed } from "../files/expect.ts";
 import { Report } from "../files/report.ts";
-import { memberOf, textOf, type MapTree } from "../files/tree.ts";
+import { memberOf, textOf, type MapTree, type Tree } from "../files/tree.ts";
 import { portsOf } from "../networks/port-lists.ts";
 import { isFalse, isTrue } from "./labels.ts";
 
@@ -32,10 +32,12 @@ const usualPorts = new Map([
   ...["websecure", "web-secure", "websecured", "https"].map((name) => [name, 443] as const),
 ]);
 
+export function isTraefik(service: Tree): boolean {
+  return /(?:^|\/)traefik(?:[:@]|$)/.test(textOf(memberOf(service, "image")) ?? "");
+}
+
 export function traefikOf(services: readonly MapTree[]): Traefik {
-  const own = services.filter((one) =>
-    /(?:^|\/)traefik(?:[:@]|$)/.test(textOf(memberOf(one, "image")) ?? ""),
-  );
+  const own = services.filter(isTraefik);
   const all = own.map((service) => ({ settings: settingsOf(service), outside: outsidePorts(service) }));
   const named = (name: string): EntryPoint => {
     const usual = usualPorts.get(name);
@@ -78,7 +80,7 @@ export function traefikOf(services: readonly MapTree[]): Traefik {
  * Returns Traefik's settings from its flags and environment variables, with lower-case keys. Errors are
  * discarded here, because they are reported when the service is translated.
  */
-function settingsOf(service: MapTree): ReadonlyMap<string, string> {
+export function settingsOf(service: MapTree): ReadonlyMap<string, string> {
   const command = memberOf(service, "command");
   const line = (command?.kind === "list" ? command.items : [command])
     .map((word) => textOf(word) ?? "")

@@ -9,7 +9,7 @@ import { somePort, formatSiteError, readSites, sitesMax } from "../../../model/i
 import { refused } from "../../../model/outcome.ts";
 import { programsBytesMax } from "../../../model/deployment/programs.ts";
 import type { Report } from "../files/report.ts";
-import type { MapTree } from "../files/tree.ts";
+import type { MapTree, Tree } from "../files/tree.ts";
 import type { DraftValue } from "../services/draft.ts";
 import { traefikOf } from "./entry-points.ts";
 import { traefikLabelsOf } from "./labels.ts";
@@ -33,14 +33,26 @@ export interface LabelledService {
  */
 const routersMax = 2 * sitesMax;
 
+export interface ConvertedLabels {
+  /** The `hosts` items of each service. */
+  readonly hosts: ReadonlyMap<string, readonly DraftValue[]>;
+  /** The services that lose a router, each with the note that says why. */
+  readonly leftOut: ReadonlyMap<string, { readonly from: Tree; readonly message: string }>;
+}
+
 /**
- * Returns the `hosts` items of each service. Problems are warnings, never errors, because labels are free
+ * Converts the routers of all services. Problems are warnings, never errors, because labels are free
  * text and the file is valid without an ingress.
  */
 export function hostsOfLabels(
   services: ReadonlyMap<string, LabelledService>,
   report: Report,
-): ReadonlyMap<string, readonly DraftValue[]> {
+): ConvertedLabels {
+  const leftOut = new Map<string, { readonly from: Tree; readonly message: string }>();
+  const leaveOut = (service: string, from: Tree, message: string): void => {
+    report.note(from.at, message);
+    if (!leftOut.has(service)) leftOut.set(service, { from, message });
+  };
   const traefik = traefikOf([...services.values()].map(({ tree }) => tree));
   const enabled = [...services]
     .map(([service, one]) => ({ service, ...one, labels: traefikLabelsOf(one.tree, report) }))
@@ -53,13 +65,18 @@ export function hostsOfLabels(
     if (hasHosts) return [];
     const surplus = labels.routers[routersMax];
     if (surplus !== undefined) {
-      report.note(surplus.from.at, `all routers of ${service} are left out: it has more than ${routersMax}`);
+      leaveOut(
+        service,
+        surplus.from,
+        `all routers of ${service} are left out: it has more than ${routersMax}`,
+      );
       return [];
     }
     const [stray] = labels.strays;
     if (stray !== undefined && labels.routers.length === 0)
-      report.note(
-        stray.from.at,
+      leaveOut(
+        service,
+        stray.from,
         `only Traefik 2 and 3 routers are converted to hosts: use x-hosts to give ${service} a host name`,
       );
     return labels.routers.flatMap(
@@ -82,9 +99,16 @@ export function hostsOfLabels(
         ? "its hosts are too large together"
         : fault && formatSiteError({ ...fault, at: [] });
     if (why === undefined) hosts.set(service, items);
-    for (const router of own) reportRouter(skipped(router, why), report);
+    for (const { part, items: result, differences } of own.map((router) => skipped(router, why)))
+      if (result.ok) reportDifferences(service, differences, report);
+      else
+        leaveOut(
+          service,
+          result.error.from,
+          `the router ${part.name} of ${service} is left out: ${result.error.why}. Use x-hosts instead of labels`,
+        );
   }
-  return hosts;
+  return { hosts, leftOut };
 }
 
 /**
@@ -106,16 +130,10 @@ function overlapIndex(all: readonly Router[]): (router: Router) => readonly Rout
   };
 }
 
-function reportRouter({ service, part, items, differences }: Router, report: Report): void {
-  if (items.ok)
-    for (const { from, message, isRemark } of differences)
-      if (isRemark === true) report.about([service], () => report.remark(from.at, message, /^hosts/));
-      else report.note(from.at, message);
-  else
-    report.note(
-      items.error.from.at,
-      `the router ${part.name} of ${service} is left out: ${items.error.why}. Use x-hosts instead of labels`,
-    );
+function reportDifferences(service: string, differences: Router["differences"], report: Report): void {
+  for (const { from, message, isRemark } of differences)
+    if (isRemark === true) report.about([service], () => report.remark(from.at, message, /^hosts/));
+    else report.note(from.at, message);
 }
 
 function skipped(router: Router, why: string | undefined): Router {
