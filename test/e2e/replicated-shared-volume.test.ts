@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { Fleet } from "./fleet.ts";
+import { drainOnTerm, Requests } from "./requests.ts";
 import { canReplicate, continuesWithout, untilContinued, untilCurrent } from "./replicated-lab.ts";
 
 describe.skipIf(!canReplicate("shared replicated volumes", []))("shared replicated volumes", () => {
@@ -96,4 +97,47 @@ describe.skipIf(!canReplicate("shared replicated volumes", []))("shared replicat
     await fleet.text("n1", "run", "--name=copy", "-v", "uploads:/uploads", "--wait", fleet.image);
     expect(await exec("copy", "cat /uploads/first /uploads/third || true")).toBe("third");
   });
+
+  test.each([
+    ["plain", 8001, {}],
+    ["replicated", 8002, replicated],
+  ])(
+    "with a %s multi-writer volume, a release loses no request, and no database runs twice",
+    async (name, port, keys) => {
+      const release = async (version: number): Promise<void> => {
+        const service = (script: string, ...volumes: readonly string[]) => ({
+          ...{ image: fleet.image, command: ["sh", "-c", script], environment: { VERSION: version } },
+          ...{ volumes, healthcheck: { test: "test -e /tmp/index.html", interval: "1s" } },
+          deploy: { update_config: { order: script === store ? "start-first" : undefined } },
+        });
+        const idle = "touch /tmp/index.html; sleep 9999 & wait";
+        const store = `trap 'echo stop >>/data/log; exit' TERM; echo start >>/data/log; ${idle}`;
+        const serve = `${drainOnTerm}; httpd -p 80 -h /tmp; sleep 2; echo ${version} >/tmp/index.html; ${idle}`;
+        const other = `trap exit TERM; ${idle}`;
+        const services = {
+          web: { ...service(serve, "files:/files"), ports: [`${port}:80`] },
+          worker: service(other, "files:/files"),
+          db: service(store, "data:/data", "files:/files"),
+          backup: service(other, "data:/data"),
+        };
+        const volumes = { files: { ...keys, "x-muster-multi-writer": true }, data: keys };
+        const file = JSON.stringify({ name, services, volumes });
+        const applied = await fleet.withInput("n1", file, "apply", "-f", "-", "--wait", "--timeout=5m");
+        expect(applied).toMatchObject({ code: 0 });
+      };
+      await release(1);
+      const urls = (await fleet.status()).map(({ address }) => `http://${address}:${port}/`);
+      for (const url of urls)
+        await waitFor(`${url} responds`, async () => {
+          const { code, errors } = await fleet.on("n1", "exec", `${name}/worker`, "--", "wget", "-qO-", url);
+          return code === 0 || notYet(errors);
+        });
+      const requests = new Requests(fleet, urls);
+      await release(2).finally(() => requests.end());
+      expect((await requests.end()).failures).toEqual([]);
+      expect(await exec(`${name}/web`, "cat /tmp/index.html")).toBe("2");
+      expect(await exec(`${name}/backup`, "cat /data/log")).toBe("start\nstop\nstart");
+      await fleet.text("n1", "delete", "--all", "-n", name, "--yes");
+    },
+  );
 });

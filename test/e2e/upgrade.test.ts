@@ -38,11 +38,27 @@ const stateCommands = [
   "access add ann --role viewer",
   "namespace quota office --replicas 7",
 ];
-const untouched = ["web", "store", "again"];
+const untouched = ["web", "store", "again", "shop-db", "shop-web"];
 /** In a quiescent fleet, each datagram is a ping or an ack without gossip: 140 bytes including headers. */
 const gossipBytes = 180;
 /** Longer than the interval between full state exchanges, in which members learn how others see them. */
 const quietMs = 17_000;
+
+/** A Compose project with keys that the base release ignored. */
+function composeFile(image: string): string {
+  const healthcheck = { test: "true", interval: "1m", retries: 9, start_period: "10m" };
+  const common = { image, healthcheck, volumes: ["files:/files"], tmpfs: "/run", mem_limit: "64m" };
+  const db = { "shop-db": { condition: "service_healthy" } };
+  const services = {
+    "shop-db": { ...common, deploy: { update_config: { order: "start-first" } } },
+    "shop-migrate": { ...common, command: ["sh", "-c", "echo migrated >>/files/runs"], depends_on: db },
+    "shop-web": {
+      ...common,
+      depends_on: { ...db, "shop-migrate": { condition: "service_completed_successfully" } },
+    },
+  };
+  return JSON.stringify({ name: "shop", services, volumes: { files: {} } });
+}
 
 describe.skipIf(isSkipped)("an upgrade", () => {
   let release = "";
@@ -107,6 +123,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       expect(
         await run([release, "apply", "-f", "-", "--wait"], fleet.environment("n1"), JSON.stringify(report)),
       ).toMatchObject({ code: 0 });
+      await applyProject(release, "n1");
       before = containers();
       history = await eventsOf("web");
       const layout = join(fleet.directory, "idle");
@@ -128,6 +145,16 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     });
 
     const programOf = (machine: string): string => join(programs, machine);
+
+    async function applyProject(program: string, machine: string): Promise<void> {
+      const words = [program, "apply", "-f", "-", "-n", "default", "--prune", "--wait"];
+      expect(await run(words, fleet.environment(machine), composeFile(fleet.image))).toMatchObject({
+        code: 0,
+      });
+      expect(await by(program, fleet, machine, "exec", "shop-web", "--", "cat", "/files/runs")).toBe(
+        "migrated\n",
+      );
+    }
 
     const logLines = async (): Promise<readonly string[]> =>
       (await fleet.status()).flatMap(({ log }) => readFileSync(log, "utf8").split("\n"));
@@ -338,6 +365,12 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       await by(binaryPath, fleet, second, "runs", "begin", "report", "--wait");
     });
 
+    test("restarts nothing when either version applies an unchanged Compose file", async () => {
+      await applyProject(binaryPath, last);
+      await applyProject(release, second);
+      expect(containers()).toEqual(before);
+    });
+
     test("ends with the machine that leads a deployment", async () => {
       // On a busy host, the leadership of web may have moved already.
       await by(release, fleet, last, "run", fleet.image, "--name", "led", "--wait");
@@ -357,6 +390,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       await expectReads(binaryPath, last);
       const said = await fleet.client(first).declare(declared, { createOnly: false });
       expect(said.changed).toBe(false);
+      await applyProject(binaryPath, last);
       expect(containers()).toEqual(before);
     });
 
