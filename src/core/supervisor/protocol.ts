@@ -306,6 +306,8 @@ export type SupervisorInput =
       readonly pin?: Pin;
       /** Set by `ensure-image` if the template asks for the image's health check and the image has one. */
       readonly imageProbe?: Probe;
+      /** Set with `imageProbe`. See `Part.startGraceMs`. */
+      readonly startGraceMs?: number;
       /** Set by `create` and `start` for a VM. */
       readonly vm?: VmStart;
       /** Set by `attach`. */

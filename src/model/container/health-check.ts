@@ -1,4 +1,5 @@
 /** Converts a Docker health check, from an image or a Compose file, to an equivalent readiness probe. */
+import { readyWithinMsDefault } from "../deployment/update-policy.ts";
 import type { Probe } from "./probe.ts";
 
 /** Omitted fields have Docker's defaults. */
@@ -9,6 +10,8 @@ export interface HealthCheck {
   readonly timeoutMs?: number;
   /** Consecutive failures after which the container is unhealthy. */
   readonly retries?: number;
+  /** The time after the start in which failures do not count. */
+  readonly startPeriodMs?: number;
 }
 
 const durationMsDefault = 30_000;
@@ -21,8 +24,7 @@ const firstMsMax = 1_000;
 
 /**
  * Returns the readiness probe for a Docker health check. As in Docker, an unhealthy container gets no traffic
- * and is not restarted. Docker's start period needs no equivalent, because failures before the first success
- * have no effect.
+ * and is not restarted. The start period only extends the time that an update waits for readiness.
  */
 export function probeOf({ command, intervalMs = durationMsDefault, timeoutMs, retries }: HealthCheck): Probe {
   return {
@@ -33,6 +35,15 @@ export function probeOf({ command, intervalMs = durationMsDefault, timeoutMs, re
     successThreshold: 1,
     failureThreshold: retries ?? retriesDefault,
   };
+}
+
+/**
+ * Returns by how much the time that Docker gives a container to become healthy exceeds the default `readyWithin`.
+ * Most checks have no such excess.
+ */
+export function startGraceMsOf(check: HealthCheck): number {
+  const { periodMs, failureThreshold } = probeOf(check);
+  return Math.max(0, (check.startPeriodMs ?? 0) + periodMs * failureThreshold - readyWithinMsDefault);
 }
 
 /**

@@ -88,6 +88,7 @@ const details: Checked<ImageDetails> = strictObject({
       intervalMs: exactOptional(count),
       timeoutMs: exactOptional(count),
       retries: exactOptional(count),
+      startPeriodMs: exactOptional(count),
     }),
   ),
   layerDetails: array(strictObject({ digest: string(), diffId: string(), sizeBytes: count })),

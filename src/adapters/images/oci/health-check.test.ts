@@ -9,7 +9,11 @@ test("a health check is read as Docker writes it", () => {
     retries: 2,
   });
   const command = { Test: ["CMD", "/healthcheck"], Interval: 0, Timeout: 3e9, StartPeriod: 1e9 };
-  expect(parseHealthCheck(command, undefined)).toEqual({ command: ["/healthcheck"], timeoutMs: 3_000 });
+  expect(parseHealthCheck(command, undefined)).toEqual({
+    command: ["/healthcheck"],
+    timeoutMs: 3_000,
+    startPeriodMs: 1_000,
+  });
 });
 
 test("a CMD-SHELL health check uses the image's shell", () => {

@@ -12,6 +12,7 @@ const healthSchema = v.object({
   Test: v.array(v.string()),
   Interval: durationSchema,
   Timeout: durationSchema,
+  StartPeriod: durationSchema,
   Retries: v.nullish(v.pipe(v.number(), v.integer(), v.minValue(0)), 0),
 });
 
@@ -21,13 +22,14 @@ const shellSchema = v.pipe(v.array(v.string()), v.minLength(1));
 export function parseHealthCheck(health: unknown, shell: unknown): HealthCheck | undefined {
   const parsed = v.safeParse(healthSchema, health);
   if (!parsed.success) return undefined;
-  const { Test, Interval, Timeout, Retries } = parsed.output;
+  const { Test, Interval, Timeout, StartPeriod, Retries } = parsed.output;
   const command = commandOf(Test, v.is(shellSchema, shell) ? shell : ["/bin/sh", "-c"]);
   if (command === undefined) return undefined;
   return {
     command,
     ...(Interval === 0 ? {} : { intervalMs: millisOf(Interval) }),
     ...(Timeout === 0 ? {} : { timeoutMs: millisOf(Timeout) }),
+    ...(StartPeriod === 0 ? {} : { startPeriodMs: millisOf(StartPeriod) }),
     ...(Retries === 0 ? {} : { retries: Retries }),
   };
 }

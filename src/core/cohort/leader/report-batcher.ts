@@ -3,6 +3,7 @@
  * newest report on each promise is queued for the next batch. A report is acknowledged once it is committed,
  * or immediately if it has nothing to log.
  */
+import { isUnreadyByDesign } from "../versions/observations.ts";
 import { causeText } from "../../../model/causes/cause.ts";
 import { isCause } from "../../../model/causes/parse.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
@@ -175,8 +176,7 @@ function mustBeLogged(promise: PromiseRecord, report: InstanceReport): boolean {
   if (promise.stage !== "promised") return false;
   if (report.sleep !== promise.sleep || !areSameProblems(report.problems, promise.problems)) return true;
   if (!areSameWarnings(report.warnings, promise.warnings)) return true;
-  if (isCause(report.message, "stopped-for-restore") !== isCause(promise.message, "stopped-for-restore"))
-    return true;
+  if (isUnreadyByDesign(report.message) !== isUnreadyByDesign(promise.message)) return true;
   if (mountFailureKey(report) !== mountFailureKey(promise)) return true;
   const isSame =
     report.phase === promise.phase &&

@@ -6,7 +6,7 @@
 import type { PromiseId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import { isAvailable, isServing, type CohortState, type PromiseRecord } from "../state.ts";
-import { isCause } from "../../../model/causes/parse.ts";
+import { findCause, isCause } from "../../../model/causes/parse.ts";
 
 export interface Observation {
   /** `waiting` means that the replica has not started or has stopped serving. `well` means healthy. */
@@ -57,9 +57,14 @@ function observationOf(promise: PromiseRecord, before: Observation | undefined, 
   };
 }
 
+/** Returns whether a replica's status message says that its time does not count towards `readyWithin`. */
+export function isUnreadyByDesign(message: PromiseRecord["message"]): boolean {
+  return isCause(message, "stopped-for-restore") || findCause(message, "in-start-period") !== undefined;
+}
+
 function standingOf(promise: PromiseRecord): Observation["standing"] {
   if (isAvailable(promise)) return "well";
-  if (isCause(promise.message, "stopped-for-restore")) return "waiting";
+  if (isUnreadyByDesign(promise.message)) return "waiting";
   return isServing(promise) && hasBegun(promise) ? "unwell" : "waiting";
 }
 

@@ -107,6 +107,11 @@ export interface Part {
   state: RunState;
   hasImage: boolean;
   /**
+   * For how long after a start the image's health check may fail before `readyWithin` begins. Not stored, so an
+   * agent restart ends that time.
+   */
+  startGraceMs?: number | undefined;
+  /**
    * True if the attempt number in the container's stored entry has not been used to create a container yet.
    */
   isAttemptFresh: boolean;

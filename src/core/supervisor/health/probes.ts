@@ -24,6 +24,8 @@ import { blocksContainers, wakePollMs } from "../sleep/state.ts";
 
 type Probed = Extract<SupervisorInput, { readonly kind: "probed" }>;
 
+const inStartPeriod = causeText("in-start-period");
+
 const purposes = ["startup", "readiness", "liveness"] as const;
 
 /** Sets up the probes of a new run, unless they must wait for the `postStart` hook. */
@@ -47,6 +49,7 @@ function startProbes(instance: Instance, part: Part, now: Instant): void {
     ready: !part.isInit && startup === undefined && readiness === undefined,
   });
   part.probes = probeRuns(instance, part, now);
+  if ((part.startGraceMs ?? 0) > 0 && !part.isInit) setPartMessage(instance, part, inStartPeriod);
   if (entryOf(instance, part).ready) beginPortWait(instance, part, now);
 }
 
@@ -203,6 +206,8 @@ function applyResult(
 function countResult(instance: Instance, part: Part, run: ProbeRun, result: Probed, now: Instant): void {
   run.isInFlight = false;
   if (part.state.kind !== "running" || part.ending !== undefined) return;
+  if (entryOf(instance, part).message === inStartPeriod && now - part.state.since >= (part.startGraceMs ?? 0))
+    setPartMessage(instance, part, undefined);
   if (run.isExcused === true && !result.isHealthy) return;
   run.successes = result.isHealthy ? run.successes + 1 : 0;
   if (

@@ -117,6 +117,7 @@ export function partStepDone(
         updateContainerEntry(instance, part, { imageDigest: done.imageDigest });
       if (done.pin !== undefined) setPin(instance, part, done.pin);
       setImageProbe(instance, part, done.imageProbe);
+      part.startGraceMs = done.startGraceMs;
       return;
     case "create":
       if (state.kind === "unsure") part.state = { kind: "created", attempt: state.attempt };

@@ -143,6 +143,7 @@ export const replicaRows = {
   },
   "address-taken": "address {address} is taken by {other:deployment}",
   // Probes and their results.
+  "in-start-period": "still starting, within the time that the health check of its image allows",
   "probe-failed": "{purpose} probe failed: {result:cause}",
   probed: "{purpose} probe: {result:cause}",
   "exited-with-output": "exited with {code:number}: {output:output}",

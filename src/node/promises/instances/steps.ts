@@ -16,7 +16,7 @@ import type {
 import { replicaAddress } from "../../../model/network/address.ts";
 import type { ReplicaNetwork } from "../../../model/network/endpoints.ts";
 import { defined } from "../../../model/assert.ts";
-import { probeOf } from "../../../model/container/health-check.ts";
+import { probeOf, startGraceMsOf } from "../../../model/container/health-check.ts";
 import { pinnedReference, type Pin } from "../../../model/images/pin.ts";
 import type { Probe } from "../../../model/container/probe.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
@@ -88,6 +88,7 @@ export interface StepResult {
   readonly imageDigest?: string;
   readonly pin?: Pin;
   readonly imageProbe?: Probe;
+  readonly startGraceMs?: number;
   readonly vm?: VmStart;
   readonly networkNamespace?: string;
   readonly chosenPorts?: readonly PortSpec[];
@@ -374,10 +375,12 @@ export class InstanceSteps {
    * Returns the image's HEALTHCHECK as a probe. This needs `inspect`, because for most images `find` returns
    * only the fields needed to create a container.
    */
-  async #imageProbe(run: ContainerRun): Promise<Pick<StepResult, "imageProbe">> {
+  async #imageProbe(run: ContainerRun): Promise<Pick<StepResult, "imageProbe" | "startGraceMs">> {
     if (run.template.probes.asksImage !== true) return {};
     const { healthCheck } = await this.#ports.images.inspect(referenceOf(run));
-    return healthCheck === undefined ? {} : { imageProbe: probeOf(healthCheck) };
+    return healthCheck === undefined
+      ? {}
+      : { imageProbe: probeOf(healthCheck), startGraceMs: startGraceMsOf(healthCheck) };
   }
 
   async #imageOf(replica: ReplicaTemplate, run: ContainerRun): Promise<Image> {
