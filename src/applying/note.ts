@@ -61,6 +61,8 @@ export type Note =
   | { readonly kind: "job-outdated" }
   /** A new version starts without a new run of the job that it waits for. */
   | { readonly kind: "job-skipped"; readonly job: string }
+  /** The deployment's namesake in another namespace writes to the same host path. */
+  | { readonly kind: "shared-directory"; readonly path: string; readonly other: string }
   /** Bind-mounted files have changed since a replica started. */
   | { readonly kind: "files-edited"; readonly paths: readonly string[] }
   /** The deployment has hosts, but the fleet has no ingress. */

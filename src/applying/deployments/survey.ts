@@ -28,6 +28,7 @@ import { networkVolumeNotes } from "./notes/network-volumes.ts";
 import { csiDriversFor, csiNotes } from "./notes/csi.ts";
 import { fileLockNotes } from "./notes/file-locks.ts";
 import { refuseUnbuilt } from "./unbuilt-images.ts";
+import { sharedDirectoryNotes } from "./notes/shared-directories.ts";
 import { guestNotes } from "./notes/guests.ts";
 import { refuseChangedOwners } from "./volume-owners.ts";
 import { allVolumeMountsOf, imagesOf } from "../../model/deployment/template.ts";
@@ -99,7 +100,9 @@ export async function survey(
   const hosts = await surveyHosts(client, specs, toPrune);
   const nodes = await nodesForCopies(client, specs);
   const guests = await guestNotes(client, specs, toPrune);
+  const sharedDirectories = await sharedDirectoryNotes(client, specs, there);
   const notesOf = (spec: DeploymentSpec): readonly Note[] => [
+    ...sharedDirectories(spec),
     ...portNotes(spec, network),
     ...csiNotes(spec, before(spec), csiDrivers),
     ...scrapeNotes(spec),

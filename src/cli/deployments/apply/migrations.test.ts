@@ -100,6 +100,25 @@ test("a database with another volume gets the migration", async () => {
   expect(await runs()).toBe(2);
 });
 
+test("a database whose volume was removed gets the migration", async () => {
+  const { run, apply, runs } = commandsIn("removed");
+  await apply(release(1));
+  await run("stop db --wait");
+  await run("volume rm data --yes");
+  await apply(release(1));
+  expect(await runs()).toBe(2);
+});
+
+test("the snapshot of a service's replicated volume does not claim to omit that volume", async () => {
+  const { run, apply, runs } = commandsIn("copies");
+  const file = release(1).replace("{data: }", "{data: {x-muster-copies: 2, x-muster-storage: 128Mi}}");
+  await apply(file);
+  expect(await run("volume snapshot db --name before")).not.toContain("omits");
+  await run("volume restore db@before");
+  await apply(file);
+  expect(await runs()).toBe(2);
+});
+
 test("an update of the service alone says that the migration does not run", async () => {
   const { apply, runs } = commandsIn("skipped");
   await apply(release(1));

@@ -55,6 +55,8 @@ export function formatNote(key: Key, note: Note): string {
       return "the job runs again, because its data was restored or replaced after its last run";
     case "job-skipped":
       return `${note.job} is unchanged, so it does not run again; muster restart ${note.job} runs it`;
+    case "shared-directory":
+      return `${note.other} also writes to ${note.path}, so on one machine each overwrites the other's files: use a volume, or put \${COMPOSE_PROJECT_NAME} in the path`;
     case "files-edited":
       return `${formatList(note.paths)} changed after the service started; if it reads ${note.paths.length === 1 ? "that file" : "those files"} only at its start, run muster restart ${deploymentName(key)}`;
     case "host-taken": {

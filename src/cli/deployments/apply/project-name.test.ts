@@ -97,6 +97,14 @@ test("a deployed project that starts to use the variable gets its namespace", as
   expect(await specOf("staging/db")).toContain("data/staging");
 });
 
+test("staging gets a note if it would write to the directory of production", async () => {
+  write('volumes: ["./data:/data"]');
+  await muster("apply");
+  expect((await muster("plan -n staging")).out).toContain("shop/db also writes to");
+  expect((await muster("apply -n staging")).errors).toContain("shop/db also writes to");
+  expect((await muster("apply -n staging")).errors).not.toContain("also writes");
+});
+
 test("two projects of one namespace cannot get the same directory from the variable", async () => {
   write(bind, "blog");
   await muster("apply -n prod");

@@ -7,6 +7,7 @@ import { announceLoss } from "../../terminal/confirm.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { flag } from "../../terminal/flags.ts";
+import { noteOutdatedJobs } from "../outdated-jobs-note.ts";
 import { noteRemainingSnapshots } from "../snapshots/list.ts";
 import { refuseSplitSnapshot, snapshotToRemove } from "../snapshots/remove.ts";
 import type { VolumeCommand } from "../volume-command.ts";
@@ -94,6 +95,12 @@ export function registerRemove(volume: VolumeCommand, context: CliContext): void
             .map((name) => `${name}: ${isOld ? "old copy " : options.copy === true ? "copy " : ""}removed\n`)
             .join(""),
         );
+      for (const { key, volume: name } of isOld || options.copy === true ? [] : targets)
+        if (removed.includes(formatVolumeName({ ...key, volume: name })))
+          await noteOutdatedJobs(
+            { client, context, flags },
+            key.name === undefined ? { ...key, volume: name } : key,
+          );
       if (failures.length > 0) throw failures[0];
       if (!isOld && options.copy !== true)
         await noteRemainingSnapshots(

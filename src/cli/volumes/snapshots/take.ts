@@ -49,7 +49,7 @@ export function registerSnapshot(volume: VolumeCommand, context: CliContext): vo
         { snapshot: argument, ...done, ...snapshot },
         () => `${argument}: saved${content} on ${done.nodeName}${pause}\n`,
       );
-      if (flags.json !== true) await printNotes(context, flags, await snapshotOmissions(client, of));
+      if (flags.json !== true) await printNotes(context, flags, await snapshotOmissions(client, done.of));
     });
 }
 
