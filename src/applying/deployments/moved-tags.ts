@@ -90,7 +90,7 @@ export async function tagsOfSpecs(
   return (spec) => results.get(deploymentName(spec)) ?? compareDigests([], [], []);
 }
 
-async function changesTemplate(
+export async function changesTemplate(
   client: MusterClient,
   spec: DeploymentSpec,
   view: DeploymentView | undefined,

@@ -8,7 +8,7 @@ import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { outdatedRunsName } from "../../model/deployment/release.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { isScheduledJob } from "../../model/deployment/workload.ts";
-import { hasCode } from "../../model/problems/problem.ts";
+import { hasCode, ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
 import type { DataRef } from "../../model/storage/snapshot.ts";
 import { deploymentsOf } from "../../model/storage/volumes.ts";
 import type { DeploymentView } from "../../model/views.ts";
@@ -45,6 +45,29 @@ export async function readOutdatedJobs(
     });
   const runs = runsIn(document?.content);
   return views.filter((view) => view.namespace === namespace && runs.includes(runOf(view)));
+}
+
+/** Throws ProblemError if a spec that starts replicas waits for an outdated job that is not among `specs`. */
+export async function refuseOutdatedDependencies(
+  client: MusterClient,
+  specs: readonly DeploymentSpec[],
+  startsReplicas: (spec: DeploymentSpec) => Promise<boolean>,
+): Promise<void> {
+  const declared = new Set(specs.map(deploymentName));
+  const waiting = specs.filter(({ after = {} }) =>
+    Object.entries(after).some(([name, condition]) => condition === "ended" && !declared.has(name)),
+  );
+  for (const [namespace, dependants] of Map.groupBy(waiting, (spec) => spec.namespace)) {
+    const views = ((await client.deployments(namespace).catch(ignoreRefusal)) ?? []).filter(isKnown);
+    for (const job of await readOutdatedJobs(client, namespace, views))
+      for (const spec of declared.has(deploymentName(job)) ? [] : dependants)
+        if (isAwaitedJob(job.spec, [spec]) && (await startsReplicas(spec)))
+          throw new ProblemError({
+            code: "conflict",
+            message: `${deploymentName(spec)} waits for ${deploymentName(job)}, whose data was restored or replaced after its last run; nothing was changed`,
+            next: "apply the job too, or restart it first",
+          });
+  }
 }
 
 /** Returns the awaited jobs that mount the data, depend on its users, or belong to their application. */

@@ -15,7 +15,9 @@ import { colocationNotes } from "./notes/colocation.ts";
 import { specsForFleet } from "./legacy-jobs.ts";
 import { withImagePort } from "./image-ports.ts";
 import { findOrphans } from "./orphans.ts";
-import { tagsOfSpecs, type MovedTags } from "./moved-tags.ts";
+import { refuseOutdatedDependencies } from "./outdated-jobs.ts";
+import { isStopped } from "../../model/deployment/replica-count.ts";
+import { changesTemplate, tagsOfSpecs, type MovedTags } from "./moved-tags.ts";
 import { networkFor, portNotes } from "./notes/ports.ts";
 import { scrapeNotes } from "./notes/scraping.ts";
 import { portsFreedFirst } from "./port-conflicts.ts";
@@ -88,6 +90,11 @@ export async function survey(
   const before = (spec: DeploymentSpec): DeploymentSpec | undefined => views.get(deploymentName(spec))?.spec;
   await options.onMessages?.(currentRemarks(declared, specs, before));
   const tagsOf = await tagsOfSpecs(client, specs, views, options);
+  await refuseOutdatedDependencies(client, specs, async (spec) => {
+    const view = views.get(deploymentName(spec));
+    const isStarted = view === undefined || isStopped(view.spec) || tagsOf(spec).moved.length > 0;
+    return !isStopped(spec) && (isStarted || (await changesTemplate(client, spec, view)));
+  });
   const toPrune = options.prune === true ? left : [];
   const quota = await withinQuota(
     client,

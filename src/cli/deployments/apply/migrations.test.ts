@@ -70,6 +70,18 @@ test("an unchanged file repeats the migration after a restore, with the image th
   expect((await view("web")).templateHash).toBe(templateHash);
 });
 
+test("after a restore, no new version starts without the migration", async () => {
+  const { run, apply, runs, view } = commandsIn("only");
+  await apply(release(1));
+  await run("volume snapshot db --name before");
+  await run("volume restore db@before");
+  await run("apply web --only -f -", release(1));
+  const refused = await node.muster("-n only apply web --only -f -", release(2));
+  expect(refused).toMatchObject({ code: 1, errors: expect.stringContaining("waits for only/migrate") });
+  await node.muster("-n only apply -f - --wait", release(2, { code: 3 }));
+  expect([await runs(), (await view("web")).rollout?.version]).toEqual([2, 1]);
+});
+
 test("a run after the restore counts, and a deletion leaves no record", async () => {
   const { run, apply, runs, documents } = commandsIn("manual");
   await apply(release(1));
