@@ -170,7 +170,7 @@ function deploymentsOf(context: ServiceContext): {
     const before = report
       .about([service], () => dependenciesOf(service, value, project, report))
       .filter((need) => !skipped.has(need.service));
-    noteJoinedLists(value, report);
+    report.about([service], () => noteJoinedLists(value, report));
     needs.set(service, before);
     draft.setMap(
       "after",

@@ -28,7 +28,7 @@ function noteExtension(tree: Tree | undefined, report: Report): void {
     );
 }
 
-/** A second published port for the same container port was probably meant as a replacement. */
+/** A second published port for the same container port was probably meant as a replacement. Any other may be an addition. */
 function notePorts(ports: Tree | undefined, report: Report): void {
   if (ports?.kind !== "list") return;
   const [earlier = [], later = []] = partsOf(ports).map((items) =>
@@ -37,15 +37,15 @@ function notePorts(ports: Tree | undefined, report: Report): void {
       return { from, target: `${field("container")}/${field("protocol")}`, published: field("published") };
     }),
   );
-  const kept = earlier.find(({ target, published }) => {
-    const again = later.filter((one) => one.target === target);
-    return published !== "auto" && again.length > 0 && again.every((one) => one.published !== published);
-  });
-  if (kept !== undefined)
-    report.noteEach(
-      ports.at,
-      `this list is added to the one at ${lineOf(kept.from.at)}, whose port is still published: to replace it, write ports: !override [...]`,
-    );
+  const inherited = earlier.filter(
+    ({ published }) => published !== "auto" && later.every((one) => one.published !== published),
+  );
+  const doubled = inherited.find(({ target }) => later.some((one) => one.target === target));
+  const kept = doubled ?? inherited[0];
+  if (kept === undefined) return;
+  const message = `this list is added to the one at ${lineOf(kept.from.at)}, whose port is still published: to replace it, write ports: !override [...]`;
+  if (doubled === undefined) report.remark(ports.at, message, /^ports/);
+  else report.noteEach(ports.at, message);
 }
 
 function noteRouters(service: MapTree, report: Report): void {
