@@ -70,6 +70,10 @@ test("a commit and its pruning are one release, and reverted drift is none", asy
   await until("applied");
   expect((await node.muster("ps -n shop")).out).not.toMatch(/worker.* ok/);
   expect(await history()).toEqual(["a", "b"]);
+  expect((await readReleases(editor.client, { ...self, application: self.name }))[1]?.changes).toMatchObject([
+    { name: "web", action: "change", fields: ["env.V"] },
+    { name: "worker", action: "delete" },
+  ]);
 });
 
 test("a failed commit is undone without the repository, and only the next commit is applied", async () => {
