@@ -1,6 +1,5 @@
 /** The page of one deployment: its problems, followed by its overview, its logs or a shell. */
 import { formatSeverity } from "../../../../format/health.ts";
-import { formatReason } from "../../../../format/event-cause.ts";
 import { formatRunState } from "../../state/run-state.ts";
 import { seriousProblemsOf, type DeploymentRow } from "../../state/deployment-row.ts";
 import { usePropose } from "../changes.tsx";
@@ -20,7 +19,7 @@ import { Addresses, Secrets, Volumes, Copies, Backup, SharedVolumeUsage } from "
 import { Runs } from "./runs.tsx";
 import { Shell } from "./shell.tsx";
 import { Timeline } from "./timeline.tsx";
-import { Versions } from "./versions.tsx";
+import { Versions, visibleFailuresOf } from "./versions.tsx";
 import { formatName } from "../../../../format/volume-names.ts";
 
 interface Props {
@@ -188,8 +187,6 @@ function Overview({ live: { state, viewModel }, row }: Omit<Props, "route">) {
   ].join();
   const { answer: details, problem } = useAnswer("details", row.key, revision);
   const shown = row.problems.map(({ what }) => what);
-  const causes =
-    rollout?.former.flatMap(({ cause }) => (cause === undefined ? [] : formatReason(cause))) ?? [];
   return (
     <>
       <div class="two">
@@ -204,7 +201,7 @@ function Overview({ live: { state, viewModel }, row }: Omit<Props, "route">) {
       <ReadFailure problem={problem} />
       <Versions row={row} details={details} nowMs={nowMs} shown={shown} />
       <Charts row={row} nowMs={nowMs} />
-      <Timeline row={row} state={state} nowMs={nowMs} shown={[...shown, ...causes]} />
+      <Timeline row={row} state={state} nowMs={nowMs} shown={[...shown, ...visibleFailuresOf(row)]} />
       <Cohort row={row} machines={machines} />
     </>
   );

@@ -23,6 +23,16 @@ interface Props {
 
 const currentStates: Readonly<Record<string, string>> = { "under-way": "rolling out", paused: "paused" };
 
+const versionsFew = 5;
+
+/** Returns why earlier versions failed, for the rows that the list shows at first. */
+export function visibleFailuresOf({ is }: DeploymentRow): readonly string[] {
+  return (is?.rollout?.former ?? [])
+    .toSorted((a, b) => b.version - a.version)
+    .slice(0, versionsFew - 1)
+    .flatMap(({ cause }) => (cause === undefined ? [] : formatReason(cause)));
+}
+
 export function Versions({ row: { is, name: deployment, images }, details, nowMs, shown }: Props) {
   const propose = usePropose();
   if (is?.rollout === undefined) return null;
@@ -41,7 +51,7 @@ export function Versions({ row: { is, name: deployment, images }, details, nowMs
   return (
     <section class="versions">
       <h2>Versions</h2>
-      <Table heads={["Version", "Content", "Applied", "Rollback"]} items={versions} few={5}>
+      <Table heads={["Version", "Content", "Applied", "Rollback"]} items={versions} few={versionsFew}>
         {(one, at) => {
           const { author, commit, sameAs, release } = originOf(one.version) ?? {};
           const newer = versions
