@@ -173,3 +173,10 @@ test("a node's refusal of host access is reworded", () => {
     "2 nodes: does not accept a host process",
   );
 });
+
+test("an unschedulable event does not list a met dependency as an obstacle", () => {
+  const met = "shop/redis has been started";
+  const waiting = "waits for shop/db to be ready";
+  expect(formatCause({ kind: "unplaceable", cause: `${met}; ${waiting}` })).toBe(waiting);
+  expect(formatCause({ kind: "placeable", cause: met })).toBe(met);
+});

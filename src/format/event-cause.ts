@@ -43,7 +43,11 @@ export function withEventReason(line: WatchLine): WatchLine {
 
 /** Returns an event's cause in plain English. Unknown text, such as a newer release's, is returned unchanged. */
 export function formatCause(event: Pick<HistoryEvent, "kind" | "cause">): string {
-  const shown = showCauses(parseEvent(event));
+  // The event for a met dependency also lists the others, and only those are obstacles.
+  const causes = parseEvent(event).filter(
+    ({ code }) => event.kind !== "unplaceable" || code !== "dependency-reached",
+  );
+  const shown = showCauses(causes);
   return kindsWithCount.has(event.kind) ? shown.replace(/(?<=^| )1 replicas\b/, "1 replica") : shown;
 }
 
