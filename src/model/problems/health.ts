@@ -14,6 +14,7 @@ import type { DeploymentProblem } from "./deployment-problem.ts";
 import type { DiagnosedDeployment } from "./diagnosis.ts";
 import { outlineOf } from "./template-outline.ts";
 import { allPortsOf } from "../network/published-aliases.ts";
+import { crashLoopRestarts } from "../deployment/crash-loop.ts";
 
 /** Least severe first. */
 export const severities = ["ok", "in-progress", "at-risk", "unknown", "down"] as const;
@@ -46,8 +47,7 @@ export interface RatedDeployment extends HealthInput {
   readonly health: Health;
 }
 
-/** After this many restarts, a replica must run for `crashLoopMs` to count as serving, so a crash loop stays down. */
-const crashLoopRestarts = 3;
+/** After `crashLoopRestarts`, a replica must run for `crashLoopMs` to count as serving, so a crash loop stays down. */
 const crashLoopMs = 10_000;
 
 type Nodes = readonly Pick<NodeView, "id" | "name" | "status">[];

@@ -13,6 +13,7 @@ import type { Draft } from "../log/draft.ts";
 import { isOwnSlot, isWantedSlot } from "../slots.ts";
 import { isAvailable, isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import { staggerOf } from "./balance.ts";
+import { crashLoopRestarts } from "../../../model/deployment/crash-loop.ts";
 
 /** A reservation ends after this time, because its requester may have died. */
 const reservationMs = 30_000;
@@ -128,7 +129,8 @@ function recoveringSlots(state: CohortState): number {
     (one) => isOccupying(one) && isOwnSlot(state, one.replica),
   );
   const starting = held.filter(
-    (one) => !isServing(one) || (!isAvailable(one) && one.phase !== "completed" && one.restarts < 3),
+    (one) =>
+      !isServing(one) || (!isAvailable(one) && one.phase !== "completed" && one.restarts < crashLoopRestarts),
   );
   const tolerated = state.unplaced.key === "" ? 0 : state.emptyOtherwise;
   return (

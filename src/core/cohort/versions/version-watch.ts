@@ -21,9 +21,7 @@ import { outageLimitMs } from "./outage.ts";
 import type { Observations } from "./observations.ts";
 import { mayFail } from "./versions.ts";
 import { isOutdated } from "./kept-versions.ts";
-
-/** A replica that exits again after this many restarts has failed. A single exit may be a transient error. */
-const restartsMax = 3;
+import { crashLoopRestarts } from "../../../model/deployment/crash-loop.ts";
 
 /** Proposes the rollout's outcome once it is known, and returns the time of the next check. */
 export function watchVersion(step: LeaderStep, observations: Observations): Instant | undefined {
@@ -99,7 +97,7 @@ function endOf(replica: string, { phase, restarts, containers, message }: Promis
       replica,
       cause: unstartable.message ?? message ?? causeText("program-missing"),
     });
-  if (restarts < restartsMax) return undefined;
+  if (restarts < crashLoopRestarts) return undefined;
   const end =
     containers.find((one) => one.phase !== "completed" && one.lastEnd !== undefined)?.lastEnd ?? message;
   return causeText("crash-loop", { replica, count: restarts + 1, cause: end });
