@@ -269,7 +269,7 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: { schema: v.optional(guaranteeSchema, "available"), write: String },
     type: "available or exclusive",
     meaning:
-      "With `exclusive`, at most one instance of each replica runs at any time, under any failure, provided that clocks drift by no more than 10%. A replica on a lost node restarts elsewhere after about 13 s, and a node stops its replica when it cannot reach a majority of the voters. This field can be changed only while no replica can be running.",
+      "With `exclusive`, at most one instance of each replica runs at any time, under any failure, provided that clocks drift by no more than 10%. A replica on a lost node restarts elsewhere once its lease has expired, by default after about 13 s, and a node stops its replica when it cannot reach a majority of the voters. This field can be changed only while no replica can be running.",
     example: "exclusive",
     flags: [
       {
