@@ -131,6 +131,7 @@ async function applyResolved(
   const waitUntilRunning: AreRunning = async (writes) => {
     const { missed } = await waitForAll(client, writes, {
       timeoutMs: pruneWaitMs,
+      work: { seenMs: 0 },
       signal: new AbortController().signal,
     });
     failures.push(...missed.map(({ failure }) => failure));

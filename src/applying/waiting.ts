@@ -4,6 +4,7 @@ import type { WaitOptions } from "../client/waiting/wait.ts";
 import type { Reached } from "./kind.ts";
 import { kindOf } from "./kinds.ts";
 import type { Write } from "./changes.ts";
+import { shortList } from "../model/short-list.ts";
 
 export interface Arrived {
   readonly write: Write;
@@ -21,20 +22,30 @@ export interface Waited {
   readonly missed: readonly Missed[];
 }
 
-/** Waits for all writes concurrently, under one shared timeout. */
+const statesMax = 3;
+
+/** Waits for all writes concurrently, under one shared timeout. The progress line names those that are pending. */
 export async function waitForAll(
   client: MusterClient,
   writes: readonly Write[],
   options: WaitOptions,
 ): Promise<Waited> {
   const within = { ...options, beganMs: performance.now() };
+  const states = new Map<Write, string>();
   const waits = writes.map((write) => {
     const wait = kindOf(write).wait(client, write);
+    const onState = (state?: string): void => {
+      if (state === undefined) states.delete(write);
+      else states.set(write, state);
+      if (states.size > 0) options.onState?.(shortList([...states.values()], statesMax));
+    };
     return (): Promise<Arrived | Missed> =>
-      wait(within).then(
-        (reached) => ({ write, reached }),
-        (failure: unknown) => ({ write, failure }),
-      );
+      wait({ ...within, onState })
+        .then(
+          (reached) => ({ write, reached }),
+          (failure: unknown) => ({ write, failure }),
+        )
+        .finally(onState);
   });
   const first = await Promise.all(waits.map(async (again) => ({ again, seen: await again() })));
   // Check again, because a container may have exited while another write was awaited.

@@ -47,6 +47,10 @@ async function runCommand(argv: readonly string[], context: CliContext): Promise
     });
     prepareRemote(program, context);
     prepareStaleNote(program, context);
+    program.hook("preAction", (root, command) => {
+      context.hasTimeoutFlag = command.getOptionValueSource("timeout") === "cli";
+      context.hasJsonFlag = root.opts().json === true;
+    });
     await program
       .parseAsync(insertCommandSeparator(withSubcommandHelp(argv, program), program), { from: "user" })
       .catch(async (error: unknown) => {

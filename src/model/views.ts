@@ -159,6 +159,8 @@ export interface ReplicaView {
   readonly wantedOn?: string;
   /** The update policy leaves the replica on an earlier version. */
   readonly keepsVersion?: true;
+  /** The grace period of an earlier version's replica, if it differs from that of the spec. */
+  readonly stopTimeoutMs?: number;
   /** A `StopReservation`. */
   readonly stop?: string;
   /** The automatic host ports that the replica's node chose. */

@@ -13,6 +13,7 @@ import { isCausedByCommit, linesOf, shortened } from "./errors.ts";
 import { intervalMs } from "./interval.ts";
 import type { Save, Status } from "./status.ts";
 import { sourceOf } from "./declarations.ts";
+import { settlingOf } from "./settling.ts";
 
 export const releaseAuthor = "GitOps";
 export const timeoutDefault = "10m";
@@ -45,12 +46,15 @@ export async function watchRelease(
   const { number, deployments, atMs } = last;
   const fail = (cause: string) => undo(running, watch, { number, cause }, faults, save);
   if (watch.isWritten && faults.length > 0) return fail("a change was refused");
+  let isAllowed = false;
   // The recorded outcome may be that of an attempt whose writes took effect without a response.
   if (watch.isWritten || (last.outcome === "in-progress" && faults.length === 0)) {
     // An outage that began during a long pause is not the fault of the release.
     const ageMs = pauseVersion === undefined ? 0 : Date.now() - atMs;
     const parts = await Promise.all(
-      expectedVersions(self.namespace, last).map((one) => readProgress(client, [one], ageMs)),
+      expectedVersions(self.namespace, last).map((one) =>
+        readProgress(client, [one], ageMs, settlingOf(running)),
+      ),
     );
     const failed = parts.find(({ outcome }) => outcome === "failed");
     if (failed !== undefined) return fail(failed.cause ?? "a deployment failed");
@@ -58,10 +62,14 @@ export async function watchRelease(
       await updateRelease(client, { ...key, number }, () => ({ outcome: "succeeded", cause: undefined }));
       return save({ watch: undefined, ...(watch.isWritten && { outcome: "applied" }) });
     }
+    // An explicit timeout includes a slow start. An undo would also have to wait for a stopping replica.
+    isAllowed = parts.some(
+      ({ allowance }) => allowance?.step === "stop" || (allowance && values["timeout"] === undefined),
+    );
   }
   const timeout = values["timeout"] ?? timeoutDefault;
   const changed = deployments.map(({ name }) => name);
-  if ((await waitedMs(running, watch, changed)) >= intervalMs(timeout))
+  if ((await waitedMs(running, watch, changed, isAllowed)) >= intervalMs(timeout))
     return fail(`the release was not complete after ${timeout}`);
 }
 
@@ -70,19 +78,22 @@ const waits = new WeakMap<RunContext["client"], { readonly id: string; readonly 
 
 /**
  * Returns for how long this process has waited for the release. A step of the wall clock must not undo a release,
- * so a restart begins the wait again. A migration may take any time, so each job of the release does that too.
+ * so a restart begins the wait again. A migration may take any time, so each job of the release does that too,
+ * and so does a step for which the spec allows time (`isAllowed`).
  */
 async function waitedMs(
   { client, self }: RunContext,
   watch: Watch,
   changed: readonly string[],
+  isAllowed: boolean,
 ): Promise<number> {
   const jobs = (await client.deployments(self.namespace))
     .filter(isKnown)
     .filter(({ name, spec, job }) => job !== undefined && changed.includes(name) && !isScheduledJob(spec));
   const id = [watch.sinceMs, ...jobs.map(({ job }) => job?.last?.endedMs).toSorted()].join();
   const [before, now] = [waits.get(client), performance.now()];
-  const since = before?.id === id && jobs.every(({ running }) => running === 0) ? before.since : now;
+  const since =
+    before?.id === id && !isAllowed && jobs.every(({ running }) => running === 0) ? before.since : now;
   waits.set(client, { id, since });
   return now - since;
 }

@@ -10,7 +10,6 @@
  */
 import { apply } from "../../applying/apply.ts";
 import { compare, type Comparison, type Drift } from "../../applying/compare.ts";
-import { isRunning } from "../../applying/deployments/sync-status.ts";
 import { findTemplate, recordCommits } from "../../client/queries/version-commits.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -26,6 +25,7 @@ import type { Write } from "../../applying/changes.ts";
 import { isHolderName, withVolumeNames, formatName } from "../../format/volume-names.ts";
 import { isCausedByCommit, lineLengthMax, linesMax, linesOf, shortened } from "./errors.ts";
 import { releaseAuthor, releaseId, watchRelease } from "./atomic.ts";
+import { runningNames } from "./settling.ts";
 
 const putBackMax = 10;
 
@@ -116,7 +116,7 @@ async function applyCommit(
     // A rename looks like one removed and one new deployment. The old deployment is pruned only after a later
     // round sees the new one running. If the old deployment prevents the new one from starting, `apply`
     // deletes the old one immediately.
-    const up = views.filter((view) => isRunning(view, commit.seenMs, Date.now())).map(({ name }) => name);
+    const up = runningNames(running, views);
     const starting = wanted
       .filter(({ name, has }) => has !== "same" || !up.includes(name))
       .map(({ name }) => name);

@@ -20,6 +20,8 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { writeEach, type SeveralWrites } from "../batch-writes.ts";
 import { isPublished } from "../../client/queries/diagnosis-context.ts";
 import type { DeploymentWrite } from "../changes.ts";
+import { findAllowance } from "../../client/waiting/allowance.ts";
+import { Settling } from "../../client/waiting/settling.ts";
 
 const pollMs = 250;
 /**
@@ -242,15 +244,21 @@ export async function untilServing(
       next: `check the deployment with muster inspect ${name}; apply again once ${name} is running`,
     });
   const needsReplica = successor.replicas > 0 && wanted.some(({ site }) => site.kind !== "redirect");
+  const settling = new Settling(performance.now());
   for (let stuckPolls = 0; stuckPolls < stuckPollsMax; await sleep(pollMs)) {
-    if (performance.now() > deadlineMs) throw staying("was not ready in time");
     const view = await client.inspect(successor).catch((error: unknown) => {
       if (!(error instanceof ProblemError)) throw error;
       if (error.problem.code === "not-found") throw staying("was deleted");
     });
+    if (view !== undefined) {
+      settling.observe(view);
+      const claimed = new Set(claimsOfSpec(view.spec).map(keyOf));
+      const serves = !needsReplica || settling.running(view).some(({ ready }) => ready);
+      if (wanted.every((claim) => claimed.has(keyOf(claim))) && serves) return;
+      if (await findAllowance(client, view, settling)) deadlineMs = performance.now() + readyWithinMsDefault;
+    }
+    if (performance.now() > deadlineMs) throw staying("was not ready in time");
     if (view === undefined) continue;
-    const claimed = new Set(claimsOfSpec(view.spec).map(keyOf));
-    if (wanted.every((claim) => claimed.has(keyOf(claim))) && (!needsReplica || view.running > 0)) return;
     const isStuck = problemsOf(view, { nowMs: Date.now() }).some(({ needs }) => needs === "person");
     stuckPolls = isStuck ? stuckPolls + 1 : 0;
   }

@@ -4,17 +4,15 @@
  */
 import { baseHash } from "../../model/deployment/spec-version.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
-import type { DeploymentView, ReplicaView } from "../../model/views.ts";
+import type { DeploymentView } from "../../model/views.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import { isScheduledJob, workloadOf } from "../../model/deployment/workload.ts";
-import { isStopped } from "../../model/deployment/replica-count.ts";
+import { isScheduledJob } from "../../model/deployment/workload.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { asDeclared, changeOf, existing, isOtherVersion, isReverted } from "./plan.ts";
 import { hasFailed } from "./sequence.ts";
 import { formatReason } from "../../format/event-cause.ts";
 import { changesOwnConfigs } from "../../model/storage/own-config.ts";
-import { awaitsUpdate } from "../../model/problems/diagnosis.ts";
 
 export interface SyncStatus {
   /** The hash of the declared template. */
@@ -31,31 +29,6 @@ export interface SyncStatus {
   readonly fields: readonly string[];
   /** Why the declared version failed, if the deployment's state still records the failure. */
   readonly failure?: string;
-}
-
-/**
- * Minimum uptime before a new replica counts as running. Even a process that crashes on startup runs briefly.
- */
-const settleMs = 5_000;
-
-/**
- * Returns whether all replicas run the current version, or a job's run has succeeded. Replicas started after
- * `sinceMs` must have been up for `settleMs`.
- */
-export function isRunning(view: DeploymentView, sinceMs: number, nowMs: number): boolean {
-  const { spec, job, replicas, templateHash } = view;
-  if (view.freshness.source !== "steward" || view.heldUpdate !== undefined) return false;
-  if (isStopped(spec) || isScheduledJob(spec) || job?.isPaused) return true;
-  if (workloadOf(spec).kind === "job")
-    return job?.last?.templateHash === templateHash && job.last.result === "ok";
-  const isGood = (one: ReplicaView): boolean =>
-    one.phase === "completed"
-      ? one.exitCode === 0
-      : one.ready && (one.sinceMs < sinceMs || Math.abs(nowMs - one.sinceMs) >= settleMs);
-  return (
-    view.awaits === undefined &&
-    replicas.filter((one) => !awaitsUpdate(view, one) && isGood(one)).length >= view.desired
-  );
 }
 
 const noTags = { pins: [], moved: [], notes: [] };

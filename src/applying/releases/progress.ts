@@ -3,7 +3,7 @@ import { CommandFailure } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { runFailure } from "../../client/waiting/job-progress.ts";
 import { poll, type WaitOptions } from "../../client/waiting/wait.ts";
-import { pastFailure, waitFailure } from "../../client/waiting/write-progress.ts";
+import { hasOnlyOldSurplus, pastFailure, waitFailure } from "../../client/waiting/write-progress.ts";
 import { formatStatus } from "../../format/deployment-status.ts";
 import type { ReleaseOutcome } from "../../model/deployment/release.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
@@ -15,14 +15,16 @@ import { hasCode, ignoreNotFound } from "../../model/problems/problem.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { Key } from "../declared.ts";
 import { hasFailed } from "../deployments/sequence.ts";
-import { isRunning } from "../deployments/sync-status.ts";
 import type { StoredRelease } from "./stored.ts";
 import type { DeploymentProblem } from "../../model/problems/deployment-problem.ts";
 import { closedPortsWarning } from "../../model/deployment/closed-ports.ts";
 import { formatName } from "../../format/volume-names.ts";
+import { findAllowance, type Allowance } from "../../client/waiting/allowance.ts";
+import { Settling } from "../../client/waiting/settling.ts";
+import { crashLoopRestarts } from "../../model/deployment/crash-loop.ts";
 
-/** The leader's rules for updates. No leader watches a deployment's first version, so this file does. */
-const [watchMsMin, restartsMax] = [10_000, 3];
+/** The leader's rule for updates. No leader watches a deployment's first version, so this file does. */
+const watchMsMin = 10_000;
 /** A problem may be derived from stale state, so it must last this long to end a wait. */
 const confirmMs = 1_000;
 
@@ -50,7 +52,9 @@ interface Progress {
   /** Names a new version that cannot start. The rollout continues if its image appears. */
   readonly startFailure?: string | undefined;
   readonly state?: string;
-  readonly isAtWork?: boolean;
+  readonly allowance?: Allowance | undefined;
+  /** The release would have succeeded, but replaced replicas are still stopping. */
+  readonly onlyOldRemain?: boolean;
 }
 
 export function expectedVersions(namespace: string, release: StoredRelease): readonly ExpectedVersion[] {
@@ -75,15 +79,22 @@ export async function activeView(client: MusterClient, key: Key): Promise<Deploy
   return view?.status === "active" ? view : undefined;
 }
 
+/** Without `settling`, a single poll decides, and the release's age stands in for the uptime of its replicas. */
 export async function readProgress(
   client: MusterClient,
   versions: readonly ExpectedVersion[],
   ageMs = 0,
+  settling?: Settling,
 ): Promise<Progress> {
   const all = await Promise.all(
     versions.map((one) =>
       activeView(client, one).then(
-        (view) => progressOf(one, view, ageMs),
+        async (view): Promise<Progress> => {
+          const progress = progressOf(one, view, ageMs, settling);
+          return view === undefined || settling === undefined || progress.outcome !== "in-progress"
+            ? progress
+            : { ...progress, allowance: await findAllowance(client, view, settling) };
+        },
         (error: unknown): Progress => {
           if (ageMs < outageAgeMs || !hasCode(error, "no-steward", "no-quorum")) throw error;
           return { outcome: "succeeded" };
@@ -91,11 +102,14 @@ export async function readProgress(
       ),
     ),
   );
+  const pending = all.filter(({ outcome, onlyOldRemain }) => outcome !== "succeeded" && !onlyOldRemain);
   return (
     all.find(({ outcome }) => outcome === "failed") ??
     all.find(({ startFailure }) => startFailure !== undefined) ??
     all.find(({ failure }) => failure !== undefined) ??
-    all.find(({ isAtWork }) => isAtWork) ??
+    pending.find(({ allowance }) => allowance?.step === "stop") ??
+    pending.find(({ allowance }) => allowance !== undefined) ??
+    pending[0] ??
     all.find(({ outcome }) => outcome !== "succeeded") ?? { outcome: "succeeded" }
   );
 }
@@ -105,18 +119,35 @@ export async function waitForVersions(
   client: MusterClient,
   versions: readonly ExpectedVersion[],
   options: WaitOptions,
+  settling = new Settling(),
 ): Promise<void> {
   let failingSinceMs: number | undefined;
   const subject = { name: "the release", lacks: "is not complete", next: "muster ps shows each deployment" };
   await poll(subject, options, async () => {
-    const { outcome, failure, state = "", isAtWork = false } = await readProgress(client, versions);
+    const {
+      outcome,
+      failure,
+      state = "",
+      allowance,
+      onlyOldRemain,
+    } = await readProgress(client, versions, 0, settling);
     failingSinceMs = failure && (failingSinceMs ?? performance.now());
     if (outcome === "failed" || performance.now() - (failingSinceMs ?? Infinity) >= confirmMs) throw failure;
-    return { done: outcome === "succeeded" || undefined, state, isAtWork };
+    return {
+      done: outcome === "succeeded" || undefined,
+      doneAtTimeout: onlyOldRemain || undefined,
+      state,
+      allowance,
+    };
   });
 }
 
-function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined, ageMs: number): Progress {
+function progressOf(
+  expected: ExpectedVersion,
+  view: DeploymentView | undefined,
+  ageMs: number,
+  polls: Settling | undefined,
+): Progress {
   const message = `${deploymentName(expected)} was changed or deleted by another request`;
   const replaced: Progress = {
     outcome: "replaced",
@@ -126,8 +157,9 @@ function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined,
   if (view === undefined) return expected.expires === true || isFinal ? { outcome: "succeeded" } : replaced;
   const { name, spec, rollout, job, replicas } = view;
   const { templateHash = rollout?.failure?.templateHash ?? view.templateHash } = expected;
-  const nowMs = Date.now();
-  const problems = problemsOf(view, { nowMs }).filter(
+  const settling = polls ?? new Settling(0);
+  settling.observe(view, polls === undefined ? 0 : performance.now());
+  const problems = problemsOf(view, { nowMs: Date.now() }).filter(
     (one) => one.kind !== "version-failed" || one.templateHash === templateHash,
   );
   const failed = (failure: Error): Progress => ({ outcome: "failed", cause: `${name} failed`, failure });
@@ -149,7 +181,7 @@ function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined,
   const isSettled = !isFirst && rollout?.status === "done";
   const crash = problems.find((one) =>
     one.kind === "backoff"
-      ? isFirst && one.restarts >= restartsMax
+      ? isFirst && one.restarts >= crashLoopRestarts
       : one.kind === "failed" && one.needs === "person",
   );
   if (crash !== undefined && !isSettled && ageMs < crashAgeMs) return failed(waitFailure(view, crash));
@@ -173,19 +205,13 @@ function progressOf(expected: ExpectedVersion, view: DeploymentView | undefined,
     };
   const live = replicas.filter(({ phase }) => !["completed", "broken", "stopped"].includes(phase));
   const isMixed = !isScheduledJob(spec) && live.length > view.desired;
-  if (
-    isMixed ||
-    awaitsPort ||
-    !isRunning({ ...view, freshness: { ...view.freshness, source: "steward" } }, Infinity, nowMs)
-  )
-    return { ...waiting, isAtWork: job?.working?.begunMs !== undefined };
+  if (awaitsPort || !settling.runsCurrentVersion(view)) return waiting;
   const watchMs = Math.max(watchMsMin, spec.update?.watchMs ?? 0);
-  const isWatched =
-    rollout?.status === "under-way" ||
-    live.some(({ sinceMs }) => !isSettled && Math.abs(nowMs - sinceMs) < watchMs);
-  return isWatched && live.length > 0 && job === undefined && expected.skipsWatch !== true
-    ? { ...waiting, state: `${name}: watching the new replicas` }
-    : { outcome: "succeeded" };
+  const hasRunLong = polls === undefined ? ageMs >= watchMs : polls.runsCurrentVersion(view, watchMs);
+  const isWatched = rollout?.status === "under-way" || (!isSettled && !hasRunLong);
+  if (isWatched && live.length > 0 && job === undefined && expected.skipsWatch !== true)
+    return { ...waiting, state: `${formatName(name)}: watching the new replicas` };
+  return isMixed ? { ...waiting, onlyOldRemain: hasOnlyOldSurplus(view) } : { outcome: "succeeded" };
 }
 
 function startFailureOf(name: string, { kind }: DeploymentProblem): string | undefined {

@@ -6,6 +6,7 @@ import { WriteProgress } from "../../client/waiting/write-progress.ts";
 import { ignoreNotFound } from "../../model/problems/problem.ts";
 import type { Key } from "../declared.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
+import { Settling } from "../../client/waiting/settling.ts";
 
 /** The holder deletes itself after the export. Rejects if the export fails and is rolled back. */
 export async function waitUntilExported(
@@ -14,7 +15,7 @@ export async function waitUntilExported(
   write: WriteResponse,
   options: WaitOptions,
 ): Promise<void> {
-  const progress = new WriteProgress(write, performance.now());
+  const progress = new WriteProgress(write, new Settling());
   const subject = {
     name: deploymentName(key),
     lacks: "is still not a plain volume",
@@ -23,7 +24,7 @@ export async function waitUntilExported(
   await poll(subject, options, async () => {
     const view = await client.inspect(key).catch(ignoreNotFound);
     return view?.status === "active"
-      ? { ...progress.check(view, performance.now()), done: undefined }
+      ? { ...progress.check(view), done: undefined }
       : { done: true, state: "" };
   });
 }

@@ -1,22 +1,27 @@
 import type { CliContext } from "../terminal/console.ts";
-import { ProgressLine } from "../terminal/progress-line.ts";
+import { withSteps } from "../terminal/progress-line.ts";
 import type { WaitOptions } from "../../client/waiting/wait.ts";
 
-/** Runs a wait while showing its progress on one terminal line, and clears the line afterwards. */
-export async function waitWithProgress<T>(
+/** A short wait prints nothing into a log. */
+const newStepMs = 5_000;
+
+/** An explicit `--timeout` limits the whole wait. A default leaves out the time that the specs allow. */
+export function waitOptions({ console, hasTimeoutFlag }: CliContext, timeoutMs: number): WaitOptions {
+  return {
+    timeoutMs,
+    signal: console.interrupted,
+    work: hasTimeoutFlag === true ? undefined : { seenMs: 0 },
+  };
+}
+
+/** Runs a wait, and shows its progress on standard error. */
+export function waitWithProgress<T>(
   context: CliContext,
   timeoutMs: number,
   wait: (options: WaitOptions) => Promise<T>,
 ): Promise<T> {
-  const line = new ProgressLine(context);
-  let shown = Promise.resolve();
-  const onState = (state: string): void => {
-    shown = shown.then(() => line.show(state));
-  };
-  try {
-    return await wait({ timeoutMs, signal: context.console.interrupted, onState });
-  } finally {
-    await shown;
-    await line.clear();
-  }
+  const flags = context.hasJsonFlag === true ? ({ json: true } as const) : {};
+  return withSteps({ context, flags, newStepMs }, (onState) =>
+    wait({ ...waitOptions(context, timeoutMs), onState }),
+  );
 }

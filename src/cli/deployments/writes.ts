@@ -20,6 +20,8 @@ import type { Write, DeploymentWrite } from "../../applying/changes.ts";
 import { formatSubject, isHolderName, asArgument, wordedFor } from "../../format/volume-names.ts";
 import { closedPortsWarning } from "../../model/deployment/closed-ports.ts";
 import { deletedAddOnLines } from "../volumes/backups/warnings.ts";
+import { growthWarning } from "../../applying/volumes/growth-wait.ts";
+import { formatStopping, stoppingReplicas } from "../../client/waiting/allowance.ts";
 
 export const waitTimeoutMsDefault = 60_000;
 
@@ -27,8 +29,8 @@ export interface WriteFlags {
   readonly json?: true;
   readonly wait?: true;
   readonly timeout: number;
-  /** Set if the user gave no `--timeout`. The default timeout is then suspended while a job is running. */
-  readonly outlastsJobs?: boolean;
+  /** The notes that `printWriteNotes` has printed before a wait. */
+  readonly printed?: Set<string>;
   /** The caller has already waited until the changed deployments ran. */
   readonly isVerified?: boolean;
   /** The commands that undo whole releases, which are suggested after a failure. */
@@ -47,16 +49,10 @@ export async function showWrites(
   flags: WriteFlags,
   { refusals, isCutOff, untried }: Omit<SeveralWrites, "writes"> = nothingWritten,
 ): Promise<void> {
-  if (flags.json !== true)
-    for (const write of writes)
-      for (const note of write.end === undefined ? notesOf(write) : [])
-        await context.console.writeError(withoutControlChars(`note: ${formatSubject(write.key)}: ${note}\n`));
-  const work = flags.outlastsJobs === true ? { work: { seenMs: 0 } } : {};
+  await printWriteNotes(context, writes, flags);
   const { arrived, missed }: Waited =
     flags.wait === true && !isCutOff && flags.isVerified !== true
-      ? await waitWithProgress(context, flags.timeout, (options) =>
-          waitForAll(client, writes, { ...options, ...work }),
-        )
+      ? await waitWithProgress(context, flags.timeout, (options) => waitForAll(client, writes, options))
       : {
           arrived: writes.map((write) => ({
             write,
@@ -73,21 +69,21 @@ export async function showWrites(
         ),
   );
   const warnings = await Promise.all(
-    arrived.map((one) => {
+    arrived.map(async (one): Promise<Warnings> => {
       const line = one.write.kind === "deployment" ? ended.get(deploymentName(one.write.key)) : undefined;
-      return line === undefined ? warningsAfterWait(client, one) : [line];
+      return line === undefined ? warningsAfterWait(client, one) : { notes: [line] };
     }),
   );
   if (flags.json !== true)
     for (const [at, { write }] of arrived.entries())
-      for (const warning of warnings[at] ?? [])
+      for (const warning of warnings[at]?.notes ?? [])
         await context.console.writeError(
-          withoutControlChars(`note: ${deploymentName(write.key)}: ${warning}\n`),
+          withoutControlChars(`note: ${formatSubject(write.key)}: ${warning}\n`),
         );
-  const json = arrived.map((one, at) => jsonOf(one, warnings[at]));
+  const json = arrived.map((one, at) => jsonOf(one, warnings[at]?.notes));
   const failures = [...refusals, ...missed.map(({ failure }) => failure)];
   if (arrived.length > 0 || failures.length === 0)
-    await show(context, flags, json, () => arrived.map(lineOf).join(""));
+    await show(context, flags, json, () => arrived.map((one, at) => lineOf(one, warnings[at])).join(""));
   const failed = missed.map(({ write }) => write.key);
   if (flags.json !== true && failed.length > 0) await printCrashOutput(context, client, failed);
   const undos = (flags.undoCommands ?? []).map(
@@ -102,14 +98,38 @@ export async function showWrites(
   if (failures.length === 1) throw failures[0];
 }
 
+/** Prints each note once. With `--json`, the notes are part of the result instead. */
+export async function printWriteNotes(
+  { console }: CliContext,
+  writes: readonly Write[],
+  { json, printed = new Set() }: Pick<WriteFlags, "json" | "printed">,
+): Promise<void> {
+  for (const write of json === true ? [] : writes)
+    for (const note of write.end === undefined ? notesOf(write) : []) {
+      const line = withoutControlChars(`note: ${formatSubject(write.key)}: ${note}\n`);
+      if (!printed.has(line)) await console.writeError(line);
+      printed.add(line);
+    }
+}
+
+interface Warnings {
+  readonly notes: readonly string[];
+  /** A replicated volume is still smaller than its `storage`. */
+  readonly isUndersized?: boolean;
+}
+
 /** Never rejects, because the wait has already succeeded. */
-async function warningsAfterWait(
-  client: MusterClient,
-  { write, reached }: Arrived,
-): Promise<readonly string[]> {
-  if (write.kind !== "deployment" || reached !== "running") return [];
-  const warning = await client.inspect(write.key).then(closedPortsWarning, () => undefined);
-  return warning === undefined ? [] : [warning];
+async function warningsAfterWait(client: MusterClient, { write, reached }: Arrived): Promise<Warnings> {
+  if (write.kind !== "deployment" || reached !== "running") return { notes: [] };
+  const view = await client.inspect(write.key).catch(() => undefined);
+  if (view === undefined) return { notes: [] };
+  const isRaised = write.notes?.some(({ kind }) => kind === "storage-grows") === true;
+  const growth = await growthWarning(client, view, isRaised).catch(() => undefined);
+  const stopping = stoppingReplicas(view).map((one) => formatStopping(view, one));
+  return {
+    notes: [closedPortsWarning(view), growth, ...stopping].filter((note) => note !== undefined),
+    isUndersized: growth !== undefined,
+  };
 }
 
 function verifiedState(write: Write): Arrived["reached"] {
@@ -150,12 +170,13 @@ function someOf(keys: readonly Key[]): string {
   return shortList(keys.map(formatSubject), namedMax);
 }
 
-function lineOf({ write, reached }: Arrived): string {
+function lineOf({ write, reached }: Arrived, warnings?: Warnings): string {
   const { key, end } = write;
   const hasWaited = reached !== "accepted";
   if (end === "deleted") return deletionLine(key, hasWaited || write.kind === "document");
   if (end !== undefined) return stopLine(write, end.replicasBefore, hasWaited);
-  return `${formatSubject(key)}: ${kindOf(write).formatWrite(write, reached)}\n`;
+  const size = warnings?.isUndersized === true && isHolderName(key.name) ? " requested, not grown yet" : "";
+  return `${formatSubject(key)}: ${kindOf(write).formatWrite(write, reached)}${size}\n`;
 }
 
 export function deletionLine(key: Key, hasWaited: boolean): string {

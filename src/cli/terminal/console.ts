@@ -47,6 +47,9 @@ export interface CliContext {
   readonly inherited?: { readonly ignored: readonly number[]; readonly fds: readonly number[] };
   /** Set before the command runs if it connects to a remote machine. */
   remote?: Remote;
+  /** Set before the command runs: whether the user gave `--timeout` and `--json`. */
+  hasTimeoutFlag?: boolean;
+  hasJsonFlag?: boolean;
   /** Set before a reading command runs. Prints the note about a stale answer. */
   onStale?: () => void;
   /**

@@ -40,10 +40,12 @@ export class ProgressLine {
 export interface ProgressOutput {
   readonly context: Context;
   readonly flags: { readonly json?: true };
+  /** Replaces the default interval between new steps in a log. */
+  readonly newStepMs?: number;
 }
 
 /** Without a terminal, a new step is printed at most once a second, and the same step every ten seconds. */
-const newStepMs = 1_000;
+const newStepMsDefault = 1_000;
 const sameStepMs = 10_000;
 
 /** Shows steps with the elapsed time, in one line on a terminal and in separate lines in a log. */
@@ -59,7 +61,7 @@ export class Progress {
   }
 
   async show(step: string, detail = ""): Promise<void> {
-    const { context, flags } = this.#output;
+    const { context, flags, newStepMs = newStepMsDefault } = this.#output;
     const at = performance.now();
     const text = `${step}${detail} (${formatAge(at - this.#beganAt)})`;
     if (context.console.terminal !== undefined) return this.#line.show(text);
@@ -86,7 +88,10 @@ export async function withSteps<T>(
   let current: Parameters<SetStep> | undefined;
   const timer = setInterval(() => current && void progress.show(...current), refreshMs);
   try {
-    return await work((...step) => void (current = step));
+    return await work((...step) => {
+      if (current === undefined) void progress.show(...step);
+      current = step;
+    });
   } finally {
     clearInterval(timer);
     await progress.clear();

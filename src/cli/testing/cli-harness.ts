@@ -12,7 +12,7 @@ export interface CliResult {
 
 /**
  * Runs the command with `input` as its standard input. After each write to standard output, `wrote` is called
- * with all output so far.
+ * with all output so far. `wroteError` does the same for standard error.
  */
 export async function runAgainst(
   socketPath: string,
@@ -21,6 +21,7 @@ export async function runAgainst(
   {
     interrupted = new AbortController().signal,
     wrote,
+    wroteError,
     env = {},
     terminal,
   }: {
@@ -28,6 +29,7 @@ export async function runAgainst(
     readonly terminal?: ConsoleTerminal;
     readonly interrupted?: AbortSignal;
     readonly wrote?: (out: string) => void;
+    readonly wroteError?: (errors: string) => void;
   } = {},
 ): Promise<CliResult> {
   let out = "";
@@ -42,7 +44,10 @@ export async function runAgainst(
         out += text(data);
         wrote?.(out);
       },
-      writeError: async (data) => void (errors += text(data)),
+      writeError: async (data) => {
+        errors += text(data);
+        wroteError?.(errors);
+      },
       input: async function* () {
         yield Buffer.from(input);
       },

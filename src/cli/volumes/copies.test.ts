@@ -118,14 +118,27 @@ test("a volume that has not grown keeps its size in volume ls, and ps gives the 
   node = await createMemoryNode({ nodes: 2 });
   for (const { disks } of node.world.live) disks.canGrowMounted = false;
   await output("apply -f - --wait", db("copies: 2, storage: 64Mi"));
-  await output("apply -f - --wait", db("copies: 2, storage: 128Mi"));
-  await until("inspect db", "the volume cannot grow");
+  expect(await output("apply -f - --wait", db("copies: 2, storage: 128Mi"))).toMatch(
+    /note: default\/db: the volume cannot grow: .*run muster restart default\/db/,
+  );
   expect(await output("ps")).toMatch(/the volume cannot grow: .*run muster restart/);
   expect(await output("volume ls")).toContain("of 64Mi now primary");
   expect((await output("inspect db")).match(/cannot grow/g)).toHaveLength(1);
   expect(await node.muster("restart db --wait")).toMatchObject({ code: 0 });
   await until("volume ls", "of 128Mi now primary");
   await until("ps", " ok\n");
+});
+
+test.each([
+  [true, /ready, replicated, 128Mi\n(?![^]*(cannot grow:|not grown))/],
+  [false, /128Mi requested, not grown yet\n[^]*cannot grow: .*run muster restart default\/volume:files/],
+])("apply --wait reports whether a shared volume has grown: %p", async (canGrow, expected) => {
+  node = await createMemoryNode({ nodes: 2 });
+  for (const { disks } of node.world.live) disks.canGrowMounted = canGrow;
+  const file = (storage: string): string =>
+    `{volume: files, copies: 2, storage: ${storage}}\n---\n{name: web, image: web, mounts: [{volume: files, target: /f, shared: true}]}`;
+  await output("apply -f - --wait", file("64Mi"));
+  expect(await output("apply -f - --wait", file("128Mi"))).toMatch(expected);
 });
 
 test("a volume that fits on no disk is refused", async () => {

@@ -33,6 +33,7 @@ import { formatSubject } from "../../format/volume-names.ts";
 import type { DataRef } from "../../model/storage/snapshot.ts";
 import { standsFor } from "../../model/storage/volumes.ts";
 import { isHolder } from "../../model/storage/held-volumes.ts";
+import { waitOptions } from "../deployments/wait-with-progress.ts";
 
 export interface MoveOptions extends DiscardOption {
   readonly to?: string;
@@ -280,8 +281,7 @@ export class Mover {
       ...omitUndefined({ withinMs: within }),
     };
     const watch = {
-      signal: console.interrupted,
-      timeoutMs: timeout,
+      ...waitOptions(this.#context, timeout),
       onView,
       onState: (state: string) => void line.show(state),
     };

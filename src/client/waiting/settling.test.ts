@@ -17,7 +17,7 @@ const probe: Probe = {
  * Returns a function that polls one replica in the given state, and returns the time left until it is
  * settled.
  */
-function watcher(isProbed = false): (atMs: number, restarts: number, ready?: boolean) => number | undefined {
+function watcher(isProbed = false): (atMs: number, restarts: number, ready?: boolean) => number {
   const template = singleContainer({ image: "web", probes: isProbed ? { readiness: probe } : {} });
   const settling = new Settling(0);
   return (atMs, restarts, ready = true) => {
@@ -49,7 +49,7 @@ function watcher(isProbed = false): (atMs: number, restarts: number, ready?: boo
       freshness: { source: "steward", node: "", index: 1 },
     };
     settling.observe(view, atMs);
-    return settling.remainingMs(replica, atMs);
+    return settling.remainingMs(replica);
   };
 }
 
@@ -59,13 +59,13 @@ test("a replica that was already running is settled at the first poll, despite e
 
 test("a new replica must run for twice its startup time, up to a limit", () => {
   const quick = watcher();
-  expect([quick(10, 0, false), quick(100, 0), quick(250, 0), quick(300, 0)]).toEqual([undefined, 200, 50, 0]);
+  expect([quick(10, 0, false), quick(100, 0), quick(250, 0), quick(300, 0)]).toEqual([Infinity, 200, 50, 0]);
   expect(watcher()(60_000, 0)).toBe(350);
 });
 
 test("a replica whose probe succeeds is settled immediately", () => {
   const web = watcher(true);
-  expect([web(100, 0, false), web(900, 0)]).toEqual([undefined, 0]);
+  expect([web(100, 0, false), web(900, 0)]).toEqual([Infinity, 0]);
 });
 
 test("a restarted replica must run for a second, with or without probes", () => {
@@ -76,7 +76,7 @@ test("a restarted replica must run for a second, with or without probes", () => 
       1_000,
       600,
       1_000,
-      undefined,
+      Infinity,
       1_000,
     ]);
   }

@@ -13,6 +13,8 @@ export interface OperationWatch {
   readonly signal: AbortSignal;
   /** Cancels an operation that makes no progress for this long. Defaults to an hour. */
   readonly timeoutMs?: number;
+  /** The timeout does not run while containers stop. The node limits that stage to their grace period. */
+  readonly excludesStops?: boolean;
   /** Called after each poll. Without a response, `operation` is the last known state. */
   readonly onPoll?: (operation: SnapshotOperation, isResponding: boolean) => Promise<void> | void;
 }
@@ -30,7 +32,7 @@ const pauseMaxMs = 250;
 export async function waitForOperation(
   client: { uninterrupted(): { readonly snapshots: Snapshots } },
   begun: SnapshotOperation,
-  { signal, timeoutMs = timeoutMsDefault, onPoll }: OperationWatch,
+  { signal, timeoutMs = timeoutMsDefault, excludesStops = false, onPoll }: OperationWatch,
 ): Promise<SnapshotOperation> {
   const { snapshots } = client.uninterrupted();
   let operation = begun;
@@ -42,7 +44,9 @@ export async function waitForOperation(
     const seen = await read(snapshots, operation).catch(ignoreOutage);
     const now = performance.now();
     if (seen !== undefined) {
-      if (seen.stage !== operation.stage || seen.copiedBytes !== operation.copiedBytes) progressedAt = now;
+      const isStopping = excludesStops && seen.stage === "stopping";
+      if (isStopping || seen.stage !== operation.stage || seen.copiedBytes !== operation.copiedBytes)
+        progressedAt = now;
       [operation, respondedAt] = [seen, now];
       if (now - progressedAt > timeoutMs) return cancel(snapshots, operation, "timeout", timeoutMs);
     } else if (now - respondedAt > Math.min(timeoutMs, unresponsiveMaxMs))

@@ -8,10 +8,13 @@ import { workloadOf } from "../../model/deployment/workload.ts";
 import { readAll } from "../queries/known-views.ts";
 import { CommandFailure, Interrupted } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
-import { poll } from "./wait.ts";
+import { poll, type WaitOptions } from "./wait.ts";
 import { isGuest } from "../../model/storage/guest.ts";
 import { volumeOf } from "../../model/storage/held-volumes.ts";
 import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
+import type { DeploymentView, ReplicaView } from "../../model/views.ts";
+import { firstAllowance } from "./allowance.ts";
+import { Settling } from "./settling.ts";
 
 export interface Moved extends MoveView {
   /**
@@ -21,7 +24,7 @@ export interface Moved extends MoveView {
   readonly outageMs?: number;
 }
 
-export interface MoveWatch {
+export interface MoveWatch extends WaitOptions {
   /** Cancels the move, unless it is already committed. */
   readonly signal: AbortSignal;
   /** Timeout for the replicas to become ready, and for an unresponsive source node to respond again. */
@@ -53,9 +56,9 @@ export async function moveData(client: MusterClient, request: MoveRequest, watch
         next: `the replicas that use the data keep running on ${view.fromName}; fix the cause and run the command again`,
       });
     if (ready.length === 0) return view;
-    await untilReady(client, view, ready, watch);
+    const readyAt = await untilReady(client, view, ready, watch);
     if (view.deployments.length === 0) return view;
-    return { ...view, outageMs: Math.round(performance.now() - stoppedAt) };
+    return { ...view, outageMs: Math.round(readyAt - stoppedAt) };
   } catch (error) {
     if (error instanceof Interrupted) throw await cancelled(client, begun);
     throw error;
@@ -175,37 +178,43 @@ async function readyReplicas(client: MusterClient, move: MoveView): Promise<read
   });
 }
 
+/** Resolves with the time at which the last of the replicas became ready. */
 async function untilReady(
   client: MusterClient,
   move: MoveView,
   awaited: readonly Replica[],
   watch: MoveWatch,
-): Promise<void> {
+): Promise<number> {
   const aim = {
     name: `the data has moved to ${move.toName}, but ${[...new Set(awaited.map(({ name }) => name))].join(", ")}`,
     lacks: "does not run there yet",
     next: `muster ps -n ${move.namespace} says why`,
   };
-  const { signal, timeoutMs } = watch;
-  await poll(aim, { signal, timeoutMs }, async () => {
+  const settling = new Settling();
+  return poll(aim, { ...watch, onState: undefined }, async () => {
     const views = allKnown(
       await movedDeployments(client, move),
       "Muster cannot determine whether it is running",
     );
-    const missing = views.flatMap(({ name, replicas, desired }) => {
-      const wanted = Math.min(desired, awaited.filter((one) => one.name === name).length);
-      const there = replicas.filter(
-        ({ node, ready, replica }) =>
-          node === move.to && ready && awaited.some((one) => one.name === name && one.replica === replica),
-      );
-      // The deployment may have been scaled down in the meantime.
-      const isComplete =
-        there.length >= wanted ||
-        replicas.filter(({ ready, node }) => ready && node !== move.from).length >= desired;
-      return isComplete ? [] : name;
-    });
-    const state = `${missing.join(", ")} starting on ${move.toName}`;
-    watch.onState(state);
-    return { done: missing.length === 0 ? true : undefined, state, againMs: 50 };
+    for (const view of views) settling.observe(view);
+    const runningThere = (view: DeploymentView): readonly ReplicaView[] =>
+      settling
+        .running(view)
+        .filter(
+          ({ node, replica }) =>
+            node === move.to && awaited.some((one) => one.name === view.name && one.replica === replica),
+        );
+    const missing = views.filter(
+      (view) =>
+        runningThere(view).length < awaited.filter(({ name }) => name === view.name).length &&
+        // The deployment may have been scaled down in the meantime.
+        settling.running(view).filter(({ node }) => node !== move.from).length < view.desired,
+    );
+    const uptimes = views.flatMap(runningThere).map((one) => settling.uptimeMs(one));
+    const readyAt = performance.now() - (uptimes.length === 0 ? 0 : Math.min(...uptimes));
+    const state = `${missing.map(({ name }) => name).join(", ")} starting on ${move.toName}`;
+    const allowance = firstAllowance(missing, settling);
+    watch.onState(allowance?.text ?? state);
+    return { done: missing.length === 0 ? readyAt : undefined, state, allowance, againMs: 50 };
   });
 }

@@ -200,7 +200,7 @@ test("a slow deletion suggests the command that shows the remaining replicas", a
     code: 4,
     out: "",
     errors:
-      "muster: default/web is still not deleted after 0s: 1 replica is still there\n" +
+      "muster: default/web is still not deleted after 0s: 1 replica is still there; replica 0 on n1 is stopping, with a grace period of 1h\n" +
       "next: the deletion continues; muster inspect web -n default shows what is left\n",
   });
 });

@@ -11,6 +11,8 @@ import { waitFailure, WriteProgress } from "./write-progress.ts";
 import { formatAge } from "../../format/duration.ts";
 import { formatSymptom } from "../../format/deployment-status.ts";
 import { formatReplica } from "../../format/volume-names.ts";
+import { allowanceOf, findAllowance, stopAllowance, type Allowance } from "./allowance.ts";
+import { Settling } from "./settling.ts";
 
 export interface WaitOptions {
   readonly timeoutMs: number;
@@ -18,12 +20,14 @@ export interface WaitOptions {
   /** Start of the timeout on the `performance` clock. Defaults to the time of the call. */
   readonly beganMs?: number;
   /**
-   * Shared by concurrent waits: the last time that any of the waits saw a job running. The timeout restarts
-   * at that time, because a run may take hours.
+   * Set if the timeout is a default, and shared by concurrent waits: the last time that any of them saw an
+   * `Allowance`. The timeout restarts at that time.
    */
-  readonly work?: { seenMs: number };
+  readonly work?: { seenMs: number } | undefined;
+  /** Even an explicit timeout pauses while a replica uses its grace period. */
+  readonly excludesStops?: boolean;
   /** Called with a human-readable progress line whenever that line changes. */
-  readonly onState?: (state: string) => void;
+  readonly onState?: ((state: string) => void) | undefined;
 }
 
 /** The poll interval starts short, because most operations finish quickly. */
@@ -91,26 +95,34 @@ export function readinessWaiter(
   key: DeploymentKey,
   write: WriteResponse,
 ): (options: WaitOptions) => Promise<DeploymentView> {
-  const fulfilment = new WriteProgress(write, performance.now());
+  const settling = new Settling(performance.now());
+  const fulfilment = new WriteProgress(write, settling);
   return (options) =>
     poll(arrival(key), options, async () => {
       const view = await client.inspect(key);
-      const { isDone, ...seen } = fulfilment.check(view, performance.now());
-      return { ...seen, done: isDone ? view : undefined };
+      const { isDone, onlyOldRemain, ...seen } = fulfilment.check(view);
+      return {
+        ...seen,
+        done: isDone ? view : undefined,
+        doneAtTimeout: onlyOldRemain === true ? view : undefined,
+        allowance: isDone ? undefined : await findAllowance(client, view, settling),
+      };
     });
 }
 
-/** Resolves once the replica's restart count exceeds `before`, and the replica is ready or completed. */
+/** Resolves once the replica's restart count exceeds `before`, and the replica runs again. */
 export function waitUntilRestarted(
   client: MusterClient,
   key: DeploymentKey,
   { replica, before }: { readonly replica: number; readonly before: number },
   options: WaitOptions,
 ): Promise<true> {
+  const beganMs = performance.now();
+  const settling = new Settling(beganMs);
   return poll(arrival(key), options, async () => {
     const view = await client.inspect(key);
+    settling.observe(view);
     const one = view.replicas.find((each) => each.replica === replica);
-    const isThere = (one?.phase === "running" && one.ready) || one?.phase === "completed";
     const problem = problemsOf(view, { nowMs: Date.now() }).find(
       (each) => "replica" in each && each.replica === replica,
     );
@@ -120,7 +132,14 @@ export function waitUntilRestarted(
       problem === undefined
         ? `${formatReplica(view.name, replica)} is ${one?.phase ?? "gone"}`
         : formatSymptom(problem, view.name);
-    return { done: hasRestarted && isThere && problem?.kind !== "failed" ? true : undefined, state };
+    const isDone = hasRestarted && settling.remainingMs(one) === 0;
+    // A replica is reported as running while its containers stop for a restart.
+    const stop = hasRestarted ? undefined : one && stopAllowance(view, one, performance.now() - beganMs);
+    return {
+      done: isDone || undefined,
+      state: stop === undefined ? state : "restarting",
+      allowance: stop ?? allowanceOf(view, settling),
+    };
   });
 }
 
@@ -134,11 +153,14 @@ export async function waitUntilGone(
   write: WriteResponse,
   options: WaitOptions,
 ): Promise<void> {
-  const check = async () => {
+  const settling = new Settling();
+  const check = async (): Promise<PollResult<true>> => {
     try {
       const view = await client.inspect(key);
       const isGone = view.epoch > write.epoch || (view.status === "deleted" && view.replicas.length === 0);
-      return { done: isGone ? true : undefined, state: stillThere(view.replicas.length) };
+      settling.observe(view);
+      const state = stillThere(view.replicas.length);
+      return { done: isGone || undefined, state, allowance: allowanceOf(view, settling) };
     } catch (error) {
       if (error instanceof ProblemError && error.problem.code === "not-found")
         return { done: true, state: "" };
@@ -155,8 +177,9 @@ interface PollResult<T> {
   readonly state: string;
   /** Requests the next poll after this delay, if that is sooner than the regular interval. */
   readonly againMs?: number;
-  /** Whether a job's run is in progress. */
-  readonly isAtWork?: boolean;
+  readonly allowance?: Allowance | undefined;
+  /** The result if the timeout expires in this state, in which only replaced replicas have yet to stop. */
+  readonly doneAtTimeout?: T | undefined;
 }
 
 export async function poll<T>(
@@ -164,7 +187,9 @@ export async function poll<T>(
   options: WaitOptions,
   check: () => Promise<PollResult<T>>,
 ): Promise<T> {
-  const { beganMs = performance.now(), work } = options;
+  const { work, excludesStops = false } = options;
+  let { beganMs = performance.now() } = options;
+  let polledMs = performance.now();
   let pauseMs = firstPauseMs;
   let state = "";
   let next = defaultNext;
@@ -174,12 +199,18 @@ export async function poll<T>(
   };
   for (;;) {
     let againMs = pauseMs;
+    let doneAtTimeout: T | undefined;
     try {
       const seen = await check();
       if (seen.done !== undefined) return seen.done;
-      report(seen.state);
+      const { allowance } = seen;
+      report([seen.state, allowance?.text].filter(Boolean).join("; "));
       next = seen.next ?? defaultNext;
-      if (work !== undefined && seen.isAtWork === true) work.seenMs = performance.now();
+      if (work !== undefined && allowance !== undefined) work.seenMs = performance.now();
+      if (allowance?.step === "stop") {
+        ({ doneAtTimeout } = seen);
+        if (excludesStops && doneAtTimeout === undefined) beganMs += performance.now() - polledMs;
+      }
       againMs = Math.min(pauseMs, seen.againMs ?? pauseMs);
     } catch (error) {
       const why = transientMessage(error);
@@ -192,12 +223,15 @@ export async function poll<T>(
         message: `stopped waiting for ${name}: ${state}`,
         next,
       });
-    if (performance.now() + againMs > Math.max(beganMs, work?.seenMs ?? 0) + options.timeoutMs)
+    polledMs = performance.now();
+    if (polledMs + againMs > Math.max(beganMs, work?.seenMs ?? 0) + options.timeoutMs) {
+      if (doneAtTimeout !== undefined) return doneAtTimeout;
       throw new CommandFailure({
         code: "timeout",
         message: `${name} ${lacks} after ${formatAge(options.timeoutMs)}: ${state}`,
         next,
       });
+    }
     await Bun.sleep(againMs);
     pauseMs = Math.min(pauseMsMax, pauseMs * 1.5);
   }

@@ -3,12 +3,12 @@ import type { WriteResponse } from "../../api/writes.ts";
 import { hasDynamicReplicaCount } from "../../model/deployment/spec-version.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { formatImages } from "../../model/deployment/template.ts";
-import { problemsOf, awaitsUpdate } from "../../model/problems/diagnosis.ts";
+import { problemsOf, awaitsUpdate, isBeingRemoved } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
 import { CommandFailure } from "../failures.ts";
 import { isJobFulfilled } from "./job-progress.ts";
-import { Settling } from "./settling.ts";
+import type { Settling } from "./settling.ts";
 import {
   formatBriefProblems,
   formatWaitFailure,
@@ -35,31 +35,28 @@ export class WriteProgress {
   readonly #settling: Settling;
   #stuckSinceMs: number | undefined;
 
-  constructor(write: WriteResponse, nowMs: number) {
+  constructor(write: WriteResponse, settling: Settling) {
     this.#write = write;
-    this.#settling = new Settling(nowMs);
+    this.#settling = settling;
   }
 
   /**
    * Evaluates one poll. `state` is a human-readable progress line. Throws if the write will never take
    * effect, because another write superseded it or a problem needs user action.
    */
-  check(
-    view: DeploymentView,
-    nowMs: number,
-  ): {
+  check(view: DeploymentView): {
     readonly isDone: boolean;
     readonly state: string;
     readonly againMs?: number;
-    readonly isAtWork?: boolean;
+    readonly onlyOldRemain?: boolean;
   } {
-    this.#settling.observe(view, nowMs);
+    this.#settling.observe(view);
     // Ignore failures of earlier versions.
     const problems = problemsOf(view, { nowMs: Date.now() }).filter(
       (one) => one.kind !== "version-failed" || one.templateHash === this.#write.templateHash,
     );
     const { job } = view;
-    const state = job === undefined ? this.#describe(view, problems, nowMs) : formatStatus(view, problems);
+    const state = job === undefined ? this.#describe(view, problems) : formatStatus(view, problems);
     if (!hasSeen(view, this.#write)) return { isDone: false, state };
     // While the write's update is held, the previous version keeps running, and that version's problems do
     // not fail the wait.
@@ -68,16 +65,17 @@ export class WriteProgress {
     const failure = problems.find(({ kind }) => kind === "version-failed") ?? pastFailure(view, this.#write);
     if (failure !== undefined) throw waitFailure(view, failure);
     refuseOthers(view, this.#write);
-    this.#refuseStuck(view, problems, nowMs);
-    if (job !== undefined)
-      return { isDone: isJobFulfilled(view, job), state, isAtWork: job.working?.begunMs !== undefined };
-    const held = heldBy(view);
-    const rests = held.map((replica) => this.#restMs(view, replica, nowMs));
+    this.#refuseStuck(view, problems, performance.now());
+    if (job !== undefined) return { isDone: isJobFulfilled(view, job), state };
     const isMoving = problems.some(({ kind, needs }) => kind === "misplaced" && needs === "time");
-    if (isMoving || held.length !== view.desired || rests.includes(undefined))
-      return { isDone: false, state };
-    const againMs = Math.max(0, ...rests.map((rest) => rest ?? 0));
-    return { isDone: againMs === 0, state, againMs };
+    const runs = !isMoving && this.#settling.runsCurrentVersion(view);
+    const rests = view.replicas.map((one) => this.#settling.remainingMs(one)).filter((ms) => ms > 0);
+    return {
+      isDone: runs && heldBy(view).length === view.desired,
+      onlyOldRemain: runs && hasOnlyOldSurplus(view),
+      state,
+      againMs: Math.min(...rests),
+    };
   }
 
   #refuseStuck(view: DeploymentView, problems: readonly DeploymentProblem[], nowMs: number): void {
@@ -90,16 +88,10 @@ export class WriteProgress {
     if (!mayBeStale(stuck) || nowMs - this.#stuckSinceMs >= staleGraceMs) throw waitFailure(view, stuck);
   }
 
-  /** Returns the time until the replica counts as settled, or undefined if it is outdated or not ready. */
-  #restMs(view: DeploymentView, replica: ReplicaView, nowMs: number): number | undefined {
-    if (awaitsUpdate(view, replica)) return undefined;
-    return replica.phase === "completed" ? 0 : this.#settling.remainingMs(replica, nowMs);
-  }
-
-  #describe(view: DeploymentView, problems: readonly DeploymentProblem[], nowMs: number): string {
+  #describe(view: DeploymentView, problems: readonly DeploymentProblem[]): string {
     const waiting = view.replicas.filter((replica) => {
-      const restMs = this.#restMs(view, replica, nowMs);
-      return restMs === undefined || (restMs > 0 && this.#settling.restartsOf(replica) > 0);
+      const restMs = awaitsUpdate(view, replica) ? Infinity : this.#settling.remainingMs(replica);
+      return restMs === Infinity || (restMs > 0 && this.#settling.restartsOf(replica) > 0);
     });
     const isUpdate = view.replicas.some((one) => awaitsUpdate(view, one));
     const surplus = heldBy(view).length - view.desired;
@@ -149,6 +141,12 @@ export function pastFailure(
 /** Returns the replicas that occupy capacity on a node. */
 function heldBy({ replicas }: DeploymentView): readonly ReplicaView[] {
   return replicas.filter(({ phase }) => phase !== "broken" && phase !== "stopped");
+}
+
+/** Returns whether the only surplus replicas are those that an update has replaced, and that are stopping. */
+export function hasOnlyOldSurplus(view: DeploymentView): boolean {
+  const others = heldBy(view).filter((one) => !(isBeingRemoved(one) && awaitsUpdate(view, one)));
+  return view.desired > 0 && others.length <= view.desired;
 }
 
 function hasSeen(view: DeploymentView, write: WriteResponse): boolean {

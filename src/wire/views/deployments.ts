@@ -134,6 +134,12 @@ function replicaViewOf(is: ViewRules): Checked<ReplicaView> {
     keepsVersion: optional(
       described(v.literal(true), "The update policy leaves the replica on an earlier version."),
     ),
+    stopTimeoutMs: optional(
+      described(
+        v.number(),
+        "The grace period of an earlier version's replica, if it differs from that of the spec.",
+      ),
+    ),
     stop: optional(
       described(v.string(), "`requested` or `granted`, while a stop is reserved in the disruption budget."),
     ),

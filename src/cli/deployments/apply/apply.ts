@@ -1,5 +1,5 @@
 import { Option } from "@commander-js/extra-typings";
-import { apply } from "../../../applying/apply.ts";
+import { apply, type Applied } from "../../../applying/apply.ts";
 import type { ApplyOptions, AreRunning } from "../../../applying/kind.ts";
 import { waitForAll, type Missed } from "../../../applying/waiting.ts";
 import { parseDuration } from "../../../manifest/values/quantity.ts";
@@ -23,7 +23,7 @@ import { prepareGitopsNotes } from "../gitops-notes.ts";
 import { printCrashOutput } from "../status/crash-output.ts";
 import { equivalentDeployments, writeManifests } from "./manifest.ts";
 import { waitWithProgress } from "../wait-with-progress.ts";
-import { showWrites, waitTimeoutMsDefault } from "../writes.ts";
+import { printWriteNotes, showWrites, waitTimeoutMsDefault } from "../writes.ts";
 import { messageOutput } from "./file-messages.ts";
 import { declaredKeys } from "../../../applying/declared.ts";
 import { announceLoss } from "../../terminal/confirm.ts";
@@ -79,12 +79,12 @@ export function registerApply(program: Program, context: CliContext): void {
         (await (await import("./build.ts")).buildImages(client, declared, options.builder, context));
       const { onMessages, withMessages } = messageOutput(context, flags);
       const noteGitops = await prepareGitopsNotes(context, flags, client, declaredKeys(declared));
-      const outlastsJobs = command.getOptionValueSource("timeout") === "default";
-      const work = outlastsJobs ? { work: { seenMs: 0 } } : {};
+      const noting = { ...flags, printed: new Set<string>() };
       const missed: Missed[] = [];
       const areRunning: AreRunning = async (written) => {
+        await printWriteNotes(context, written, noting);
         const waited = await waitWithProgress(context, flags.timeout, (wait) =>
-          waitForAll(client, written, { ...wait, ...work }),
+          waitForAll(client, written, wait),
         );
         missed.push(...waited.missed);
         return missed.length === 0;
@@ -97,19 +97,22 @@ export function registerApply(program: Program, context: CliContext): void {
         onMessages,
         onDataLoss: (warnings) => announceLoss(context.console, flags, warnings),
       };
-      const { left, releases, warnings, ...rest } = await (options.atomic === true
-        ? applyAtomically(context, client, { declared, options: applyOptions }, { ...flags, outlastsJobs })
-        : apply(client, declared, applyOptions));
+      const onApplied = async (applied: Applied): Promise<Applied> => {
+        await noteGitops(applied.writes);
+        await printOrphanNotes(context, flags, applied.left);
+        await printWriteNotes(context, withWarnings(applied.writes, applied.warnings), noting);
+        return applied;
+      };
+      const { releases, warnings, ...rest } = await (options.atomic === true
+        ? applyAtomically(context, client, { declared, options: applyOptions, onApplied }, noting)
+        : apply(client, declared, applyOptions).then(onApplied));
       const undoCommands = releases.flatMap((key) =>
         key.number > 1 && options.atomic !== true ? undoCommand(key) : [],
       );
       const writes = withMessages(withWarnings(rest.writes, warnings));
-      await noteGitops(writes);
-      await printOrphanNotes(context, flags, left);
       const shown = {
-        ...flags,
+        ...noting,
         ...(options.atomic && { wait: true as const, isVerified: releases.length > 0 }),
-        outlastsJobs,
         undoCommands,
       };
       if (missed.length === 0) return showWrites(context, client, writes, shown, rest);

@@ -14,10 +14,11 @@ import type { CliContext } from "../../terminal/console.ts";
 import { reportsOf, SeveralFailures, usageFailure } from "../../terminal/failure.ts";
 import { printCrashOutput } from "../status/crash-output.ts";
 import { waitWithProgress } from "../wait-with-progress.ts";
-import { waitTimeoutMsDefault, type WriteFlags } from "../writes.ts";
+import { printWriteNotes, waitTimeoutMsDefault, type WriteFlags } from "../writes.ts";
 import { failuresOf, formatUndo, recordedVersions, undoCommand, waitForReleases } from "./application.ts";
 import { deletesItself } from "../../../model/jobs/job.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
+import { Settling } from "../../../client/waiting/settling.ts";
 
 /** The default is longer than that of `--wait`, because a timeout undoes the release. */
 const timeoutMsDefault = 600_000;
@@ -32,23 +33,32 @@ export function requireApplication({ declarations, kubernetes }: Declared): void
     );
 }
 
+interface AtomicApply {
+  readonly declared: Declared;
+  readonly options: ApplyOptions;
+  /** Prints the notes, before the wait for the release. */
+  readonly onApplied: (applied: Applied) => Promise<unknown>;
+}
+
 /** Resolves if the release has succeeded, or if nothing has changed. Otherwise undoes the release and rejects. */
 export async function applyAtomically(
   context: CliContext,
   client: MusterClient,
-  { declared, options }: { readonly declared: Declared; readonly options: ApplyOptions },
+  { declared, options, onApplied }: AtomicApply,
   flags: WriteFlags,
 ): Promise<Applied> {
-  const timeout = flags.outlastsJobs === true ? timeoutMsDefault : flags.timeout;
-  const work = flags.outlastsJobs === true ? { work: { seenMs: 0 } } : {};
+  const timeout = context.hasTimeoutFlag === true ? flags.timeout : timeoutMsDefault;
+  const settling = new Settling();
   const failures: unknown[] = [];
   const succeeds = async (wait: (options: WaitOptions) => Promise<void>): Promise<boolean> => {
-    await waitWithProgress(context, timeout, (given) => wait({ ...given, ...work })).catch((error: unknown) =>
-      failures.push(error),
+    // An undo would also have to wait for a stopping replica.
+    await waitWithProgress(context, timeout, (given) => wait({ ...given, excludesStops: true })).catch(
+      (error: unknown) => failures.push(error),
     );
     return failures.length === 0;
   };
-  const areRunning: ApplyOptions["areRunning"] = (writes, keys) => {
+  const areRunning: ApplyOptions["areRunning"] = async (writes, keys) => {
+    await printWriteNotes(context, writes, flags);
     const versions = writes.flatMap((one) =>
       one.kind === "deployment"
         ? { ...one.key, templateHash: one.response.templateHash, expires: deletesItself(one.job) }
@@ -62,13 +72,19 @@ export async function applyAtomically(
         ...one,
         mustListen: listening.includes(deploymentName(one)),
       }));
-      await waitForVersions(client, expected, wait);
+      await waitForVersions(client, expected, wait, settling);
     });
   };
   const applied = await apply(client, declared, { ...options, areRunning });
+  // The undo needs the deployments that were not pruned, so no note may suggest their deletion.
+  await onApplied(
+    options.prune === true && failures.length + applied.refusals.length > 0
+      ? { ...applied, left: [] }
+      : applied,
+  );
   const { releases, refusals, writes } = applied;
   failures.push(...refusals);
-  if (failures.length === 0 && (await succeeds((wait) => waitForReleases(client, releases, wait))))
+  if (failures.length === 0 && (await succeeds((wait) => waitForReleases(client, releases, wait, settling))))
     return applied;
   if (releases.length === 0) throw new SeveralFailures(failures);
   // After Ctrl-C the undo still runs. A second Ctrl-C ends the process.
@@ -110,7 +126,7 @@ export async function applyAtomically(
   }
   if (left.length === 0 && !context.console.interrupted.aborted)
     await waitWithProgress(context, Math.max(timeout, waitTimeoutMsDefault), (wait) =>
-      waitForReleases(lasting, undone, wait),
+      waitForReleases(lasting, undone, { ...wait, work: { seenMs: 0 } }),
     ).catch((error: unknown) => left.push(error));
   if (left.length > 0) throw new SeveralFailures([...failures, ...left]);
   const except = kept.length === 0 ? "" : `, except for ${kept.join(", ")}`;

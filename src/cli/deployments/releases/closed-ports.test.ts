@@ -4,6 +4,7 @@ import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.
 import { waitFor } from "../../../../test/wait-for.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import { runAgainst } from "../../testing/cli-harness.ts";
+import { speedUpUptime } from "../../../client/waiting/testing/fast-uptime.ts";
 
 const apply = "apply -f - --application shop";
 const warning = "nothing is listening on port 80; treated as ready anyway";
@@ -12,6 +13,7 @@ const web = (version: number): string =>
 let node: MemoryNode;
 const output = async (words: string): Promise<string> => (await node.muster(words)).out;
 
+speedUpUptime();
 beforeEach(async () => {
   node = await createMemoryNode();
   await node.muster(`${apply} --atomic`, `${web(1)}\n---\n{name: old, image: web, replicas: 0}`);

@@ -13,9 +13,11 @@ import { refused } from "../../../model/outcome.ts";
 import { runAgainst } from "../../testing/cli-harness.ts";
 import { combined, updateHistory } from "../../../applying/releases/stored.ts";
 import { imagesOfPrunedDeployments } from "../../../node/documents/release-images.ts";
+import { speedUpUptime } from "../../../client/waiting/testing/fast-uptime.ts";
 
 let node: MemoryNode;
 let client: MusterClient;
+speedUpUptime();
 beforeEach(async () => {
   node = await createMemoryNode();
   client = new MusterClient(node.socketPath);

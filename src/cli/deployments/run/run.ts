@@ -73,9 +73,8 @@ export function registerRun(program: Program, context: CliContext): void {
       ...sleepNotes(spec),
       ...(await surveyHosts(client, [spec])).notesOf(spec),
     ];
-    const outlastsJobs = command.getOptionValueSource("timeout") === "default";
     const write = { kind: "deployment", key: spec, response, notes, job: spec.job } as const;
-    await showWrites(context, client, [write], { ...flags, outlastsJobs });
+    await showWrites(context, client, [write], flags);
   });
 }
 

@@ -24,6 +24,9 @@ import { usageFailure } from "../../terminal/failure.ts";
 import { nodeCommand } from "./node-command.ts";
 import { describeResyncs } from "../../../client/waiting/resync-progress.ts";
 import { countedWithVolumes } from "../../../format/volume-names.ts";
+import { firstAllowance } from "../../../client/waiting/allowance.ts";
+import { Settling } from "../../../client/waiting/settling.ts";
+import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 
 const drainTimeoutMs = 5 * 60_000;
 
@@ -163,6 +166,7 @@ async function waitUntilDrained(
     next: `add a machine or free up capacity, repair the replicas that are not ready or relax their disruption budget, and run the command again; muster node uncordon ${name} cancels the drain`,
   };
   const watch = new DrainWatch(performance.now());
+  const settling = new Settling();
   return poll(waitSubject, options, async () => {
     const [deployments, nodes] = await Promise.all([client.deployments(undefined), client.nodes({ node })]);
     const { promises } = await client.promises("fleet", { node });
@@ -185,7 +189,15 @@ async function waitUntilDrained(
       resyncs.length < held.going.length
         ? waitSubject.next
         : "the sync continues, so run the command again to wait for it; a reboot needs no drain";
-    return { done: held.going.length === 0 ? held : undefined, state, next };
+    const moving = deployments
+      .filter(isKnown)
+      .filter(
+        ({ job, replicas, homes = [] }) =>
+          job === undefined && [...replicas, ...homes].some((one) => one.node === node),
+      );
+    for (const view of moving) settling.observe(view);
+    const allowance = firstAllowance(moving, settling);
+    return { done: held.going.length === 0 ? held : undefined, state, next, allowance };
   });
 }
 

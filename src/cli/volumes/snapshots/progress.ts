@@ -63,6 +63,7 @@ export async function runOperation(
   const done = await waitForOperation(client, await begin(client.uninterrupted()), {
     signal,
     timeoutMs: flags.timeout,
+    excludesStops: context.hasTimeoutFlag !== true,
     async onPoll(operation, isResponding) {
       const subject = `${formatData(operation.of)} on ${operation.nodeName}`;
       if (!isResponding) await progress.show(`${subject}: no response`);

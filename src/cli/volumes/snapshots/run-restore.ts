@@ -7,7 +7,7 @@ import { outdateJobs } from "../../../applying/deployments/outdated-jobs.ts";
 import { historyTimeoutMs } from "../../../applying/releases/history.ts";
 import { noteOutdatedJobs } from "../outdated-jobs-note.ts";
 import { show } from "../../root.ts";
-import { Progress } from "../../terminal/progress-line.ts";
+import { waitWithProgress } from "../../deployments/wait-with-progress.ts";
 import { resultOf, runOperation, type Invocation } from "./progress.ts";
 
 /** Runs the restore, and has the next apply repeat the migrations that ran on the replaced data. */
@@ -66,14 +66,11 @@ export async function awaitUsers(
   before: readonly ListedDeployment[],
 ): Promise<void> {
   const { client, context, flags } = invocation;
-  const progress = new Progress(invocation);
   const running: string[] = [];
   for (const done of restores) {
-    const users = await waitForUsers(client, done, before, {
-      signal: context.console.interrupted,
-      timeoutMs: flags.timeout,
-      onPoll: (state) => progress.show(state),
-    }).finally(() => progress.clear());
+    const users = await waitWithProgress(context, flags.timeout, (wait) =>
+      waitForUsers(client, done, before, wait),
+    );
     running.push(...users.filter((name) => !running.includes(name)));
   }
   if (flags.json !== true && running.length > 0) await context.console.write(`${joined(running)}: running\n`);

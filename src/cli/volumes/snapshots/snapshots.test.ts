@@ -53,7 +53,7 @@ test("a replica that keeps restarting on restored data does not count as running
       ...view,
       replicas: view.replicas.map((one) => ({ ...one, restarts: ++restarts })),
     }));
-  const options = { timeoutMs: 30_000, signal: new AbortController().signal, async onPoll() {} };
+  const options = { timeoutMs: 30_000, signal: new AbortController().signal };
   await expect(
     waitForUsers({ deployments }, { of: { namespace: "crash", name: "db" } }, before, options),
   ).rejects.toThrow("keeps restarting");

@@ -181,6 +181,7 @@ function replicaView(state: CohortState, promise: PromiseRecord, fleet: FleetVie
     return { ...replicaView(state, { ...promise, ready: false }, fleet), message };
   }
   const unfit = misfitOf(state, fleet.member(promise.node));
+  const { stopTimeoutMs } = state.templates.get(promise.templateHash) ?? state.spec.template;
   return {
     replica: promise.replica,
     promise: promise.id,
@@ -197,6 +198,7 @@ function replicaView(state: CohortState, promise: PromiseRecord, fleet: FleetVie
     ...(promise.network === undefined ? {} : { ipv4: promise.network.ipv4 }),
     ...(unfit === undefined ? {} : { misfit: unfit, ...wantedOnField(state) }),
     ...(promise.templateHash !== state.templateHash && !isOutdated(state, promise) && { keepsVersion: true }),
+    ...(stopTimeoutMs !== state.spec.template.stopTimeoutMs && { stopTimeoutMs }),
     ...omitUndefined({ stop: promise.stop }),
     ...omitUndefined({ problems: promise.problems, warnings: promise.warnings }),
     containers: promise.containers,

@@ -7,7 +7,11 @@ import { formatAge } from "../../../../format/duration.ts";
 import { hasCode, ProblemError } from "../../../../model/problems/problem.ts";
 import { shortList } from "../../../../model/short-list.ts";
 import type { Reporter } from "../root-login.ts";
-import { baselineOf, problemsOf, type Baseline } from "./health.ts";
+import { baselineOf, problemsOf, withSettledReplicas, type Baseline } from "./health.ts";
+import { firstAllowance } from "../../../../client/waiting/allowance.ts";
+import { Settling } from "../../../../client/waiting/settling.ts";
+import type { WaitOptions } from "../../../../client/waiting/wait.ts";
+import { isKnown } from "../../../../model/deployment/listed-deployment.ts";
 
 /** Marks the node whose upgrade has begun, so that a run with other hosts does not take down a second node. */
 export const upgradeLabel = "muster-upgrade";
@@ -30,11 +34,13 @@ export class Fleet {
   readonly #client: MusterClient;
   readonly #signal: AbortSignal;
   readonly #timeoutMs: number;
+  readonly #isTimeoutDefault: boolean;
 
-  constructor(client: MusterClient, signal: AbortSignal, timeoutMs: number) {
+  constructor(client: MusterClient, { signal, timeoutMs, work }: WaitOptions) {
     this.#client = client;
     this.#signal = signal;
     this.#timeoutMs = timeoutMs;
+    this.#isTimeoutDefault = work !== undefined;
   }
 
   read(): Promise<FleetViews> {
@@ -61,7 +67,8 @@ export class Fleet {
   }
 
   async until({ stableSeconds, report, problemsOf, check }: Wait): Promise<FleetViews> {
-    const deadline = performance.now() + this.#timeoutMs;
+    let deadline = performance.now() + this.#timeoutMs;
+    let settling: Settling | undefined;
     let last: FleetViews | undefined;
     let shown = "";
     for (let stable = 0; ; await this.#pause()) {
@@ -69,7 +76,14 @@ export class Fleet {
       let problems: readonly string[];
       try {
         const fleet = await this.#readOnce();
-        problems = [...problemsOf(fleet), ...restartsBetween(last ?? fleet, fleet)];
+        const nowMs = performance.now();
+        settling ??= new Settling(nowMs);
+        const settled = withSettledReplicas(fleet, settling, nowMs);
+        problems = [...problemsOf(settled), ...restartsBetween(last ?? fleet, fleet)];
+        const lacking = fleet.deployments
+          .filter(isKnown)
+          .filter(({ job, running, desired }) => job === undefined && running < desired);
+        if (this.#isTimeoutDefault && firstAllowance(lacking, settling)) deadline = nowMs + this.#timeoutMs;
         last = fleet;
         if (problems.length === 0 && stable++ >= stableSeconds) return fleet;
       } catch (error) {

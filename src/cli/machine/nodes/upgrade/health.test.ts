@@ -3,7 +3,7 @@ import { baselineOf, problemsOf, quorumsAtRisk } from "./health.ts";
 import { database, fleetViews } from "../../../testing/fleet-views.ts";
 
 const healthy = fleetViews();
-const broken = { ...database(), running: 0 };
+const broken = { ...database(), running: 0, replicas: [] };
 
 test.each([
   ["shop/db has 0 of 1 replicas ready", fleetViews(broken)],

@@ -6,6 +6,8 @@ import { deploymentName } from "../../../../model/deployment/spec.ts";
 import { workloadOf } from "../../../../model/deployment/workload.ts";
 import { storeName } from "../../../../model/storage/store.ts";
 import type { DeploymentView, NodeView } from "../../../../model/views.ts";
+import { isReadyOrDone } from "../../../../model/cohort/promise.ts";
+import type { Settling } from "../../../../client/waiting/settling.ts";
 
 /** A count that should reach `wanted`, such as a deployment's ready replicas. */
 interface Measure {
@@ -34,6 +36,16 @@ export function problemsOf(fleet: FleetViews, baseline?: Baseline): readonly str
       ({ key, count, wanted }) => count < wanted && (baseline === undefined || count < (baseline[key] ?? 0)),
     )
     .map(({ problem }) => problem);
+}
+
+/** Records a poll, and returns the fleet without the replicas that are not settled. */
+export function withSettledReplicas(fleet: FleetViews, settling: Settling, nowMs: number): FleetViews {
+  const deployments = fleet.deployments.map((view) => {
+    if (!isKnown(view)) return view;
+    settling.observe(view, nowMs);
+    return { ...view, replicas: settling.running(view) };
+  });
+  return { ...fleet, deployments };
 }
 
 /** Returns the cohorts that have already lost a voter, and would lose their quorum without the node. */
@@ -101,15 +113,15 @@ function cohortsOf({ nodes, deployments, stores }: FleetViews) {
 }
 
 function serviceMeasures(view: DeploymentView): readonly Measure[] {
-  const { id, spec, templateHash, running, desired, replicas, copies = [] } = view;
+  const { id, spec, templateHash, desired, replicas, copies = [] } = view;
   if (workloadOf(spec).kind !== "service" || spec.template.restart === "never") return [];
   const name = deploymentName(view);
-  const completed = replicas.filter(({ phase }) => phase === "completed").length;
+  const running = replicas.filter(isReadyOrDone).length;
   return [
     {
       // A version that a user deploys during the upgrade gets a new key, so its failure does not count.
       key: `replicas ${id} ${templateHash}`,
-      count: running + completed,
+      count: running,
       wanted: desired,
       problem: `${name} has ${running} of ${desired} replicas ready`,
     },

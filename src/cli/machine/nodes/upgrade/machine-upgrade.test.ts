@@ -40,7 +40,9 @@ class Fake implements Machine {
 
   async until({ problemsOf }: Wait): Promise<FleetViews> {
     const isBroken = this.fault === "health" && this.build === newBuild;
-    const problems = problemsOf(isBroken ? fleetViews({ ...database(), running: 0 }) : this.views);
+    const problems = problemsOf(
+      isBroken ? fleetViews({ ...database(), running: 0, replicas: [] }) : this.views,
+    );
     if (problems.length > 0) throw new Error(problems.join());
     return this.views;
   }

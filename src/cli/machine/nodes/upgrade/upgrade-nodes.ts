@@ -13,6 +13,7 @@ import { checkMachines } from "./preflight.ts";
 import { openSource } from "./source.ts";
 import { SshMachine } from "./ssh-machine.ts";
 import { withVolumeNames } from "../../../../format/volume-names.ts";
+import { waitOptions } from "../../../deployments/wait-with-progress.ts";
 
 interface UpgradeFlags extends AgentFlags {
   readonly json?: true;
@@ -49,7 +50,7 @@ export async function upgradeNodes(
   try {
     for await (const node of upgradeAll(
       machines,
-      new Fleet(client, interrupted, flags.timeout),
+      new Fleet(client, waitOptions(context, flags.timeout)),
       flags,
       context,
     )) {
