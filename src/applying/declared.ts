@@ -82,7 +82,7 @@ export interface Declared {
    */
   readonly routed?: Composed["routed"];
   /** Overrides `composed.volumes` when the services come from several Compose projects. */
-  readonly composeVolumes?: readonly Key[];
+  readonly composeVolumes?: Composed["volumes"];
   /** Set by `resolveVolumes`, which needs all declarations. A caller may then apply a part of them. */
   readonly areVolumesResolved?: true;
   /** The names of all Compose services, when they come from several projects. */

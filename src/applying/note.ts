@@ -26,6 +26,8 @@ export type Note =
     }
   /** A warning or note about a line of a Kubernetes file. */
   | { readonly kind: "file"; readonly reason: string }
+  /** `apply` treats a Compose service differently from `docker compose up`. */
+  | { readonly kind: "compose"; readonly reason: string }
   /** The release was not recorded completely. */
   | { readonly kind: "release"; readonly reason: string }
   /** The change deletes files in an unnamed volume. */

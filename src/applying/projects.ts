@@ -26,7 +26,7 @@ export interface Projects {
   readonly routed: readonly DeploymentName[];
   /** The deployments that come from Compose files. */
   readonly services: readonly DeploymentName[];
-  readonly composeVolumes: readonly Key[];
+  readonly composeVolumes: NonNullable<Declared["composeVolumes"]>;
   readonly notes: readonly string[];
   readonly coverage: Coverage;
 }

@@ -32,6 +32,7 @@ import { fileLockNotes } from "./notes/file-locks.ts";
 import { refuseUnbuilt } from "./unbuilt-images.ts";
 import { sharedDirectoryNotes } from "./notes/shared-directories.ts";
 import { guestNotes } from "./notes/guests.ts";
+import { refuseRenamedVolumes } from "./renamed-volumes.ts";
 import { refuseChangedOwners } from "./volume-owners.ts";
 import { allVolumeMountsOf, imagesOf } from "../../model/deployment/template.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
@@ -84,6 +85,7 @@ export async function survey(
     specs.filter((spec) => spec.holder === undefined && services.includes(deploymentName(spec))),
     there,
   );
+  await refuseRenamedVolumes(client, declared, specs, there);
   await refuseTakenSharedNames(client, specs, there);
   const sequence = await sequenceOf(client, specs);
   const views = await currentViews(client, specs);

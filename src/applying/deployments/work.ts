@@ -15,6 +15,7 @@ import { joined, writeEach, type SeveralWrites } from "../batch-writes.ts";
 import { OrderedWrites } from "./ordered-writes.ts";
 import { asDeclared, changeOf, isOtherVersion, removedBy } from "./plan.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
+import { composeDifferences } from "./notes/compose-differences.ts";
 import { withDowntimeAdvice } from "./notes/downtime.ts";
 import { editedFileNotes } from "./notes/edited-files.ts";
 import { unnamedDataWarnings } from "./notes/unnamed-data.ts";
@@ -46,6 +47,7 @@ export async function workOfDeployments(
       shrinking: quota.first,
     }),
   );
+  const composeNotesOf = await composeDifferences(client, declared, specs, found.views);
   const send =
     declared.resolved === undefined
       ? client.declare.bind(client)
@@ -72,7 +74,7 @@ export async function workOfDeployments(
       job: spec.job,
       ...volumeSummary(spec),
       ...missingObjects(declared, spec),
-      notes: [...notesOf(spec), ...tagNotes(tags), ...edits],
+      notes: [...notesOf(spec), ...tagNotes(tags), ...edits, ...composeNotesOf(spec, response)],
     };
   };
   const ordered = new OrderedWrites(sequence, declare, async (spec) => {

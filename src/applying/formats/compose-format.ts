@@ -40,7 +40,7 @@ export const composeFormat: Format = {
           isDeployed,
           refusesUnset: isCheckout,
           keepsBuilds: isCheckout !== true,
-          ...omitUndefined({ namespace }),
+          ...omitUndefined({ namespace, names: options.names }),
           ...more,
         },
         architecture === undefined ? host : { ...host, architecture, isOutside: true },

@@ -41,6 +41,8 @@ export interface ReadOptions {
   readonly build?: boolean | undefined;
   /** The Compose profiles to enable. */
   readonly profiles?: readonly string[];
+  /** The deployments that the command names. Naming a Compose service enables its profiles. */
+  readonly names?: readonly string[] | undefined;
   /**
    * For a remote client: fetches the fleet's CPU architecture, in OCI notation. Only Compose files need it.
    */

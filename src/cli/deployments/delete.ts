@@ -9,6 +9,7 @@ import { connect, explicitNamespace, show, type Program } from "../root.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { waitUntilGone } from "../../client/waiting/wait.ts";
 import { allOf, allOption, nameUnlessAll } from "./all-flag.ts";
+import { keptServiceNotes } from "./compose-notes.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
 import { waitWithProgress } from "./wait-with-progress.ts";
 import { deletionLine, showWrites, waitTimeoutMsDefault } from "./writes.ts";
@@ -59,6 +60,7 @@ export function registerDelete(program: Program, context: CliContext): void {
           keys: declaredKeys(declared),
         });
         const noteGitops = await prepareGitopsNotes(context, flags, client, declaredKeys(declared));
+        await printNotes(context, flags, await keptServiceNotes(client, declared));
         const output = messageOutput(context, flags);
         const { writes, ...rest } = await deleteDeclared(client, declared, output);
         await removeUnusedHistories(client, declaredKeys(declared));

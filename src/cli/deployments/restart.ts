@@ -1,7 +1,9 @@
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { allKnown } from "../../model/deployment/listed-deployment.ts";
-import { isScheduledJob, workloadOf } from "../../model/deployment/workload.ts";
+import { hasSucceeded } from "../../model/deployment/ended.ts";
+import { isStopped } from "../../model/deployment/replica-count.ts";
+import { ignoreRefusal } from "../../model/problems/problem.ts";
 import {
   tagNotes,
   tagsOfRestart,
@@ -20,6 +22,8 @@ import { connect, show, type AgentFlags, type Program } from "../root.ts";
 import { replicaTarget, type Target } from "../terminal/target.ts";
 import { waitUntilRestarted } from "../../client/waiting/wait.ts";
 import { allOf, allOption, nameUnlessAll } from "./all-flag.ts";
+import { hasRunningService, unappliedEditNotes } from "./compose-notes.ts";
+import { printNotes } from "../volumes/snapshots/progress.ts";
 import { pullOption } from "./apply/file-flags.ts";
 import { waitWithProgress } from "./wait-with-progress.ts";
 import { showWrites, waitTimeoutMsDefault, type WriteFlags } from "./writes.ts";
@@ -74,6 +78,7 @@ async function restartNamespace(
 ): Promise<void> {
   const client = connect(flags, context);
   const all = allKnown(await allOf(client, flags.namespace), "nothing was restarted");
+  // Otherwise a database migration, for example, would run a second time while its database is also restarting.
   const ended = all.filter(hasSucceeded);
   if (flags.json !== true)
     for (const name of ended.map(deploymentName))
@@ -81,26 +86,31 @@ async function restartNamespace(
         `note: ${name} has completed and was skipped; muster restart ${name} runs it again\n`,
       );
   const others = all.filter((view) => !ended.includes(view));
+  await noteRestart(context, client, flags, others);
   await warnOfUnnamedData(context, client, flags, { ...restartWarning, keys: others });
   const tagsOf = await tagsOfRestarts(client, others, flags);
   const { writes, ...rest } = await writeEach(others, (view) => restarted(client, view, tagsOf(view)));
   await showWrites(context, client, writes, flags, rest);
 }
 
-/**
- * Returns whether the deployment has completed successfully. `restart --all` skips completed deployments.
- * Otherwise a database migration, for example, would run a second time while its database is also restarting.
- */
-function hasSucceeded({ desired, replicas, spec, job }: DeploymentView): boolean {
-  if (workloadOf(spec).kind === "job")
-    return !isScheduledJob(spec) && job?.working === undefined && job?.last?.result === "ok";
-  return (
-    desired > 0 &&
-    replicas.length >= desired &&
-    replicas.every(
-      ({ phase, containers }) => phase === "completed" && containers.every(({ exitCode }) => exitCode === 0),
-    )
-  );
+/** Prints the notes about the deployments that are about to be restarted. */
+async function noteRestart(
+  context: CliContext,
+  client: MusterClient,
+  flags: RestartFlags,
+  views: readonly DeploymentView[],
+): Promise<void> {
+  if (flags.json === true) return;
+  await printNotes(context, flags, [
+    ...(await unappliedEditNotes(context, client, views)),
+    ...(hasRunningService(views)
+      ? ["a restart creates new containers, so files outside volumes are lost"]
+      : []),
+    ...views
+      .filter(({ spec }) => isStopped(spec))
+      .map(deploymentName)
+      .map((name) => `${name} is stopped, and a restart does not start it; muster scale ${name} N does`),
+  ]);
 }
 
 /** Restarts one replica in place, on its current node. */
@@ -112,6 +122,7 @@ async function restartOne(
   const client = connect(flags, context);
   const view = await client.inspect(key);
   const before = view.replicas.find((one) => one.replica === replica)?.restarts ?? 0;
+  await noteRestart(context, client, flags, [view]);
   await client.restartReplica(key, replica, flags.container);
   if (flags.wait === true)
     await waitWithProgress(context, flags.timeout, (options) =>
@@ -125,6 +136,8 @@ async function restartOne(
 /** Replaces all replicas with a rolling update. */
 async function restartAll(context: CliContext, key: Target["key"], flags: RestartFlags): Promise<void> {
   const client = connect(flags, context);
+  const view = await client.inspect(key).catch(ignoreRefusal);
+  await noteRestart(context, client, flags, view === undefined ? [] : [view]);
   await warnOfUnnamedData(context, client, flags, { ...restartWarning, keys: [key] });
   const tags = await tagsOfRestart(client, key, flags);
   await showWrites(context, client, [await restarted(client, key, tags)], flags);

@@ -9,6 +9,7 @@ import { connect, show, type Program } from "../root.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { waitUntilReady } from "../../client/waiting/wait.ts";
 import { allOf, allOption, nameUnlessAll } from "./all-flag.ts";
+import { hasRunningService } from "./compose-notes.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
 import { waitWithProgress } from "./wait-with-progress.ts";
 import { showWrites, stopLine, waitTimeoutMsDefault } from "./writes.ts";
@@ -17,6 +18,9 @@ import { discardOption } from "../terminal/discard-option.ts";
 import { isBackupAddOn } from "../../client/queries/backup-status.ts";
 import { formatStoppedBackups } from "../../format/backup-advice.ts";
 import { printNotes } from "../volumes/snapshots/progress.ts";
+
+const startNote =
+  "a later start creates new containers, so files outside volumes are lost; muster apply starts the services with any edits of the file";
 
 export function registerStop(program: Program, context: CliContext): void {
   program
@@ -32,6 +36,7 @@ export function registerStop(program: Program, context: CliContext): void {
       const client = connect(flags, context);
       if (name === undefined) {
         const all = await allOf(client, flags.namespace);
+        await printNotes(context, flags, hasRunningService(all.filter(isKnown)) ? [startNote] : []);
         await warnOfUnnamedData(context, client, flags, { action: "stopping", keys: all });
         const noteGitops = await prepareGitopsNotes(context, flags, client, all);
         const { writes, ...rest } = await writeEach(all, async (key) => {
@@ -44,7 +49,9 @@ export function registerStop(program: Program, context: CliContext): void {
         return;
       }
       const key = deploymentTarget(name, flags.namespace);
-      const desired = replicasOf(await client.inspect(key));
+      const view = await client.inspect(key);
+      const desired = replicasOf(view);
+      await printNotes(context, flags, hasRunningService([view]) ? [startNote] : []);
       await warnOfUnnamedData(context, client, flags, { action: "stopping", keys: [key] });
       const noteGitops = await prepareGitopsNotes(context, flags, client, [key]);
       const response = await client.scale(key, 0);

@@ -52,8 +52,8 @@ export interface ComposeOptions extends ProjectOptions {
 export interface Composed {
   /** The specs, with dependencies first. The holders of the volumes with `x-muster-copies` precede the services. */
   readonly specs: readonly DeploymentSpec[];
-  /** The top-level volumes, with or without copies. */
-  readonly volumes: readonly DeploymentKey[];
+  /** The top-level volumes, with or without copies. `hasName` marks a volume with Docker's `name`. */
+  readonly volumes: readonly (DeploymentKey & { readonly hasName: boolean })[];
   /**
    * Specs of the services that are jobs because another service waits for their completion, in their plain
    * form without `job`. Muster 0.1.0 deployed these services in that form.
@@ -113,13 +113,16 @@ export function readCompose(
     value.kind === "map" && !declaresHosts(value) ? `${namespace}/${labelOf(service)}` : [],
   );
   const withJobs = withGuests(specs.map((spec) => awaitedJobOf(spec, specs) ?? spec));
-  const { holders = [], names = [] } =
-    project === undefined ? {} : declaredVolumesOf(project, namespace, withJobs, report);
+  const {
+    holders = [],
+    names = [],
+    named = [],
+  } = project === undefined ? {} : declaredVolumesOf(project, namespace, withJobs, report);
   if (project !== undefined) checkReplicatedVolumes(withJobs, holders, project, report);
   return report.faults.length === 0
     ? ok({
         specs: [...holders, ...withJobs],
-        volumes: names.map((name) => ({ namespace, name })),
+        volumes: names.map((name) => ({ namespace, name, hasName: named.includes(name) })),
         beforeJobs: specs.filter((spec) => awaitedJobOf(spec, specs) !== undefined),
         routed,
         builds: builds ?? new Map(),

@@ -71,6 +71,7 @@ interface FileFlags extends AgentFlags {
   readonly file: readonly string[];
   readonly envFile: readonly string[];
   readonly profile: readonly string[];
+  readonly names?: readonly string[];
   readonly application?: string;
   readonly build?: true;
   /** Set by the commands that only print the files. */
@@ -95,6 +96,7 @@ export async function readFiles(
     env,
     envFiles: flags.envFile,
     profiles: flags.profile,
+    names: flags.names,
     build: flags.build,
     areSourcesFound: flags.file.length === 0,
     signal: console.interrupted,

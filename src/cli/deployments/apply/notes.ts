@@ -17,6 +17,7 @@ const formatList = (items: readonly string[]): string => new Intl.ListFormat("en
 export function formatNote(key: Key, note: Note): string {
   switch (note.kind) {
     case "file":
+    case "compose":
     case "release":
     case "unnamed-data":
     case "not-known":

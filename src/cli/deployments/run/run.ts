@@ -7,6 +7,9 @@ import type { CliContext } from "../../terminal/console.ts";
 import { connect, show, type Program } from "../../root.ts";
 import { explicitlyTypedIn, runCommand, typedIn } from "./flags.ts";
 import { specOfRun } from "./flags-to-spec.ts";
+import { oneOffNotes } from "../compose-notes.ts";
+import { replicaTarget } from "../../terminal/target.ts";
+import { printNotes } from "../../volumes/snapshots/progress.ts";
 import { showWrites } from "../writes.ts";
 import { parseImage } from "../../../manifest/values/fields.ts";
 import { RunFailure, usageFailure } from "../../terminal/failure.ts";
@@ -39,6 +42,9 @@ export function registerRun(program: Program, context: CliContext): void {
       // There is no timeout by default, because a pull can take long and the user sees its progress.
       const timeoutMs = command.getOptionValueSource("timeout") === "default" ? Infinity : timeout;
       try {
+        const source = from === undefined ? undefined : replicaTarget(from, flags.namespace).key;
+        if (source !== undefined)
+          await printNotes(context, flags, await oneOffNotes(context, connect(flags, context), source));
         const run = await oneOffOf(line, () => connect(flags, context), context.console.interrupted);
         if (options.manifest === true) await show(context, flags, shortManifest(run.spec), manifestText);
         else {

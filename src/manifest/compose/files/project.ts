@@ -1,5 +1,6 @@
 /** Reads a Compose project: its merged files, its name and its enabled services. */
 import { basename, dirname, resolve } from "node:path";
+import { labelOf } from "../../../model/deployment/dns-label.ts";
 import { describe } from "../../validation/check.ts";
 import { envOfFiles } from "./env-files.ts";
 import { expectTexts } from "./expect.ts";
@@ -25,6 +26,8 @@ export interface ProjectOptions {
   readonly profiles?: readonly string[];
   /** Returns the value of `${COMPOSE_PROJECT_NAME}`, which is the project's name by default. Called at each use. */
   readonly nameVariable?: (name: string) => string;
+  /** The services that the command names. As in Compose, that enables their profiles. */
+  readonly names?: readonly string[];
 }
 
 export interface Project {
@@ -82,6 +85,9 @@ export function readProject(
   const profiles = new Set([
     ...(options.profiles ?? []),
     ...(lookup("COMPOSE_PROFILES") ?? "").split(",").map((profile) => profile.trim()),
+    ...[...services.entries]
+      .filter(([service]) => options.names?.some((one) => labelOf(one) === labelOf(service)))
+      .flatMap(([, { value }]) => profilesOf(value, report)),
   ]);
   const on = [...services.entries]
     .filter(([, { value }]) => isEnabled(value, profiles, report))
@@ -160,6 +166,10 @@ function projectName(documents: readonly Tree[], folder: string, lookup: Lookup,
 
 /** Returns whether one of the service's profiles is active. A service without profiles is always enabled. */
 function isEnabled(service: Tree, on: ReadonlySet<string>, report: Report): boolean {
-  const profiles = expectTexts(memberOf(service, "profiles"), "profiles", report);
-  return profiles.length === 0 || on.has("*") || profiles.some(({ value }) => on.has(value));
+  const profiles = profilesOf(service, report);
+  return profiles.length === 0 || on.has("*") || profiles.some((profile) => on.has(profile));
+}
+
+function profilesOf(service: Tree, report: Report): readonly string[] {
+  return expectTexts(memberOf(service, "profiles"), "profiles", report).map(({ value }) => value);
 }

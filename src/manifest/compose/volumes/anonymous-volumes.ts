@@ -5,6 +5,8 @@
  * VOLUME. Muster reads a Compose file without access to the image, so it knows only the databases listed
  * here. For any other image, the data in a VOLUME is lost when the replica is replaced.
  */
+import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { localVolumeMountsOf, type VolumeMount } from "../../../model/deployment/template.ts";
 import type { DraftValue } from "../services/draft.ts";
 import { ownVolume } from "./mount-lists.ts";
 import type { TextTree } from "../files/tree.ts";
@@ -40,4 +42,9 @@ export function anonymousVolumes(
     return `${target}/`.startsWith(`${place}/`) || `${place}/`.startsWith(`${target}/`);
   });
   return isKept ? [] : [{ from: image, value: ownVolume(place) }];
+}
+
+/** Returns the mounts that the anonymous volumes of a service have become. */
+export function anonymousMountsOf(template: ReplicaTemplate): readonly VolumeMount[] {
+  return localVolumeMountsOf(template).filter(({ volume, target }) => volume === ownVolume(target)["volume"]);
 }

@@ -6,7 +6,7 @@ import { volumeSpecOf } from "../../volume-document.ts";
 import { volumeDocumentKeys } from "../files/extension-keys.ts";
 import type { Project } from "../files/project.ts";
 import type { Report } from "../files/report.ts";
-import { memberOf } from "../files/tree.ts";
+import { memberOf, textOf } from "../files/tree.ts";
 import { Draft } from "../services/draft.ts";
 import { setPlainKeys } from "../services/plain-keys.ts";
 import { boundFolderOf } from "./bound-volumes.ts";
@@ -19,6 +19,8 @@ interface DeclaredVolumes {
   readonly holders: readonly DeploymentSpec[];
   /** Muster's names for all top-level volumes. */
   readonly names: readonly string[];
+  /** The entries of `names` that have a `name` in the file. */
+  readonly named: readonly string[];
 }
 
 export function declaredVolumesOf(
@@ -67,5 +69,8 @@ export function declaredVolumesOf(
         `${written} is ${kind}, which Muster cannot replicate: remove x-muster-copies, or use a volume without driver_opts and copy the files into it`,
       );
   }
-  return { holders, names: [...byName.keys()] };
+  const named = entries.flatMap(([key, { value }]) =>
+    textOf(memberOf(value, "name")) ? volumeNameOf(key) : [],
+  );
+  return { holders, names: [...byName.keys()], named };
 }
