@@ -17,13 +17,14 @@ import { Fleet } from "./fleet.ts";
 const programs = [...daemonPrograms, "docker-compose", "iptables", "curl"];
 
 describe.if(isLong && canRun("the comparison with Docker Compose", programs))("like Docker Compose", () => {
-  const slots = new Semaphore(4);
+  const slots = new Semaphore(6);
   let fleet: Fleet;
   let compose: Tool;
 
   beforeAll(async () => {
     fleet = await Fleet.up("compose", 2, { empty: ["n2"] });
-    [compose] = await Promise.all([startCompose(fleet, "n2"), pushExampleImages(fleet, images)]);
+    await pushExampleImages(fleet, images);
+    compose = await startCompose(fleet, "n2");
   });
   afterAll(async () => fleet?.down());
 

@@ -56,7 +56,9 @@ export async function* musterCommands(
     case "run":
       return yield ["run", "--from", service, ...inProject, ...repeated("env"), "--", ...program];
     case "down":
-      yield ["delete", service, ...inProject, "--yes", ...wait];
+      yield values.volumes === true || values["remove-orphans"] === true
+        ? ["delete", "--all", ...inProject, "--yes", ...wait]
+        : ["delete", "-f", "compose.yaml", ...inProject, ...wait];
       for (const volume of values.volumes === true ? await volumesOf(namespace) : [])
         yield ["volume", "rm", volume, ...inProject, "--node", node];
       return;

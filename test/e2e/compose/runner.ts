@@ -15,9 +15,12 @@ export interface Command {
   readonly command: string;
   /** Observations with Docker Compose, which show that the row tests its subject. `exit` defaults to `0`. */
   readonly shows?: Readonly<Record<string, string | undefined>>;
-  /** A part of Muster's output. */
+  /** A part of Muster's output, or after a signal, of its events. */
   readonly message?: string;
-  /** A deliberate difference, with every observation of Muster that is not that of Docker Compose. */
+  /**
+   * A deliberate difference, with every observation of Muster that is not that of Docker Compose. This step needs a
+   * `message`, unless the previous step has announced the difference.
+   */
   readonly differs?: {
     readonly reason: string;
     readonly muster: Readonly<Record<string, string | undefined>>;
@@ -29,7 +32,7 @@ export type Step =
   | Command
   | { readonly edit: string; readonly from: string; readonly to: string }
   /** Sends a signal to a service's main process: TERM makes it exit with 0, and USR1 with 1. */
-  | ({ readonly kill: string; readonly signal: "TERM" | "USR1" } & Pick<Command, "shows">);
+  | ({ readonly kill: string; readonly signal: "TERM" | "USR1" } & Omit<Command, "command">);
 
 export interface Sequence {
   readonly name: string;
@@ -54,7 +57,7 @@ class Side {
     const name = `shop${index}`;
     this.#fleet = fleet;
     this.#tool = tool;
-    this.#project = { name, directory: join(fleet.directory, tool.name, name), env: {} };
+    this.#project = { name, directory: join(fleet.directory, tool.name, name) };
     this.#ports = { $PORT1: 8000 + 2 * index, $PORT2: 8001 + 2 * index };
     this.#text = JSON.stringify([sequence.files, sequence.steps]);
   }
@@ -76,8 +79,8 @@ class Side {
     return ran.code === 0 && rest.length > 0 ? this.run(rest.join(" && ")) : ran;
   }
 
-  /** Ends a service's main process, and waits until the tool has restarted it or has given up. */
-  async kill(service: string, signal: string): Promise<void> {
+  /** Ends a service's main process, and waits until the tool has restarted it or has given up. Returns its events. */
+  async kill(service: string, signal: string): Promise<string> {
     const find = async (): Promise<Container | undefined> =>
       (await this.#tool.containers(this.#project.name)).find((one) => one.service === service);
     const before = defined(await find(), `a container of ${service}`);
@@ -87,6 +90,7 @@ class Side {
       const isRestarted = now?.state === "running" && now.start !== before.start;
       return isRestarted || now?.state === "exited" || notYet(JSON.stringify(now));
     });
+    return (await this.#tool.events?.(this.#project.name)) ?? "";
   }
 
   async observe(): Promise<Observation> {
@@ -137,8 +141,8 @@ interface Result {
 
 async function perform(side: Side, step: Exclude<Step, string | { edit: string }>): Promise<Result> {
   if ("kill" in step) {
-    await side.kill(step.kill, step.signal);
-    return { seen: { exit: "0", ...(await side.observe()) }, printed: "" };
+    const printed = await side.kill(step.kill, step.signal);
+    return { seen: { exit: "0", ...(await side.observe()) }, printed };
   }
   const { code, out, errors } = await side.run(step.command);
   // Only these commands pass on the output and the exit code of a container.
@@ -160,6 +164,7 @@ export async function compare(
   try {
     for (const [path, text] of Object.entries(sequence.files))
       for (const side of sides) await side.write(path, text);
+    let announcement: string | undefined;
     for (const [at, written] of sequence.steps.entries()) {
       const step = typeof written === "string" ? { command: written } : written;
       if ("edit" in step) {
@@ -169,6 +174,9 @@ export async function compare(
       const [compose, muster] = await Promise.all([perform(sides[0], step), perform(sides[1], step)]);
       const title = `step ${at + 1}, ${"kill" in step ? `kill ${step.kill}` : step.command}`;
       check(step, compose, muster, `${title}\nCompose:\n${compose.printed}\nMuster:\n${muster.printed}`);
+      if (step.differs !== undefined)
+        expect(step.message ?? announcement, `${title}: a difference needs a message`).toBeString();
+      announcement = step.message;
     }
   } finally {
     await Promise.all(sides.map((side) => side.clean()));
@@ -179,11 +187,21 @@ function check(step: Omit<Command, "command">, compose: Result, muster: Result, 
   const shows = { exit: "0", ...step.shows };
   expect(pick(compose.seen, Object.keys(shows)), context).toEqual(shows);
   const declared = step.differs?.muster ?? {};
-  expect<object>(muster.seen, context).toEqual({ ...compose.seen, ...declared });
+  expect<object>(comparable(muster.seen, compose.seen), context).toEqual({
+    ...comparable(compose.seen, muster.seen),
+    ...declared,
+  });
   const equal = Object.keys(declared).filter((key) => declared[key] === compose.seen[key]);
   expect(equal, `a declared difference no longer exists in ${context}`).toEqual([]);
-  if (step.differs !== undefined) expect(step.message, "a difference needs a message").toBeString();
   expect(muster.printed, context).toContain(step.message ?? "");
+}
+
+/** Omits the details of the containers that the other tool does not run, because their `container` differs already. */
+function comparable(seen: Observation, other: Observation): Observation {
+  const lacking = Object.keys(seen).filter((key) => key.endsWith(" container") && !(key in other));
+  const isDetail = (key: string): boolean =>
+    lacking.some((one) => key !== one && key.startsWith(one.slice(0, -"container".length)));
+  return Object.fromEntries(Object.entries(seen).filter(([key]) => !isDetail(key)));
 }
 
 function pick(seen: Observation, keys: readonly string[]): Record<string, string | undefined> {

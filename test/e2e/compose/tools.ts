@@ -9,11 +9,11 @@ import { startDaemon } from "../daemons.ts";
 import { registryHost, type Fleet } from "../fleet.ts";
 import { addressOf } from "../ingress-lab.ts";
 import { musterCommands } from "./equivalent-commands.ts";
+import { images } from "./image.ts";
 
 export interface Project {
   readonly name: string;
   readonly directory: string;
-  readonly env: Readonly<Record<string, string>>;
 }
 
 export interface Container {
@@ -32,6 +32,8 @@ export interface Tool {
   run(project: Project, words: readonly string[], waits: boolean): Promise<Ran>;
   /** Returns a project's containers, with the replicas of each service in order. */
   containers(project: string): Promise<readonly Container[]>;
+  /** Returns the tool's report of what has happened without a command. */
+  events?(project: string): Promise<string>;
 }
 
 interface DockerContainer {
@@ -42,14 +44,13 @@ interface DockerContainer {
   readonly Name: string;
 }
 
-/** Starts dockerd on a machine of the lab. */
+/** Starts dockerd on a machine of the lab, and pulls the images. */
 export async function startCompose(fleet: Fleet, machine: string): Promise<Tool> {
   await startDaemon(fleet, machine, "docker", {
     // Docker's DNS server and published ports need iptables, which acts on the machine's network namespace.
     iptables: true,
     "live-restore": false,
     "cgroup-parent": `/muster-${fleet.name}/${machine}`,
-    "registry-mirrors": [`http://${registryHost}`],
     "insecure-registries": [registryHost],
     "default-address-pools": [{ base: "172.20.0.0/16", size: 24 }],
   });
@@ -58,10 +59,15 @@ export async function startCompose(fleet: Fleet, machine: string): Promise<Tool>
   const within = (directory: string, ...words: readonly string[]) =>
     inMachine(pid, ["env", "-C", directory, ...client, ...words]);
   const docker = (...words: readonly string[]) => within("/", "docker", ...words);
+  // A pull by the short name would first wait for Docker Hub, which the lab cannot reach.
+  for (const image of Object.keys(images)) {
+    await mustRun(docker("pull", `${registryHost}/${image}`));
+    await mustRun(docker("tag", `${registryHost}/${image}`, image));
+  }
   return {
     name: "compose",
     address: addressOf(machine),
-    run: ({ directory, env }, words) => run(within(directory, "docker-compose", ...words), env),
+    run: ({ directory }, words) => run(within(directory, "docker-compose", ...words)),
     async containers(project) {
       const filter = `--filter=label=com.docker.compose.project=${project}`;
       const ids = (await mustRun(docker("ps", "--all", "--quiet", filter))).split("\n").filter(Boolean);
@@ -89,19 +95,20 @@ export function musterOn(fleet: Fleet, machine: string): Tool {
   return {
     name: "muster",
     address: addressOf(machine),
-    async run({ name, directory, env }, words, waits) {
+    async run({ name, directory }, words, waits) {
       let result: Ran = { code: 0, out: "", errors: "" };
       const commands = musterCommands(words, { project: name, node: machine, waits, volumesOf });
       for await (const command of commands) {
-        const { code, out, errors } = await run(["env", "-C", directory, binaryPath, ...command], {
-          ...fleet.environment(machine),
-          ...env,
-        });
+        const { code, out, errors } = await run(
+          ["env", "-C", directory, binaryPath, ...command],
+          fleet.environment(machine),
+        );
         result = { code, out: result.out + out, errors: result.errors + errors };
         if (code !== 0) break;
       }
       return result;
     },
+    events: (project) => fleet.text(machine, "events", "-n", project),
     async containers(project) {
       const views = (await client.deployments(project)).filter(isKnown);
       const current = await Promise.all(
