@@ -4,9 +4,10 @@
  */
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
-import { allVolumeMountsOf } from "../../model/deployment/template.ts";
+import { allVolumeMountsOf, isLocalVolume, type VolumeMount } from "../../model/deployment/template.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
-import { isSharedMount, sharedVolumeNamesOf } from "../../model/storage/held-mounts.ts";
+import { isSharedMount } from "../../model/storage/held-mounts.ts";
+import { isSharedVolume } from "../../model/storage/volumes.ts";
 import type { Declared } from "../declared.ts";
 import type { ExistingSpecs } from "./existing-specs.ts";
 
@@ -22,24 +23,22 @@ export async function refuseRenamedVolumes(
 ): Promise<void> {
   for (const { namespace, name } of composeVolumes.filter(({ hasName }) => hasName)) {
     const isHere = (one: { readonly namespace: string }): boolean => one.namespace === namespace;
-    const users = specs.filter((spec) => isHere(spec) && sharedVolumeNamesOf(spec).includes(name));
-    const deployed = [...existing.values()].filter(isHere);
-    const mounted = deployed.flatMap(sharedVolumeNamesOf);
-    if (users.length === 0 || mounted.includes(name)) continue;
+    const [declared, deployed] = [specs.filter(isHere), [...existing.values()].filter(isHere)];
+    const user = declared.find((spec) => volumesOf([spec]).includes(name));
+    const mounted = volumesOf(deployed);
+    if (user === undefined || mounted.includes(name)) continue;
     const stored = (await client.allVolumes()).nodes
       .flatMap(({ volumes }) => volumes)
-      .flatMap((one) => (isHere(one) && one.name === undefined ? one.volume : []));
+      .filter((one) => isHere(one) && (isSharedVolume(one) || (one.copy && one.name === user.name)))
+      .map(({ volume }) => volume);
     if (stored.includes(name)) continue;
-    const targets = sharedMountsOf(users).flatMap(({ volume, target }) => (volume === name ? target : []));
-    const own = deployed.filter(({ application }) => application === users[0]?.application);
+    const targets = namedMountsOf(declared).flatMap(({ volume, target }) => (volume === name ? target : []));
+    const own = deployed.filter((spec) => spec.application === user.application && spec.holder === undefined);
     const candidates =
       own.length === 0
         ? stored.filter((volume) => !mounted.includes(volume))
-        : sharedMountsOf(own).flatMap(({ volume, target }) => (targets.includes(target) ? volume : []));
-    const kept = [
-      ...composeVolumes.filter(isHere).map((one) => one.name),
-      ...specs.filter(isHere).flatMap(sharedVolumeNamesOf),
-    ];
+        : namedMountsOf(own).flatMap(({ volume, target }) => (targets.includes(target) ? volume : []));
+    const kept = [...composeVolumes.filter(isHere).map((one) => one.name), ...volumesOf(declared)];
     const former = candidates.find((volume) => !kept.includes(volume));
     if (former !== undefined)
       throw new ProblemError({
@@ -50,6 +49,13 @@ export async function refuseRenamedVolumes(
   }
 }
 
-function sharedMountsOf(specs: readonly DeploymentSpec[]) {
-  return specs.flatMap(({ template }) => allVolumeMountsOf(template).filter(isSharedMount));
+/** Returns the services' mounts of named volumes, whether shared or their own. */
+function namedMountsOf(specs: readonly DeploymentSpec[]): readonly VolumeMount[] {
+  return specs
+    .flatMap(({ holder, template }) => (holder === undefined ? allVolumeMountsOf(template) : []))
+    .filter((mount) => isSharedMount(mount) || (isLocalVolume(mount) && mount.perReplica !== true));
+}
+
+function volumesOf(specs: readonly DeploymentSpec[]): readonly string[] {
+  return namedMountsOf(specs).map(({ volume }) => volume);
 }

@@ -155,3 +155,39 @@ test("delete -f reports a service of the project that only another file declares
     "note: shop/mail belongs to the project but is not in these files, so it is kept\n",
   );
 });
+
+test.each([
+  ["of the project", "", "x-muster-copies: 2, x-muster-storage: 64Mi"],
+  ["of a service", "x-muster-copies: 2, x-muster-storage: 64Mi", ""],
+])(
+  "a replicated volume %s is no unapplied edit, and its new key is refused",
+  async (_, onService, onVolume) => {
+    const withKey = (key: string) =>
+      project(
+        `web: { image: web, volumes: [${key}:/data], ${onService} }`,
+        `volumes: { ${key}: { name: uploads, ${onVolume} } }`,
+      );
+    await withKey("files");
+    await notes("apply --wait");
+    expect(await notes("restart web --wait")).not.toContain(unapplied);
+    await withKey("other");
+    expect((await muster("apply")).errors).toContain(
+      "shop/other would start empty, without the data of files",
+    );
+    await notes("delete --all --yes --wait");
+    expect((await muster("apply")).errors).toContain(
+      "shop/other would start empty, without the data of files",
+    );
+  },
+);
+
+test("a changed migration that waits for its database does not count as exited", async () => {
+  const withImage = (image: string) =>
+    project(
+      `db: { image: ${image} }, migrate: { image: job, environment: [FOR=${image}], depends_on: [db] }, web: { image: web, depends_on: { migrate: { condition: service_completed_successfully } } }`,
+    );
+  await withImage("web");
+  await notes("apply --wait");
+  await withImage("web:2");
+  expect(await notes("apply")).not.toContain("has exited");
+});
