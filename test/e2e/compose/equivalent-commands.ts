@@ -15,6 +15,7 @@ const options = {
   profile: { type: "string", multiple: true },
   "env-file": { type: "string", multiple: true },
   env: { type: "string", short: "e", multiple: true },
+  pull: { type: "string" },
   scale: { type: "string" },
   volumes: { type: "boolean", short: "v" },
   "remove-orphans": { type: "boolean" },
@@ -38,6 +39,7 @@ export async function* musterCommands(
     (values[name] ?? []).map((value) => `--${name}=${value}`);
   const apply = [
     ...["apply", ...rest, "--wait", ...repeated("file"), ...repeated("profile"), ...repeated("env-file")],
+    ...(values.pull === undefined ? [] : ["--pull", values.pull]),
     ...(namespace === project ? [] : inProject),
     ...(values["remove-orphans"] === true ? ["--prune"] : []),
   ];

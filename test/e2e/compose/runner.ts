@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { defined } from "../../../src/model/assert.ts";
 import { notYet, waitFor } from "../../wait-for.ts";
 import { run, type Ran } from "../binary.ts";
-import type { Fleet } from "../fleet.ts";
+import { registryHost, type Fleet } from "../fleet.ts";
 import type { Container, Project, Tool } from "./tools.ts";
 
 /** Values by keys such as `web $MODE`, `web /data/saved`, `web http://db`, `web container` and `output`. */
@@ -31,6 +31,8 @@ export type Step =
   | string
   | Command
   | { readonly edit: string; readonly from: string; readonly to: string }
+  /** Points the tag `$P:latest` of the lab's registry to an image. */
+  | { readonly push: string }
   /** Sends a signal to a service's main process: TERM makes it exit with 0, and USR1 with 1. */
   | ({ readonly kill: string; readonly signal: "TERM" | "USR1" } & Omit<Command, "command">);
 
@@ -70,6 +72,17 @@ class Side {
     const text = await Bun.file(join(this.#project.directory, path)).text();
     expect(text).toContain(this.#filled(from));
     await this.write(path, text.replaceAll(this.#filled(from), to));
+  }
+
+  async push(image: string): Promise<void> {
+    const urls = [`library/${image}`, this.#project.name].map((name) => `docker://${registryHost}/${name}`);
+    await this.#fleet.inSwitch(
+      "skopeo",
+      "copy",
+      "--src-tls-verify=false",
+      "--dest-tls-verify=false",
+      ...urls,
+    );
   }
 
   /** Runs the commands of a line until one fails, and returns the result of the last. */
@@ -139,7 +152,10 @@ interface Result {
   readonly printed: string;
 }
 
-async function perform(side: Side, step: Exclude<Step, string | { edit: string }>): Promise<Result> {
+async function perform(
+  side: Side,
+  step: Exclude<Step, string | { edit: string } | { push: string }>,
+): Promise<Result> {
   if ("kill" in step) {
     const printed = await side.kill(step.kill, step.signal);
     return { seen: { exit: "0", ...(await side.observe()) }, printed };
@@ -169,6 +185,10 @@ export async function compare(
       const step = typeof written === "string" ? { command: written } : written;
       if ("edit" in step) {
         for (const side of sides) await side.edit(step.edit, step.from, step.to);
+        continue;
+      }
+      if ("push" in step) {
+        await sides[0].push(step.push);
         continue;
       }
       const [compose, muster] = await Promise.all([perform(sides[0], step), perform(sides[1], step)]);

@@ -1,4 +1,5 @@
 /** Sequences of Docker Compose commands and edits, as people run them on a small project. */
+import { registryHost } from "../fleet.ts";
 import * as but from "./differences.ts";
 import * as files from "./projects.ts";
 import { project, shop } from "./projects.ts";
@@ -48,6 +49,9 @@ export const sequences: readonly Sequence[] = [
   row("an edited port", files.published,
     up({ $PORT1: "app web" }), edit("$PORT1", "$PORT2"), up({ $PORT1: undefined, $PORT2: "app web" })),
   row("an edited image tag", shop, up(), save, edit("app:1", "app:2"), up({ "db image": "2", ...saved })),
+  row("a tag that has moved", project({ web: `image: '${registryHost}/$P'` }),
+    { push: "app:1" }, up(), { push: "app:2" }, up({ "web image": "1" }), run("up -d --pull always", { "web image": "2" }),
+    run("up -d --pull always", { "web container": "kept" })),
   row("an edited file in a bind mount", files.withConfig("rw"),
     up(), edit("one", "two", "app.conf"),
     up({ "web /conf/app.conf": "two", "web container": "kept" }, { message: "run muster restart" })),
