@@ -93,7 +93,7 @@ async function restartNamespace(
   await showWrites(context, client, writes, flags, rest);
 }
 
-/** Prints the notes about the deployments that are about to be restarted. */
+/** Prints the notes about the deployments of a restart. */
 async function noteRestart(
   context: CliContext,
   client: MusterClient,
@@ -122,8 +122,8 @@ async function restartOne(
   const client = connect(flags, context);
   const view = await client.inspect(key);
   const before = view.replicas.find((one) => one.replica === replica)?.restarts ?? 0;
-  await noteRestart(context, client, flags, [view]);
   await client.restartReplica(key, replica, flags.container);
+  await noteRestart(context, client, flags, [view]);
   if (flags.wait === true)
     await waitWithProgress(context, flags.timeout, (options) =>
       waitUntilRestarted(client, key, { replica, before }, options),
