@@ -111,6 +111,29 @@ test("a commit that cannot start is undone after the timeout, and prunes nothing
   expect(await view("worker")).toMatchObject({ status: "active" });
 });
 
+test.each([
+  ["stops", "1s", "image: deaf, stopTimeout: 9h, update: { order: stop-first }"],
+  ["starts", undefined, "image: web, probes: { readiness: { tcp: 80 } }, update: { readyWithin: 9h }"],
+])("a commit is not undone while a replica %s within its limit", async (step, timeout, fields) => {
+  const slow = (version: number): string => `{ name: slow, env: { V: ${version} }, ${fields} }`;
+  await push("b", web(1), worker(), slow(1));
+  await until("applied");
+  if (step === "starts") node.world.sickness = 1;
+  await push("c", web(1), worker(), slow(2));
+  await waitFor(`the replica ${step}`, async () =>
+    (await view("slow")).replicas.some(
+      ({ phase, ready }) => !ready && phase === (step === "starts" ? "running" : "releasing"),
+    ),
+  );
+  if (timeout !== undefined) values["timeout"] = timeout;
+  const now = performance.now.bind(performance);
+  let hours = 0;
+  using _clock = spyOn(performance, "now").mockImplementation(() => now() + hours * 3_600_000);
+  for (hours of [0, 1, 8]) expect(await sync()).toMatchObject({ outcome: "applying" });
+  hours = 10;
+  expect((await sync()).outcome).toMatch(/undone/);
+});
+
 test("a step of the wall clock neither undoes a release nor postpones its timeout", async () => {
   await push("b", web(2, "place: { on: [disk=none] }"));
   await sync();

@@ -107,7 +107,7 @@ test("a deployment gets the start time of a dependency that another command has 
   node.world.sickness = 1;
   await node.muster("apply -f -", slow("update: {readyWithin: 9h}"));
   const { code, errors } = await after(12, isStarting, "run web --after db=ready --wait");
-  expect([code, errors]).toEqual([130, expect.stringMatching(/default\/db: replica 0 on n\d may take 9h/)]);
+  expect([code, errors]).toEqual([130, expect.stringContaining("waits for default/db to be ready")]);
 });
 
 test.each(["--atomic", "--atomic --prune", "--wait --prune"])(

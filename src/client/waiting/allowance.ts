@@ -1,5 +1,5 @@
 /** Finds the slow steps that a spec allows: a job's run, a stop within its grace period, and a long start. */
-import { formatDuration } from "../../format/duration.ts";
+import { formatAge, formatDuration } from "../../format/duration.ts";
 import { formatReplicaOn, formatSubject } from "../../format/volume-names.ts";
 import { startupAllowanceMs } from "../../model/container/probe.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -13,7 +13,7 @@ import type { Settling } from "./settling.ts";
 /** A step that does not count against a default timeout. */
 export interface Allowance {
   readonly step: "job" | "stop" | "start";
-  /** Names the replica and its limit. Absent for a job, whose status says that it runs. */
+  /** Names the replica and its limit. Absent for a job or a dependency, which the status already names. */
   readonly text?: string;
 }
 
@@ -35,7 +35,7 @@ export function allowanceOf(view: DeploymentView, settling: Settling): Allowance
       settling.elapsedMs(one, "start") < limitMs,
   );
   if (starting === undefined) return undefined;
-  const text = `${formatReplicaOn(view.name, starting)} may take ${formatDuration(limitMs)} to become ready`;
+  const text = `${formatReplicaOn(view.name, starting)} may take ${formatAge(limitMs)} to become ready`;
   return { step: "start", text };
 }
 
@@ -54,8 +54,8 @@ export async function findAllowance(
     const other = await client.inspect({ namespace, name }).catch(ignoreRefusal);
     if (other === undefined) continue;
     settling.observe(other);
-    const found = firstAllowance([other], settling);
-    if (found !== undefined) return found;
+    const step = allowanceOf(other, settling)?.step;
+    if (step !== undefined) return { step };
     for (const next of awaitedBy(other)) if (next !== deploymentName(view)) names.add(next);
   }
   return undefined;
