@@ -13,6 +13,8 @@ import type { MoveView } from "../../model/storage/volume-move.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { baselineOf, problemsOf, withSettledReplicas } from "../machine/nodes/upgrade/health.ts";
 import { database, fleetViews } from "../testing/fleet-views.ts";
+import { causeText } from "../../model/causes/cause.ts";
+import { readyWithinMsDefault } from "../../model/deployment/update-policy.ts";
 
 const key = { namespace: "shop", name: "db" };
 const options = { timeoutMs: 30_000, signal: new AbortController().signal };
@@ -105,3 +107,13 @@ test.each([-3_600_000, -15_000, 0, 15_000, 3_600_000])(
     expect([await outcomeAt(100), await outcomeAt(11_000)]).toEqual(["in-progress", "succeeded"]);
   },
 );
+
+test("a default timeout outlasts the start period of an image, and then readyWithin", async () => {
+  const [periodPolls, readyPolls] = [3, readyWithinMsDefault / pollMs];
+  const message = causeText("in-start-period");
+  using shown = showing((poll) => ({ ready: false, ...(poll <= periodPolls && { message }) }));
+  using _sleep = spyOn(Bun, "sleep").mockResolvedValue();
+  const wait = waitForVersions(shown.client, [key], { ...options, timeoutMs: pollMs, work: { seenMs: 0 } });
+  await expect(wait).rejects.toThrow("is not complete");
+  expect(shown.polls()).toBe(periodPolls + readyPolls);
+});

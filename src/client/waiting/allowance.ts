@@ -9,31 +9,33 @@ import { ignoreRefusal } from "../../model/problems/problem.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import type { MusterClient } from "../muster-client.ts";
 import type { Settling } from "./settling.ts";
+import { readyWithinMsDefault } from "../../model/deployment/update-policy.ts";
 
 /** A step that does not count against a default timeout. */
 export interface Allowance {
   readonly step: "job" | "stop" | "start";
-  /** Names the replica and its limit. Absent for a job or a dependency, which the status already names. */
+  /** Names the replica and its limit. Absent if the status already names the step, as for a job or a dependency. */
   readonly text?: string;
 }
 
 /** Returns the deployment's present step, unless it has exceeded its limit. `settling` must have observed `view`. */
 export function allowanceOf(view: DeploymentView, settling: Settling): Allowance | undefined {
   const [stop] = stoppingReplicas(view).flatMap(
-    (one) => stopAllowance(view, one, settling.elapsedMs(one, "stop")) ?? [],
+    (one) => stopAllowance(view, one, settling.elapsedMs(one, "stoppingMs")) ?? [],
   );
   if (stop !== undefined) return stop;
   const isWorking = view.job?.working?.begunMs !== undefined && view.freshness.source === "steward";
   if (isWorking && !isScheduledJob(view.spec)) return { step: "job" };
-  const limitMs = startLimitMs(view);
-  const starting = view.replicas.find(
+  const unready = view.replicas.filter(
     (one) =>
-      one.phase === "running" &&
-      !one.ready &&
-      !awaitsUpdate(view, one) &&
-      !settling.isCrashLooping(one) &&
-      settling.elapsedMs(one, "start") < limitMs,
+      one.phase === "running" && !one.ready && !awaitsUpdate(view, one) && !settling.isCrashLooping(one),
   );
+  // As on the leader, `readyWithin` begins when the start period of the image ends.
+  const readyWithinMs = view.spec.update?.readyWithinMs ?? readyWithinMsDefault;
+  if (unready.some((one) => settling.elapsedMs(one, "inStartPeriodMs") < readyWithinMs))
+    return { step: "start" };
+  const limitMs = startLimitMs(view);
+  const starting = unready.find((one) => settling.elapsedMs(one, "startedMs") < limitMs);
   if (starting === undefined) return undefined;
   const text = `${formatReplicaOn(view.name, starting)} may take ${formatAge(limitMs)} to become ready`;
   return { step: "start", text };

@@ -18,6 +18,7 @@ import { isScheduledJob, workloadOf } from "../../model/deployment/workload.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { awaitsUpdate, isBeingRemoved } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
+import { findCause } from "../../model/causes/parse.ts";
 
 /**
  * The 250 ms within which a node reports a container's exit, plus the time for that status to reach the
@@ -33,8 +34,10 @@ interface Observation {
   /** The first poll of the present run, and the time until it is settled. Undefined while it is not ready. */
   readonly run: { readonly sinceMs: number; readonly settleMs: number } | undefined;
   /** The first poll at which the replica ran without being ready, and the first at which it was stopping. */
-  readonly startSinceMs: number | undefined;
-  readonly stopSinceMs: number | undefined;
+  readonly startedMs: number | undefined;
+  readonly stoppingMs: number | undefined;
+  /** The last poll within the start period of the image's health check, which only the node knows. */
+  readonly inStartPeriodMs: number | undefined;
   readonly polledMs: number;
 }
 
@@ -55,7 +58,7 @@ export class Settling {
     );
     const newRunMs = isProbed ? 0 : Math.min(firstRunMsMax, 2 * (nowMs - this.#beganMs));
     for (const replica of replicas) {
-      const { promise, phase, ready, restarts } = replica;
+      const { promise, phase, ready, restarts, message } = replica;
       const before = this.#observations.get(promise);
       const restartsBefore = before?.restartsBefore ?? restarts;
       const sameRun = before?.restarts === restarts ? before.run : undefined;
@@ -64,8 +67,9 @@ export class Settling {
         restartsBefore,
         restarts,
         run: ready ? (sameRun ?? { sinceMs: nowMs, settleMs }) : undefined,
-        startSinceMs: before?.startSinceMs ?? (phase === "running" && !ready ? nowMs : undefined),
-        stopSinceMs: before?.stopSinceMs ?? (isBeingRemoved(replica) ? nowMs : undefined),
+        startedMs: before?.startedMs ?? (phase === "running" && !ready ? nowMs : undefined),
+        stoppingMs: before?.stoppingMs ?? (isBeingRemoved(replica) ? nowMs : undefined),
+        inStartPeriodMs: findCause(message, "in-start-period") ? nowMs : before?.inStartPeriodMs,
         polledMs: nowMs,
       });
     }
@@ -83,11 +87,10 @@ export class Settling {
     return run === undefined ? 0 : polledMs - run.sinceMs;
   }
 
-  /** Returns for how long the replica has been starting or stopping. */
-  elapsedMs({ promise }: ReplicaView, step: "start" | "stop"): number {
+  /** Returns the time since an event in the replica's life, or Infinity if no poll has seen that event. */
+  elapsedMs({ promise }: ReplicaView, since: "startedMs" | "stoppingMs" | "inStartPeriodMs"): number {
     const seen = this.#observations.get(promise);
-    const sinceMs = step === "start" ? seen?.startSinceMs : seen?.stopSinceMs;
-    return seen === undefined || sinceMs === undefined ? 0 : seen.polledMs - sinceMs;
+    return (seen?.polledMs ?? 0) - (seen?.[since] ?? -Infinity);
   }
 
   /**
