@@ -5,7 +5,7 @@
 import type { MusterClient } from "../../client/muster-client.ts";
 import { readAll } from "../../client/queries/known-views.ts";
 import type { Composed } from "../../manifest/compose/compose.ts";
-import { differences } from "../../manifest/differences.ts";
+import { differences, type Difference } from "../../manifest/differences.ts";
 import type { Fault } from "../../manifest/yaml/source.ts";
 import { hasSecrets } from "../../model/container/secret-file.ts";
 import { allKnown, isKnown } from "../../model/deployment/listed-deployment.ts";
@@ -34,51 +34,79 @@ export async function chooseReading(
   );
   const deployed = allKnown(listed, `its value of ${variable} is not known`).map(({ spec }) => spec);
   const sealed = async (spec: DeploymentSpec) => (hasSecrets(spec.template) ? client.sealed(spec) : spec);
-  const other = followed.ok ? followed.value.specs : [];
-  const verdicts: boolean[] = [];
-  for (const spec of own.specs) {
-    const current = deployed.find(({ name }) => name === spec.name);
-    const next = other.find(({ name }) => name === spec.name);
-    if (current === undefined) continue;
-    verdicts.push(
-      next === undefined
-        ? !followed.ok &&
-            differences(current, await sealed(spec)).every(({ path }) => path.startsWith("update."))
-        : hasOwnName(current, { own: await sealed(spec), followed: await sealed(next) }, names),
-    );
+  const namesakeOf = (spec: DeploymentSpec) => deployed.find(({ name }) => name === spec.name);
+  if (!followed.ok) {
+    // If the files are valid only with the project's own name, all deployed services must agree with that reading.
+    const changes = [];
+    for (const spec of own.specs) {
+      const current = namesakeOf(spec);
+      if (current !== undefined) changes.push(differences(current, await sealed(spec)));
+    }
+    if (changes.length > 0 && changes.flat().every(({ path }) => path.startsWith("update.")))
+      return ok(withNote(own, keptWarning(names)));
+    const message = `is ${names.namespace}, and the files are valid with ${names.own}: if the project was deployed with that value, write it in place of the variable`;
+    return refused([...followed.error, { file: variable, message }]);
   }
-  // If the files are valid only with the project's own name, all deployed services must agree with that reading.
-  if (verdicts.includes(true) && (followed.ok || !verdicts.includes(false)))
-    return ok(withNote(own, keptWarning(names)));
-  if (!followed.ok) return followed;
   const services = new Set([...own.specs, ...own.off].map(({ name }) => name));
   const others = deployed.filter(({ name }) => !services.has(name));
-  // A renamed service shows the deployed value only in its paths.
-  if (pathsOnlyIn(own, followed.value).some((path) => others.some((spec) => mounts(spec, path))))
+  const uses: Use[] = [];
+  for (const spec of own.specs) {
+    const next = followed.value.specs.find(({ name }) => name === spec.name);
+    const current = namesakeOf(spec);
+    // A new service may be a renamed one.
+    const earlier = current ? [current] : others.filter((one) => one.application === spec.application);
+    if (next === undefined || earlier.length === 0) continue;
+    const readings = { own: await sealed(spec), followed: await sealed(next) };
+    uses.push(...earlier.flatMap((one) => usesIn(one, readings, names)));
+  }
+  const [withOwn, withNamespace] = (["own", "namespace"] as const).map((value) =>
+    uses.find((use) => use.value === value),
+  );
+  if (withOwn !== undefined && withNamespace !== undefined)
+    return refuse(
+      `is deployed as ${names.own} in ${withOwn.field} and as ${names.namespace} in ${withNamespace.field}: write one of the values in place of the variable, or apply once with ${variable}=${names.namespace} set to use that value everywhere`,
+    );
+  if (withNamespace !== undefined) return followed;
+  const ownPaths = pathsOnlyIn(own, followed.value);
+  if (uses.length > 0 || deployed.some((spec) => ownPaths.some((path) => mounts(spec, path))))
     return ok(withNote(own, keptWarning(names)));
   return others.length < deployed.length
     ? followed
     : firstReading(client, { followed: followed.value, own }, names);
 }
 
-/** Returns whether a field that depends on the variable has the project's own name, even if it has been edited since. */
-function hasOwnName(
+/** A field that depends on the variable, and the value that is deployed there. */
+interface Use {
+  readonly field: string;
+  /** `probably-own` is a guess about a field that has been edited or renamed since. */
+  readonly value: keyof Names | "probably-own";
+}
+
+/** Omits the fields in which `current` shows neither value. */
+function usesIn(
   current: DeploymentSpec,
   readings: { readonly own: DeploymentSpec; readonly followed: DeploymentSpec },
   { own, namespace }: Names,
-): boolean {
+): readonly Use[] {
   const fromOwn = new Map(differences(current, readings.own).map((one) => [one.path, one]));
   const fromFollowed = new Set(differences(current, readings.followed).map(({ path }) => path));
+  const removed = [...fromOwn.values()].flatMap(({ before, after }) => (after === undefined ? before : []));
   const count = (text: string | undefined, name: string): number => (text ?? "").split(name).length - 1;
-  return differences(readings.own, readings.followed).some(({ path, before, after }) => {
+  const valueOf = ({ path, before, after }: Difference): Use["value"] | undefined => {
     // A field that only one of the readings has proves nothing by being absent.
-    if (!fromFollowed.has(path) || before === undefined) return false;
-    if (!fromOwn.has(path)) return true;
+    if (!fromFollowed.has(path)) return after === undefined ? undefined : "namespace";
+    if (before === undefined) return undefined;
+    if (!fromOwn.has(path)) return current.name === readings.own.name ? "own" : "probably-own";
     const deployed = fromOwn.get(path)?.before;
     // One name may contain the other, as `shop-staging` does.
     const name = namespace.length >= own.length ? namespace : own;
     const isLike = (text: string | undefined): boolean => count(deployed, name) === count(text, name);
-    return count(deployed, own) > 0 && isLike(before) && !isLike(after);
+    const isEdited = count(deployed, own) > 0 && isLike(before) && !isLike(after);
+    return isEdited || (count(before, own) > 0 && removed.includes(before)) ? "probably-own" : undefined;
+  };
+  return differences(readings.own, readings.followed).flatMap((one) => {
+    const value = valueOf(one);
+    return value === undefined ? [] : { field: `${current.name} (${one.path})`, value };
   });
 }
 
@@ -91,7 +119,6 @@ async function firstReading(
   const paths = pathsOnlyIn(followed, own);
   if (paths.length === 0) return ok(followed);
   const deployed = (await client.deployments(undefined)).filter(isKnown).map(({ spec }) => spec);
-  const refuse = (message: string): Reading => refused([{ file: variable, message }]);
   const sharer = deployed.find(
     (spec) =>
       spec.namespace === namespace &&
@@ -112,6 +139,10 @@ async function firstReading(
   return refuse(
     `is ${namespace}, so the project would start without the data in ${unused}, which no deployment mounts: to use that data, write ${name} in place of the variable; to start empty, create ${created}`,
   );
+}
+
+function refuse(message: string): Reading {
+  return refused([{ file: variable, message }]);
 }
 
 function keptWarning({ own, namespace }: Names): string {

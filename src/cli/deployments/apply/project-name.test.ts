@@ -72,6 +72,37 @@ test.each([
   expect(await specOf(`${namespace}/db`)).toContain(`db/${value}?b`);
 });
 
+test.each([
+  ["mount target", bind, `volumes: ["./data/${variable}:/other"]`, "db"],
+  ["variable", `environment: {DB: "${variable}"}`, `environment: {DATABASE: "${variable}"}`, "db"],
+  ["service", `environment: {DB: "${variable}"}`, `environment: {DB: "${variable}"}`, "database"],
+])("a deployed project keeps its name if the %s with the only use is renamed", async (_, old, keys, name) => {
+  await deployAsBefore(old, "staging");
+  write(keys, "shop", name);
+  expect((await muster("plan -n staging")).errors).toContain("stays shop");
+});
+
+test("a project that follows -n does not return to its own name when another field gets the variable", async () => {
+  write(`${bind}, environment: {APP: shop, URL: "shop/a"}`);
+  await muster("apply -n staging");
+  write(`${bind}, environment: {APP: shop, URL: "${variable}/b"}`);
+  expect(await muster("apply -n staging")).toMatchObject({ code: 0 });
+  write(`${bind}, environment: {APP: "${variable}"}`);
+  expect(await muster("apply -n staging")).toMatchObject({
+    code: 1,
+    errors: expect.stringContaining("is deployed as shop in db (env.APP) and as staging in db (mounts"),
+  });
+  expect(await specOf("staging/db")).toContain("data/staging");
+});
+
+test("an error that only the namespace causes names the project's own name as the way out", async () => {
+  writeFileSync(join(node.directory, "shop.env"), "A=b");
+  await deployAsBefore(`env_file: "${variable}.env"`, "staging");
+  expect(await muster("plan -n staging")).toMatchObject({ code: 0 });
+  write(`env_file: "${variable}.env", environment: {B: c}`);
+  expect((await muster("plan -n staging")).errors).toContain("is staging, and the files are valid with shop");
+});
+
 test("a renamed service keeps the deployed path, and one apply with the variable switches", async () => {
   await deployAsBefore(bind, "staging");
   write(bind, "shop", "database");
