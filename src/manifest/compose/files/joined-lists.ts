@@ -28,7 +28,7 @@ function noteExtension(tree: Tree | undefined, report: Report): void {
     );
 }
 
-/** A second published port for the same container port was probably meant as a replacement. Any other may be an addition. */
+/** A second published port for the same container port was probably meant as a replacement, and so was an empty list. */
 function notePorts(ports: Tree | undefined, report: Report): void {
   if (ports?.kind !== "list") return;
   const [earlier = [], later = []] = partsOf(ports).map((items) =>
@@ -44,7 +44,7 @@ function notePorts(ports: Tree | undefined, report: Report): void {
   const kept = doubled ?? inherited[0];
   if (kept === undefined) return;
   const message = `this list is added to the one at ${lineOf(kept.from.at)}, whose port is still published: to replace it, write ports: !override [...]`;
-  if (doubled === undefined) report.remark(ports.at, message, /^ports/);
+  if (doubled === undefined && later.length > 0) report.remark(ports.at, message, /^ports/);
   else report.noteEach(ports.at, message);
 }
 
@@ -54,9 +54,7 @@ function noteRouters(service: MapTree, report: Report): void {
   const rules = traefikLabelsOf(service, new Report()).routers.flatMap(
     (router) => router.labels.get("rule") ?? [],
   );
-  const isOwn = ({ source, path }: Origin): boolean =>
-    source === labels.at.source && path[1] === labels.at.path[1];
-  const own = rules.filter(({ from }) => isOwn(from.at));
+  const own = rules.filter(({ from }) => isSameDefinition(from.at, labels.at));
   const kept = rules.find(({ value }) => own.every((one) => one.value !== value));
   if (own[0] !== undefined && kept !== undefined)
     report.noteEach(
@@ -66,9 +64,15 @@ function noteRouters(service: MapTree, report: Report): void {
 }
 
 /** Splits a list into the items that it inherits and those of the last list. Both are empty for a single list. */
-function partsOf({ items }: ListTree): readonly [earlier: readonly Tree[], later: readonly Tree[]] {
+function partsOf({ items, at: last }: ListTree): readonly [earlier: readonly Tree[], later: readonly Tree[]] {
+  if (items.every(({ at }) => !isSameDefinition(at, last))) return [items, []];
   const start = items.findLastIndex(({ at }) => at.path.at(-1) === 0);
   return start > 0 ? [items.slice(0, start), items.slice(start)] : [[], []];
+}
+
+/** Returns whether two positions are in one service of one file. */
+function isSameDefinition(one: Origin, other: Origin): boolean {
+  return one.source === other.source && one.path[1] === other.path[1];
 }
 
 function lineOf({ source, offset }: Origin): string {
