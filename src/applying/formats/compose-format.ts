@@ -7,6 +7,7 @@ import { manualCommand } from "../../model/problems/advice-text.ts";
 import { labelOf } from "../../model/deployment/dns-label.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { ok, refused } from "../../model/outcome.ts";
+import { hasCode } from "../../model/problems/problem.ts";
 import type { Key } from "../declared.ts";
 import { activeView } from "../releases/progress.ts";
 import { chooseReading, type Names } from "./project-name.ts";
@@ -28,7 +29,8 @@ export const composeFormat: Format = {
     const deployed = new Set<string>();
     const isDeployed = (key: Key): boolean => (asked.set(key.name, key), deployed.has(key.name));
     const offline = (error: unknown): undefined => {
-      if (options.mayBeOffline !== true || !(error instanceof AgentUnreachable)) throw error;
+      const isUnavailable = error instanceof AgentUnreachable || hasCode(error, "forbidden");
+      if (options.mayBeOffline !== true || !isUnavailable) throw error;
     };
     const read = (more: Pick<ComposeOptions, "nameVariable">) =>
       readCompose(

@@ -49,7 +49,7 @@ export interface ReadOptions {
   readonly farArchitecture?: () => Promise<string>;
   /** Connects to the fleet, for a Compose project whose meaning depends on what is deployed already. */
   readonly fleet?: (() => MusterClient) | undefined;
-  /** Without a running agent, such a project counts as new. */
+  /** Without a running agent, or without access to the namespace, such a project counts as new. */
   readonly mayBeOffline?: boolean | undefined;
   /** Aborts reading from a source that stalls. */
   readonly signal: AbortSignal;

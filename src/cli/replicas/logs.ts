@@ -99,7 +99,7 @@ export function registerLogs(program: Program, context: CliContext): void {
           ? showAll(context, query, { ...flags, namespace })
           : showEach(context, names, { query, flags: { ...flags, namespace, hasSeveral: names.length > 1 } });
       const hasNamespace = names.some((one) => one.replace(/\/\d+$/, "").includes("/"));
-      if (hasNamespace || explicitNamespace(command, flags, context) !== undefined)
+      if (hasNamespace || flags.json === true || explicitNamespace(command, flags, context) !== undefined)
         return showIn(flags.namespace);
       await showOrFallBack(context, names, flags, showIn);
     });
@@ -125,7 +125,7 @@ async function showOrFallBack(
     } catch (error) {
       if (!hasCode(error, "not-found")) throw error;
     }
-  if (flags.json !== true) await context.console.writeError(project.note);
+  await context.console.writeError(project.note);
   await showIn(project.namespace);
 }
 

@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { userAt } from "../../../../test/callers.ts";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
 import { runAgainst } from "../../testing/cli-harness.ts";
 
@@ -152,9 +153,34 @@ test("only logs and the table of ps fall back to the directory's project, and sa
   for (const words of ["ps", "logs db", "logs db/0", "logs --all", "logs db --since 1970-01-02"])
     expect(await muster(words), words).toMatchObject({ ...shown, out: expect.stringMatching(/db|hello/) });
   expect(await muster("ps --json")).toMatchObject({ out: "[]\n" });
-  for (const words of ["logs db -n default", "logs default/db", "restart db", "stop --all", "delete db"])
+  for (const words of [
+    "logs db -n default",
+    "logs db --json",
+    "logs default/db",
+    "restart db",
+    "stop --all",
+    "delete db",
+  ])
     expect((await muster(words)).code, words).not.toBe(0);
   await node.muster("apply -f - --wait", "{name: db, image: web}");
   for (const words of ["ps", "logs db", "logs --all"])
     expect((await muster(words)).errors, words).not.toContain("my-shop");
+});
+
+test.each(["name: shop\nservices: [", "name: ${STACK:?}"])(
+  "rollout undo guesses no application from the invalid file %j",
+  async (text) => {
+    writeFileSync(join(node.directory, "compose.yaml"), text);
+    expect(await muster("rollout undo")).toMatchObject({
+      code: 2,
+      errors: expect.stringContaining("name one deployment or one application"),
+    });
+  },
+);
+
+test("compose config needs no access to the namespace", async () => {
+  write(`environment: {A: "${variable}"}`);
+  const ann = userAt(node, { name: "ann", role: "viewer", namespaces: ["blog"] });
+  const { out } = await muster("compose config -n pr-1", {}, ann.socketPath).finally(() => ann.close());
+  expect(out).toContain("A: pr-1");
 });

@@ -61,7 +61,7 @@ export function readProject(
   const withName: Lookup = (variable) =>
     variable === "COMPOSE_PROJECT_NAME" ? (options.nameVariable?.(name) ?? name) : lookup(variable);
   const documents = files.flatMap((file) => readTrees({ ...file, folder, lookup: withName }, budget, report));
-  name = projectName(documents, folder, lookup, report);
+  name = projectName(documents, folder, lookup, report) ?? "project";
   const merged = new Loader(host, budget, report).load(documents);
   if (merged === undefined) return undefined;
   const tree = withoutResets(merged);
@@ -100,14 +100,13 @@ export function readProject(
   return { name, tree, services: new Map(on), known: new Set(services.entries.keys()) };
 }
 
-/** Returns the project's name without checking its services, or undefined if the files give none. */
+/** Returns the project's name without checking its services, or undefined if the files do not show it. */
 export function readProjectName(files: readonly ComposeFile[], host: ComposeHost): string | undefined {
   const [folder, report] = [projectFolder(files, host), new Report()];
   const lookup = variablesOf(folder, {}, host, new Report());
   const budget = budgetOfProject();
-  const documents = files.flatMap((file) => readTrees({ ...file, folder, lookup }, budget, new Report()));
-  const name = projectName(documents, folder, lookup, report);
-  return report.faults.length === 0 ? name : undefined;
+  const documents = files.flatMap((file) => readTrees({ ...file, folder, lookup }, budget, report));
+  return report.faults.length === 0 ? projectName(documents, folder, lookup, report) : undefined;
 }
 
 function projectFolder([first]: readonly ComposeFile[], host: ComposeHost): string {
@@ -136,7 +135,12 @@ function variablesOf(
   return (name) => shell(name) ?? files.get(name);
 }
 
-function projectName(documents: readonly Tree[], folder: string, lookup: Lookup, report: Report): string {
+function projectName(
+  documents: readonly Tree[],
+  folder: string,
+  lookup: Lookup,
+  report: Report,
+): string | undefined {
   const given = lookup("COMPOSE_PROJECT_NAME") ?? "";
   if (given !== "") {
     if (/^[a-z0-9][a-z0-9_-]*$/.test(given)) return given;
@@ -144,7 +148,7 @@ function projectName(documents: readonly Tree[], folder: string, lookup: Lookup,
       { file: "COMPOSE_PROJECT_NAME" },
       "is not a valid project name: use lower-case letters, digits, hyphens and underscores, and start with a letter or digit",
     );
-    return "project";
+    return undefined;
   }
   const written = documents
     .map((document) => textOf(memberOf(document, "name")) ?? "")
@@ -161,7 +165,7 @@ function projectName(documents: readonly Tree[], folder: string, lookup: Lookup,
       { file: documents[0]?.at.source.name ?? "-" },
       `cannot derive a project name from ${describe(written ?? folder)}: write name: NAME at the top level${unset === undefined ? "" : `; ${formatUnset(unset)}`}`,
     );
-  return name === "" ? "project" : name;
+  return name === "" ? undefined : name;
 }
 
 /** Returns whether one of the service's profiles is active. A service without profiles is always enabled. */
