@@ -5,7 +5,7 @@ import { ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { problemsOf } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { isKnown } from "../../model/deployment/listed-deployment.ts";
+import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { isScheduledJob, workloadOf } from "../../model/deployment/workload.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -20,17 +20,20 @@ export class Sequence {
   readonly hasOrder: boolean;
   readonly #specs: ReadonlyMap<DeploymentName, DeploymentSpec>;
   readonly #views: ReadonlyMap<DeploymentName, DeploymentView>;
+  /** The deployments whose leaders do not respond. */
+  readonly #unknown: ReadonlySet<DeploymentName>;
   readonly #outdated: ReadonlySet<DeploymentName>;
 
   /** `outdated` has the jobs whose data was replaced after their last run. */
   constructor(
     specs: readonly DeploymentSpec[],
-    views: readonly DeploymentView[],
+    listed: readonly ListedDeployment[],
     outdated: readonly DeploymentView[] = [],
   ) {
     this.#outdated = new Set(outdated.map(deploymentName));
     this.#specs = new Map(specs.map((spec) => [deploymentName(spec), spec]));
-    this.#views = new Map(views.map((view) => [deploymentName(view), view]));
+    this.#views = new Map(listed.filter(isKnown).map((view) => [deploymentName(view), view]));
+    this.#unknown = new Set(listed.filter((one) => !isKnown(one)).map(deploymentName));
     this.hasOrder = specs.some((spec) => this.dependenciesOf(spec).length > 0);
   }
 
@@ -127,12 +130,18 @@ export class Sequence {
   isOutdated(spec: DeploymentSpec): boolean {
     if (this.#outdated.has(deploymentName(spec))) return true;
     if (this.viewOf(spec) === undefined || !isAwaitedJob(spec, [...this.#specs.values()])) return false;
+    // Follows the deployed `after`, because the job has never run against a dependency that this apply adds.
+    const needed = new Set([deploymentName(spec)]);
     // Iterating over a Set also visits the entries added during the loop.
-    const needed = new Set(this.dependenciesOf(spec));
-    for (const one of needed) for (const other of this.dependenciesOf(one)) needed.add(other);
-    return [...needed].some((one) => {
-      const before = this.viewOf(one)?.spec;
-      return dataOf(one).some((data) => before === undefined || !dataOf(before).includes(data));
+    for (const name of needed) for (const other in this.#views.get(name)?.spec.after) needed.add(other);
+    return [...needed].slice(1).some((name) => {
+      const [wanted, before] = [this.#specs.get(name), this.#views.get(name)?.spec];
+      if (wanted === undefined || this.#unknown.has(name)) return false;
+      if (before === undefined) return dataOf(wanted).length > 0;
+      // An added or removed mount, or a volume at another path, replaces no data.
+      const lacks = (one: DeploymentSpec, other: DeploymentSpec): boolean =>
+        dataOf(other).some((data) => !dataOf(one).includes(data));
+      return lacks(before, wanted) && lacks(wanted, before);
     });
   }
 }
@@ -158,14 +167,13 @@ export async function sequenceOf(client: MusterClient, specs: readonly Deploymen
   const views = await Promise.all(
     namespaces.map((namespace) => readAll(() => client.deployments(namespace)).catch(noneWhenRefused)),
   );
-  const active = views
-    .flat()
-    .filter(isKnown)
-    .filter(({ status }) => status === "active");
+  const active = views.flat().filter(({ status }) => status === "active");
   const withJobs = new Set(
     specs.filter((spec) => withoutViews.runsWhenDeclared(spec)).map(({ namespace }) => namespace),
   );
-  const outdated = await Promise.all([...withJobs].map((one) => readOutdatedJobs(client, one, active)));
+  const outdated = await Promise.all(
+    [...withJobs].map((one) => readOutdatedJobs(client, one, active.filter(isKnown))),
+  );
   return new Sequence(specs, active, outdated.flat());
 }
 

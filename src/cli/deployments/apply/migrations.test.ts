@@ -112,6 +112,22 @@ test("a database with another volume gets the migration", async () => {
   expect(await runs()).toBe(2);
 });
 
+test("a database that was deleted gets the migration, and an added volume or dependency does not cause it", async () => {
+  const { run, apply, runs } = commandsIn("added");
+  await apply(release(1));
+  const file = release(1)
+    .replace(
+      '"data:/data"]}',
+      '"data:/data", "dumps:/dumps"]}\n  queue: {image: web, volumes: ["jobs:/jobs"]}',
+    )
+    .replace("depends_on: [db]", "depends_on: [db, queue]");
+  await apply(file);
+  expect(await runs()).toBe(1);
+  await run("delete db --wait");
+  await apply(file);
+  expect(await runs()).toBe(2);
+});
+
 test("a database whose volume was removed gets the migration", async () => {
   const { run, apply, runs } = commandsIn("removed");
   await apply(release(1));
