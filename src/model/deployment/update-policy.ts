@@ -109,3 +109,6 @@ export function formatUpdatePolicy({
   ];
   return parts.join(", ") || "default";
 }
+
+/** The least time that a new replica gets to become ready without `readyWithin`, even during an outage. */
+export const outageMsMin = 30_000;

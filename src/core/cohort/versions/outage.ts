@@ -4,6 +4,7 @@
  */
 import { haveSameDigests } from "../../../model/images/pin.ts";
 import { stopsFirstWarning, updateStopsFirst } from "../../../model/deployment/stop-first.ts";
+import { outageMsMin } from "../../../model/deployment/update-policy.ts";
 import { baseHash } from "../../../model/deployment/spec-version.ts";
 import { isRunning, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
@@ -12,7 +13,6 @@ import { slowestStartMs } from "./past-runs.ts";
 import { lastThatRan } from "./versions.ts";
 import { isOutdated } from "./kept-versions.ts";
 
-const outageMsMin = 30_000;
 /** A new replica may take this many times as long as the slowest earlier start. */
 const startFactor = 3;
 

@@ -2,9 +2,10 @@
  * Translates `healthcheck` into a readiness probe, not a liveness probe: Docker does not restart an unhealthy
  * container, so Muster only stops sending it connections.
  */
+import { formatDuration } from "../../../format/duration.ts";
 import { probeOf } from "../../../model/container/health-check.ts";
 import type { Probes } from "../../../model/container/probe.ts";
-import { readyWithinMsDefault } from "../../../model/deployment/update-policy.ts";
+import { outageMsMin, readyWithinMsDefault } from "../../../model/deployment/update-policy.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { describe } from "../../validation/check.ts";
 import { writtenProbe } from "../../schemas/probe-schema.ts";
@@ -67,6 +68,19 @@ export function readyWithinMsOf(
   const startPeriodMs = durationOf(map, "start_period", report) ?? 0;
   if (readiness === undefined && asksImage === undefined) return undefined;
   const retriesMs = readiness === undefined ? 0 : readiness.failureThreshold * readiness.periodMs;
+  const startPeriod = memberOf(map, "start_period");
+  // An explicit `readyWithin` would turn off the early rollback during an outage.
+  if (
+    startPeriod !== undefined &&
+    startPeriodMs <= outageMsMin &&
+    startPeriodMs + retriesMs <= readyWithinMsDefault
+  ) {
+    report.remark(
+      startPeriod.at,
+      `a start_period of up to ${formatDuration(outageMsMin)} changes nothing: every new replica gets at least that long to become healthy`,
+    );
+    return undefined;
+  }
   const readyWithinMs = Math.min(startPeriodMs + Math.max(readyWithinMsDefault, retriesMs), durationMsMax);
   return readyWithinMs === readyWithinMsDefault ? undefined : readyWithinMs;
 }

@@ -157,7 +157,7 @@ web.healthcheck:
   interval: [spec, 7s]
   timeout: [spec, 7s]
   retries: [spec, 7]
-  start_period: [spec, 7s]
+  start_period: [spec, 70s]
   start_interval: [note, 7s]
   disable: [spec, true]
 web.depends_on.db:
