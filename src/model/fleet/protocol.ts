@@ -218,3 +218,6 @@ export function behindProblem(names: readonly string[]): Problem {
     next: `upgrade ${them}, then run the command again`,
   };
 }
+
+/** The protocol version that added `resetsOrder` in `undo` and `failed` entries. */
+export const orderResetsSince = 6;

@@ -116,6 +116,7 @@ const undoChange = {
   ...confinement,
   to: v.exactOptional(countSchema),
   keepsCopies: v.exactOptional(v.literal(true)),
+  resetsOrder: v.exactOptional(v.literal(true)),
 };
 const configsChange = {
   kind: v.literal("configs"),
@@ -304,7 +305,13 @@ export const cohortCommandSchema = byKind([
   v.object({ ...stamp, kind: v.literal("replace"), replicas: slotsSchema, reason: causeSchema }),
   v.object({ ...stamp, kind: v.literal("replaced"), replicas: slotsSchema, reason: causeSchema }),
   v.object({ ...stamp, kind: v.literal("kept"), replicas: slotsSchema, reason: causeSchema }),
-  v.object({ ...stamp, kind: v.literal("failed"), templateHash: hashSchema, cause: causeSchema }),
+  v.object({
+    ...stamp,
+    kind: v.literal("failed"),
+    templateHash: hashSchema,
+    cause: causeSchema,
+    resetsOrder: v.exactOptional(v.literal(true)),
+  }),
   v.object({ ...stamp, kind: v.literal("settled"), templateHash: hashSchema }),
   v.object({
     ...stamp,

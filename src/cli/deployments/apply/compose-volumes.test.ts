@@ -95,6 +95,35 @@ test("the downtime warning names the edit that avoids the downtime, and that edi
   }
 });
 
+test.each([
+  ["an undo", "web", "rollout undo shop/db --wait"],
+  ["a failure", "job", "ps -n shop"],
+])(
+  "after %s, start-first does not apply to a volume that it was not declared with",
+  async (_, image, words) => {
+    const { muster, close } = await createMemoryNode();
+    const apply = (db: object) => {
+      const volumes = { data: {}, files: { "x-muster-multi-writer": true } };
+      return muster("apply -f - --wait", JSON.stringify({ name: "shop", services: { db }, volumes }));
+    };
+    try {
+      await apply({ image: "web", volumes: ["files:/files", "data:/data"] });
+      await apply({
+        image,
+        command: ["1"],
+        volumes: ["files:/files"],
+        deploy: { update_config: { monitor: "1s" } },
+      });
+      await muster(words);
+      const { out } = await muster("inspect shop/db --manifest");
+      expect(out).toContain("/data");
+      expect(out).not.toContain("start-first");
+    } finally {
+      await close();
+    }
+  },
+);
+
 test("plan and apply print a note about a correct file only when its subject is new or changed", async () => {
   const { muster, close } = await createMemoryNode();
   const file = (web: object = {}): string => {

@@ -116,7 +116,7 @@ type RequestedChange =
    * Rolls back to version `to`, by default the last one that ran. The leader adds `keepsCopies`, which makes
    * the restored template keep the current contents of configs and secrets (see `versions/undo.ts`).
    */
-  | { readonly kind: "undo"; readonly to?: number; readonly keepsCopies?: true }
+  | { readonly kind: "undo"; readonly to?: number; readonly keepsCopies?: true; readonly resetsOrder?: true }
   /**
    * The latest config versions. The deployment adopts each version that is newer than the one in its spec.
    * Logged only if the spec uses configs. With `keepsLoaded`, a new version keeps the pins of loaded images.
@@ -241,7 +241,12 @@ export type LeaderChange =
    * The desired version has failed to run. Like `settled`, this is logged only if the deployment keeps a
    * version history.
    */
-  | { readonly kind: "failed"; readonly templateHash: string; readonly cause: Cause }
+  | {
+      readonly kind: "failed";
+      readonly templateHash: string;
+      readonly cause: Cause;
+      readonly resetsOrder?: true;
+    }
   /** The desired version has run in all replicas for the monitoring period, so the update is complete. */
   | { readonly kind: "settled"; readonly templateHash: string }
   /** The slots of a deployment that runs on every node: one for each eligible node. */

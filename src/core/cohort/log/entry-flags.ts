@@ -9,6 +9,7 @@ import {
   discardedChangesSince,
   epochFencesSince,
   handoverSince,
+  orderResetsSince,
 } from "../../../model/fleet/protocol.ts";
 import { outdatedNodeNames, type KnownFleet } from "../fleet.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
@@ -50,7 +51,8 @@ export function asLogged(
     return { kind: "hold", epoch: change.epoch, ...flags };
   if (change.kind === "configs" && allSupport(buildLoadsSince))
     return { ...change, ...flags, keepsLoaded: true };
-  if (change.kind === "undo") return { ...change, ...flags, keepsCopies: true };
+  if (change.kind === "undo")
+    return { ...change, ...flags, keepsCopies: true, ...rollbackFlags(state, fleet) };
   if (change.kind !== "scale" && change.kind !== "declare") return { ...change, ...flags };
   const replicas = change.kind === "scale" ? change.replicas : change.spec.replicas;
   const smaller = replicas < (state?.spec.replicas ?? 0) ? ({ keepsRunning: true } as const) : {};
@@ -63,6 +65,15 @@ export function asLogged(
     ...(state?.rollout?.failure === undefined ? {} : { endsFailure: true }),
     keepsVersion: true,
   };
+}
+
+/** Returns the flag of a rollback that must check whether `start-first` suits the restored template. */
+export function rollbackFlags(
+  state: CohortState | undefined,
+  fleet: KnownFleet | undefined,
+): { readonly resetsOrder?: true } {
+  if (state?.spec.update?.order !== "start-first" || fleet === undefined) return {};
+  return outdatedNodeNames(fleet, orderResetsSince).length === 0 ? { resetsOrder: true } : {};
 }
 
 /** Returns the change of locks with its flag, which only the first such entry of an epoch needs. */
@@ -78,6 +89,7 @@ export function withLockFlags(
 /** Returns true if 0.4.0, which drops a field of the entry, would compute another state from it after a downgrade. */
 export function needsSnapshot(command: CohortCommand): boolean {
   if (command.kind === "steward") return command.gap !== undefined;
+  if (command.kind === "undo" || command.kind === "failed") return command.resetsOrder === true;
   if (command.kind === "locks") return command.fencesByEpoch === true;
   return command.kind === "hold" && command.discarded !== undefined;
 }

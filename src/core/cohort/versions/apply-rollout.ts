@@ -20,7 +20,7 @@ import { rolledBack, conflictProblem } from "../storage/spec-rules.ts";
 type Change<Kind extends LeaderChange["kind"]> = Extract<LeaderChange, { readonly kind: Kind }>;
 
 /** Rolls a failed version back to the last one that ran, unless `onFailure` says otherwise. */
-export function applyFailed(draft: Draft, { templateHash, cause }: Change<"failed">): void {
+export function applyFailed(draft: Draft, { templateHash, cause, resetsOrder }: Change<"failed">): void {
   const { rollout, spec } = draft;
   const back = lastThatRan(rollout);
   if (draft.status !== "active" || templateHash !== draft.templateHash) return;
@@ -38,7 +38,7 @@ export function applyFailed(draft: Draft, { templateHash, cause }: Change<"faile
     return;
   }
   const template = templateToReturnTo(draft, back, causeText("config-failed", { cause }));
-  changeSpec(draft, rolledBack(draft, template), back.templateHash, { failure });
+  changeSpec(draft, rolledBack(draft, template, resetsOrder), back.templateHash, { failure });
   note(draft, {
     kind: "failed",
     cause: causeText("version-rolled-back", { version: failed, former: formatVersion(back), cause }),

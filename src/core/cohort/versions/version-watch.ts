@@ -17,6 +17,7 @@ import type { Instant } from "../../machine.ts";
 import { isOwnSlot } from "../slots.ts";
 import { isAvailable, isServing, type PromiseRecord } from "../state.ts";
 import { earlier, type LeaderStep } from "../leader/leader-step.ts";
+import { rollbackFlags } from "../log/entry-flags.ts";
 import { outageLimitMs } from "./outage.ts";
 import type { Observations } from "./observations.ts";
 import { mayFail } from "./versions.ts";
@@ -32,7 +33,13 @@ export function watchVersion(step: LeaderStep, observations: Observations): Inst
   const fresh = serving.filter((promise) => promise.templateHash === templateHash);
   const failure = mayFail(state.rollout) ? failureOf(step, fresh, observations) : {};
   if (failure.cause !== undefined) {
-    if (!step.isInFlight("failed")) step.propose({ kind: "failed", templateHash, cause: failure.cause });
+    if (!step.isInFlight("failed"))
+      step.propose({
+        kind: "failed",
+        templateHash,
+        cause: failure.cause,
+        ...rollbackFlags(state, step.fleet),
+      });
     return undefined;
   }
   const hasAll = !serving.some((one) => isOutdated(state, one)) && (fresh.length > 0 || isStopped(spec));
