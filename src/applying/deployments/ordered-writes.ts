@@ -89,7 +89,8 @@ export class OrderedWrites {
         return [name, { templateHash, epoch, index }];
       }),
     );
-    const isAgain = sequence.runsAgain(spec) || sequence.startsInOrder(spec, awaited);
+    const isAgain =
+      sequence.runsAgain(spec) || sequence.followsJob(spec, awaited) || sequence.startsInOrder(spec, awaited);
     const again = isAgain ? ({ runsAgain: true } as const) : {};
     const write = await this.#declare(spec, { afterVersions, ...again });
     const isEarly =

@@ -63,15 +63,18 @@ export async function planDeployments(
     const shrinking = view?.copies && resizeProblem(view.spec, spec, view.copies, exactBytes);
     if (shrinking !== undefined) refusals.push(new ProblemError(shrinking));
     const isOther = view === undefined || isOtherVersion(spec, view, tags);
-    const isAgain = !isOther && sequence.runsAgain(written);
     const awaited = sequence.awaitedBy(written, (one) => steps.has(deploymentName(one)));
+    const isAgain = !isOther && sequence.runsAgain(written);
+    const follows = !isOther && !isAgain && sequence.followsJob(written, awaited);
     const isStarted = view !== undefined && isStopped(view.spec) && !isStopped(spec);
-    const awaits = isOther || isAgain || isStarted ? awaited : {};
+    const startsVersion = isOther || isAgain || isStarted || follows;
+    const awaits = startsVersion ? awaited : {};
     const before = Object.keys(awaits).map((name) => steps.get(name) ?? 0);
-    if (isOther || isAgain || isStarted) steps.set(deploymentName(spec), 1 + Math.max(0, ...before));
+    if (startsVersion) steps.set(deploymentName(spec), 1 + Math.max(0, ...before));
     changes.set(written, {
       ...changeOf(spec, view, tags),
       ...(isAgain ? ({ action: "change", runs: "again" } as const) : {}),
+      ...(follows ? ({ action: "change", runs: "once" } as const) : {}),
       ...(isAgain && sequence.isOutdated(written) ? ({ isOutdated: true } as const) : {}),
       ...(isOther && view !== undefined && sequence.runsWhenDeclared(written)
         ? ({ runs: "once" } as const)

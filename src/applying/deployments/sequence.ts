@@ -22,14 +22,19 @@ export class Sequence {
   readonly #views: ReadonlyMap<DeploymentName, DeploymentView>;
   /** The deployments whose leaders do not respond. */
   readonly #unknown: ReadonlySet<DeploymentName>;
+  readonly #services: readonly DeploymentName[];
   readonly #outdated: ReadonlySet<DeploymentName>;
 
-  /** `outdated` has the jobs whose data was replaced after their last run. */
+  /** `outdated` has the jobs whose data was replaced after their last run, and `services` the Compose services. */
   constructor(
     specs: readonly DeploymentSpec[],
     listed: readonly ListedDeployment[],
-    outdated: readonly DeploymentView[] = [],
+    {
+      outdated = [],
+      services = [],
+    }: { readonly outdated?: readonly DeploymentView[]; readonly services?: readonly DeploymentName[] } = {},
   ) {
+    this.#services = services;
     this.#outdated = new Set(outdated.map(deploymentName));
     this.#specs = new Map(specs.map((spec) => [deploymentName(spec), spec]));
     this.#views = new Map(listed.filter(isKnown).map((view) => [deploymentName(view), view]));
@@ -109,6 +114,19 @@ export class Sequence {
     return view !== undefined && this.runsWhenDeclared(spec) && (hasFailed(view) || this.isOutdated(spec));
   }
 
+  /**
+   * Returns true for an awaited Compose job that waits for a run of another job. A hold does not pass through an
+   * unchanged deployment, so the services would otherwise start before that run has ended.
+   */
+  followsJob(spec: DeploymentSpec, awaited: Dependencies): boolean {
+    return (
+      this.#services.includes(deploymentName(spec)) &&
+      Object.values(awaited).includes("ended") &&
+      this.runsWhenDeclared(spec) &&
+      isAwaitedJob(spec, [...this.#specs.values()])
+    );
+  }
+
   /** Returns a note for each job that Compose would run before the new version of `spec`, and `apply` does not. */
   skippedJobNotes(spec: DeploymentSpec, awaited: Dependencies): readonly Note[] {
     return this.dependenciesOf(spec)
@@ -157,7 +175,11 @@ function dataOf({ template }: DeploymentSpec): readonly string[] {
 }
 
 /** Builds the sequence. Queries the fleet only if there are dependencies or jobs. */
-export async function sequenceOf(client: MusterClient, specs: readonly DeploymentSpec[]): Promise<Sequence> {
+export async function sequenceOf(
+  client: MusterClient,
+  specs: readonly DeploymentSpec[],
+  services: readonly DeploymentName[],
+): Promise<Sequence> {
   const withoutViews = new Sequence(specs, []);
   const concerned = withoutViews.hasOrder
     ? specs
@@ -174,7 +196,7 @@ export async function sequenceOf(client: MusterClient, specs: readonly Deploymen
   const outdated = await Promise.all(
     [...withJobs].map((one) => readOutdatedJobs(client, one, active.filter(isKnown))),
   );
-  return new Sequence(specs, active, outdated.flat());
+  return new Sequence(specs, active, { outdated: outdated.flat(), services });
 }
 
 /**

@@ -87,7 +87,7 @@ export async function survey(
   );
   await refuseRenamedVolumes(client, declared, specs, there);
   await refuseTakenSharedNames(client, specs, there);
-  const sequence = await sequenceOf(client, specs);
+  const sequence = await sequenceOf(client, specs, services);
   const views = await currentViews(client, specs);
   const before = (spec: DeploymentSpec): DeploymentSpec | undefined => views.get(deploymentName(spec))?.spec;
   await options.onMessages?.(currentRemarks(declared, specs, before));

@@ -38,7 +38,7 @@ export const needsDeployment = difference(
 
 export const staysExited = difference(
   "an unchanged apply starts nothing, because GitOps and scripts repeat it",
-  "has exited, and runs again only when it changes",
+  "has exited, and this apply does not run it again",
 );
 export const skipsCompleted = difference(
   "a migration must not run while its database restarts",

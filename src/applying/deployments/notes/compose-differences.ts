@@ -45,7 +45,7 @@ function updateReasons(
   if (response.templateHash === view.templateHash)
     return hasEnded(view) && !isStopped(spec)
       ? [
-          `has exited, and runs again only when it changes; muster restart ${deploymentName(spec)} runs it now`,
+          `has exited, and this apply does not run it again; muster restart ${deploymentName(spec)} runs it now`,
         ]
       : [];
   const paths = differences(view.spec, spec).map(({ path }) => path);

@@ -147,6 +147,19 @@ test("the snapshot of a service's replicated volume does not claim to omit that 
   expect(await runs()).toBe(2);
 });
 
+test("a service waits for a changed migration behind an unchanged job", async () => {
+  const { run, apply, view, expectMigrationBeforeWeb } = commandsIn("chain");
+  const seed = "seed: {image: job, depends_on: {migrate: {condition: service_completed_successfully}}}";
+  const file = (version: number): string =>
+    release(version).replace("{migrate: {", "{seed: {").replace("  web:", `  ${seed}\n  web:`);
+  await apply(file(1));
+  expect(await run("plan -f -", file(2))).toContain("2. chain/seed: runs once migrate has completed");
+  await apply(file(2));
+  await expectMigrationBeforeWeb();
+  await apply(file(2));
+  expect((await view("seed")).job?.last?.number).toBe(2);
+});
+
 test("an update of the service alone says that the migration does not run", async () => {
   const { apply, runs } = commandsIn("skipped");
   await apply(release(1));
