@@ -53,3 +53,39 @@ test.each([
     });
   },
 );
+
+test("a recovery that takes its spec from the cohort record does not hide the old voters' next change", async () => {
+  await inFleet(7, async (fleet) => {
+    const { world } = fleet;
+    await fleet.write("declare");
+    await fleet.whole(3, 10_000);
+    await world.run(5_000);
+    const leader = defined(
+      world.nodes.find(({ agent }) => agent?.cohorts()[0]?.isLeader === true),
+      "a leader",
+    );
+    const { voters } = defined(leader.agent?.cohorts()[0]?.state, "the cohort's state");
+    const follower = defined(
+      world.nodes.find((node) => node !== leader && voters.includes(node.id)),
+      "a follower",
+    );
+    const quorum = [leader, follower];
+    // Only the directory learns of the first change.
+    for (const node of world.nodes.filter((one) => !quorum.includes(one) && one.agent?.cohorts().length))
+      for (const voter of quorum) world.net.cut(node.id, voter.id);
+    await fleet.write(2, leader);
+    await world.run(500);
+    cut(world, quorum);
+    await world.run(20_000);
+    await fleet.write(1, leader);
+    for (const node of quorum) world.powerOff(node);
+    world.net.healAll();
+    for (const node of quorum) await world.startAgent(node);
+
+    const { replicas } = (await fleet.settled()).spec;
+    const conflicts = (await fleet.history()).filter(({ kind }) => kind === "conflict");
+    expect(replicas === 1 || conflicts.some(({ cause }) => cause?.includes("scale web -n default 1"))).toBe(
+      true,
+    );
+  });
+});

@@ -126,11 +126,17 @@ export async function recoverCohort(
 }
 
 function forkOf({ ancestors }: RecoverCohortPorts, { newest, record, lost }: SurvivingState): Fork {
-  if (newest?.committedVersion === undefined)
-    return lost.some((node) => ancestors.hasSeenDie(node)) ? { isComplete: true } : {};
+  const recorded = record.declaration?.specVersion ?? 0;
   // The lost voters may replace the uncommitted versions (rule R10). After a restart, the cohort record may know
   // of a later commit than the log.
-  return { specVersion: Math.max(newest.committedVersion, record.declaration?.specVersion ?? 0) };
+  if (newest?.committedVersion !== undefined)
+    return { specVersion: Math.max(newest.committedVersion, recorded) };
+  // Taking the spec from the record uses up the next number, which the lost voters may give to another spec.
+  const isFromRecord = newest !== undefined && recorded > stateIn(newest.state).specVersion;
+  return {
+    ...(isFromRecord && { specVersion: recorded }),
+    ...(lost.some((node) => ancestors.hasSeenDie(node)) && { isComplete: true }),
+  };
 }
 
 /** Returns the state with the `hold` entry that the lost leader would have committed (rule R4). */
