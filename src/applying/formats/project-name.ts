@@ -98,7 +98,7 @@ function usesIn(
     if (before === undefined) return undefined;
     if (!fromOwn.has(path)) return current.name === readings.own.name ? "own" : "probably-own";
     const deployed = fromOwn.get(path)?.before;
-    // One name may contain the other, as `shop-staging` does.
+    // Count the longer name, because it may contain the shorter one, as `shop-staging` contains `shop`.
     const name = namespace.length >= own.length ? namespace : own;
     const isLike = (text: string | undefined): boolean => count(deployed, name) === count(text, name);
     const isEdited = count(deployed, own) > 0 && isLike(before) && !isLike(after);

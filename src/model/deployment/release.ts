@@ -33,7 +33,7 @@ export interface Release {
   readonly undoneBy?: number | undefined;
   /** The names of the deployments and Kubernetes objects that the release changed. */
   readonly changed: readonly string[];
-  /** One entry for each name in `changed`. */
+  /** The details of each name in `changed`. */
   readonly changes: readonly ReleaseChange[];
 }
 

@@ -1,4 +1,4 @@
-/** One line for each application with an update in progress, which names its release. */
+/** The list of applications with an update in progress, each with its release. */
 import { joined } from "../../../../format/counting.ts";
 import { formatAge } from "../../../../format/duration.ts";
 import type { DeploymentRow } from "../../state/deployment-row.ts";
