@@ -88,6 +88,8 @@ export interface ImportRequest extends Pick<
    * restore. `check` makes the same checks, but deletes nothing and reserves no space.
    */
   readonly inPlace?: "check" | "discard";
+  /** The node for data that no node has yet. Existing data stays on its node. */
+  readonly node?: NodeId;
 }
 
 /** A restore or, with other data as `into`, a clone. */
@@ -102,6 +104,8 @@ export interface RestoreRequest {
   readonly consume?: boolean;
   /** Replaces the replica instead of restarting its containers, so its init containers see the restored data. */
   readonly newInstance?: boolean;
+  /** The node for data that no node has yet. Existing data stays on its node. */
+  readonly node?: NodeId;
 }
 
 /**

@@ -27,6 +27,8 @@ export type ChooseNodePorts = FindDataPorts & FindNodesPorts & TargetPorts & { r
 
 interface Source {
   readonly bytes: number;
+  /** The only node that the caller accepts. */
+  readonly wanted?: NodeId | undefined;
   /** The node that has the snapshot. */
   readonly preferred?: NodeId;
   /** The snapshot becomes the data, so its node needs no space for a copy. */
@@ -42,6 +44,13 @@ export async function chooseNode(ports: ChooseNodePorts, data: Data, source: Sou
   const users = data.users.filter(({ spec }) => spec.template.oneOff === undefined);
   const imageBytes = imageBytesOf(data, source.bytes);
   const required = data.intact?.node ?? (await nodeOfOtherVolumes(ports, users));
+  const { wanted } = source;
+  if (wanted !== undefined && wanted !== (required ?? wanted))
+    throw new ProblemError({
+      code: "conflict",
+      message: `${formatData(data.ref)} cannot go to node ${nodeNameOf(ports.view, wanted)}, because its deployments have other volumes on ${nodeNameOf(ports.view, required ?? wanted)}`,
+      next: "choose that node, or move those volumes first",
+    });
   const loads = required === undefined ? users.map((view) => loadOf(data, view)) : [];
   const taken = required === undefined ? nodesOfOtherReplicas(data) : [];
   const evaluate = async (node: NodeId) => {
@@ -72,7 +81,7 @@ export async function chooseNode(ports: ChooseNodePorts, data: Data, source: Sou
   }
   throw new ProblemError({
     code: "unplaceable",
-    message: `no node can take ${formatData(data.ref)}: ${reasons.toSorted().slice(0, reasonsMax).join("; ") || "none is open to new replicas"}`,
+    message: `no node can take ${formatData(data.ref)}: ${reasons.toSorted().slice(0, reasonsMax).join("; ") || `${wanted === undefined ? "none is" : `${nodeNameOf(ports.view, wanted)} is not`} open to new replicas`}`,
     next:
       required === undefined
         ? "make room, or add a machine"
@@ -128,12 +137,13 @@ function nodesOfOtherReplicas(data: Data): readonly NodeId[] {
 async function candidatesOf(
   ports: ChooseNodePorts,
   views: readonly DeploymentView[],
-  { preferred }: Source,
+  { wanted, preferred }: Source,
 ): Promise<readonly NodeId[]> {
-  const located = preferred === undefined ? undefined : await ports.discovery.locate(preferred);
+  const first = wanted ?? preferred;
+  const located = first === undefined ? undefined : await ports.discovery.locate(first);
   const members = [
     ...(located?.kind === "found" ? [located.member] : []),
-    ...(await candidatesFor(ports, { views })),
+    ...(wanted === undefined ? await candidatesFor(ports, { views }) : []),
   ];
   const open = members.filter(({ status, meta }) => status === "alive" && meta.condition === undefined);
   return [...new Set(open.map(({ id }) => id))];

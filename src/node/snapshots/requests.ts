@@ -84,7 +84,7 @@ export class SnapshotRequests implements SnapshotsApi {
   }
 
   async restore(
-    request: RestoreRequest,
+    { node: wanted, ...request }: RestoreRequest,
     { isGivenUp, ...requester }: SnapshotRequester,
   ): Promise<SnapshotOperation> {
     const { peers, view, discovery } = this.#ports;
@@ -100,6 +100,7 @@ export class SnapshotRequests implements SnapshotsApi {
       data.node ??
       (await chooseNode(this.#ports, data, {
         bytes: snapshot.bytes,
+        wanted,
         preferred: snapshot.node,
         isConsumed: request.consume === true,
       }));
@@ -110,12 +111,12 @@ export class SnapshotRequests implements SnapshotsApi {
   }
 
   async beginImport(
-    request: ImportRequest,
+    { node: wanted, ...request }: ImportRequest,
     { isGivenUp, ...requester }: SnapshotRequester,
   ): Promise<SnapshotOperation> {
     const data = await findData(this.#ports, request.of, { ...request, isImport: true });
     mappingOf(request, data);
-    const node = data.node ?? (await chooseNode(this.#ports, data, request));
+    const node = data.node ?? (await chooseNode(this.#ports, data, { bytes: request.bytes, wanted }));
     if (request.inPlace !== undefined) this.#refuseEarlierRelease(node);
     return this.#change(
       node,
