@@ -1,5 +1,6 @@
 /** The interface that each file format implements for `apply`, `plan`, pruning and GitOps. */
 import type { ComposeHost } from "../../manifest/compose/files/compose-host.ts";
+import type { EnvSource } from "../../manifest/compose/files/env-files.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
@@ -36,7 +37,7 @@ export interface ReadOptions {
   /** Environment variables for Compose files. Empty by default. */
   readonly env?: Readonly<Record<string, string | undefined>>;
   /** Env files to use instead of the `.env` next to the Compose file. */
-  readonly envFiles?: readonly string[];
+  readonly envFiles?: readonly EnvSource[];
   /** Reads the `build` of Compose services. The caller builds the images. */
   readonly build?: boolean | undefined;
   /** The Compose profiles to enable. */

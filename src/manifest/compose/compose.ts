@@ -34,6 +34,7 @@ import { skippedTraefiks } from "./traefik/own-service.ts";
 import { checkVolumes } from "./volumes/volume-rules.ts";
 import { awaitedJobOf } from "./services/deploy/awaited-job.ts";
 import { checkReplicatedVolumes, withGuests, composeCopiesWording } from "./volumes/replicated-volumes.ts";
+import { noteSecretVariables } from "./secrets/listed-variables.ts";
 import { declaredVolumesOf } from "./volumes/declared-volumes.ts";
 
 export interface ComposeOptions extends ProjectOptions {
@@ -196,6 +197,7 @@ function deploymentsOf(context: ServiceContext): {
     if (spec.ok) specs.set(service, { ...spec.value, application: labelOf(project.name) });
     else draft.reportErrors(spec.error, report);
   }
+  noteSecretVariables(project.secretVariables, namespace, [...specs.values()], report);
   checkOrder(specs, needs, report);
   checkPublished(specs, project, report);
   const complete = withDerivedUpdates(specs, context);

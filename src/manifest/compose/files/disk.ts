@@ -6,7 +6,7 @@ import { errorCode } from "../../../model/error-message.ts";
 import type { ComposeHost } from "./compose-host.ts";
 
 /** Maximum size of a file to read, far above that of any valid file. */
-const fileBytesMax = 8 * 1024 * 1024;
+export const fileBytesMax = 8 * 1024 * 1024;
 /** Maximum number of files that `filesBelow` lists, more than a configuration directory plausibly has. */
 const filesMax = 64;
 

@@ -1,6 +1,9 @@
 /** Reads env files: the project's `.env` and those listed in `env_file`. */
-import { basename, dirname, join } from "node:path";
+import { basename, dirname, join, resolve } from "node:path";
+import { ok } from "../../../model/outcome.ts";
+import type { FilePlace } from "../../../model/problems/problem.ts";
 import { readText } from "../../yaml/decoding.ts";
+import { referencedBy, referenceTo } from "../secrets/references.ts";
 import { parseEnvLines, parseRawLines } from "./env-lines.ts";
 import type { Report } from "./report.ts";
 import type { ComposeHost } from "./compose-host.ts";
@@ -17,6 +20,17 @@ export interface EnvFile {
    * The position in a Compose file that names this env file. Undefined if it was given on the command line.
    */
   readonly at?: Origin;
+  /** The content of a pipe, which the caller has read. `path` is then only the name for messages. */
+  readonly content?: Uint8Array;
+}
+
+/** The path of an env file, or the content of a pipe, which can be read only once. */
+export type EnvSource = string | { readonly name: string; readonly content: Uint8Array };
+
+export function requiredEnvFile(source: EnvSource, { folder }: ComposeHost): EnvFile {
+  return typeof source === "string"
+    ? { path: resolve(folder, source), isRequired: true }
+    : { path: source.name, content: source.content, isRequired: true };
 }
 
 /** Returns a hint for a missing env file. Projects often ship an example file to copy. */
@@ -32,7 +46,10 @@ function missingFileHint(path: string, { stat }: ComposeHost): string {
     : `: copy ${example} to ${name}, and fill it in`;
 }
 
-/** Reads the files and returns their variables. Later files override earlier ones. */
+/**
+ * Reads the files and returns their variables. Later files override earlier ones. A variable of
+ * `x-muster-secrets` gets its reference in place of its value.
+ */
 export function envOfFiles(
   files: readonly EnvFile[],
   {
@@ -40,6 +57,7 @@ export function envOfFiles(
     earlier,
     host,
     report,
+    onUnset = (place, variable) => report.unset(place, variable),
   }: {
     /** Variables that take precedence over the files. */
     readonly lookup: Lookup;
@@ -47,12 +65,15 @@ export function envOfFiles(
     readonly earlier?: Lookup;
     readonly host: ComposeHost;
     readonly report: Report;
+    /** Called for each variable that a line uses, and that has no value or default. */
+    readonly onUnset?: (place: FilePlace, variable: string) => void;
   },
 ): ReadonlyMap<string, string> {
   const all = new Map<string, string>();
-  for (const { path, isRequired, isRaw, at } of files) {
-    const name = shownPath(path, host.folder);
-    const read = host.read(path);
+  const isSecret = (variable: string): boolean => referencedBy(lookup(variable)) === variable;
+  for (const { path, isRequired, isRaw, at, content } of files) {
+    const name = content === undefined ? shownPath(path, host.folder) : path;
+    const read = content === undefined ? host.read(path) : ok(content);
     if (!read.ok) {
       if (isRequired || !read.error.isMissing)
         report.refuse(
@@ -73,8 +94,13 @@ export function envOfFiles(
         ? parseRawLines(text, lookup)
         : parseEnvLines(text, lookup, (variable) => all.get(variable) ?? earlier?.(variable));
     for (const { line, message } of faults) report.refuse({ file: name, line, column: 1 }, message);
-    for (const { line, name: variable } of unset) report.unset({ file: name, line, column: 1 }, variable);
-    for (const [variable, value] of values) all.set(variable, value);
+    // In a password with a dollar sign, the name of the unset variable is a part of the password.
+    for (const { line, name: variable, usedBy } of unset)
+      if (!isSecret(usedBy)) onUnset({ file: name, line, column: 1 }, variable);
+    for (const [variable, value] of values) {
+      all.set(variable, isSecret(variable) ? referenceTo(variable) : value);
+      if (all.get(variable) !== value) report.localSecrets.push({ variable, value, source: name });
+    }
   }
   return all;
 }

@@ -10,6 +10,8 @@ export interface EnvFault {
 export interface UnsetVariable {
   readonly line: number;
   readonly name: string;
+  /** The variable that the line sets. */
+  readonly usedBy: string;
 }
 
 export interface EnvValues {
@@ -37,7 +39,8 @@ export function parseEnvLines(text: string, lookup: Lookup, earlier: Lookup = ()
     const statement = readStatement(source, at, known);
     if ("message" in statement) faults.push({ line, message: statement.message });
     else if (statement.value !== undefined) values.set(statement.name, statement.value);
-    if ("unset" in statement) unset.push(...statement.unset.map((name) => ({ line, name })));
+    if ("unset" in statement)
+      unset.push(...statement.unset.map((name) => ({ line, name, usedBy: statement.name })));
     for (let next = at; next < statement.end; next += 1) if (source[next] === "\n") line += 1;
     at = statement.end;
   }

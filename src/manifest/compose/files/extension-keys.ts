@@ -4,6 +4,7 @@
  */
 import { describe } from "../../validation/check.ts";
 import { nearest } from "../../validation/nearest.ts";
+import { secretsKey } from "../secrets/references.ts";
 import { writtenOf } from "../services/programs.ts";
 import type { Report } from "./report.ts";
 import {
@@ -90,11 +91,12 @@ const freeFormKeys = ["annotations", "args", "driver_opts", "environment", "labe
 export function noteIgnoredExtensions(file: Tree, report: Report): void {
   const sections = [...entriesOf(file)].filter(([key]) => !isExtension(key));
   const used = new Set(sections.flatMap(([, { value }]) => offsetsOf(value)));
-  noteUnusedAnchors(
-    [...entriesOf(file)].filter(([key]) => isExtension(key)),
-    used,
-    report,
-  );
+  const extensions = [...entriesOf(file)].filter(([key]) => isExtension(key) && key !== secretsKey);
+  // Without its list, the passwords would be stored as plain text.
+  for (const [key, { key: at, value }] of extensions)
+    if (value.kind === "list" && isLikeSecretsKey(key))
+      report.refuse(at, `unknown key ${describe(key)}; did you mean ${secretsKey}?`);
+  noteUnusedAnchors(extensions, used, report);
   for (const [section, { value }] of sections) {
     if (section === "services")
       for (const { value: service } of entriesOf(value).values()) noteInService(service, report);
@@ -127,7 +129,9 @@ function noteInService(service: Tree, report: Report): void {
     noteMisplaced(value, freeFormKeys.includes(key), report);
     if (!isExtension(key) || ownKeys.includes(key)) continue;
     const suggestion = suggestExtensionKey(key);
-    if (suggestion === multiWriterKey) noteIgnored(at, key, report);
+    if (isLikeSecretsKey(key))
+      report.refuse(at, `Muster reads ${secretsKey} only at the top level: move it there`);
+    else if (suggestion === multiWriterKey) noteIgnored(at, key, report);
     else if (suggestion !== undefined)
       report.noteEach(at, `${describe(key)} is ignored; did you mean ${suggestion}?`);
     else if (hasPrefix(key))
@@ -175,6 +179,11 @@ function noteIgnored(at: Origin, key: string, report: Report): void {
       ? `${multiWriterKey} only directly below a top-level volume`
       : `its x- keys only directly below a service${orVolume}`;
   report.noteEach(at, `${describe(key)} is ignored here: Muster reads ${rule}`);
+}
+
+function isLikeSecretsKey(key: string): boolean {
+  const [, first = "", rest = ""] = /^x-([^-_.]+)[-_.](.+)$/.exec(key.toLowerCase()) ?? [];
+  return nearest(first, ["muster"]) !== undefined && nearest(rest, ["secrets"]) !== undefined;
 }
 
 function hasPrefix(key: string): boolean {

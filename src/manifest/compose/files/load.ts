@@ -1,5 +1,6 @@
 /** Merges Compose files into one tree, with variables interpolated and `extends` and `include` resolved. */
 import { dirname, resolve } from "node:path";
+import { checkReferencedFile } from "../secrets/listed-variables.ts";
 import { envOfFiles } from "./env-files.ts";
 import { noteUnknownKeys } from "./expect.ts";
 import { interpolateTree } from "./interpolate-tree.ts";
@@ -89,7 +90,11 @@ export class Loader {
     const text = this.#composeHost.read(path);
     // Show the path as the user would type it.
     const name = shownPath(path, this.#composeHost.folder);
-    if (text.ok) return readTrees({ ...home, name, text: text.value }, this.#budget, this.#report);
+    if (text.ok) {
+      const documents = readTrees({ ...home, name, text: text.value }, this.#budget, this.#report);
+      checkReferencedFile(documents, this.#report);
+      return documents;
+    }
     this.#report.refuse(at, `${name} ${text.error.message}; paths are relative to ${at.source.folder}`);
     return [];
   }

@@ -2,7 +2,9 @@
 import { basename, dirname, resolve } from "node:path";
 import { labelOf } from "../../../model/deployment/dns-label.ts";
 import { describe } from "../../validation/check.ts";
-import { envOfFiles } from "./env-files.ts";
+import { checkReferences, listedVariables, type ListedVariables } from "../secrets/listed-variables.ts";
+import { referenceTo } from "../secrets/references.ts";
+import { envOfFiles, requiredEnvFile, type EnvSource } from "./env-files.ts";
 import { expectTexts } from "./expect.ts";
 import { withShortKeys } from "./extension-keys.ts";
 import { Loader } from "./load.ts";
@@ -22,7 +24,7 @@ export interface ComposeFile {
 
 export interface ProjectOptions {
   /** Env files to use instead of `.env`. Later files override earlier ones. */
-  readonly envFiles?: readonly string[];
+  readonly envFiles?: readonly EnvSource[];
   readonly profiles?: readonly string[];
   /** Returns the value of `${COMPOSE_PROJECT_NAME}`, which is the project's name by default. Called at each use. */
   readonly nameVariable?: (name: string) => string;
@@ -37,6 +39,7 @@ export interface Project {
   readonly services: ReadonlyMap<string, Entry>;
   /** The names of all services, including disabled ones. */
   readonly known: ReadonlySet<string>;
+  readonly secretVariables: ListedVariables;
 }
 
 /**
@@ -53,7 +56,6 @@ export function readProject(
   report: Report,
 ): Project | undefined {
   const folder = projectFolder(files, host);
-  const lookup = variablesOf(folder, options, host, report);
   const budget = budgetOfProject();
   let name = "";
   // The files may use `${COMPOSE_PROJECT_NAME}`, but the name is known only after they are parsed. This
@@ -61,6 +63,8 @@ export function readProject(
   const withName: Lookup = (variable) =>
     variable === "COMPOSE_PROJECT_NAME" ? (options.nameVariable?.(name) ?? name) : lookup(variable);
   const documents = files.flatMap((file) => readTrees({ ...file, folder, lookup: withName }, budget, report));
+  const secretVariables = listedVariables(documents, report);
+  const lookup = variablesOf(folder, { ...options, secretVariables }, host, report);
   name = projectName(documents, folder, lookup, report) ?? "project";
   const merged = new Loader(host, budget, report).load(documents);
   if (merged === undefined) return undefined;
@@ -97,7 +101,9 @@ export function readProject(
     ]);
   if (on.length === 0)
     report.refuse(services.at, "all services are disabled by their profiles: enable some with --profile");
-  return { name, tree, services: new Map(on), known: new Set(services.entries.keys()) };
+  const enabled = new Map(on);
+  if (!checkReferences(tree, enabled, report)) return undefined;
+  return { name, tree, services: enabled, known: new Set(services.entries.keys()), secretVariables };
 }
 
 /** Returns the project's name without checking its services, or undefined if the files do not show it. */
@@ -115,21 +121,26 @@ function projectFolder([first]: readonly ComposeFile[], host: ComposeHost): stri
   return isPipe ? host.folder : dirname(resolve(host.folder, first.name));
 }
 
-/** Returns the variable lookup. Shell variables take precedence over env files. */
+/** Returns the variable lookup. Secrets take precedence over the shell, and the shell over env files. */
 function variablesOf(
   folder: string,
-  { envFiles = [] }: ProjectOptions,
+  {
+    envFiles = [],
+    secretVariables = new Map(),
+  }: ProjectOptions & { readonly secretVariables?: ListedVariables },
   host: ComposeHost,
   report: Report,
 ): Lookup {
   const { env } = host;
-  const shell: Lookup = (name) => (Object.hasOwn(env, name) ? env[name] : undefined);
+  const exported: Lookup = (name) => (Object.hasOwn(env, name) ? env[name] : undefined);
+  const shell: Lookup = (name) => (secretVariables.has(name) ? referenceTo(name) : exported(name));
+  for (const variable of secretVariables.keys()) {
+    const value = exported(variable);
+    if (value !== undefined) report.localSecrets.push({ variable, value, source: "the shell" });
+  }
   const isOff = /^(1|true)$/i.test(shell("COMPOSE_DISABLE_ENV_FILE") ?? "");
   const others = (shell("COMPOSE_ENV_FILES") ?? "").split(",").filter((path) => path !== "");
-  const named = (envFiles.length === 0 ? others : envFiles).map((path) => ({
-    path: resolve(host.folder, path),
-    isRequired: true,
-  }));
+  const named = (envFiles.length === 0 ? others : envFiles).map((file) => requiredEnvFile(file, host));
   const dotEnv = isOff ? [] : [{ path: resolve(folder, ".env"), isRequired: false }];
   const files = envOfFiles(named.length === 0 ? dotEnv : named, { lookup: shell, host, report });
   return (name) => shell(name) ?? files.get(name);

@@ -3,6 +3,7 @@ import type { FilePlace } from "../../../model/problems/problem.ts";
 import { describe } from "../../validation/check.ts";
 import type { Fault } from "../../yaml/source.ts";
 import { placeOf } from "../../yaml/tree.ts";
+import { replaceReferences } from "../secrets/references.ts";
 import type { Origin, TextTree } from "./tree.ts";
 
 /** Maximum number of errors, and of notes, to collect. */
@@ -16,7 +17,17 @@ export interface ComposeNote extends Fault {
   readonly about?: { readonly services: readonly string[]; readonly fields: RegExp | undefined };
 }
 
+/** A value that an env file or the shell has for a variable of `x-muster-secrets`. */
+export interface LocalSecret {
+  readonly variable: string;
+  /** The value must never appear in a message. */
+  readonly value: string;
+  /** The name of the file, or `the shell`. */
+  readonly source: string;
+}
+
 export class Report {
+  readonly localSecrets: LocalSecret[] = [];
   readonly #faults = new Map<string, Fault>();
   readonly #notes = new Map<string, ComposeNote>();
   /** The services that the current remarks concern. */
@@ -122,7 +133,7 @@ export class Report {
       if (text.at.source === at.source && text.at.offset === at.offset)
         shown = withUnset(withoutValues(shown, text, 1), text);
       else if (isPartOf(text.at, at)) shown = withoutValues(shown, text, partLengthMin);
-    return { ...placeOf(at), message: shown };
+    return { ...placeOf(at), message: replaceReferences(shown, (variable) => `\${${variable}}`) };
   }
 }
 
@@ -141,7 +152,7 @@ function keyOf({ source, offset }: Origin): string {
 }
 
 /** Matches a value that a message may contain by chance, as one of its own words or numbers or a part of one. */
-const commonText = /^(?:.{0,3}|[A-Za-z][a-z]{0,11}|\d{1,5})$/s;
+export const commonText = /^(?:.{0,3}|[A-Za-z][a-z]{0,11}|\d{1,5})$/s;
 
 /** Redacts the quoted input in a message. Outside quotes, only a value that cannot be the message's own text is redacted. */
 function withoutValues(message: string, { value, filled }: TextTree, lengthMin: number): string {

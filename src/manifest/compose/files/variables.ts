@@ -1,5 +1,6 @@
 /** Interpolates `$NAME` and `${NAME...}` in a string, as Compose does. */
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import { notEmptyMark, referencedBy } from "../secrets/references.ts";
 import type { Lookup, Variable } from "./tree.ts";
 
 export interface FilledText {
@@ -82,8 +83,10 @@ class Interpolator {
     const word = inside.slice(name.length + operator.length);
     const value = this.#lookup(name);
     const isThere = value !== undefined && (colon === "" || value !== "");
-    if (sign === "+") return isThere ? this.fill(word, depth + 1) : ok("");
-    if (isThere || sign === "") return ok(this.#valueOf(name));
+    const secret = colon !== "" && sign !== "?" && word !== "" ? referencedBy(value) : undefined;
+    const mark = secret === undefined ? "" : notEmptyMark(secret);
+    if (sign === "+") return isThere ? this.fill(mark + word, depth + 1) : ok("");
+    if (isThere || sign === "") return ok(mark + this.#valueOf(name));
     if (sign === "-") return this.fill(word, depth + 1);
     const why = value === undefined ? "is not set" : "is empty";
     return refused(`the variable ${name} ${why}${word === "" ? "" : `: ${word}`}`);

@@ -12,6 +12,8 @@ import {
 } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, writtenText, type MapTree, type TextTree, type Tree } from "../files/tree.ts";
+import { misplacedSecretMessage } from "../secrets/listed-variables.ts";
+import { secretVariablesIn } from "../secrets/references.ts";
 import { architectureOf } from "./platform.ts";
 import type { ServiceContext, ImageBuild } from "./service-context.ts";
 
@@ -88,7 +90,7 @@ function flagsOf(map: MapTree | undefined, context: ServiceContext): readonly st
     ...(expectFlag(memberOf(map, "no_cache"), report) === true ? ["--no-cache"] : []),
     ...named("args").flatMap(([name, text, from]) => {
       // An argument without a value takes the variable of that name, or else the Dockerfile's default.
-      const value = text?.value ?? from.at.source.lookup(name);
+      const value = text?.value ?? localValueOf(name, from, report);
       return value === undefined ? [] : `--build-arg=${name}=${value}`;
     }),
     ...named("labels").map(([name, text]) => `--label=${name}=${text?.value ?? ""}`),
@@ -98,6 +100,13 @@ function flagsOf(map: MapTree | undefined, context: ServiceContext): readonly st
       ([name, text]) => `--build-context=${name}=${text ? locationOf(text, context) : ""}`,
     ),
   ];
+}
+
+function localValueOf(name: string, { at }: Tree, report: Report): string | undefined {
+  const value = at.source.lookup(name);
+  for (const secret of secretVariablesIn(value ?? ""))
+    report.refuse(at, misplacedSecretMessage(secret, "build"));
+  return value;
 }
 
 function architecturesOf(tree: Tree | undefined, { report, composeHost }: ServiceContext): readonly string[] {
@@ -141,7 +150,7 @@ function secretOf(item: Tree, context: ServiceContext): (readonly [string, strin
       source,
       `${describe(source.value)} needs a file or an environment in the top-level secrets`,
     );
-  const value = variable.at.source.lookup(variable.value);
+  const value = localValueOf(variable.value, variable, report);
   return value === undefined
     ? refuse(variable, `the variable ${describe(variable.value)} is not set`)
     : [[id.value, value]];

@@ -30,6 +30,11 @@ export class Draft {
     this.#origins.set(keyOf([field]), from);
   }
 
+  update(field: string, change: (value: Written) => Written): void {
+    const value = this.#fields[field];
+    if (value !== undefined) this.#fields[field] = change(value);
+  }
+
   delete(field: string): void {
     Reflect.deleteProperty(this.#fields, field);
   }

@@ -1,6 +1,6 @@
 /** Builds a container's variables from `environment` and `env_file`. */
 import { resolve } from "node:path";
-import type { DraftValue } from "./draft.ts";
+import type { TextValue } from "../secrets/secret-values.ts";
 import { envOfFiles, type EnvFile } from "../files/env-files.ts";
 import { expectFlag, expectList, expectMap, expectNamed, expectText } from "../files/expect.ts";
 import { shownPath } from "../files/shown-path.ts";
@@ -8,11 +8,9 @@ import type { ServiceContext } from "./service-context.ts";
 import { noteTemplate } from "./swarm-templates.ts";
 import { memberOf, type Lookup, type MapTree, type Tree } from "../files/tree.ts";
 
-type Variable = DraftValue & { readonly value: string };
-
-export function variablesOf(service: MapTree, context: ServiceContext): ReadonlyMap<string, DraftValue> {
+export function variablesOf(service: MapTree, context: ServiceContext): ReadonlyMap<string, TextValue> {
   const { composeHost: host, report } = context;
-  const own = new Map<string, Variable>();
+  const own = new Map<string, TextValue>();
   const unsetNames = new Set<string>();
   for (const [name, text, from] of expectNamed(memberOf(service, "environment"), report)) {
     // A variable without a value is passed through from the client's environment, if it is set there.
@@ -23,7 +21,7 @@ export function variablesOf(service: MapTree, context: ServiceContext): Readonly
     if (value === undefined) unsetNames.add(name);
     else own.set(name, { value, from });
   }
-  const variables = new Map<string, Variable>();
+  const variables = new Map<string, TextValue>();
   const listed = memberOf(service, "env_file");
   for (const item of expectList(listed, "files", report, { orText: true })) {
     const file = envFileOf(item, context);

@@ -24,6 +24,7 @@ import { setSharing } from "../networks/pid-ipc-dns.ts";
 import { storedFilesOf } from "../volumes/configs-and-secrets.ts";
 import { memberOf, type MapTree, type Tree } from "../files/tree.ts";
 import { anonymousVolumes } from "../volumes/anonymous-volumes.ts";
+import { setVariables } from "../secrets/secret-values.ts";
 import { variablesOf } from "./environment.ts";
 
 /** Returns the manifest draft. `name` is the deployment's name. */
@@ -59,7 +60,7 @@ export function draftOf(name: string, service: MapTree, context: ServiceContext)
   if (isJob(service)) setJob(service, restart, draft, report);
   else setRestart(restart, draft);
   draft.setMap("labels", labelsOf(service, report));
-  draft.setMap("env", variablesOf(service, context));
+  const variables = variablesOf(service, context);
   setNetwork(service, project, draft, report);
   setSharing(service, draft, report);
   const { mounts, files } = mountsOf(service, context);
@@ -69,6 +70,7 @@ export function draftOf(name: string, service: MapTree, context: ServiceContext)
   draft.setList("files", [...storedFilesOf(service, context), ...files]);
   const readiness = readinessOf(service, report);
   if (readiness !== undefined) draft.setMap("probes", new Map([["readiness", readiness]]));
+  setVariables(variables, draft, report);
   setHostname(name, service, draft, report);
   setLogs(memberOf(service, "logging"), draft, report);
   return draft;

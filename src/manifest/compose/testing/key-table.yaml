@@ -15,6 +15,7 @@
   volumes: [spec, { data: { x-muster-copies: 2 } }]
   configs: [spec, { c: { content: b } }, { web.configs: [c] }]
   secrets: [spec, { s: { environment: WORD } }, { web.secrets: [s] }]
+  x-muster-secrets: [spec, [WORD], { web.environment: [WORD] }]
 include.0:
   with: { include: [{ path: more.yaml }] }
   path: [spec, base.yaml]

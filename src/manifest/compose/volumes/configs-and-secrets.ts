@@ -14,6 +14,7 @@ import { sectionKeys } from "../files/section-keys.ts";
 import { noteIgnoredLabels } from "../services/ignored-labels.ts";
 import type { ServiceContext } from "../services/service-context.ts";
 import { memberOf, textOf, type MapTree, type TextTree, type Tree } from "../files/tree.ts";
+import { secretFileSource } from "../secrets/secret-values.ts";
 import { parseConfigName } from "../../schemas/variable-schema.ts";
 
 const folders = { configs: "/", secrets: "/run/secrets/" } as const;
@@ -91,7 +92,8 @@ function originOf(
   if (external === undefined || (external.kind !== "map" && expectFlag(external, report) !== true)) {
     remarkIgnored(map, ["name"], "without external, the content is part of the deployment", report);
     const content = contentOf(declared, map, context);
-    return content === undefined ? undefined : { ...content, secret: "true" };
+    if (content === undefined) return undefined;
+    return secretFileSource(content.content, declared, report) ?? { ...content, secret: "true" };
   }
   for (const other of ["file", "environment", "content"]) {
     const given = memberOf(map, other);
