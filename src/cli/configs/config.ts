@@ -2,37 +2,30 @@
  * `muster secret` and `muster config`. Both have the same subcommands, except that only a config can be
  * printed.
  */
+import { Argument } from "@commander-js/extra-typings";
 import type { DeploymentKey } from "../../api/deployments.ts";
 import {
   configNamePattern,
   configNameRule,
-  embeddedConfigOf,
-  formatDeclinedConfigs,
-  type ConfigWriteResponse,
   type ConfigKind,
   type ConfigVersion,
   type ConfigView,
-  type NotifiedUser,
 } from "../../model/storage/config.ts";
 import { bytesOfContent } from "../../model/container/file-content.ts";
-import { stopsFirstWarning } from "../../model/deployment/stop-first.ts";
-import { workloadOf } from "../../model/deployment/workload.ts";
 import { discardOption } from "../terminal/discard-option.ts";
 import { formatAge } from "../../format/duration.ts";
-import { CommandFailure } from "../../client/failures.ts";
-import type { MusterClient } from "../../client/muster-client.ts";
-import { poll, waitUntilReady, type WaitOptions } from "../../client/waiting/wait.ts";
 import { namePattern } from "../../manifest/values/fields.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
-import { waitWithProgress } from "../deployments/wait-with-progress.ts";
 import { waitTimeoutMsDefault } from "../deployments/writes.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
-import { SeveralFailures, usageFailure } from "../terminal/failure.ts";
+import { usageFailure } from "../terminal/failure.ts";
 import { flag, parseCount } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
+import { appendValue } from "../deployments/apply/file-flags.ts";
+import { finishWrite } from "./write-results.ts";
+import { setEnvSecrets } from "./env-file-secrets.ts";
 import { readContent } from "./read-content.ts";
-import { interruptedDeployments } from "./interrupted-deployments.ts";
 import { groups } from "../usage/groups.ts";
 import { formatReason } from "../../format/event-cause.ts";
 
@@ -119,30 +112,12 @@ function groupOf(program: Program, kind: ConfigKind) {
 }
 
 function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, kind: ConfigKind): void {
-  const finish = async (
-    flags: Parameters<typeof show>[1] & { readonly wait?: true; readonly timeout: number },
-    { client, key }: { readonly client: MusterClient; readonly key: DeploymentKey },
-    response: ConfigWriteResponse,
-  ): Promise<void> => {
-    await show(context, flags, { ...key, ...response }, () => formatSetResult(kind, key, response));
-    if (flags.json !== true)
-      for (const name of await interruptedDeployments(client, key, response))
-        await context.console.writeError(`note: ${name}: ${stopsFirstWarning}\n`);
-    if (flags.wait !== true) return;
-    const results = await waitWithProgress(context, flags.timeout, (wait) =>
-      Promise.allSettled(
-        response.users.map((user) => waitForConsumer(client, { key, user, version: response.version }, wait)),
-      ),
-    );
-    const lines = results.flatMap((end) => (end.status === "fulfilled" ? end.value : []));
-    if (flags.json !== true) await context.console.write(lines.join(""));
-    const failures = results.flatMap((end): unknown[] => (end.status === "rejected" ? [end.reason] : []));
-    if (failures.length > 0) throw failures.length === 1 ? failures[0] : new SeveralFailures(failures);
-  };
-  group
+  const nameArgument = new Argument("[name]", nameHelp);
+  if (kind === "config") nameArgument.argRequired();
+  const set = group
     .command("set")
     .description(`create a ${kind}, or add a new version of it`)
-    .argument("<name>", nameHelp)
+    .addArgument(nameArgument)
     .argument(
       "[file]",
       `file with the content (default: standard input${kind === "secret" ? ", or a prompt on a terminal" : ""})`,
@@ -159,23 +134,34 @@ function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, 
     )
     .option(...discardOption)
     .option("--wait", waitHelp)
-    .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
-    .action(async (name, file, options, command) => {
-      const flags = command.optsWithGlobals();
-      const key = targetOf(name, flags.namespace);
-      const content = await readContent(context.console, {
-        kind,
-        name,
-        file,
-        isExact: options.exact === true,
-      });
+    .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault);
+  if (kind === "secret")
+    set.option(
+      "--env-file <path>",
+      "set a secret for each variable in this file or pipe (- for standard input), such as db-password for DB_PASSWORD; may be repeated",
+      appendValue,
+      [],
+    );
+  set.action(async (name, file, options, command) => {
+    const flags = command.optsWithGlobals();
+    const envFiles = [command.getOptionValue("envFile") ?? []].flat().map(String);
+    if ((name === undefined) === (envFiles.length === 0))
+      throw usageFailure("give either the name of a secret or --env-file", "add --help to see the usage");
+    if (name === undefined) {
       const client = connect(flags, context);
-      await finish(
-        flags,
-        { client, key },
-        await client.configs.set(kind, key, content, options.again === true, options),
-      );
+      return setEnvSecrets(envFiles, { context, client, flags, kind });
+    }
+    const key = targetOf(name, flags.namespace);
+    const content = await readContent(context.console, {
+      kind,
+      name,
+      file,
+      isExact: options.exact === true,
     });
+    const client = connect(flags, context);
+    const response = await client.configs.set(kind, key, content, options.again === true, options);
+    await finishWrite({ context, client, flags, kind }, { ...key, ...response });
+  });
   group
     .command("undo")
     .description("create a new version with the content of an earlier version")
@@ -192,7 +178,8 @@ function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, 
       const flags = command.optsWithGlobals();
       const key = targetOf(name, flags.namespace);
       const client = connect(flags, context);
-      await finish(flags, { client, key }, await client.configs.undo(kind, key, options.to, options));
+      const response = await client.configs.undo(kind, key, options.to, options);
+      await finishWrite({ context, client, flags, kind }, { ...key, ...response });
     });
 }
 
@@ -208,89 +195,6 @@ function targetOf(text: string, namespace: string): DeploymentKey {
     `invalid config or secret name: expected ${configNameRule}`,
     `use ${nameHelp}; the content comes from a file or standard input`,
   );
-}
-
-const declinedHint = "set a working value, or retry this value with --again";
-
-/**
- * Waits until the deployment `user` runs with `version` of the config or secret `key`, and returns the lines
- * to print. Throws if the deployment rolls back to an earlier version of the config or secret.
- */
-async function waitForConsumer(
-  client: MusterClient,
-  {
-    key,
-    user,
-    version,
-  }: { readonly key: DeploymentKey; readonly user: NotifiedUser; readonly version: number },
-  options: WaitOptions,
-): Promise<readonly string[]> {
-  const own = { namespace: key.namespace, name: user.name };
-  const name = `${own.namespace}/${own.name}`;
-  const waitSubject = {
-    name,
-    lacks: `has not received version ${version} yet`,
-    next: "the deployment gets the version when its leader responds again",
-  };
-  const view = await poll(waitSubject, options, async () => {
-    const seen = await client.inspect(own);
-    const config = embeddedConfigOf(seen.spec.template.configs, key.name);
-    const hasVersion =
-      config === undefined ||
-      workloadOf(seen.spec).kind === "one-off" ||
-      (config.declined ?? config).version >= version;
-    return { done: hasVersion ? seen : undefined, state: `${name} ${waitSubject.lacks}` };
-  });
-  const config = embeddedConfigOf(view.spec.template.configs, key.name);
-  if (config === undefined || workloadOf(view.spec).kind === "one-off") return [];
-  if (config.declined?.version === version)
-    throw new CommandFailure({
-      code: "failed",
-      message: `${name} ${formatDeclinedConfigs({ ...view.spec.template, configs: [config] }, formatReason).join()}`,
-      next: declinedHint,
-    });
-  const isUnderWay = view.rollout?.status !== "done" && view.rollout?.failure === undefined;
-  if (user.effect !== "update" && (!isUnderWay || user.effect === "reload" || user.effect === "next-run"))
-    return [];
-  const taken = user.taken ?? {
-    templateHash: view.templateHash,
-    epoch: view.epoch,
-    index: view.freshness.index,
-  };
-  await waitUntilReady(
-    client,
-    own,
-    { ...taken, deployment: view.id, desired: view.desired, changed: true, notes: [] },
-    options,
-  ).catch(async (error: unknown) => {
-    if (!(error instanceof CommandFailure) || error.problem.code !== "failed") throw error;
-    // If the rollout failed because of the new value, replace the default hint, which suggests changing the
-    // manifest.
-    const seen = await client.inspect(own).catch(() => undefined);
-    const isDeclined = embeddedConfigOf(seen?.spec.template.configs, key.name)?.declined?.version === version;
-    throw isDeclined ? new CommandFailure({ ...error.problem, next: declinedHint }) : error;
-  });
-  return [`${name}: runs with version ${version}\n`];
-}
-
-const effectMessages: Readonly<Record<NotifiedUser["effect"], string | undefined>> = {
-  update: "its replicas are replaced",
-  reload: "its files are rewritten and its containers are signalled",
-  "next-run": "uses it from its next run",
-  untold: "its leader did not respond; if the deployment uses this value, it gets the new version later",
-  none: undefined,
-};
-
-function formatSetResult(
-  kind: ConfigKind,
-  { namespace, name }: DeploymentKey,
-  { version, changed, users }: ConfigWriteResponse,
-): string {
-  const lines = users.flatMap((user) => {
-    const text = effectMessages[user.effect];
-    return text === undefined ? [] : `${namespace}/${user.name}: ${text}\n`;
-  });
-  return `${kind} ${namespace}/${name}: ${changed ? "" : "unchanged, "}version ${version}\n${lines.join("")}`;
 }
 
 function formatList(views: readonly ConfigView[]): string {

@@ -9,10 +9,14 @@ import { withoutControlChars } from "../../../model/sanitize.ts";
 import { connect, type AgentFlags } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
+import { readEnvPipes } from "../../terminal/env-pipes.ts";
 import { flag } from "../../terminal/flags.ts";
 import { selectDeclarations } from "../../../applying/selection.ts";
 
-const appendValue = (path: string, previous: readonly string[]): readonly string[] => [...previous, path];
+export const appendValue = (path: string, previous: readonly string[]): readonly string[] => [
+  ...previous,
+  path,
+];
 
 export const fileOption = [
   "-f, --file <path>",
@@ -33,7 +37,7 @@ export const onlyOption = [
 
 export const envFileOption = [
   "--env-file <path>",
-  "read variables for Compose files from this file instead of .env; may be repeated",
+  "read variables for Compose files from this file or pipe (- for standard input) instead of .env; may be repeated",
   appendValue,
   [],
 ] as const;
@@ -94,7 +98,7 @@ export async function readFiles(
   const options = {
     namespace,
     env,
-    envFiles: flags.envFile,
+    envFiles: await readEnvPipes(flags.envFile, console, { "-f": flags.file }),
     profiles: flags.profile,
     names: flags.names,
     build: flags.build,

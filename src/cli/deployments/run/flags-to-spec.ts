@@ -16,6 +16,7 @@ import type { Flag, Row, WrittenFields } from "../../../manifest/tables/field.ts
 import { allRows } from "../../../manifest/tables/spec-fields.ts";
 import type { Written } from "../../../manifest/schemas/text-schemas.ts";
 import { usageFailure } from "../../terminal/failure.ts";
+import type { EnvSource } from "../../../manifest/compose/files/env-files.ts";
 import { flag } from "../../terminal/flags.ts";
 import { readAtMost } from "../../../client/bounded-input.ts";
 import { parseVariable, type Variable } from "../../terminal/variables.ts";
@@ -27,6 +28,7 @@ export interface RunLine {
   readonly command: readonly string[];
   readonly namespace: string;
   readonly typed: Typed;
+  readonly envFiles: readonly EnvSource[];
   /** Prints a note about input that is accepted unchanged but may be a mistake. */
   readonly note: (text: string) => Promise<void>;
 }
@@ -144,8 +146,11 @@ function withEnvFrom(lines: readonly string[], typed: Typed): Written {
   return Object.fromEntries<Written>([...texts, ...named]);
 }
 
-async function variablesOf({ typed, note }: RunLine, signal: AbortSignal): Promise<readonly string[]> {
-  const ofFiles = await Promise.all(typed(ownFlags.envFile).map((path) => variablesIn(path, signal)));
+async function variablesOf(
+  { typed, envFiles, note }: RunLine,
+  signal: AbortSignal,
+): Promise<readonly string[]> {
+  const ofFiles = await Promise.all(envFiles.map((file) => variablesIn(file, signal)));
   const suspiciousNames = ofFiles
     .flat()
     .flatMap(([name, value]) => (/^(["']).*\1$|\s#|\s$/.test(value) ? name : []));
@@ -161,8 +166,9 @@ async function variablesOf({ typed, note }: RunLine, signal: AbortSignal): Promi
 }
 
 /** Parses an env file. Empty lines, lines that begin with # and leading white space are ignored. */
-async function variablesIn(path: string, signal: AbortSignal): Promise<readonly Variable[]> {
-  const bytes = await bytesIn("--env-file", path, signal);
+async function variablesIn(file: EnvSource, signal: AbortSignal): Promise<readonly Variable[]> {
+  const path = typeof file === "string" ? file : file.name;
+  const bytes = typeof file === "string" ? await bytesIn("--env-file", file, signal) : file.content;
   const { text: all, unreadable } = readText(bytes);
   if (unreadable !== undefined && contentOfBytes(bytes).binary === true)
     throw usageFailure(`--env-file: ${path} is not UTF-8 text`, "save it as UTF-8");

@@ -38,7 +38,7 @@ export const ownFlags = {
   },
   envFile: {
     usage: "--env-file <file>",
-    help: "read NAME=value lines from a file; quotes and # are part of the value, and -e takes precedence",
+    help: "read NAME=value lines from a file or pipe (- for standard input); quotes and # are part of the value, and -e takes precedence",
     repeats: "items",
   },
   file: {

@@ -5,7 +5,7 @@ import { scrapeNotes } from "../../../applying/deployments/notes/scraping.ts";
 import { manifestText, shortManifest } from "../../../manifest/manifest-text.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { connect, show, type Program } from "../../root.ts";
-import { explicitlyTypedIn, runCommand, typedIn } from "./flags.ts";
+import { explicitlyTypedIn, ownFlags, runCommand, typedIn } from "./flags.ts";
 import { specOfRun } from "./flags-to-spec.ts";
 import { oneOffNotes } from "../compose-notes.ts";
 import { replicaTarget } from "../../terminal/target.ts";
@@ -13,6 +13,7 @@ import { printNotes } from "../../volumes/snapshots/progress.ts";
 import { showWrites } from "../writes.ts";
 import { parseImage } from "../../../manifest/values/fields.ts";
 import { RunFailure, usageFailure } from "../../terminal/failure.ts";
+import { readEnvPipes } from "../../terminal/env-pipes.ts";
 import { runOneOff } from "../one-off/runner.ts";
 import { oneOffOf } from "../one-off/spec.ts";
 import { errorCode } from "../../../model/error-message.ts";
@@ -27,6 +28,8 @@ export function registerRun(program: Program, context: CliContext): void {
     };
     const { from, container, rm, timeout } = options;
     if (container !== undefined && from === undefined) throw usageFailure("--container requires --from");
+    const typed = typedIn(command);
+    const readEnvFiles = (inputs = {}) => readEnvPipes(typed(ownFlags.envFile), context.console, inputs);
     if (from !== undefined || rm === true) {
       if (options.wait === true)
         throw usageFailure(
@@ -45,7 +48,14 @@ export function registerRun(program: Program, context: CliContext): void {
         const source = from === undefined ? undefined : replicaTarget(from, flags.namespace).key;
         if (source !== undefined)
           await printNotes(context, flags, await oneOffNotes(context, connect(flags, context), source));
-        const run = await oneOffOf(line, () => connect(flags, context), context.console.interrupted);
+        const envFiles = await readEnvFiles(
+          command.getOptionValue("interactive") === true ? { "-i": ["-"] } : {},
+        );
+        const run = await oneOffOf(
+          { ...line, envFiles },
+          () => connect(flags, context),
+          context.console.interrupted,
+        );
         if (options.manifest === true) await show(context, flags, shortManifest(run.spec), manifestText);
         else {
           const client = connect(flags, context);
@@ -61,7 +71,8 @@ export function registerRun(program: Program, context: CliContext): void {
       image: imageOf(image),
       command: args,
       namespace: flags.namespace,
-      typed: typedIn(command),
+      typed,
+      envFiles: await readEnvFiles(),
       note,
     };
     const written = await specOfRun(line, context.console.interrupted);
