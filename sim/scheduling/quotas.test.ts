@@ -28,7 +28,7 @@ class Fleet {
 
   /**
    * Delays records to the directory nodes, and bootstrap messages to the third node, by 100 ms, so that
-   * responses overtake both.
+   * responses overtake both. The list of namespaces takes longer still.
    */
   constructor(nodes: number, seed = 1) {
     const transport: Doubles["transport"] = (real) => ({
@@ -41,7 +41,8 @@ class Fleet {
       post: (to, channel, payload) => {
         const isRecord = channel === directoryChannel && decodeAs(kindSchema, payload).kind === "store";
         if (!isRecord) return real.post(to, channel, payload);
-        this.world.clock.at(this.world.clock.now() + 100, () => real.post(to, channel, payload));
+        const delayMs = Buffer.from(payload).includes("namespaces") ? 400 : 100;
+        this.world.clock.at(this.world.clock.now() + delayMs, () => real.post(to, channel, payload));
       },
     });
     const doubles = { transport };
@@ -107,6 +108,25 @@ test.each(sizes)(
         expect(await fleet.ask(fleet.scale(node, name, 0))).toBe("ok");
       }
     }
+  },
+);
+
+test.each(sizes)(
+  "the quota of a pattern includes a namespace that was just created, on any of %d nodes (seed %d)",
+  async (count, seed) => {
+    const nodes = Array.from({ length: count }, (_, at) => at + 1);
+    await using fleet = new Fleet(count, seed);
+    await fleet.world.boot();
+    await fleet.ask(fleet.at(1).quotas.set("pr-*", { replicas: 1 }));
+    const declare = (node: number, name: string) => fleet.declare(node, "web", 1, { namespace: name });
+    const inTurn = async (): Promise<readonly string[]> => [
+      await declare(count, "pr-0"),
+      ...new Set(await Promise.all(nodes.map((node) => declare(node, `pr-${node}`)))),
+    ];
+    expect(await fleet.ask(inTurn())).toEqual(["ok", "over-quota"]);
+    await fleet.ask(fleet.at(1).quotas.set("pr-*", { replicas: 3 }));
+    const codes = await fleet.ask(Promise.all(["a", "b", "c", "d"].map((one) => declare(2, `pr-${one}`))));
+    expect(codes.filter((code) => code === "ok")).toHaveLength(2);
   },
 );
 

@@ -111,6 +111,36 @@ test("concurrent requests to different nodes do not exceed the quota", async () 
   expect((await use())?.storageBytes).toBeLessThanOrEqual(4 * gi);
 });
 
+test("the quota of a pattern sums equally named volumes, also of concurrent requests and deleted deployments", async () => {
+  await bootWorld({ seed: 1, nodes: 3 });
+  await ask(agent().quotas.set("pr-*", { storageBytes: 5 * gi }));
+  const declareOn = (at: number, namespace: string) =>
+    agentOf(world.node(at)).deployments.declare({ ...sized("db", 1), namespace }, options());
+  expect(await change(declareOn(1, "pr-0"))).toBe("ok");
+  await change(agent().deployments.delete({ namespace: "pr-0", name: "db" }, options()));
+  const codes = (await ask(Promise.all([1, 2, 3].map((at) => declareOn(at, `pr-${at}`))))).map(codeOf);
+  expect(codes.filter((code) => code === "ok").length).toBeLessThanOrEqual(1);
+  if (!codes.includes("ok")) expect(await change(declareOn(1, "pr-1"))).toBe("ok");
+  expect(await use()).toMatchObject({ storageBytes: 4 * gi, deployments: [{ name: "pr-0/db" }, {}] });
+  expect([await change(declareOn(2, "pr-4")), await change(declareOn(2, "prod"))]).toEqual([
+    "over-quota",
+    "ok",
+  ]);
+});
+
+test("the quota of a pattern counts the snapshots of all its namespaces", async () => {
+  await bootWorld({ seed: 1, nodes: 3 });
+  await ask(agent().quotas.set("pr-*", { storageBytes: 1_500 }));
+  const results: string[] = [];
+  for (const namespace of ["prod", "pr-1", "pr-2"]) {
+    await declare({ ...plainSpec(), namespace });
+    for (const { volumes } of world.nodes)
+      volumes.files(deploymentIdOf(namespace, "db"), "data")?.set("a", "x".repeat(1_000));
+    results.push(await result(agent().snapshots.take({ of: { ...key, namespace } }, editor)));
+  }
+  expect(results).toEqual(["done", "done", "over-quota"]);
+});
+
 test("snapshots and operations in progress count, and a plain volume does not", async () => {
   await start(2_500);
   await declare(plainSpec());

@@ -2,7 +2,7 @@
 import type { NamespaceChange, NamespaceView } from "../model/network/network-views.ts";
 import type { Outcome } from "../model/outcome.ts";
 import type { Problem } from "../model/problems/problem.ts";
-import type { Intent, Quota } from "../model/quota/quota.ts";
+import type { Intent, NamedQuota, Quota } from "../model/quota/quota.ts";
 import type { QuotaOrder } from "../model/quota/verdict.ts";
 import type { WaitingClient } from "./writes.ts";
 
@@ -17,17 +17,14 @@ export interface NamespacesApi {
 }
 
 export interface QuotasApi {
-  /** Lists all namespaces, with the usage of those that have a quota. Rejects with ProblemError. */
+  /** Lists all namespaces and the patterns of quotas, with the usage of each quota. Rejects with ProblemError. */
   namespaces(): Promise<readonly NamespaceView[]>;
   /** Returns undefined if the namespace has no quota. */
   of(namespace: string): Promise<Quota | undefined>;
-  /**
-   * Returns the wildcard host names, such as `*.example.org`, that users with the editor role may declare in
-   * the namespace.
-   */
-  wildcards(namespace: string): Promise<readonly string[]>;
-  /** Replaces the quota. An empty quota removes it. Running replicas are not stopped. */
-  set(namespace: string, quota: Quota, client?: WaitingClient): Promise<Outcome<NamespaceChange, Problem>>;
+  /** Returns the quota of the namespace or of a pattern that matches it, even if it has only wildcard hosts. */
+  covering(namespace: string): Promise<NamedQuota | undefined>;
+  /** Replaces the quota of a namespace or a pattern. An empty quota removes it. Running replicas are not stopped. */
+  set(selector: string, quota: Quota, client?: WaitingClient): Promise<Outcome<NamespaceChange, Problem>>;
   /**
    * Returns an order in which the changes of `intent` can be applied without exceeding the quota. Changes
    * nothing.

@@ -4,6 +4,7 @@ import { socketName } from "../model/permissions/program.ts";
 import { commandScopeOf } from "../client/connection/command-scope.ts";
 import { callersSocket, connect, explicitNamespace, type Program } from "./root.ts";
 import type { CliContext } from "./terminal/console.ts";
+import { exactNamespaces } from "../model/permissions/namespace-pattern.ts";
 
 /** Commands that use no namespace or that work without an agent. */
 const commandsWithoutNamespace = ["access", "backup", "completion", "manifest", "nodes", "ui", "whoami"];
@@ -39,7 +40,7 @@ export async function useGrantedNamespace(
       if (isRemote && !args.includes("--manifest")) throw error;
       return undefined;
     });
-  const [only, ...others] = self?.namespaces ?? [];
+  const [only, ...others] = exactNamespaces(self?.namespaces) ?? [];
   if (only !== undefined && others.length === 0)
     program.setOptionValueWithSource("namespace", only, "config");
 }

@@ -13,9 +13,10 @@ import type { AgentFlags } from "./remote/destination.ts";
 import type { CliContext } from "./terminal/console.ts";
 import { usageFailure } from "./terminal/failure.ts";
 import { flag } from "./terminal/flags.ts";
-import { parseNameArgument } from "./terminal/target.ts";
+import { parseNameArgument, parseSelectorArgument } from "./terminal/target.ts";
 import { commit, version } from "./version.ts";
 import type { groups } from "./usage/groups.ts";
+import { isPattern } from "../model/permissions/namespace-pattern.ts";
 
 export type Program = ReturnType<typeof createRoot>;
 
@@ -44,9 +45,17 @@ export function createRoot(env: CliContext["env"]) {
     .option(
       "-n, --namespace <name>",
       "the namespace of the deployment ($MUSTER_NAMESPACE)",
-      flag(parseNameArgument),
+      flag(parseSelectorArgument),
       namespaceOf(env),
     )
+    .hook("preAction", (root, { parent }) => {
+      const { namespace } = root.opts();
+      if (isPattern(namespace) && parent?.name() !== "access")
+        throw usageFailure(
+          `-n ${namespace} is a pattern, and only muster access accepts a pattern in -n`,
+          "name one namespace; muster namespace ls lists them",
+        );
+    })
     .configureHelp({
       showGlobalOptions: true,
       optionDescription: formatOptionHelp,

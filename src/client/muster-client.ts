@@ -48,6 +48,7 @@ import type { LoadOptions, PruneOptions } from "../api/images.ts";
 import { listingsOf } from "./listings.ts";
 import type { DrainOptions } from "../api/fleet.ts";
 import { editorHeader } from "../model/permissions/caller.ts";
+import { isPattern } from "../model/permissions/namespace-pattern.ts";
 
 type Abortable = { readonly signal: AbortSignal };
 
@@ -428,7 +429,12 @@ export class MusterClient {
     return this.#json("GET /v1/network/copy-links", {});
   }
 
-  namespaces() {
+  async namespaces() {
+    return (await this.namespacesAndPatterns()).filter(({ name }) => !isPattern(name));
+  }
+
+  /** Also returns an entry for each pattern that has a quota. */
+  namespacesAndPatterns() {
     return this.#json("GET /v1/namespaces", {});
   }
 

@@ -8,6 +8,8 @@ import { formatMemory } from "./bytes.ts";
 import { formatCpu } from "./cpu.ts";
 import { volumeOfHolderName } from "../model/storage/guest-volume.ts";
 import { volumePrefix } from "./volume-names.ts";
+import { isPattern } from "../model/permissions/namespace-pattern.ts";
+import { otherDeployment } from "../model/permissions/redaction.ts";
 
 const namedMax = 3;
 
@@ -36,7 +38,8 @@ export function formatAmount(resource: QuotaResource, amount: number): string {
   return amount < 2 ** 20 ? `${amount}` : formatMemory(amount);
 }
 
-export function overQuotaProblem(namespace: string, breaches: readonly Breach[]): Problem {
+/** `selector` is the name of the quota: a namespace or a pattern. */
+export function overQuotaProblem(selector: string, breaches: readonly Breach[]): Problem {
   const lacking = breaches
     .filter(({ kind }) => kind === "unlimited")
     .map((one) => resourceNames[one.resource]);
@@ -55,12 +58,12 @@ export function overQuotaProblem(namespace: string, breaches: readonly Breach[])
   ];
   return {
     code: "over-quota",
-    message: `the quota of the namespace ${namespace} does not allow this change; nothing was changed`,
+    message: `${formatQuotaName(selector)} does not allow this change; nothing was changed`,
     places: breaches.map((breach) => ({
       path: resourceNames[breach.resource],
       message: formatBreach(breach),
     })),
-    ...advise`${remedies.join("; ")}; ${{ kind: "show-quota", namespace }} shows the usage, and lets an operator change the quota`,
+    ...advise`${remedies.join("; ")}; ${{ kind: "show-quota", namespace: selector }} shows the usage, and lets an operator change the quota`,
   };
 }
 
@@ -80,20 +83,35 @@ function formatBreach(breach: Breach): string {
   return `${who} ${names.length === 1 ? "asks" : "ask"} for ${format(more)} more, with ${used} and a quota of ${format(limit)}`;
 }
 
-/** Returns a deployment's name, or `volume:NAME` for the holder of a shared volume. */
+/** Hides the names of other namespaces in the list of users that `formatBreach` writes. */
+export function redactQuotaUsers(text: string, seesNamespace: (namespace: string) => boolean): string {
+  return text.replaceAll(/ in use \([^)]*/g, (users) =>
+    users.replaceAll(/(?<=[ (])([a-z0-9-]+)\/\S+/g, (user, namespace: string) =>
+      seesNamespace(namespace) ? user : otherDeployment,
+    ),
+  );
+}
+
+function formatQuotaName(selector: string): string {
+  return `the ${isPattern(selector) ? "shared quota of the namespaces" : "quota of the namespace"} ${selector}`;
+}
+
+/** Returns a deployment's name, or `volume:NAME` for the holder of a shared volume. A leading `NAMESPACE/` stays. */
 export function formatUser(name: string): string {
-  const volume = volumeOfHolderName(name);
-  return volume === undefined ? name : volumePrefix + volume;
+  return name.replace(/[^/]+$/, (own) => {
+    const volume = volumeOfHolderName(own);
+    return volume === undefined ? own : volumePrefix + volume;
+  });
 }
 
 function someOf(all: readonly string[]): string {
   return shortList(all, namedMax);
 }
 
-export function unknownUseProblem(namespace: string, machines: readonly string[]): Problem {
+export function unknownUseProblem(selector: string, machines: readonly string[]): Problem {
   return {
     code: "no-quorum",
-    message: `cannot check the quota of the namespace ${namespace}, because ${machines.join(", ")} cannot be reached; nothing was changed`,
+    message: `cannot check ${formatQuotaName(selector)}, because ${machines.join(", ")} cannot be reached; nothing was changed`,
     ...advise`run the command on another machine, or retry when the unreachable machines respond; for a machine that is gone for good: ${brieflyForEach("forget-node", machines)}`,
   };
 }

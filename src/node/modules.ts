@@ -222,7 +222,7 @@ export class Modules {
         quotas: this.quotas,
         csiVolumes: this.csi,
         standbyCopies: (this.standbyCopies = new StandbyCopies(bootstrapPorts, options)),
-        snapshotBytesOf: (namespace) => this.snapshots.bytesOf(namespace),
+        snapshotBytesOf: (selector) => this.snapshots.bytesOf(selector),
         withInitialConfigs: (deployments, spec) => withInitialConfigs({ repository }, deployments, spec),
         endpointsDriver: this.endpointsDriver,
         network: this.network,

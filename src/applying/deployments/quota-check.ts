@@ -13,7 +13,7 @@ export interface WithinQuota {
   readonly first: readonly DeploymentSpec[];
   /** The specs that fit only after pruning. */
   readonly afterDeletions: readonly DeploymentSpec[];
-  /** One error for each namespace whose quota would be exceeded. */
+  /** One error for each quota that would be exceeded. */
   readonly refusals: readonly ProblemError[];
 }
 
@@ -23,24 +23,43 @@ export async function withinQuota(
   toPrune: readonly Key[],
   resolved?: Resolved,
 ): Promise<WithinQuota> {
-  const first: DeploymentSpec[] = [];
-  const afterDeletions: DeploymentSpec[] = [];
-  const refusals: ProblemError[] = [];
-  for (const [namespace, own] of Map.groupBy(specs, (spec) => spec.namespace)) {
-    const deleted = toPrune.filter((key) => key.namespace === namespace).map(({ name }) => name);
-    const order = await client
-      .planQuota(namespace, { declared: own.map(demandOf), deleted })
-      .catch(refusalOf);
-    if (order instanceof ProblemError) {
-      refusals.push(withWorkloadPlaces(order, namespace, resolved));
-      continue;
-    }
-    const named = (name: string): readonly DeploymentSpec[] => own.filter((spec) => spec.name === name);
-    first.push(...order.first.flatMap(named));
-    afterDeletions.push(...order.afterDeletions.flatMap(named));
-  }
+  const plan = (own: readonly DeploymentSpec[]): Promise<Planned> => planOf(client, own, toPrune, resolved);
+  const single: Planned[] = [];
+  for (const own of Map.groupBy(specs, (spec) => spec.namespace).values()) single.push(await plan(own));
+  const plans: Planned[] = [];
+  // Namespaces that share a quota must also fit together.
+  for (const same of Map.groupBy(single, (one) => one.sharedQuota ?? one).values())
+    plans.push(...(same.length === 1 ? same : [await plan(same.flatMap((one) => one.specs))]));
+  const first = plans.flatMap((one) => one.first);
+  const afterDeletions = plans.flatMap((one) => one.afterDeletions);
+  const refusals = plans.flatMap((one) => one.refusals);
   const inOrder = [...new Set([...first, ...specs])].filter((spec) => !afterDeletions.includes(spec));
   return { inOrder, first, afterDeletions, refusals };
+}
+
+interface Planned extends Omit<WithinQuota, "inOrder"> {
+  readonly specs: readonly DeploymentSpec[];
+  readonly sharedQuota?: string | undefined;
+}
+
+/** Plans specs that are under one quota. */
+async function planOf(
+  client: MusterClient,
+  specs: readonly DeploymentSpec[],
+  toPrune: readonly Key[],
+  resolved: Resolved | undefined,
+): Promise<Planned> {
+  const namespaces = new Set(specs.map((spec) => spec.namespace));
+  const [home = ""] = namespaces;
+  const nameOf = (key: Key): string => (key.namespace === home ? key.name : deploymentName(key));
+  const declared = specs.map((spec) => ({ ...demandOf(spec), name: nameOf(spec) }));
+  const deleted = toPrune.filter((key) => namespaces.has(key.namespace)).map(nameOf);
+  const order = await client.planQuota(home, { declared, deleted }).catch(refusalOf);
+  if (order instanceof ProblemError)
+    return { specs, first: [], afterDeletions: [], refusals: [withWorkloadPlaces(order, home, resolved)] };
+  const named = (name: string): readonly DeploymentSpec[] => specs.filter((spec) => nameOf(spec) === name);
+  const [first, afterDeletions] = [order.first.flatMap(named), order.afterDeletions.flatMap(named)];
+  return { specs, first, afterDeletions, refusals: [], sharedQuota: order.sharedQuota };
 }
 
 function refusalOf(error: unknown): ProblemError {

@@ -149,7 +149,7 @@ function emptyFleetContext(objects: readonly KubernetesObject[]): ChangeContext 
   const clusterObjects = objects.filter(({ metadata }) => metadata.namespace === undefined);
   return {
     isOperator: true,
-    namespacesWithQuota: new Set(),
+    namespacesWithQuota: [],
     nowMs: 0,
     newUid: () => crypto.randomUUID(),
     takenPorts: new Set(),

@@ -21,6 +21,7 @@ import { displayName, findAddOn } from "./add-on-names.ts";
 import { listInstalledAddons, buildAddonDeclaration, addonNameOf, requireAddon } from "./declaration.ts";
 import { refuseForeignStore, unmarkRemoval } from "./leftover-store.ts";
 import { parametersHelp, readParameters } from "./parameters.ts";
+import { quotaCovering } from "../../model/quota/quota.ts";
 
 export function registerAdd(program: Program, context: CliContext): void {
   program
@@ -110,7 +111,7 @@ async function activeSpecOf(client: MusterClient, self: Instance): Promise<Deplo
 }
 
 async function quotaOf(client: MusterClient, { namespace }: Instance): Promise<Quota | undefined> {
-  return (await client.namespaces()).find(({ name }) => name === namespace)?.quota;
+  return quotaCovering(await client.namespacesAndPatterns(), namespace)?.quota;
 }
 
 async function listAddons(client: MusterClient, namespace: string | undefined) {

@@ -7,7 +7,7 @@ import {
   type AccessChange,
   type Grant,
 } from "../../model/permissions/access.ts";
-import { hasNamespace, roles, type Role } from "../../model/permissions/caller.ts";
+import { roles, type Role } from "../../model/permissions/caller.ts";
 import { isExpired, tokenTtlMsMax, tokenTtlMsMin, type KeptToken } from "../../model/permissions/token.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -19,6 +19,7 @@ import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 import { formatUnconfirmed } from "../../format/unconfirmed.ts";
+import { overlaps } from "../../model/permissions/namespace-pattern.ts";
 
 export function registerAccess(program: Program, context: CliContext): void {
   // The global -n option keeps only its last value and has a default. The `access` subcommands need every
@@ -28,7 +29,9 @@ export function registerAccess(program: Program, context: CliContext): void {
   const access = program.command("access").helpCommand(false);
   access
     .command("add")
-    .description("grant a user a role, replacing any previous grant; repeat -n for each namespace")
+    .description(
+      "grant a user a role, replacing any previous grant; repeat -n for each namespace or pattern, such as 'pr-*'",
+    )
     .argument("<name>", "the user's account name on the machines, or a name for the token")
     .requiredOption("--role <role>", `one of ${roles.join(", ")}`, flag(parseRole))
     .option(
@@ -65,7 +68,9 @@ export function registerAccess(program: Program, context: CliContext): void {
       const flags = command.optsWithGlobals();
       const { access: grants } = await connect(flags, context).access();
       const wanted = grants.filter(
-        (grant) => typed.length === 0 || typed.some((one) => hasNamespace(grant, one)),
+        (grant) =>
+          typed.length === 0 ||
+          (grant.namespaces?.some((own) => typed.some((one) => overlaps(own, one))) ?? true),
       );
       await show(context, flags, wanted, formatGrants);
     });

@@ -9,6 +9,8 @@ import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 import { registerQuota, formatUsageOfQuota, shownResources } from "./quota.ts";
 import { formatUnconfirmed } from "../../format/unconfirmed.ts";
+import { isPattern } from "../../model/permissions/namespace-pattern.ts";
+import { quotaCovering, type QuotaResource } from "../../model/quota/quota.ts";
 
 export function registerNamespace(program: Program, context: CliContext): void {
   const namespace = program.command("namespace").helpCommand(false);
@@ -17,7 +19,7 @@ export function registerNamespace(program: Program, context: CliContext): void {
     .description("list namespaces, whether they are open or closed, and their quotas")
     .action(async (_options, command) => {
       const flags = command.optsWithGlobals();
-      await show(context, flags, await connect(flags, context).namespaces(), formatNamespaces);
+      await show(context, flags, await connect(flags, context).namespacesAndPatterns(), formatNamespaces);
     });
   namespace
     .command("close")
@@ -48,6 +50,12 @@ export function registerNamespace(program: Program, context: CliContext): void {
 function formatNamespaces(namespaces: readonly NamespaceView[]): string {
   const shown = shownResources(namespaces);
   const hasVolumes = namespaces.some(({ replicatedVolumes }) => replicatedVolumes !== undefined);
+  const patterns = namespaces.filter(({ name }) => isPattern(name));
+  const formatLimit = (view: NamespaceView, resource: QuotaResource): string => {
+    const shared = quotaCovering(patterns, view.name) ?? view;
+    if (shared === view) return formatUsageOfQuota(view, resource) ?? "-";
+    return shared.quota?.[resource] === undefined ? "-" : `see ${shared.name}`;
+  };
   return formatTable(
     [
       "NAMESPACE",
@@ -58,10 +66,10 @@ function formatNamespaces(namespaces: readonly NamespaceView[]): string {
     ],
     namespaces.map((view) => [
       view.name,
-      view.isOpen ? "open" : "closed",
+      isPattern(view.name) ? "shared quota" : view.isOpen ? "open" : "closed",
       `${view.deployments}`,
-      ...(hasVolumes ? [`${view.replicatedVolumes ?? 0}`] : []),
-      ...shown.map((resource) => formatUsageOfQuota(view, resource) ?? "-"),
+      ...(hasVolumes ? [isPattern(view.name) ? "-" : `${view.replicatedVolumes ?? 0}`] : []),
+      ...shown.map((resource) => formatLimit(view, resource)),
     ]),
   );
 }

@@ -7,6 +7,7 @@ import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { formatAmount, resourceNames, formatUser } from "../../format/quota.ts";
 import {
   limitedResources,
+  quotaCovering,
   quotaResources,
   quotaWildcardsMax,
   type DeploymentUse,
@@ -21,7 +22,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
-import { parseNameArgument } from "../terminal/target.ts";
+import { parseSelectorArgument } from "../terminal/target.ts";
 import { formatUnconfirmed } from "../../format/unconfirmed.ts";
 
 type Bounded = Pick<NamespaceView, "name" | "quota" | "use">;
@@ -34,7 +35,11 @@ export function registerQuota(namespace: Parent, context: CliContext): void {
     .description(
       "show or set the total resources that a namespace's deployments may request; omitted limits are unchanged",
     )
-    .argument("<name>", "the namespace; it does not need to have deployments yet", flag(parseNameArgument))
+    .argument(
+      "<name>",
+      "the namespace, which needs no deployments yet; or a pattern such as 'pr-*', whose namespaces share the quota",
+      flag(parseSelectorArgument),
+    )
     .option("--cpu <amount>", "CPU cores, such as 4 or 500m; none removes the limit", flag(orNone(parseCpu)))
     .option("--memory <amount>", "memory, such as 8Gi; none removes the limit", flag(orNone(parseMemory)))
     .option(
@@ -63,24 +68,28 @@ export function registerQuota(namespace: Parent, context: CliContext): void {
           "to remove a single limit, write for example --cpu none",
         );
       const client = connect(flags, context);
-      const current = async (): Promise<Bounded> =>
-        (await client.namespaces()).find((view) => view.name === name) ?? { name };
+      const all = await client.namespacesAndPatterns();
       if (none !== true && !isGiven) {
-        const view = await current();
-        await show(context, flags, view, () => `${name}: ${formatQuota(view)}\n${formatUsageTable(view)}`);
+        const view: Bounded = quotaCovering(all, name) ?? all.find((one) => one.name === name) ?? { name };
+        await show(
+          context,
+          flags,
+          view,
+          () => `${view.name}: ${formatQuota(view)}\n${formatUsageTable(view)}`,
+        );
         return printNotes(context, flags, usageNotes(view));
       }
-      const change = await client.setQuota(
-        name,
-        none === true ? {} : merged((await current()).quota, given, wildcards),
-      );
+      const before = none === true ? {} : all.find((view) => view.name === name)?.quota;
+      const change = await client.setQuota(name, merged(before, given, wildcards));
       await show(
         context,
         flags,
         change,
         () => `${name}: ${formatQuota(change)}${change.changed ? "" : ", unchanged"}\n`,
       );
-      await printNotes(context, flags, [...usageNotes(change), ...unreachableNotes(change)]);
+      const { name: shared = name } = quotaCovering(all, name) ?? {};
+      const sharedNotes = shared === name ? [] : [`${name} still shares the quota of ${shared}`];
+      await printNotes(context, flags, [...sharedNotes, ...usageNotes(change), ...unreachableNotes(change)]);
     });
 }
 

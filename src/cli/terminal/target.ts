@@ -1,11 +1,12 @@
 /** Parses the argument that selects a deployment or one of its replicas. */
 import type { DeploymentKey } from "../../api/deployments.ts";
-import type { Outcome } from "../../model/outcome.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { labelOf } from "../../model/deployment/dns-label.ts";
 import { namePattern, parseName } from "../../manifest/values/fields.ts";
 import { usageFailure } from "./failure.ts";
 import { holderNameOf } from "../../model/storage/guest-volume.ts";
 import { volumePrefix } from "../../format/volume-names.ts";
+import { patternSyntax } from "../../model/permissions/namespace-pattern.ts";
 
 export interface Target {
   readonly key: DeploymentKey;
@@ -31,6 +32,14 @@ function asStored(text: string): string {
 /** Parses a name, and also accepts its Compose spelling. */
 export function parseNameArgument(text: string): Outcome<string, string> {
   return parseName(asDeclared(text));
+}
+
+/** Parses a namespace, or a pattern such as `pr-*`. */
+export function parseSelectorArgument(text: string): Outcome<string, string> {
+  if (!/[*?[]/.test(text)) return parseNameArgument(text);
+  return patternSyntax.test(text)
+    ? ok(text)
+    : refused("is not a name or a pattern: a pattern is the start of a name and one final *, such as 'pr-*'");
 }
 
 /** Parses `NAME` or `NAMESPACE/NAME`. A namespace in the text takes precedence over `--namespace`. */

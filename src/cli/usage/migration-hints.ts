@@ -157,9 +157,11 @@ const none = "not supported";
 
 /** Hints for commands that get more arguments than they accept. */
 export const excessArgumentHints: ReadonlyMap<string, string> = new Map([
+  ["access", "repeat -n for each namespace, and quote a pattern, as in -n 'pr-*'"],
   ["delete", oneOrAll("delete")],
   ["down", downIsTheMachine],
   ["logs", oneOrAll("logs")],
+  ["namespace", "name one namespace, or quote a pattern, as in muster namespace quota 'pr-*'"],
   ["ps", "muster inspect NAME for one deployment"],
   ["restart", oneOrAll("restart")],
   ["stop", oneOrAll("stop")],

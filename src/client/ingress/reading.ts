@@ -4,6 +4,7 @@ import { ProblemError } from "../../model/problems/problem.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { deadMachine, type IngressControllers } from "./controllers.ts";
 import type { IngressReading, IngressControllerReading } from "./overview.ts";
+import { anySelects } from "../../model/permissions/namespace-pattern.ts";
 
 /** Returns the ingress status. With `namespace`, the result omits the hosts of other namespaces. */
 export async function readIngress(
@@ -13,7 +14,7 @@ export async function readIngress(
 ): Promise<IngressReading> {
   try {
     const { role, namespaces } = await client.self();
-    if (namespaces?.includes(ingressKey.namespace) === false) return { kind: "withheld", isSeen: false };
+    if (!anySelects(namespaces, ingressKey.namespace)) return { kind: "withheld", isSeen: false };
     const [{ status, replicas }, nodes] = await Promise.all([
       client.inspect(ingressKey),
       client.nodes(ingressKey),

@@ -20,6 +20,7 @@ import {
 import { StateFeed } from "./state-feed.ts";
 import type { WatchedDeployment } from "./watched-deployment.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
+import { anySelects } from "../../model/permissions/namespace-pattern.ts";
 
 /** Maximum number of deployment states in one batch. */
 const statesMax = 100;
@@ -109,7 +110,7 @@ export class Reader {
    * Returns whether the client may access this namespace (invariant W7 in docs/internals/protocols/watch.md).
    */
   sees(namespace: string): boolean {
-    return this.#request.namespaces?.includes(namespace) ?? true;
+    return anySelects(this.#request.namespaces, namespace);
   }
 
   #follows(name: DeploymentName): boolean {

@@ -7,6 +7,7 @@ import type { DeploymentChange } from "./deployment-change.ts";
 import type { ChangeContext, NamespaceSnapshot } from "./snapshot.ts";
 import { keyOf, type KubernetesObject, type ObjectKey } from "../object.ts";
 import { specOf } from "./records.ts";
+import { selects } from "../../model/permissions/namespace-pattern.ts";
 
 export function withJobSettings(
   { spec, before }: DeploymentChange,
@@ -24,7 +25,8 @@ export function withJobSettings(
   const isKept = job.schedule === undefined && (isManaged || isAwaited);
   // A quota would count every run that could overlap.
   const runsAlone =
-    namespacesWithQuota?.has(spec.namespace) ?? before?.spec.job?.concurrentRuns === undefined;
+    namespacesWithQuota?.some((one) => selects(one, spec.namespace)) ??
+    before?.spec.job?.concurrentRuns === undefined;
   const settings = omitUndefined({
     paused: staysStopped ? before.spec.job?.paused : paused,
     expireAfterMs: isKept ? undefined : expireAfterMs,

@@ -163,8 +163,8 @@ export interface ChangeContext {
   readonly isReleasePending?: boolean;
   /** By name, the workloads that this writer has created while they lacked an object. */
   readonly createdWorkloads?: ReadonlyMap<string, KubernetesObject>;
-  /** Read only if a CronJob is being written. */
-  readonly namespacesWithQuota?: ReadonlySet<string> | undefined;
+  /** Names and patterns. Read only if a CronJob is being written. */
+  readonly namespacesWithQuota?: readonly string[] | undefined;
   readonly hasPartialViews?: boolean;
   readonly nowMs: number;
   readonly newUid: () => string;
@@ -189,10 +189,12 @@ export async function readChangeContext(
   if (role !== "operator")
     for (const service of objects.filter(isPublishedService))
       await addHiddenPorts(client, service, takenPorts);
-  const namespaces = objects.some(({ kind }) => kind === "CronJob") ? await client.namespaces() : undefined;
+  const namespaces = objects.some(({ kind }) => kind === "CronJob")
+    ? await client.namespacesAndPatterns()
+    : undefined;
   return {
     isOperator: role === "operator",
-    namespacesWithQuota: namespaces && new Set(namespaces.flatMap(({ name, quota }) => (quota ? name : []))),
+    namespacesWithQuota: namespaces?.flatMap(({ name, quota }) => (quota ? name : [])),
     hasPartialViews: view !== undefined,
     nowMs: Date.now(),
     newUid: () => crypto.randomUUID(),

@@ -94,6 +94,9 @@ export const sftpBackupsSince = 6;
 /** The protocol version that added the eviction of tombstones from the records that every node holds. */
 export const evictionSince = 6;
 
+/** The protocol version that added namespace patterns in grants and quotas. */
+export const namespacePatternsSince = 6;
+
 /** The protocol version that added standby copies of images. */
 export const standbyImagesSince = 6;
 

@@ -100,7 +100,7 @@ export interface NodeNetworkView {
   readonly addresses?: readonly string[];
 }
 
-/** A namespace of the fleet. */
+/** A namespace of the fleet, or a pattern that has a quota. */
 export interface NamespaceView {
   readonly name: string;
   /** Whether the namespace is open. Replicas in open namespaces can reach each other. */
@@ -108,7 +108,7 @@ export interface NamespaceView {
   readonly deployments: number;
   /** The number of shared replicated volumes. Absent if there are none. */
   readonly replicatedVolumes?: number;
-  /** `quota` and `use` are absent if the namespace has no quota. */
+  /** `quota` and `use` are absent if the namespace has no quota of its own. */
   readonly quota?: Quota;
   readonly use?: NamespaceUse;
 }

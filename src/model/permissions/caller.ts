@@ -3,6 +3,7 @@
  * node's decision.
  */
 import type { DeploymentName } from "../ids.ts";
+import { anySelects, systemNamespace } from "./namespace-pattern.ts";
 
 /** Sorted by privilege. Each role includes the permissions of the previous one. */
 export const roles = ["viewer", "editor", "operator"] as const;
@@ -22,7 +23,7 @@ export interface ProgramReplica {
 export interface Caller {
   readonly name: string;
   readonly role: Role;
-  /** Absent if the role applies to all namespaces, as it always does for an operator. */
+  /** Names and patterns. Absent if the role applies to all namespaces, as it always does for an operator. */
   readonly namespaces?: readonly string[];
   /** Absent if the caller is a user. */
   readonly program?: ProgramReplica;
@@ -53,20 +54,16 @@ export function hasRole({ role }: Caller, least: Role): boolean {
 }
 
 export function hasNamespace({ namespaces }: Caller, namespace: string): boolean {
-  return namespaces === undefined || namespaces.includes(namespace);
+  return anySelects(namespaces, namespace);
 }
 
-/**
- * The namespace of the fleet's add-ons. Add-ons trust everything in this namespace, so an editor grant for
- * all namespaces allows only reading here.
- */
-export const systemNamespace = "muster";
+export { systemNamespace };
 
 /** Returns whether the caller has this role in the namespace; without a namespace, whether it has the role at all. */
 export function hasRoleIn(caller: Caller, least: Role, namespace: string | undefined): boolean {
   if (!hasRole(caller, least)) return false;
   if (namespace === undefined || hasRole(caller, "operator")) return true;
-  if (caller.namespaces !== undefined) return caller.namespaces.includes(namespace);
+  if (caller.namespaces !== undefined) return hasNamespace(caller, namespace);
   return namespace !== systemNamespace || least === "viewer";
 }
 
@@ -88,7 +85,7 @@ export interface SelfView extends Partial<ProgramReplica> {
   /** The caller's name. */
   readonly caller: string;
   readonly role: Role;
-  /** Absent if the role applies to all namespaces. */
+  /** Names and patterns. Absent if the role applies to all namespaces. */
   readonly namespaces?: readonly string[];
   /** The name of the responding node. */
   readonly node: string;

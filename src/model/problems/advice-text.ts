@@ -8,6 +8,7 @@
  */
 import { helpsField, type Advice, type Advised } from "./advice.ts";
 import type { DeploymentName } from "../ids.ts";
+import { quoteSelector } from "../permissions/namespace-pattern.ts";
 
 /** The arguments after `muster` for each kind. */
 export const adviceCommands: Readonly<Record<Advice["kind"], string>> = {
@@ -182,13 +183,18 @@ function argumentsOf(advice: Advice): readonly string[] {
       return advice.namespace === undefined ? ["-A"] : ["-n", advice.namespace];
     case "grant-access": {
       const { name, role, namespaces } = advice;
-      return [name, "--role", role, ...(namespaces ?? []).flatMap((namespace) => ["-n", namespace])];
+      return [
+        name,
+        "--role",
+        role,
+        ...(namespaces ?? []).flatMap((namespace) => ["-n", quoteSelector(namespace)]),
+      ];
     }
     case "find-deployment":
       return ["-A"];
     case "open-namespace":
     case "show-quota":
-      return [advice.namespace];
+      return [quoteSelector(advice.namespace)];
     default:
       return [];
   }

@@ -10,6 +10,7 @@ import { omitUndefined } from "../omit-undefined.ts";
 import { memoryOverheadOf } from "../runtimes/vm.ts";
 import type { Place } from "../scheduling/place.ts";
 import { reservationsOf, type StorageDemand, type VolumeReservation } from "./storage.ts";
+import { selects } from "../permissions/namespace-pattern.ts";
 
 /** The resources on which a container can have a limit. */
 export const limitedResources = ["cpuMillis", "memoryBytes"] as const;
@@ -30,7 +31,7 @@ export type Quota = { readonly [Resource in QuotaResource]?: number } & {
 export const quotaWildcardsMax = 16;
 
 export interface NamedQuota {
-  /** The namespace's name. */
+  /** A namespace, or a pattern. The quota of a pattern limits the sum over all matching namespaces. */
   readonly name: string;
   readonly quota: Quota;
 }
@@ -52,6 +53,7 @@ export interface ReplicaLimits extends Pick<Resources, LimitedResource> {
 
 /** The facts about a deployment that a quota check needs. */
 export interface Demand {
+  /** Under the quota of a pattern, a deployment of another namespace has the name `NAMESPACE/NAME`. */
   readonly name: string;
   readonly replicas: number;
   readonly limits: ReplicaLimits;
@@ -100,6 +102,20 @@ export const quotaNamesMax = 4_000;
 /** Returns whether the quota bounds the number of replicas. A storage limit does not. */
 export function isBounding(quota: Quota): boolean {
   return computeResources.some((resource) => quota[resource] !== undefined);
+}
+
+/** Returns whether the quota limits any resource. */
+export function hasLimits(quota: Quota): boolean {
+  return quotaResources.some((resource) => quota[resource] !== undefined);
+}
+
+/** Returns the quota that applies to a namespace. Quotas overlap only after concurrent changes, and the widest wins. */
+export function quotaCovering<Named extends { readonly name: string; readonly quota?: Quota }>(
+  all: readonly Named[],
+  namespace: string,
+): Named | undefined {
+  const matching = all.filter(({ name, quota }) => quota !== undefined && selects(name, namespace));
+  return matching.find((widest) => matching.every(({ name }) => selects(widest.name, name)));
 }
 
 /** Returns whether the quota sets no limit and allows no wildcard host. */

@@ -93,6 +93,8 @@ export interface QuotaOrder {
   readonly first: readonly string[];
   /** Deployments that need the quota that the deletions free. */
   readonly afterDeletions: readonly string[];
+  /** The pattern whose quota the namespace shares. */
+  readonly sharedQuota?: string;
 }
 
 export const anyOrder: QuotaOrder = { first: [], afterDeletions: [] };

@@ -11,6 +11,7 @@ import {
   type PastUsageRequest,
 } from "../../model/usage/past-usage.ts";
 import type { ContainerUsageView, NodeUsageView } from "../../model/usage/usage.ts";
+import { anySelects } from "../../model/permissions/namespace-pattern.ts";
 
 /** Maximum number of ring buffers. Each takes up to 2.8 KiB. */
 export const ringsMax = 4_000;
@@ -108,8 +109,7 @@ export class UsageRings {
   read(until: number, { namespaces, name, steps, containersMax }: PastUsageRequest): Omit<OwnPast, "ageMs"> {
     const from = until - Math.min(steps, pastSteps) + 1;
     const matches = (containerKey: ContainerKey): boolean =>
-      (name === undefined || containerKey.name === name) &&
-      namespaces?.includes(containerKey.namespace) !== false;
+      (name === undefined || containerKey.name === name) && anySelects(namespaces, containerKey.namespace);
     const matching = [...this.#rings.values()].filter(
       ({ place: containerKey, ring }) => ring.last >= from && matches(containerKey),
     );

@@ -255,6 +255,12 @@ export class Namespaces implements NamespacesApi {
     return problem;
   }
 
+  /** Resolves once the directory lists a namespace that this node knows. `admit` does not wait for that. */
+  async confirm(namespace: string): Promise<void> {
+    const entry = this.#known.get(namespace);
+    if (entry !== undefined) await this.#publish(entry);
+  }
+
   /** Marks or frees namespaces. Skips each entry that has changed since the caller got it from `existing`. */
   async setStage(entries: readonly NamespaceEntry[], stage: "unused" | "freed"): Promise<void> {
     const unchanged = entries.filter((entry) => this.#known.get(entry.name) === entry);

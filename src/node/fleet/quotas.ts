@@ -4,11 +4,12 @@
  */
 import type { QuotaEntry } from "../../core/directory/kinds/quotas.ts";
 import type { StorageQuotaEntry } from "../../core/directory/kinds/storage-quotas.ts";
-import { evictionSince } from "../../model/fleet/protocol.ts";
+import { behindProblem, evictionSince, namespacePatternsSince } from "../../model/fleet/protocol.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import {
-  isBounding,
+  hasLimits,
+  quotaCovering,
   isEmptyQuota,
   isSameQuota,
   quotaNamesMax,
@@ -21,6 +22,9 @@ import type { Namespaces } from "./namespaces.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { WaitingClient } from "../../api/writes.ts";
 import { checkClient } from "../peers/deadlines.ts";
+import { isPattern, overlaps, selects } from "../../model/permissions/namespace-pattern.ts";
+import { shortList } from "../../model/short-list.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 
 export interface QuotasPorts extends FleetRecordPorts {
   readonly namespaces: Pick<Namespaces, "admit">;
@@ -70,31 +74,31 @@ export class Quotas {
     this.#storage.close();
   }
 
-  /**
-   * Returns the namespace's quota, or undefined if it sets no limits. The read is local, except on a node
-   * that has just started.
-   */
-  async of(namespace: string): Promise<Quota | undefined> {
+  /** Returns the quota that applies to the namespace. The read is local, except on a node that has just started. */
+  async covering(namespace: string): Promise<NamedQuota | undefined> {
     if (!this.#record.hasCaughtUp) await this.#record.read();
     if (!this.#storage.hasCaughtUp && this.#record.entries.length > 0) await this.#storage.read();
-    const quota = this.#quotaOf(namespace);
-    return isBounding(quota) || quota.storageBytes !== undefined ? quota : undefined;
+    const matching = this.#current((name) => selects(name, namespace));
+    return quotaCovering(
+      Array.from(matching, ([name, quota]) => ({ name, quota })),
+      namespace,
+    );
   }
 
-  /** Returns the wildcard host names that users with the `editor` role may add in the namespace. */
-  async wildcards(namespace: string): Promise<readonly string[]> {
-    if (!this.#record.hasCaughtUp) await this.#record.read();
-    return this.#record.get(namespace)?.quota.wildcards ?? [];
+  /** Like `covering`, but returns undefined if the quota sets no limits. */
+  async of(namespace: string): Promise<Quota | undefined> {
+    const { quota = {} } = (await this.covering(namespace)) ?? {};
+    return hasLimits(quota) ? quota : undefined;
   }
 
-  /** Returns all quotas by namespace, after synchronizing with the directory nodes. */
+  /** Returns all quotas by namespace or pattern, after synchronizing with the directory nodes. */
   async all(): Promise<ReadonlyMap<string, Quota>> {
     await this.#record.read();
     if (this.#record.entries.length > 0) await this.#storage.read();
     return this.#current();
   }
 
-  /** Replaces the namespace's quota. An empty quota removes it. */
+  /** Replaces the quota of a namespace or a pattern. An empty quota removes it. */
   async set(
     name: string,
     quota: Quota,
@@ -110,7 +114,9 @@ export class Quotas {
     // A repeated removal is sent again, so that its response names the nodes that still lack it.
     if (isNew && isEmptyQuota(quota) && record.get(name) === undefined)
       return ok({ changed: false, unreachable: [] });
-    const objection = isNew && !isEmptyQuota(quota) ? await this.#admit(name) : undefined;
+    const objection = isEmptyQuota(quota)
+      ? undefined
+      : (this.#overlapProblem(name) ?? (isNew ? await this.#admit(name) : undefined));
     if (objection !== undefined) return refused(objection);
     const atMs = isEmptyQuota(quota) ? this.#removalCounter(name) : this.#nextCounter();
     const confirmations = await this.#broadcast([{ name, quota }], atMs);
@@ -132,7 +138,7 @@ export class Quotas {
     const atMs = this.#nextCounter();
     const unknown = saved.filter(({ name }) => this.#record.get(name) === undefined);
     for (const { name } of unknown)
-      if (!createdNamespaces.has(name)) await this.#ports.namespaces.admit(name);
+      if (!createdNamespaces.has(name) && !isPattern(name)) await this.#ports.namespaces.admit(name);
     await this.#broadcast(unknown, atMs);
   }
 
@@ -154,9 +160,12 @@ export class Quotas {
     return Math.max(own, ...records.map(({ horizon }) => horizon + 1));
   }
 
-  #current(): ReadonlyMap<string, Quota> {
-    const names = [...this.#record.entries, ...this.#storage.entries].map(({ name }) => name).sort();
-    const all = names.map((name) => [name, this.#quotaOf(name)] as const);
+  #current(isWanted = (_name: string): boolean => true): ReadonlyMap<string, Quota> {
+    const names = [...this.#record.entries, ...this.#storage.entries].map(({ name }) => name);
+    const all = names
+      .filter(isWanted)
+      .sort()
+      .map((name) => [name, this.#quotaOf(name)] as const);
     return new Map(all.filter(([, quota]) => !isEmptyQuota(quota)));
   }
 
@@ -179,7 +188,17 @@ export class Quotas {
     return { ...result, unreachable: [...new Set([...result.unreachable, ...missed])].toSorted() };
   }
 
-  /** Registers the namespace as closed if it has no deployment yet. */
+  #overlapProblem(name: string): Problem | undefined {
+    const others = [...this.#current((other) => other !== name && overlaps(other, name)).keys()];
+    if (others[0] === undefined) return undefined;
+    return {
+      code: "conflict",
+      message: `cannot set the quota of ${name}: it overlaps the quota of ${shortList(others, 3)}, and a namespace can have only one quota`,
+      ...advise`change that quota instead, or first remove it: ${{ kind: "show-quota", namespace: others[0] }} --none`,
+    };
+  }
+
+  /** Checks that a new quota is possible. Registers a namespace as closed if it has no deployment yet. */
   async #admit(name: string): Promise<Problem | undefined> {
     const { discovery, namespaces } = this.#ports;
     const problem = (counted: string, next: string): Problem => ({
@@ -196,6 +215,8 @@ export class Quotas {
     const behind = discovery.behind(evictionSince);
     if (behind.length > 0 && entries.length >= quotaNamesMax && this.#record.get(name) === undefined)
       return problem("have ever had a quota", `upgrade ${behind.join(", ")}, or use one of those namespaces`);
-    return namespaces.admit(name);
+    if (!isPattern(name)) return namespaces.admit(name);
+    const older = discovery.behind(namespacePatternsSince);
+    return older.length > 0 ? behindProblem(older) : undefined;
   }
 }

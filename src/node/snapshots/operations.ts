@@ -16,6 +16,7 @@ import type { Logger } from "../../ports/logger.ts";
 import type { SnapshotStore } from "../../ports/snapshot-store.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 import type { Work } from "./steps.ts";
+import { selects } from "../../model/permissions/namespace-pattern.ts";
 
 export interface OperationsPorts {
   readonly snapshots: SnapshotStore;
@@ -116,8 +117,8 @@ export class Operations {
   }
 
   /** Returns the active operations' shares of the storage quota, by ID. */
-  quotaBytes(namespace: string): Map<string, number> {
-    const own = this.#active().filter(({ view }) => view.namespace === namespace);
+  quotaBytes(selector: string): Map<string, number> {
+    const own = this.#active().filter(({ view }) => selects(selector, view.namespace));
     return new Map(own.map(({ plan, view }) => [view.id, plan.quota.bytes ?? view.copiedBytes]));
   }
 

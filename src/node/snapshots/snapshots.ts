@@ -25,6 +25,7 @@ import { Transfers } from "./transfers.ts";
 import { SnapshotMounter } from "./mounter.ts";
 import { Restores, type RestoresPorts } from "./restore/restores.ts";
 import type { Deadline } from "../peers/deadlines.ts";
+import { selects } from "../../model/permissions/namespace-pattern.ts";
 
 export type SnapshotsPorts = SnapshotRequestsPorts &
   OperationsPorts &
@@ -86,11 +87,11 @@ export class Snapshots {
     return this.#imports.dataOf(id);
   }
 
-  /** Returns the space that the namespace's snapshots and operations on this node count towards its quota. */
-  async bytesOf(namespace: string): Promise<number> {
-    const sizes = this.#operations.quotaBytes(namespace);
+  /** Returns the space that this node's snapshots and operations count towards the quota of a namespace or a pattern. */
+  async bytesOf(selector: string): Promise<number> {
+    const sizes = this.#operations.quotaBytes(selector);
     for (const { id, of, bytes } of await this.#ports.snapshots.list())
-      if (of.namespace === namespace) sizes.set(id, bytes);
+      if (selects(selector, of.namespace)) sizes.set(id, bytes);
     return sizes.values().reduce((sum, bytes) => sum + bytes, 0);
   }
 

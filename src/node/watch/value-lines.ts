@@ -14,6 +14,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { StoreRoute } from "../stores/store-route.ts";
 import { Poller } from "./poller.ts";
+import { anySelects, exactNamespaces } from "../../model/permissions/namespace-pattern.ts";
 
 export interface ValueLinesPorts {
   readonly clock: Clock;
@@ -70,7 +71,7 @@ export class ValueLines {
       signal,
     }: Pick<ValueReader, "namespaces"> & { readonly have: Versions; readonly signal: AbortSignal },
   ): AsyncGenerator<readonly WatchLine[]> {
-    const feed = new ValueFeed(have, (namespace) => namespaces?.includes(namespace) ?? true);
+    const feed = new ValueFeed(have, (namespace) => anySelects(namespaces, namespace));
     const reader: ValueReader = { namespaces, feed, states: undefined, wake: () => {} };
     const leave = (): void => {
       this.#readers.delete(reader);
@@ -93,7 +94,9 @@ export class ValueLines {
   async #poll(): Promise<void> {
     const readers = [...this.#readers];
     const scopes = new Set(
-      readers.flatMap(({ namespaces }): readonly (string | undefined)[] => namespaces ?? [undefined]),
+      readers.flatMap(
+        ({ namespaces }): readonly (string | undefined)[] => exactNamespaces(namespaces) ?? [undefined],
+      ),
     );
     const queriedScopes = scopes.has(undefined) ? [undefined] : [...scopes];
     const listed = (await Promise.all(queriedScopes.map((one) => this.#ports.stores.records(one)))).flat();
@@ -106,8 +109,7 @@ export class ValueLines {
     );
     this.#seen = new Map(states);
     for (const reader of readers) {
-      const sees = (name: string): boolean =>
-        reader.namespaces?.some((one) => name.startsWith(`${one}/`)) ?? true;
+      const sees = (name: string): boolean => anySelects(reader.namespaces, name.split("/")[0] ?? "");
       reader.states = new Map(states.filter(([name]) => sees(name)));
       reader.wake();
     }

@@ -14,6 +14,7 @@ import { WatchDriver, type WatchDriverPorts } from "./watch-driver.ts";
 import { StatusPublisher, type StatusPublisherPorts } from "./status-publisher.ts";
 import { ValueLines, type ValueLinesPorts } from "./value-lines.ts";
 import { DocumentNames } from "./document-names.ts";
+import { anySelects, exactNamespaces } from "../../model/permissions/namespace-pattern.ts";
 
 export const readersMax = 100;
 
@@ -54,8 +55,8 @@ export class WatchService implements WatchApi {
         next: "watch on another node, or close a watch stream on this node",
       });
     const namespaces =
-      namespace === undefined ? within : [namespace].filter((one) => within?.includes(one) ?? true);
-    const scope = this.#ports.discovery.isPartial ? namespaces : undefined;
+      namespace === undefined ? within : [namespace].filter((one) => anySelects(within, one));
+    const scope = this.#ports.discovery.isPartial ? exactNamespaces(namespaces) : undefined;
     const key = scope?.join();
     const shared = this.#drivers.get(key);
     const driver =

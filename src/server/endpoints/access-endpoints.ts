@@ -4,7 +4,7 @@ import { roles } from "../../model/permissions/caller.ts";
 import { tokenTtlMsMax, tokenTtlMsMin } from "../../model/permissions/token.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { choice, expected } from "../../manifest/schemas/text-schemas.ts";
-import { nameSchema } from "../requests/request-schemas.ts";
+import { selectorSchema } from "../requests/request-schemas.ts";
 import { text, integerInRange } from "../requests/body-values.ts";
 import { body, endpoint, json, noInput, query } from "../http/endpoint.ts";
 import { valueOf } from "../http/requests.ts";
@@ -29,7 +29,7 @@ export const accessEndpoints = [
       closedObject({
         name: text,
         role: choice(roles),
-        namespaces: v.exactOptional(v.array(nameSchema, expected('a list such as ["shop"]'))),
+        namespaces: v.exactOptional(v.array(selectorSchema, expected('a list such as ["shop", "pr-*"]'))),
         token: v.exactOptional(v.boolean(expected("true or false"))),
         ttlMs: v.exactOptional(integerInRange(tokenTtlMsMin, tokenTtlMsMax)),
       }),

@@ -5,7 +5,7 @@
 import { hasNamespace, type Caller } from "../../model/permissions/caller.ts";
 import { canonicalReference } from "../../model/images/image-name.ts";
 import type { MetricFamily, MetricLabels } from "../../model/usage/metric.ts";
-import type { NetworkView } from "../../model/network/network-views.ts";
+import type { NamespaceView, NetworkView } from "../../model/network/network-views.ts";
 import { imagesOf } from "../../model/deployment/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { namespaceOf } from "../../model/ingress/owners.ts";
@@ -13,12 +13,38 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import { constraintParts } from "../../model/scheduling/constraints.ts";
 import type { PlacementView, ReplicaNeeds } from "../../model/scheduling/node-placement.ts";
 import { otherDeployment } from "../../model/permissions/redaction.ts";
+import { exactNamespaces, isPattern, overlaps } from "../../model/permissions/namespace-pattern.ts";
+import { sumOf } from "../../model/quota/quota.ts";
 
 export function inCallerNamespaces<T extends { readonly namespace: string }>(
   caller: Caller,
   all: readonly T[],
 ): readonly T[] {
   return all.filter(({ namespace }) => hasNamespace(caller, namespace));
+}
+
+/** Lists one namespace, or all of the caller's. `list` gets undefined for all namespaces of the fleet. */
+export async function listForCaller<T extends { readonly namespace: string }>(
+  caller: Caller,
+  namespace: string | undefined,
+  list: (namespace: string | undefined) => Promise<readonly T[]>,
+): Promise<readonly T[]> {
+  const wanted = namespace === undefined ? exactNamespaces(caller.namespaces)?.toSorted() : [namespace];
+  return inCallerNamespaces(caller, (await Promise.all((wanted ?? [undefined]).map(list))).flat());
+}
+
+/** The quota of a pattern stays if it limits the caller. The usage of other namespaces becomes one entry. */
+export function filterNamespaces(caller: Caller, all: readonly NamespaceView[]): readonly NamespaceView[] {
+  return all
+    .filter(({ name }) => caller.namespaces?.some((one) => overlaps(one, name)) ?? true)
+    .map((view) => {
+      if (!isPattern(view.name) || view.use === undefined) return view;
+      const { shown = [], hidden } = Object.groupBy(view.use.deployments, ({ name }) =>
+        hasNamespace(caller, namespaceOf(name)) ? "shown" : "hidden",
+      );
+      const others = hidden === undefined ? [] : [{ ...sumOf(hidden), name: "(other namespaces)" }];
+      return { ...view, use: { ...view.use, deployments: [...shown, ...others] } };
+    });
 }
 
 export function filterNetwork(caller: Caller, view: NetworkView): NetworkView {

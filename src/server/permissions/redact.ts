@@ -8,6 +8,7 @@ import { hasNamespace, hasRoleIn, hasRole, type Caller } from "../../model/permi
 import { withheld, withheldHashes, withheldSpec } from "../../model/permissions/redaction.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { isMap } from "../../model/is-map.ts";
+import { redactQuotaUsers } from "../../format/quota.ts";
 
 /** Fields that may hold a password or the names of a volume's files, wherever they occur. */
 const privateFields = ["command", "entrypoint", "args", "env", "headers", "content", "differingFiles"];
@@ -80,10 +81,8 @@ function withheldValue(field: string, value: unknown): unknown {
 function redactedText({ caller, seesPasswords }: Reader, text: string): string {
   // Fast path: most strings are IDs and names, and every text that needs redaction contains a space.
   if (!text.includes(" ")) return text;
-  return redactCauses(text, {
-    seesOutput: seesPasswords,
-    seesNamespace: (namespace) => hasNamespace(caller, namespace),
-  });
+  const seesNamespace = (namespace: string): boolean => hasNamespace(caller, namespace);
+  return redactCauses(redactQuotaUsers(text, seesNamespace), { seesOutput: seesPasswords, seesNamespace });
 }
 
 /** Returns the namespace that a view, an event or a watch line belongs to. */

@@ -39,7 +39,9 @@ import {
   isImageOf,
   inCallerNamespaces,
   filterMetrics,
+  filterNamespaces,
   filterNetwork,
+  listForCaller,
   filterPlacement,
 } from "./namespace-filters.ts";
 import { snapshotsFor } from "./snapshots.ts";
@@ -87,11 +89,14 @@ export function apiFor(api: NodeApi, caller: Caller): NodeApi {
       set: refuse,
     },
     quotas: {
-      namespaces: async () =>
-        (await api.quotas.namespaces()).filter(({ name }) => hasNamespace(caller, name)),
+      namespaces: async () => filterNamespaces(caller, await api.quotas.namespaces()),
       of: refuse,
-      wildcards: refuse,
-      plan: (namespace, intent) => withCallerErrors(caller, api.quotas.plan(namespace, intent)),
+      covering: refuse,
+      plan(namespace, intent) {
+        for (const name of [...intent.declared.map((one) => one.name), ...intent.deleted])
+          if (name.includes("/")) requirePermission(caller, "look", namespaceOf(name));
+        return withCallerErrors(caller, api.quotas.plan(namespace, intent));
+      },
       set: refuse,
     },
     configs: configsFor(api.configs, caller),
@@ -224,9 +229,8 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
     },
     async list(namespace, options) {
       requirePermission(caller, "look", namespace);
-      const pending = namespace === undefined ? (caller.namespaces?.toSorted() ?? [undefined]) : [namespace];
-      const views = await Promise.all(pending.map((one) => api.list(one, options)));
-      return views.flat().filter((view) => !isSelfOnly(caller) || isOwn(caller, view));
+      const views = await listForCaller(caller, namespace, (one) => api.list(one, options));
+      return views.filter((view) => !isSelfOnly(caller) || isOwn(caller, view));
     },
     find: (key) => withCallerErrors(caller, api.find(key)),
     inspect: (key) => withCallerErrors(caller, api.inspect(key)),
@@ -370,8 +374,7 @@ function documentsFor({ documents: api, deployments }: NodeApi, caller: Caller):
   return {
     async list(namespace, options) {
       requirePermission(caller, "look", namespace);
-      const wanted = namespace === undefined ? (caller.namespaces?.toSorted() ?? [undefined]) : [namespace];
-      return (await Promise.all(wanted.map((one) => api.list(one, options)))).flat();
+      return listForCaller(caller, namespace, (one) => api.list(one, options));
     },
     async get(key, options) {
       const found = await api.get(key, options);
@@ -414,7 +417,7 @@ function imagesFor(api: NodeApi["images"], deployments: DeploymentsApi, caller: 
   };
   /** Hides an image that only other namespaces could pull, and the names of those namespaces. */
   const visible = <One extends Image>(image: One): readonly One[] => {
-    const namespaces = image.namespaces?.filter((one) => caller.namespaces?.includes(one) ?? true);
+    const namespaces = image.namespaces?.filter((one) => hasNamespace(caller, one));
     return namespaces?.length === 0 ? [] : [{ ...image, ...(namespaces && { namespaces }) }];
   };
   return {

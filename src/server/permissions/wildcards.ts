@@ -6,6 +6,7 @@ import { wildcardsOf } from "../../model/ingress/claims.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { NodeApi } from "../../node/node-api.ts";
+import { quoteSelector } from "../../model/permissions/namespace-pattern.ts";
 
 /**
  * Throws `forbidden` if the spec adds a wildcard host that is not listed in the namespace's quota. Wildcards
@@ -17,7 +18,8 @@ export async function refuseNewWildcards(
 ): Promise<void> {
   const wanted = wildcardsOf(spec);
   if (wanted.length === 0) return;
-  const listed = await quotas.wildcards(spec.namespace);
+  const { name = spec.namespace, quota } = (await quotas.covering(spec.namespace)) ?? {};
+  const listed = quota?.wildcards ?? [];
   if (wanted.every((host) => listed.includes(host))) return;
   const current = await deployments.inspect(spec);
   if (!current.ok && current.error.code !== "not-found") throw new ProblemError(current.error);
@@ -27,6 +29,6 @@ export async function refuseNewWildcards(
   throw new ProblemError({
     code: "forbidden",
     message: `${deploymentName(spec)} uses the wildcard host ${added.join(", ")}, which an operator must allow first`,
-    next: `use exact host names instead of the wildcard, or ask an operator to run: muster namespace quota ${spec.namespace} --wildcards '${[...listed, ...added].join(",")}'`,
+    next: `use exact host names instead of the wildcard, or ask an operator to run: muster namespace quota ${quoteSelector(name)} --wildcards '${[...listed, ...added].join(",")}'`,
   });
 }

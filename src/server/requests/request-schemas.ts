@@ -17,11 +17,21 @@ import { isFreeLabel, labelValuePattern, taintPattern } from "../../manifest/val
 import { flag, text, texts, integerInRange } from "./body-values.ts";
 import { protocols } from "../../model/network/protocol.ts";
 import { promiseIdSchema } from "../../wire/schemas/scalars.ts";
+import { isPattern, patternSyntax } from "../../model/permissions/namespace-pattern.ts";
 
 /** Maximum body size, in bytes. */
 export const bodyBytesMax = 2 * specBytesMax;
 
 export const nameSchema = v.pipe(v.string(expected("a name")), v.regex(namePattern, expected("a DNS label")));
+
+/** A namespace, or a pattern of namespaces. */
+export const selectorSchema = v.pipe(
+  v.string(expected("a name")),
+  v.regex(
+    new RegExp(`${namePattern.source}|${patternSyntax.source}`),
+    expected("a DNS label, or a prefix followed by *"),
+  ),
+);
 
 export const scaleSchema = closedObject({ replicas: integerInRange(0, replicasMax) });
 export const recoverySchema = closedObject({ mayRunTwice: v.optional(flag, false) });
@@ -133,11 +143,12 @@ export const labelsAndTaintsBody = closedObject({
 export const amount = integerInRange(0, Number.MAX_SAFE_INTEGER);
 const quotaSchema = closedObject(quotaFieldsOf(amount));
 export const namespaceSchema = v.pipe(
-  closedObject({ name: nameSchema, isOpen: v.exactOptional(flag), quota: v.exactOptional(quotaSchema) }),
+  closedObject({ name: selectorSchema, isOpen: v.exactOptional(flag), quota: v.exactOptional(quotaSchema) }),
   v.check(
     ({ isOpen, quota }) => (isOpen === undefined) !== (quota === undefined),
     "expected either isOpen or quota",
   ),
+  v.check(({ name, isOpen }) => isOpen === undefined || !isPattern(name), "a pattern can only have a quota"),
 );
 /** The DNS name to resolve, and the namespace from which it is resolved. */
 export const nameQuery = closedObject({

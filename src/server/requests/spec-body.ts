@@ -201,9 +201,17 @@ export const storedSpecSchema = v.pipe(
 /** A spec that is being applied. Unlike a spec in a backup, it must suit its runtime. */
 export const specSchema = v.pipe(storedSpecSchema, runtimeCheck());
 
+/** `NAMESPACE/NAME` is for a deployment of another namespace that shares the quota. */
+const plannedNameSchema = v.pipe(
+  v.string(expected("a name")),
+  v.check(
+    (name) => name.split("/").every((part, at) => at < 2 && v.is(nameSchema, part)),
+    expected("a DNS label, or NAMESPACE/NAME"),
+  ),
+);
 const demandSchema = v.pipe(
   closedObject({
-    name: nameSchema,
+    name: plannedNameSchema,
     replicas: integerInRange(0, replicasMax),
     limits: closedObject(limitFieldsOf(amount)),
     place: v.exactOptional(placeSchema),
@@ -216,5 +224,5 @@ const demandSchema = v.pipe(
 );
 export const intentSchema: Checked<Intent> = closedObject({
   declared: v.array(demandSchema, expected("a list of deployments")),
-  deleted: v.optional(v.array(nameSchema, expected("a list of names")), []),
+  deleted: v.optional(v.array(plannedNameSchema, expected("a list of names")), []),
 });

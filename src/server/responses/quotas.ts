@@ -41,4 +41,7 @@ export const quotaAndUse = {
 export const quotaOrderSchema: Checked<QuotaOrder> = v.strictObject({
   first: names("Deployments to apply first, because they free quota."),
   afterDeletions: names("Deployments to apply last, because they need the quota that deletions free."),
+  sharedQuota: v.exactOptional(
+    v.pipe(v.string(), v.description("The pattern whose quota the namespace shares.")),
+  ),
 });

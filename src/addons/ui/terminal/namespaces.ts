@@ -2,6 +2,7 @@
 import { byName } from "../state/deployment-row.ts";
 import { dim, span, widthOf, type Line } from "./line.ts";
 import type { State, Stepped, NamespacePrompt } from "./state.ts";
+import { exactNamespaces } from "../../../model/permissions/namespace-pattern.ts";
 
 /** The choice of all namespaces. No namespace can have parentheses in its name. */
 const all = "(all)";
@@ -10,7 +11,9 @@ const all = "(all)";
 export function openNamespacePrompt(state: State): Stepped {
   const { self, namespace, viewModel } = state.fleet;
   const seesAll = namespace === undefined && viewModel.isSynced;
-  const names = self.namespaces ?? (seesAll ? viewModel.rows.map(({ key }) => key.namespace) : undefined);
+  const names =
+    exactNamespaces(self.namespaces) ??
+    (seesAll ? viewModel.rows.map(({ key }) => key.namespace) : undefined);
   const next: State = { ...state, prompt: { kind: "namespace", text: "", names, at: 0 } };
   return names === undefined ? { state: next, effect: { kind: "list-namespaces" } } : { state: next };
 }
@@ -61,9 +64,9 @@ export function namespacePromptLines(
   );
   const shown = widthOf(choices.slice(0, prompt.at + 1)) < columns ? choices : choices.slice(prompt.at);
   const noMatch =
-    self.namespaces === undefined
+    exactNamespaces(self.namespaces) === undefined
       ? "No namespace with deployments matches."
-      : `${self.caller} has access only to ${self.namespaces.join(", ")}.`;
+      : `${self.caller} has access only to ${self.namespaces?.join(", ")}.`;
   const hint =
     prompt.names === undefined
       ? "Loading…"

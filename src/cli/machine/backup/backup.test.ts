@@ -173,8 +173,10 @@ test("the backup contains the quotas, and omits the field if there are none", as
   await backup(file);
   expect(readFileSync(file, "utf8")).not.toContain('"quotas"');
   await node.muster("namespace quota shop --cpu 4 --storage 1G");
+  await node.muster("namespace quota pr-* --replicas 2");
   await backup(`${file} --force`);
   expect(readBackup(readFileSync(file), file, undefined).quotas).toEqual([
+    { name: "pr-*", quota: { replicas: 2 } },
     { name: "shop", quota: { cpuMillis: 4_000, storageBytes: 1e9 } },
   ]);
 });

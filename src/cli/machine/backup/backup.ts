@@ -224,7 +224,7 @@ async function collectSpecs(client: MusterClient, isPartial: boolean): Promise<B
   const missing = living.filter((view) => !isKnown(view));
   if (!isPartial && stale.length + missing.length > 0)
     throw new ProblemError(noLeaderProblem([...stale, ...missing]));
-  const namespaces = await client.namespaces();
+  const namespaces = await client.namespacesAndPatterns();
   const closed = new Set(namespaces.filter(({ isOpen }) => !isOpen).map(({ name }) => name));
   const quotas = namespaces.flatMap(({ name, quota }) => (quota === undefined ? [] : [{ name, quota }]));
   const known = living.filter(isKnown);

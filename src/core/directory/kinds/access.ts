@@ -16,6 +16,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { accountSchema, grantFieldsSchema } from "../../../wire/schemas/access.ts";
 import { countSchema, nameSchema } from "../../../wire/schemas/scalars.ts";
 import { compareText, type Kind } from "./kind.ts";
+import { intersectSelectors } from "../../../model/permissions/namespace-pattern.ts";
 
 export type Given = Omit<Grant, "name">;
 
@@ -149,7 +150,7 @@ export function grantOf({ name, changes }: AccessEntry): Grant | undefined {
 
 function intersectGrants(a: Given, b: Given): Given {
   const { role, sinceMs, by } = roles.indexOf(a.role) <= roles.indexOf(b.role) ? a : b;
-  const namespaces = a.namespaces?.filter((one) => b.namespaces?.includes(one) ?? true) ?? b.namespaces;
+  const namespaces = intersectSelectors(a.namespaces, b.namespaces);
   const { token } = (a.token?.expiresMs ?? Infinity) <= (b.token?.expiresMs ?? Infinity) ? a : b;
   return { role, ...omitUndefined({ namespaces }), sinceMs, by, ...(token && { token }) };
 }

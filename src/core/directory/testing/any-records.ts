@@ -95,7 +95,10 @@ const anyEntry: { readonly [K in RecordKind]: (key: string) => fc.Arbitrary<Entr
 function anyChanges(writers: readonly string[]): fc.Arbitrary<Entries["access"]["changes"]> {
   const given = fc.record(
     {
-      ...{ role: fc.constantFrom(...roles), namespaces: fc.subarray(["blog", "shop"], { minLength: 1 }) },
+      ...{
+        role: fc.constantFrom(...roles),
+        namespaces: fc.subarray(["blog", "pr-*", "pr-1", "pr-1*", "shop"], { minLength: 1 }),
+      },
       ...{ sinceMs: small, by: name },
       token: fc.record(
         { sha256: fc.constantFrom("a".repeat(64), "b".repeat(64)), expiresMs: small },

@@ -14,7 +14,7 @@ import {
   type Mark,
 } from "../../../core/directory/kinds/access.ts";
 import { nextHorizon, replacementsFor, withinHorizon } from "../../../core/directory/kinds/access-horizon.ts";
-import { accessHorizonSince } from "../../../model/fleet/protocol.ts";
+import { accessHorizonSince, behindProblem, namespacePatternsSince } from "../../../model/fleet/protocol.ts";
 import {
   accessNamesMax,
   accountNameError,
@@ -37,6 +37,7 @@ import { caughtUpWithinMs, FleetRecord, type FleetRecordPorts } from "../directo
 import { Lifetimes } from "./lifetimes.ts";
 import type { WaitingClient } from "../../../api/writes.ts";
 import { checkClient } from "../../peers/deadlines.ts";
+import { anySelects, isPattern, normalizeSelectors } from "../../../model/permissions/namespace-pattern.ts";
 
 /** Maximum delay before token expiry is rechecked, because the wall clock may be adjusted in the meantime. */
 const expiryRecheckMs = 60_000;
@@ -100,7 +101,7 @@ export class Access implements AccessApi {
   hasEditor(namespace?: string): boolean {
     return this.#grants.some(
       ({ role, namespaces }) =>
-        role === "editor" && (namespace === undefined || (namespaces?.includes(namespace) ?? true)),
+        role === "editor" && (namespace === undefined || anySelects(namespaces, namespace)),
     );
   }
 
@@ -144,11 +145,13 @@ export class Access implements AccessApi {
     options: { readonly by: string } & WaitingClient,
   ): Promise<Outcome<AccessChange, Problem>> {
     const { name, role } = given;
-    const namespaces = given.namespaces && [...new Set(given.namespaces)].toSorted();
+    const namespaces = given.namespaces && normalizeSelectors(given.namespaces);
     const right = { role, ...omitUndefined({ namespaces }) };
     const wanted = { name, ...right };
     const fault = nameProblem(name) ?? permissionProblem(wanted) ?? this.#record.unsettled();
     if (fault !== undefined) return refused(fault);
+    const behind = namespaces?.some(isPattern) ? this.#ports.discovery.behind(namespacePatternsSince) : [];
+    if (behind.length > 0) return refused(behindProblem(behind));
     await this.#record.read();
     await this.#compact();
     await checkClient(options);

@@ -26,7 +26,7 @@ import { TakenPorts, type TakenPortsPorts } from "./taken-ports.ts";
 import { allPortsOf } from "../../../model/network/published-aliases.ts";
 
 export interface AdmissionPorts extends TakenPortsPorts {
-  readonly quotas: Pick<Quotas, "of">;
+  readonly quotas: Pick<Quotas, "of" | "covering">;
 }
 
 /**

@@ -98,6 +98,7 @@ interface OwnPorts
     BootstrapPorts,
     Omit<TagsPorts, "deploymentsIn">,
     Pick<StorageSurveyPorts, "disks" | "snapshotBytesOf"> {
+  readonly namespaces: BootstrapPorts["namespaces"] & StorageSurveyPorts["namespaces"];
   readonly csiVolumes: { readonly requests: CsiVolumesApi };
   /** Embeds the current content of the configs and secrets that the spec refers to. */
   readonly withInitialConfigs: (

@@ -20,6 +20,9 @@ import { isDeployment } from "../../../model/deployment/workload.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import { UseCount } from "./use-count.ts";
 import type { FoundStorage } from "./storage-survey.ts";
+import { selects } from "../../../model/permissions/namespace-pattern.ts";
+import { inBatches } from "../../fleet/directory/forwarder.ts";
+import { nameIn, namespacesIn, reservationsIn, type Scope, type ScopePorts } from "./scope.ts";
 
 export interface NamespaceUsePorts extends LookUpPorts {
   readonly cohortMembers: LookUpPorts["cohortMembers"] & Pick<CohortMembers, "allCreated">;
@@ -90,20 +93,31 @@ export function demandIn({ fleet, discovery }: NamespaceUsePorts, demand: Demand
 
 /** The survey for `storage` must come first, so that a concurrent request is either pending there or declared here. */
 export async function namespaceUse(
-  ports: NamespaceUsePorts,
-  namespace: string,
+  ports: NamespaceUsePorts & ScopePorts,
+  scope: Scope,
   storage: FoundStorage | undefined,
 ): Promise<UseCount> {
-  const index = indexRefOf(namespace);
-  const { entries, ...read } = await ports.directory.get(index);
-  const ids = new Set(entries.filter((entry) => entry.isPresent).map(({ id }) => id));
+  const { names, unreachable: unlisted } = await namespacesIn(ports, scope);
+  const unreachable = new Set(unlisted);
+  const namespaceById = new Map<DeploymentId, string>();
+  await inBatches(ports.discovery, names, async (namespace) => {
+    const index = indexRefOf(namespace);
+    const { entries, ...read } = await ports.directory.get(index);
+    for (const { id, isPresent } of entries) if (isPresent) namespaceById.set(id, namespace);
+    for (const name of missingDirectoryNodes(ports.discovery, index.key, read)) unreachable.add(name);
+  });
   for (const { record } of await ports.cohortMembers.allCreated())
-    if (record.namespace === namespace && isDeployment(record)) ids.add(record.deployment);
-  const findings = await Promise.all([...ids].map((id) => findDemand(ports, id)));
-  const demands = findings.flatMap((one) => (one.kind === "declared" ? demandIn(ports, one.demand) : []));
-  const unreachable = new Set([
-    ...missingDirectoryNodes(ports.discovery, index.key, read),
-    ...findings.flatMap((one) => (one.kind === "unknown" ? one.unreachable : [])),
-  ]);
-  return new UseCount(demands, [...unreachable].toSorted(), storage);
+    if (selects(scope.selector, record.namespace) && isDeployment(record))
+      namespaceById.set(record.deployment, record.namespace);
+  const demands = await Promise.all(
+    Array.from(namespaceById, async ([id, namespace]): Promise<readonly Demand[]> => {
+      const finding = await findDemand(ports, id);
+      if (finding.kind === "unknown") for (const name of finding.unreachable) unreachable.add(name);
+      if (finding.kind !== "declared") return [];
+      const { name, limits, ...demand } = demandIn(ports, finding.demand);
+      const volumes = reservationsIn(scope, namespace, limits.volumes ?? []);
+      return [{ ...demand, name: nameIn(scope, namespace, name), limits: { ...limits, volumes } }];
+    }),
+  );
+  return new UseCount(demands.flat(), [...unreachable].toSorted(), storage);
 }

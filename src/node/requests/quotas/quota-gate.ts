@@ -1,6 +1,6 @@
 /**
  * Enforcement of namespace quotas on the node that receives the request. Each node serializes the changes
- * that it receives for a namespace. No Raft log spans a namespace, so concurrent requests to different nodes
+ * that it receives under one quota. No Raft log spans a namespace, so concurrent requests to different nodes
  * are checked independently, except for storage (storage-survey.ts).
  */
 import type { DeploymentKey } from "../../../api/deployments.ts";
@@ -10,6 +10,7 @@ import { type Problem, ProblemError } from "../../../model/problems/problem.ts";
 import { overQuotaProblem, unknownUseProblem } from "../../../format/quota.ts";
 import {
   demandOf,
+  hasLimits,
   useOf,
   type Demand,
   type DeploymentUse,
@@ -33,10 +34,12 @@ import { reservesMore } from "../../../model/quota/storage.ts";
 import { UseCount } from "./use-count.ts";
 import { StorageSurvey, type PendingRequest, type StorageSurveyPorts } from "./storage-survey.ts";
 import { nodeNameOf } from "../../cohorts/views/deployment-views.ts";
+import { isPattern } from "../../../model/permissions/namespace-pattern.ts";
+import { type Scope } from "./scope.ts";
 
 export interface QuotaGatePorts extends NamespaceUsePorts {
   readonly directory: NamespaceUsePorts["directory"] & Pick<Directory, "confirm">;
-  readonly quotas: Pick<Quotas, "of">;
+  readonly quotas: Pick<Quotas, "covering">;
   readonly logger: Logger;
 }
 
@@ -46,12 +49,17 @@ export type GatedChange =
   | { readonly kind: "scale"; readonly replicas: number }
   | { readonly kind: "undo"; readonly to?: number };
 
+/** A quota with limits, as it applies to a request. */
+interface Limits extends Scope {
+  readonly quota: Quota;
+}
+
 type Written = Outcome<WriteResponse, Problem>;
 
 export class QuotaGate {
   readonly #ports: QuotaGatePorts & StorageSurveyPorts;
   readonly #survey: StorageSurvey;
-  /** Serializes the changes that increase quota use, per namespace. */
+  /** Serializes the changes that increase quota use, per quota. */
   readonly #growing = new KeyedMutex();
 
   constructor(ports: QuotaGatePorts & StorageSurveyPorts) {
@@ -63,8 +71,9 @@ export class QuotaGate {
   async pass(key: DeploymentKey, change: GatedChange, write: () => Promise<Written>): Promise<Written> {
     const ports = this.#ports;
     const { namespace } = key;
-    const quota = await ports.quotas.of(namespace);
-    if (quota === undefined || (change.kind === "scale" && change.replicas === 0)) return write();
+    const limits = await this.#limitsOf(namespace);
+    if (limits === undefined || (change.kind === "scale" && change.replicas === 0)) return write();
+    const { selector, quota } = limits;
     const finding = await findDemand(ports, deploymentIdOf(namespace, key.name));
     const demand = demandAfter(key, finding, change);
     if (!demand.ok) return demand;
@@ -75,17 +84,17 @@ export class QuotaGate {
     );
     const before = finding.kind === "declared" ? demandIn(ports, finding.demand) : undefined;
     const writeWithin = async (count: UseCount): Promise<Written> => {
-      const problem = problemOf(namespace, quota, count, count.useWith(key.name, wanted));
+      const problem = problemOf(limits, count, count.useWith(key.name, wanted));
       const outcome = problem === undefined ? await write() : refused(problem);
-      if (outcome.ok && before === undefined) await this.#confirmIndexed(key);
+      if (outcome.ok && before === undefined) await this.#confirmIndexed(key, limits);
       return outcome;
     };
     const storage = storageDemandOf(wanted);
     if (quota.storageBytes !== undefined && reservesMore(before && storageDemandOf(before), storage))
-      return this.#withStorage(namespace, { demand: storage }, writeWithin);
+      return this.#withStorage(limits, { demand: storage }, writeWithin);
     if (!grows(quota, before && useOf(before), useOf(wanted)))
       return writeWithin(new UseCount(before ? [before] : [], [], undefined));
-    return this.#growing.run(namespace, async () => writeWithin(await this.#count(namespace, false)));
+    return this.#growing.run(selector, async () => writeWithin(await this.#count(limits, false)));
   }
 
   /**
@@ -97,63 +106,68 @@ export class QuotaGate {
     addedBytes: number | undefined,
     begin: () => Promise<T>,
   ): Promise<T> {
-    const { quotas, view, peers } = this.#ports;
-    const quota = await quotas.of(namespace);
-    if (quota?.storageBytes === undefined) return begin();
+    const { view, peers } = this.#ports;
+    const limits = await this.#limitsOf(namespace);
+    if (limits?.quota.storageBytes === undefined) return begin();
+    const { selector, quota } = limits;
     // A full quota also refuses data that is empty, or whose size is unknown.
     const snapshotBytes = addedBytes || 1;
-    return this.#withStorage(namespace, { snapshotBytes }, (count) => {
+    return this.#withStorage(limits, { snapshotBytes }, (count) => {
       const wanted = [{ ...noUse("this request"), storageBytes: snapshotBytes }];
       // Users need snapshots most while machines are down, so only this node must respond.
       const missing = count.missingFor(quota, wanted).filter((name) => name === nodeNameOf(view, peers.self));
-      if (missing.length > 0) throw new ProblemError(unknownUseProblem(namespace, missing));
+      if (missing.length > 0) throw new ProblemError(unknownUseProblem(selector, missing));
       const breaches = breachesOf(quota, count.held(), wanted);
-      if (breaches.length > 0) throw new ProblemError(overQuotaProblem(namespace, breaches));
+      if (breaches.length > 0) throw new ProblemError(overQuotaProblem(selector, breaches));
       return begin();
     });
   }
 
   /** Rejects with ProblemError if a new snapshot of `bytes`, which already counts, is beyond the quota. */
   async checkExcess(namespace: string, bytes: number): Promise<void> {
-    const quota = await this.#ports.quotas.of(namespace);
-    if (quota?.storageBytes === undefined) return;
-    const found = await this.#survey.find(namespace);
+    const limits = await this.#limitsOf(namespace);
+    if (limits?.quota.storageBytes === undefined) return;
+    const { selector, quota } = limits;
+    const found = await this.#survey.find(limits);
     const others = { ...found, pending: [], snapshotBytes: Math.max(0, found.snapshotBytes - bytes) };
-    const count = await namespaceUse(this.#ports, namespace, others);
+    const count = await namespaceUse(this.#ports, limits, others);
     const breaches = breachesOf(quota, count.held(), [{ ...noUse("this request"), storageBytes: bytes }]);
-    if (breaches.length > 0) throw new ProblemError(overQuotaProblem(namespace, breaches));
+    if (breaches.length > 0) throw new ProblemError(overQuotaProblem(selector, breaches));
   }
 
   /** Returns an order in which `pass` would accept all the changes. Has no side effects. */
   async plan(namespace: string, { declared, deleted }: Intent): Promise<Outcome<QuotaOrder, Problem>> {
-    const quota = await this.#ports.quotas.of(namespace);
-    if (quota === undefined) return ok(anyOrder);
+    const scope = await this.#limitsOf(namespace);
+    if (scope === undefined) return ok(anyOrder);
+    const { selector, quota } = scope;
     const hasVolumes = declared.some(({ limits }) => limits.volumes !== undefined);
-    const count = await this.#count(namespace, quota.storageBytes !== undefined && hasVolumes);
+    const count = await this.#count(scope, quota.storageBytes !== undefined && hasVolumes);
     const wanted = await Promise.all(
       declared.map(async (demand) => count.useWith(demand.name, await withNodeCount(this.#ports, demand))),
     );
     const missing = count.missingFor(quota, wanted);
-    if (missing.length > 0) return refused(unknownUseProblem(namespace, missing));
+    if (missing.length > 0) return refused(unknownUseProblem(selector, missing));
     const order = orderOf(quota, count.held(), { wanted, deleted }, (name) => count.useWith(name));
-    return "breaches" in order ? refused(overQuotaProblem(namespace, order.breaches)) : ok(order);
+    if ("breaches" in order) return refused(overQuotaProblem(selector, order.breaches));
+    return ok(isPattern(selector) ? { ...order, sharedQuota: selector } : order);
   }
 
-  async use(namespace: string, { storageBytes }: Quota): Promise<NamespaceUse> {
-    return (await this.#count(namespace, storageBytes !== undefined)).view();
+  async use(selector: string, { storageBytes }: Quota): Promise<NamespaceUse> {
+    return (await this.#count({ selector, home: selector }, storageBytes !== undefined)).view();
   }
 
-  async #count(namespace: string, withStorage: boolean): Promise<UseCount> {
-    return namespaceUse(this.#ports, namespace, withStorage ? await this.#survey.find(namespace) : undefined);
+  async #limitsOf(namespace: string): Promise<Limits | undefined> {
+    const { name = namespace, quota = {} } = (await this.#ports.quotas.covering(namespace)) ?? {};
+    return hasLimits(quota) ? { selector: name, home: namespace, quota } : undefined;
   }
 
-  #withStorage<T>(
-    namespace: string,
-    request: PendingRequest,
-    work: (count: UseCount) => Promise<T>,
-  ): Promise<T> {
-    return this.#growing.run(namespace, () =>
-      this.#survey.publishing(namespace, request, async () => work(await this.#count(namespace, true))),
+  async #count(scope: Scope, withStorage: boolean): Promise<UseCount> {
+    return namespaceUse(this.#ports, scope, withStorage ? await this.#survey.find(scope) : undefined);
+  }
+
+  #withStorage<T>(scope: Scope, request: PendingRequest, work: (count: UseCount) => Promise<T>): Promise<T> {
+    return this.#growing.run(scope.selector, () =>
+      this.#survey.publishing(scope, request, async () => work(await this.#count(scope, true))),
     );
   }
 
@@ -162,11 +176,12 @@ export class QuotaGate {
    * can be acknowledged before all directory nodes and voters know of the deployment, and the next request
    * may go to a node that does not know of it yet.
    */
-  async #confirmIndexed(key: DeploymentKey): Promise<void> {
-    const { directory, logger } = this.#ports;
+  async #confirmIndexed(key: DeploymentKey, { selector }: Scope): Promise<void> {
+    const { directory, logger, namespaces } = this.#ports;
     try {
       const { record } = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
       if (record !== undefined) await directory.confirm(record);
+      if (isPattern(selector)) await namespaces.confirm(key.namespace);
     } catch (error) {
       logger.warn(
         "failed to add a new deployment to its namespace's index; quota checks may not count it yet",
@@ -179,16 +194,11 @@ export class QuotaGate {
   }
 }
 
-function problemOf(
-  namespace: string,
-  quota: Quota,
-  count: UseCount,
-  wanted: DeploymentUse,
-): Problem | undefined {
+function problemOf({ selector, quota }: Limits, count: UseCount, wanted: DeploymentUse): Problem | undefined {
   const missing = count.missingFor(quota, [wanted]);
-  if (missing.length > 0) return unknownUseProblem(namespace, missing);
+  if (missing.length > 0) return unknownUseProblem(selector, missing);
   const breaches = breachesOf(quota, count.held(), [wanted]);
-  return breaches.length === 0 ? undefined : overQuotaProblem(namespace, breaches);
+  return breaches.length === 0 ? undefined : overQuotaProblem(selector, breaches);
 }
 
 /**

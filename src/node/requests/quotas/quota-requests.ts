@@ -13,9 +13,10 @@ import type { Namespaces } from "../../fleet/namespaces.ts";
 import type { Quotas } from "../../fleet/quotas.ts";
 import type { QuotaGate } from "./quota-gate.ts";
 import type { WaitingClient } from "../../../api/writes.ts";
+import { isPattern, selects } from "../../../model/permissions/namespace-pattern.ts";
 
 export interface QuotaRequestsPorts {
-  readonly quotas: Pick<Quotas, "of" | "wildcards" | "all" | "set" | "restore">;
+  readonly quotas: Pick<Quotas, "of" | "covering" | "all" | "set" | "restore">;
   readonly namespaces: Pick<Namespaces, "list" | "open">;
   readonly gate: Pick<QuotaGate, "use" | "plan">;
 }
@@ -33,7 +34,9 @@ export class QuotaRequests implements QuotasApi {
     const views = new Map(listed.map((view) => [view.name, view]));
     await Promise.all(
       Array.from(byName, async ([name, quota]) => {
-        const view = views.get(name) ?? { name, isOpen: false, deployments: 0 };
+        const matching = isPattern(name) ? listed.filter((one) => selects(name, one.name)) : [];
+        const deployments = matching.reduce((sum, one) => sum + one.deployments, 0);
+        const view = views.get(name) ?? { name, isOpen: false, deployments };
         views.set(name, { ...view, quota, use: await gate.use(name, quota) });
       }),
     );
@@ -44,8 +47,8 @@ export class QuotaRequests implements QuotasApi {
     return this.#ports.quotas.of(namespace);
   }
 
-  wildcards(namespace: string): Promise<readonly string[]> {
-    return this.#ports.quotas.wildcards(namespace);
+  covering(namespace: string): Promise<NamedQuota | undefined> {
+    return this.#ports.quotas.covering(namespace);
   }
 
   async set(name: string, quota: Quota, client?: WaitingClient): Promise<Outcome<NamespaceChange, Problem>> {

@@ -1,0 +1,68 @@
+/** Grants and quotas for a pattern of namespaces, with requests to many nodes, partitions and mixed releases. */
+import { expect, test } from "bun:test";
+import { oldestProtocol } from "../../src/model/fleet/protocol.ts";
+import { caughtUpWithinMs } from "../../src/node/fleet/directory/fleet-record.ts";
+import { agentOf, Previews } from "../network/previews.ts";
+
+const grant = (namespaces: readonly string[]) => ({ name: "ci", role: "editor", namespaces }) as const;
+const byRoot = { by: "root" };
+
+test("patterns are refused until every node supports them", async () => {
+  await using fleet = new Previews(3);
+  const old = fleet.world.node(3);
+  old.protocolVersions = [oldestProtocol - 1, oldestProtocol];
+  await fleet.boot();
+  const { access, quotas } = agentOf(fleet.world.node(1));
+  const refusal = { error: { code: "unsupported", message: expect.stringContaining(old.name) } };
+  expect(await fleet.ask(access.add(grant(["pr-*"]), byRoot))).toMatchObject(refusal);
+  expect(await fleet.ask(quotas.set("pr-*", { replicas: 1 }))).toMatchObject(refusal);
+  await fleet.must(access.add(grant(["pr-1"]), byRoot));
+  await fleet.must(quotas.set("pr-1", { replicas: 1 }));
+});
+
+test("after a partition, grants intersect and the widest quota applies", async () => {
+  await using fleet = new Previews(3);
+  await fleet.boot();
+  const [near, far] = [fleet.world.node(1), fleet.world.node(3)];
+  fleet.setIsolated(far, true);
+  await fleet.must(agentOf(near).access.add(grant(["pr-*", "seed"]), byRoot));
+  await fleet.must(agentOf(far).access.add(grant(["pr-1*", "pr-2", "prod"]), byRoot));
+  await fleet.must(agentOf(near).quotas.set("pr-*", { replicas: 1 }));
+  await fleet.must(agentOf(far).quotas.set("pr-1*", { replicas: 5 }));
+  fleet.setIsolated(far, false);
+  await fleet.world.run(2 * caughtUpWithinMs);
+  for (const node of fleet.world.nodes) {
+    expect(agentOf(node).access.current()).toMatchObject([{ namespaces: ["pr-1*", "pr-2"] }]);
+    expect(await fleet.ask(fleet.declare("pr-10", node, 2))).toMatchObject({ error: { code: "over-quota" } });
+  }
+});
+
+test.each([{}, { viewSize: 16 }])("removed previews are freed, and their quota stays (%j)", async (view) => {
+  await using fleet = new Previews(3, view);
+  await fleet.boot();
+  const { quotas } = agentOf(fleet.world.node(1));
+  await fleet.must(quotas.set("pr-*", { replicas: 1 }));
+  for (const [at, node] of fleet.world.nodes.entries()) {
+    await fleet.must(fleet.declare(`pr-${at}`, node));
+    expect(await fleet.ask(fleet.declare("pr-late"))).toMatchObject({ error: { code: "over-quota" } });
+    await fleet.must(fleet.delete(`pr-${at}`, node));
+  }
+  await fleet.free();
+  expect(fleet.existing()).toEqual([""]);
+  expect(await fleet.ask(quotas.namespaces())).toMatchObject([{ name: "pr-*", use: { replicas: 0 } }]);
+  await fleet.must(fleet.declare("pr-0"));
+  expect(await fleet.ask(fleet.declare("pr-1", fleet.world.node(2)))).toMatchObject({ ok: false });
+});
+
+test("a restored quota of a pattern creates no namespace", async () => {
+  await using fleet = new Previews(1);
+  await fleet.boot();
+  const saved = [{ name: "pr-*", quota: { replicas: 0 } }];
+  await fleet.ask(
+    agentOf(fleet.world.node(1))
+      .quotas.restore(saved, new Set())
+      .then(() => true),
+  );
+  expect(fleet.existing()).toEqual([""]);
+  expect(await fleet.ask(fleet.declare("pr-1"))).toMatchObject({ error: { code: "over-quota" } });
+});
