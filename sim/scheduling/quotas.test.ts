@@ -119,12 +119,16 @@ test.each(sizes)(
     await fleet.world.boot();
     await fleet.ask(fleet.at(1).quotas.set("pr-*", { replicas: 1 }));
     const declare = (node: number, name: string) => fleet.declare(node, "web", 1, { namespace: name });
-    const inTurn = async (): Promise<readonly string[]> => [
-      await declare(count, "pr-0"),
-      ...new Set(await Promise.all(nodes.map((node) => declare(node, `pr-${node}`)))),
+    const inTurn = async (first: number): Promise<readonly string[]> => [
+      await declare(first, `pr-${first}`),
+      ...new Set(await Promise.all(nodes.map((node) => declare(node, `pr-late${node}`)))),
     ];
-    expect(await fleet.ask(inTurn())).toEqual(["ok", "over-quota"]);
-    await fleet.ask(fleet.at(1).quotas.set("pr-*", { replicas: 3 }));
+    for (const node of nodes) {
+      expect(await fleet.ask(inTurn(node))).toEqual(["ok", "over-quota"]);
+      const key = { namespace: `pr-${node}`, name: "web" };
+      await fleet.ask(fleet.at(node).deployments.delete(key, { requestId: `delete${node}` }));
+    }
+    await fleet.ask(fleet.at(1).quotas.set("pr-*", { replicas: 2 }));
     const codes = await fleet.ask(Promise.all(["a", "b", "c", "d"].map((one) => declare(2, `pr-${one}`))));
     expect(codes.filter((code) => code === "ok")).toHaveLength(2);
   },

@@ -78,6 +78,20 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
     expect(await root("ps", "-A")).not.toContain("blog");
   });
 
+  test("a token for a pattern creates previews until their shared quota is full", async () => {
+    const token = (
+      await root("access", "add", "previews", "--role", "editor", "-n", "pr-*", "--token")
+    ).trim();
+    await root("namespace", "quota", "pr-*", "--replicas", "1");
+    const manifest = JSON.stringify({ name: "app", image: lab.fleet.image, command: ["true"], job: {} });
+    const previews = (words: string) => run(command(words.split(" ")), envOf(token), manifest);
+    expect(await previews("apply -n pr-1 -f -")).toMatchObject({ code: 0 });
+    expect((await previews("apply -n pr-2 -f -")).errors).toContain("1 in use (pr-1/app 1)");
+    expect((await previews("apply -n shop -f -")).errors).toContain("no access to the namespace shop");
+    for (const words of ["delete pr-1/app", "apply -n pr-2 -f -", "delete pr-2/app"])
+      expect(await previews(words)).toMatchObject({ code: 0 });
+  });
+
   test("exec, logs -f and cp work", async () => {
     const logs = Bun.spawn([...command(["logs", "-f", "shop/web"])], {
       env: { ...process.env, ...envOf(tokens.ci) },
