@@ -89,7 +89,7 @@ test("the limits reference matches the constants in the code", () => {
     "Lifetime of an invite": inviteTtlMsMax,
     "Users with [access](access.md)": usersMax,
     "User names that have had access, while a machine runs 0.4.0": accessNamesMax,
-    "Namespaces per grant": grantNamespacesMax,
+    "Namespaces and [patterns](access.md#patterns) per grant": grantNamespacesMax,
     "Size of a backup file": backupBytesMax,
     "Replicas per deployment": replicasMax,
     "Containers per replica": fields.containersMax,
