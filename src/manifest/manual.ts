@@ -156,12 +156,12 @@ function manualsOf(entries: object, parent: string): readonly FieldManual[] {
 }
 
 /** Returns the steps of a valibot pipe, or the schema itself if it is not a pipe. */
-function stepsOf(schema: unknown): readonly unknown[] {
+export function stepsOf(schema: unknown): readonly unknown[] {
   if (typeof schema !== "object" || schema === null) return [];
   return "pipe" in schema && Array.isArray(schema.pipe) ? schema.pipe : [schema];
 }
 
-function docsOf(schema: unknown): v.InferOutput<typeof docsSchema> | undefined {
+export function docsOf(schema: unknown): v.InferOutput<typeof docsSchema> | undefined {
   for (const step of stepsOf(schema)) {
     if (typeof step !== "object" || step === null) continue;
     if ("metadata" in step && typeof step.metadata === "object" && step.metadata !== null) {
@@ -174,12 +174,12 @@ function docsOf(schema: unknown): v.InferOutput<typeof docsSchema> | undefined {
   return undefined;
 }
 
-function isOptional(schema: unknown): boolean {
+export function isOptional(schema: unknown): boolean {
   return typeof schema === "object" && schema !== null && "wrapped" in schema;
 }
 
 /** Returns the schema's default value, if it is a non-empty string. */
-function defaultOf(schema: unknown): string | undefined {
+export function defaultOf(schema: unknown): string | undefined {
   const value =
     typeof schema === "object" && schema !== null && "default" in schema ? schema.default : undefined;
   return typeof value === "string" && value !== "" ? value : undefined;

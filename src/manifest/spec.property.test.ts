@@ -46,6 +46,7 @@ import { parseManifests } from "../applying/manifests.ts";
 import { dependenciesOf } from "./schemas/after-schema.ts";
 import { parseCpu, parseMemory, parseDuration } from "./values/quantity.ts";
 import { canonicalSpec, canonicalTemplate, writtenSpec } from "./tables/spec-fields.ts";
+import { schemaErrors } from "./testing/json-schema-harness.ts";
 import { equivalentManifest } from "./testing/other-notation-harness.ts";
 import {
   idleMsMax,
@@ -445,6 +446,21 @@ describe("every spec", () => {
         expect(parsedOne(manifestText(shortManifest(one)))).toEqual(one);
       }),
       { numRuns: Math.ceil(runs.numRuns / 2) },
+    );
+  });
+
+  test("is valid for the JSON Schema in each of its notations", () => {
+    fc.assert(
+      fc.property(spec, fc.infiniteStream(fc.boolean()), (one, stream) => {
+        const other = equivalentManifest(one, () => stream.next().value === true);
+        const texts = [
+          manifestText(shortManifest(one)),
+          JSON.stringify(writtenSpec(one)),
+          JSON.stringify(other),
+        ];
+        expect(texts.flatMap(schemaErrors)).toEqual([]);
+      }),
+      runs,
     );
   });
 

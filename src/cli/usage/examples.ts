@@ -131,7 +131,12 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster manifest -f docker-compose.yml --seal > shop.yaml",
   ],
   compose: ["muster compose config", "muster compose config -f docker-compose.yml --services"],
-  explain: ["muster explain", "muster explain spec.containers.resources", "muster explain -r"],
+  explain: [
+    "muster explain",
+    "muster explain spec.containers.resources",
+    "muster explain -r",
+    "muster explain --schema > .muster.schema.json",
+  ],
   ps: ["muster ps", "muster ps -A --json"],
   inspect: [
     "muster inspect web",

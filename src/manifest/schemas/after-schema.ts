@@ -24,6 +24,7 @@ export const fullNamePattern = new RegExp(`^${label}/${label}$`);
 export const dependencyNames: NamedTexts = {
   what: "deployment",
   pattern: new RegExp(`^(?:${label}/)?${label}$`),
+  choices: dependencyConditions,
   parse: (_name, value) => parseDependencyCondition(value),
 };
 

@@ -18,7 +18,7 @@ import { reservedKeys } from "../field-path.ts";
 import { invalidTextReason } from "../values/fields.ts";
 import { fullNamePattern } from "./after-schema.ts";
 import type { Form } from "../tables/field.ts";
-import { issuePath, type Written } from "./text-schemas.ts";
+import { issuePath, withInput, type Written } from "./text-schemas.ts";
 
 function programsOf(read: (given: unknown) => unknown) {
   return v.pipe(
@@ -116,7 +116,10 @@ const unlessEmpty = (programs: Programs) => (Object.keys(programs).length === 0 
 export const programsBody = programsOf((given) => given);
 
 export const programsForm: Form<Programs | undefined> = {
-  schema: v.optional(v.pipe(programsOf(fromManifest), v.transform(unlessEmpty)), {}),
+  schema: v.optional(
+    v.pipe(withInput(programsOf(fromManifest), v.record(v.string(), v.any())), v.transform(unlessEmpty)),
+    {},
+  ),
   write: (programs) =>
     Object.fromEntries(
       Object.entries(programs).map(([name, value]) => [name, asWritten(value) ?? JSON.stringify(value)]),

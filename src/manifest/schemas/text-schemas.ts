@@ -28,6 +28,11 @@ export function field<const Schema extends v.GenericSchema>(schema: Schema, docs
   return v.pipe(schema, v.metadata({ words: docs }));
 }
 
+/** States the input of a pipe that checks the input by hand. Only the JSON Schema reads it. */
+export function withInput<const Schema extends v.GenericSchema>(schema: Schema, input: v.GenericSchema) {
+  return v.pipe(schema, v.metadata({ input }));
+}
+
 export function expected(what: string) {
   return (issue: v.BaseIssue<unknown>): string => `expected ${what}, found ${describe(issue.input)}`;
 }
@@ -104,6 +109,8 @@ export interface NamedTexts {
   readonly pattern: RegExp;
   /** Validates each value. If undefined, any string is accepted. */
   readonly parse?: NamedParser;
+  /** All values that `parse` accepts, for the JSON Schema. */
+  readonly choices?: readonly string[];
 }
 
 /** Returns the canonical form of an entry's value, or an error message. */
@@ -123,16 +130,21 @@ export function namedTexts(names: NamedTexts) {
 
 /**
  * Like `namedTexts`, but a map may also hold non-string values. `parseOther` returns undefined for values
- * that it does not recognize.
+ * that it does not recognize, and `otherInputs` describes the others for the JSON Schema.
  */
 export function namedValues<Other>(
-  { what, pattern, parse = (_name, value) => ok(value) }: NamedTexts,
+  { what, pattern, choices, parse = (_name, value) => ok(value) }: NamedTexts,
   parseOther: (value: unknown) => Outcome<Other, string> | undefined,
+  otherInputs: readonly v.GenericSchema[] = [],
 ) {
+  const inputs = choices === undefined ? [v.string(), v.null(), ...otherInputs] : [v.picklist(choices)];
   return v.pipe(
-    v.union(
-      [v.array(v.unknown()), v.record(v.string(), v.unknown())],
-      ({ input }) => `expected a map, or a list of NAME=value, found ${withoutValue(input)}`,
+    withInput(
+      v.union(
+        [v.array(v.unknown()), v.record(v.string(), v.unknown())],
+        ({ input }) => `expected a map, or a list of NAME=value, found ${withoutValue(input)}`,
+      ),
+      v.union([v.record(v.string(), v.union(inputs)), v.array(v.string())]),
     ),
     v.rawTransform<unknown[] | Record<string, unknown>, Readonly<Record<string, string | Other>>>(
       ({ dataset, addIssue }) => {

@@ -24,7 +24,7 @@ function parseFrom(value: unknown): Outcome<{ from: string }, string> | undefine
 }
 
 export const variablesForm: Form<ContainerTemplate["env"]> = {
-  schema: v.optional(namedValues(variableNames, parseFrom), {}),
+  schema: v.optional(namedValues(variableNames, parseFrom, [fromSchema]), {}),
   write: (env) =>
     Object.fromEntries(
       Object.entries(env).map(([name, value]) => [

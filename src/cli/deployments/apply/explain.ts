@@ -1,3 +1,5 @@
+import { Option } from "@commander-js/extra-typings";
+import { manifestJsonSchema } from "../../../manifest/json-schema.ts";
 import {
   explain,
   fullPath,
@@ -22,8 +24,13 @@ export function registerExplain(program: Program, context: CliContext): void {
       rootName,
     )
     .option("-r, --recursive", "show all nested fields as a tree")
+    .addOption(new Option("--schema", "print a JSON Schema of manifests, for editors").conflicts("recursive"))
     .action(async (path, options, command) => {
       const flags = command.optsWithGlobals();
+      if (options.schema === true) {
+        if (path !== rootName) throw usageFailure("--schema describes whole manifests", "omit the path");
+        return show(context, { json: true }, manifestJsonSchema(), () => "");
+      }
       const found = explain(path);
       if (!found.ok) throw usageFailure(found.error.message, found.error.next);
       const columns = Math.min(columnsMax, context.console.terminal?.size().columns ?? columnsMax);
