@@ -83,6 +83,8 @@ export interface Declared {
   readonly routed?: Composed["routed"];
   /** Overrides `composed.volumes` when the services come from several Compose projects. */
   readonly composeVolumes?: Composed["volumes"];
+  /** Overrides `composed.blocked` when the services come from several Compose projects. */
+  readonly blocked?: Composed["blocked"];
   /** Set by `resolveVolumes`, which needs all declarations. A caller may then apply a part of them. */
   readonly areVolumesResolved?: true;
   /** The names of all Compose services, when they come from several projects. */

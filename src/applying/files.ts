@@ -11,7 +11,7 @@ import { manifestProblem } from "../manifest/manifest.ts";
 import { errorCode } from "../model/error-message.ts";
 import type { Declared } from "./declared.ts";
 import { OpenQuestion, usageFailure } from "./failures.ts";
-import { isLfsPointer } from "./prune-guard.ts";
+import { isLfsPointer, isListedSubmodule } from "./prune-guard.ts";
 import type { InputFile, ReadOptions } from "./formats/format.ts";
 import { groupByFormat } from "./formats/formats.ts";
 
@@ -58,6 +58,8 @@ export function observedComposeHost(options: ReadOptions, read: string[] = []): 
     ...disk,
     stat: (path) => disk.stat(accessed(path)),
     filesBelow: (path) => disk.filesBelow(accessed(path)),
+    // A checkout does not have the files of a submodule.
+    isEmpty: (path) => disk.isEmpty(accessed(path)) && !isListedSubmodule(path),
     read(path) {
       const content = disk.read(accessed(path));
       if (!content.ok) return content;

@@ -27,6 +27,7 @@ export interface Projects {
   /** The deployments that come from Compose files. */
   readonly services: readonly DeploymentName[];
   readonly composeVolumes: NonNullable<Declared["composeVolumes"]>;
+  readonly blocked: NonNullable<Declared["blocked"]>;
   readonly notes: readonly string[];
   readonly coverage: Coverage;
 }
@@ -51,6 +52,7 @@ export async function readProjects(paths: readonly string[], options: CheckoutOp
     routed: all.flatMap(({ composed }) => composed?.routed ?? []),
     services: all.flatMap(({ composed }) => composed?.specs.map(deploymentName) ?? []),
     composeVolumes: all.flatMap(({ composed }) => composed?.volumes ?? []),
+    blocked: new Map(all.flatMap(({ composed }) => [...(composed?.blocked ?? [])])),
     notes: all
       .flatMap(({ composed }) => composed?.notes ?? [])
       .map(({ message, ...place }) => `${formatPlace(place)}: ${message}`),

@@ -98,7 +98,7 @@ function* unreadFile(path: string, size: number): Generator<Unread> {
     yield { path, reason: text === undefined ? "is too large or not text" : "is stored in Git LFS" };
 }
 
-function isListedSubmodule(path: string): boolean {
+export function isListedSubmodule(path: string): boolean {
   for (let top = dirname(path); ; top = dirname(top)) {
     const file = join(top, ".gitmodules");
     const listed = existsSync(file)

@@ -41,6 +41,7 @@ export async function readCommit(
     within: folder,
     isCheckout: true,
     namespace: self.namespace,
+    manager: self.name,
     fleet: client && (() => client),
   };
   const projects = await readProjects(pathsOf(values), { ...where, farArchitecture, onAccess, signal });

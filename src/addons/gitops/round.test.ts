@@ -301,7 +301,7 @@ test.each([
   symlinkSync(text === "" ? join(out, "a.yaml") : out, join(head.folder, text === "" ? name : "link"));
   expect(await look()).toMatchObject({
     outcome: "refused",
-    faults: expect.arrayContaining([expect.stringMatching(/is outside the directory|on this computer/)]),
+    faults: expect.arrayContaining([expect.stringMatching(/is outside the directory|is not empty/)]),
   });
   expect(await names()).toEqual([]);
 });

@@ -29,6 +29,7 @@ import { conversionNotes, copiesNotes, nodesForCopies } from "./notes/copies.ts"
 import { networkVolumeNotes } from "./notes/network-volumes.ts";
 import { csiDriversFor, csiNotes } from "./notes/csi.ts";
 import { fileLockNotes } from "./notes/file-locks.ts";
+import { refuseBlocked } from "./blocked-services.ts";
 import { refuseUnbuilt } from "./unbuilt-images.ts";
 import { sharedDirectoryNotes } from "./notes/shared-directories.ts";
 import { guestNotes } from "./notes/guests.ts";
@@ -61,6 +62,7 @@ export async function survey(
 ): Promise<Survey> {
   const routed = declared.routed ?? declared.composed?.routed ?? [];
   const declaredSpecs = await specsForFleet(client, declared);
+  refuseBlocked(declaredSpecs, declared);
   await refuseUnbuilt(client, declaredSpecs, declared);
   const { built } = options;
   const builds = built === undefined ? [...(declared.composed?.builds.values() ?? [])] : [];

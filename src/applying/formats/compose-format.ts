@@ -8,8 +8,7 @@ import { labelOf } from "../../model/deployment/dns-label.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { ok, refused } from "../../model/outcome.ts";
 import { hasCode } from "../../model/problems/problem.ts";
-import type { Key } from "../declared.ts";
-import { activeView } from "../releases/progress.ts";
+import { FleetAnswers } from "./fleet-answers.ts";
 import { chooseReading, type Names } from "./project-name.ts";
 import { fieldsOf, type Format } from "./format.ts";
 
@@ -25,21 +24,24 @@ export const composeFormat: Format = {
   async read(files, options, host) {
     const { namespace, isCheckout, envFiles = [], profiles = [], build, farArchitecture, fleet } = options;
     const architecture = await farArchitecture?.();
-    const asked = new Map<string, Key>();
-    const deployed = new Set<string>();
-    const isDeployed = (key: Key): boolean => (asked.set(key.name, key), deployed.has(key.name));
+    const { foldersAsVolumes, switchesData, manager } = options;
+    const answers = new FleetAnswers();
     const offline = (error: unknown): undefined => {
       const isUnavailable = error instanceof AgentUnreachable || hasCode(error, "forbidden");
       if (options.mayBeOffline !== true || !isUnavailable) throw error;
     };
-    const read = (more: Pick<ComposeOptions, "nameVariable">) =>
+    const readOnce = (more: Pick<ComposeOptions, "nameVariable">) =>
       readCompose(
         files.map(({ file, text }) => ({ name: file, text })),
         {
           envFiles,
           profiles,
           build,
-          isDeployed,
+          isDeployed: (key) => answers.isDeployed(key),
+          fleetData: answers,
+          foldersAsVolumes,
+          switchesData,
+          manager,
           refusesUnset: isCheckout,
           keepsBuilds: isCheckout !== true,
           ...omitUndefined({ namespace, names: options.names }),
@@ -47,18 +49,22 @@ export const composeFormat: Format = {
         },
         architecture === undefined ? host : { ...host, architecture, isOutside: true },
       );
+    const read = async (more: Pick<ComposeOptions, "nameVariable">) => {
+      for (;;) {
+        const reading = readOnce(more);
+        // The errors of an invalid file are more useful than the failure of a request.
+        const onFailure = reading.ok ? offline : () => false;
+        if (fleet === undefined || (await answers.fetch(fleet).catch(onFailure)) !== true) return reading;
+      }
+    };
     let names: Names | undefined;
     const nameVariable = (own: string): string => {
       if (namespace === undefined || namespace === labelOf(own)) return own;
       names = { own, namespace };
       return namespace;
     };
-    // The reader is synchronous, so a first pass collects its questions about the fleet.
-    let composed = read({ nameVariable });
-    for (const key of asked.values())
-      if (fleet !== undefined && (await activeView(fleet(), key).catch(offline))) deployed.add(key.name);
-    if (deployed.size > 0) composed = read({ nameVariable });
-    const own = names && read({});
+    let composed = await read({ nameVariable });
+    const own = names && (await read({}));
     if (names !== undefined && own?.ok === true && fleet !== undefined) {
       const followed = composed;
       composed =

@@ -1,6 +1,7 @@
 /** The interface that each file format implements for `apply`, `plan`, pruning and GitOps. */
 import type { ComposeHost } from "../../manifest/compose/files/compose-host.ts";
 import type { EnvSource } from "../../manifest/compose/files/env-files.ts";
+import type { FolderOptions } from "../../manifest/compose/volumes/fleet-data.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
@@ -13,7 +14,7 @@ export interface InputFile {
   readonly isNamed: boolean;
 }
 
-export interface ReadOptions {
+export interface ReadOptions extends Omit<FolderOptions, "fleetData"> {
   /** Base directory for relative paths. Defaults to the working directory. */
   readonly folder?: string;
   /** For untrusted files: paths and symlinks must not leave this directory. */

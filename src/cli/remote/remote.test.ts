@@ -211,7 +211,7 @@ test("with a remote agent, a Compose file inlines local files, and neither creat
   writeFileSync(join(home, "site.conf"), "listen 80");
   expect(JSON.stringify((await read("./site.conf:/site.conf:ro")).declarations)).toContain("listen 80");
   expect((await read("/srv/absent:/data")).composed?.missing).toEqual([]);
-  await expect(read("./data:/data")).rejects.toMatchObject({
+  await expect(read("~/data:/data")).rejects.toMatchObject({
     problem: { places: [{ message: expect.stringContaining("is on this computer") }] },
   });
 });

@@ -21,6 +21,7 @@ const nowhere = {
   read: () => refused({ isMissing: true, message: "is not there" }),
   stat: () => undefined,
   filesBelow: () => undefined,
+  isEmpty: () => true,
 };
 const read = (value: unknown) =>
   readCompose([{ name: "compose.yaml", text: JSON.stringify(value) }], {}, nowhere);

@@ -34,7 +34,7 @@ function outcomeOf(input: string): string {
       build: /^--build$/m.test(head),
       profiles: [...head.matchAll(/^-p (.*)$/gm)].map((match) => match[1] ?? ""),
     },
-    inMemory(files, env),
+    { ...inMemory(files, env), isOutside: /^--host$/m.test(head) },
   );
   return read.ok ? textOf(read.value) : read.error.map(lineOf).join("");
 }
@@ -42,7 +42,7 @@ function outcomeOf(input: string): string {
 const lineOf = ({ message, path, ...place }: Composed["notes"][number]): string =>
   `${formatPlace(place)}: ${path === undefined ? "" : `${path}: `}${message}\n`;
 
-function textOf({ specs, notes, missing, builds }: Composed): string {
+function textOf({ specs, notes, missing, builds, blocked }: Composed): string {
   const written = specs.map((spec) => manifestText(shortManifest(spec))).join("---\n");
   // The exported manifests must declare the same specs, without the content of secrets.
   const again = parseManifests([{ text: written }], "elsewhere");
@@ -58,6 +58,7 @@ function textOf({ specs, notes, missing, builds }: Composed): string {
       return `builds ${name}: ${JSON.stringify({ ...build, secrets })}\n`;
     }),
     ...notes.map((note) => `note: ${lineOf(note)}`),
+    ...[...blocked].flatMap(([name, faults]) => faults.map((fault) => `blocks ${name}: ${lineOf(fault)}`)),
     ...missing.map(
       ({ path, file }) =>
         `makes ${path}${file === undefined ? "" : `, ${file.mode.toString(8)}: ${JSON.stringify(file.content)}`}\n`,

@@ -35,9 +35,12 @@ import { checkVolumes } from "./volumes/volume-rules.ts";
 import { awaitedJobOf } from "./services/deploy/awaited-job.ts";
 import { checkReplicatedVolumes, withGuests, composeCopiesWording } from "./volumes/replicated-volumes.ts";
 import { noteSecretVariables } from "./secrets/listed-variables.ts";
+import { shellWord } from "../../format/shell-quote.ts";
+import type { FolderOptions } from "./volumes/fleet-data.ts";
+import { resolveFolders, type ResolvedFolders } from "./volumes/project-folders.ts";
 import { declaredVolumesOf } from "./volumes/declared-volumes.ts";
 
-export interface ComposeOptions extends ProjectOptions {
+export interface ComposeOptions extends ProjectOptions, FolderOptions {
   /** Overrides the project's name as the namespace. */
   readonly namespace?: string;
   /** Treats a variable without a value or a default as an error. */
@@ -50,7 +53,7 @@ export interface ComposeOptions extends ProjectOptions {
   readonly isDeployed?: ServiceContext["isDeployed"];
 }
 
-export interface Composed {
+export interface Composed extends ResolvedFolders {
   /** The specs, with dependencies first. The holders of the volumes with `x-muster-copies` precede the services. */
   readonly specs: readonly DeploymentSpec[];
   /** The top-level volumes, with or without copies. `hasName` marks a volume with Docker's `name`. */
@@ -97,12 +100,15 @@ export function readCompose(
     composeHost: host,
     report,
     missing,
+    replacements: new Map(),
     namespace,
     builds,
     unbuilt,
     downtimeAdvice,
     isDeployed,
   };
+  const importCommand = importCommandOf(files, options);
+  const resolved = project && resolveFolders({ ...context, project }, { ...options, importCommand });
   const { specs = [], skipped } =
     project === undefined
       ? {}
@@ -132,10 +138,25 @@ export function readCompose(
         downtimeAdvice,
         notes: report.notes,
         missing: [...missing.values()],
+        folders: resolved?.folders ?? [],
+        blocked: resolved?.blocked ?? new Map(),
         off,
         project: `${namespace}/${labelOf(project?.name ?? "")}`,
       })
     : refused(report.faults);
+}
+
+function importCommandOf(
+  files: readonly ComposeFile[],
+  { namespace, envFiles = [], profiles = [] }: ComposeOptions,
+): string {
+  const words = [
+    ...files.flatMap(({ name }) => ["-f", name]),
+    ...envFiles.flatMap((file) => (typeof file === "string" ? ["--env-file", file] : [])),
+    ...profiles.flatMap((profile) => ["--profile", profile]),
+    ...(namespace === undefined ? [] : ["-n", namespace]),
+  ];
+  return `muster volume import ${words.map(shellWord).join(" ")}`;
 }
 
 function placesOf(project: Project | undefined, namespace: string): Composed["places"] {

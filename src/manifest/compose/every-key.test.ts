@@ -15,7 +15,7 @@ import { ignoredOptions } from "./services/logging.ts";
 import { folder, inMemory } from "./testing/memory-host.ts";
 
 const settingsSchema = v.optional(v.record(v.string(), v.unknown()), {});
-const effects = ["spec", "build", "path", "note", "error", "none"] as const;
+const effects = ["spec", "build", "path", "blocked", "note", "error", "none"] as const;
 const rowSchema = v.tuple([v.picklist(effects), v.unknown(), settingsSchema]);
 const tableSchema = v.record(v.string(), v.objectWithRest({ with: settingsSchema }, rowSchema));
 
@@ -88,11 +88,12 @@ function effectOf({ path, value, beside }: Row): Row["effect"] {
   const [before, after] = [read(beside), read([...beside, [path, value]])];
   if (!before.ok) throw new Error(JSON.stringify(before.error));
   if (!after.ok) return "error";
-  const differs = (part: "builds" | "specs" | "missing" | "notes"): boolean =>
+  const differs = (part: "builds" | "specs" | "missing" | "blocked" | "notes"): boolean =>
     !Bun.deepEquals(before.value[part], after.value[part]);
   if (differs("builds")) return "build";
   if (differs("specs")) return "spec";
   if (differs("missing")) return "path";
+  if (differs("blocked")) return "blocked";
   const known = new Set(before.value.notes.map(({ message }) => message));
   return after.value.notes.some(({ message }) => !known.has(message)) ? "note" : "none";
 }

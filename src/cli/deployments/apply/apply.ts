@@ -15,6 +15,7 @@ import {
   onlyOption,
   profileOption,
   pruneOption,
+  switchDataOption,
   pullOption,
   readChosen,
 } from "./file-flags.ts";
@@ -41,6 +42,7 @@ export function registerApply(program: Program, context: CliContext): void {
     .option(...envFileOption)
     .option(...profileOption)
     .option(...pruneOption)
+    .option(...switchDataOption)
     .option(...applicationOption)
     .addOption(pullOption())
     .option("--build", "first build the images of Compose services on this computer, and load them")

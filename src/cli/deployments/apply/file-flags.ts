@@ -3,6 +3,7 @@ import { Option } from "@commander-js/extra-typings";
 import { asApplication, type Declared } from "../../../applying/declared.ts";
 import { readDeclarations, defaultComposeFiles } from "../../../applying/files.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
+import type { ComposeNote } from "../../../manifest/compose/files/report.ts";
 import { parseName } from "../../../manifest/values/fields.ts";
 import { formatPlace } from "../../../manifest/manifest.ts";
 import { withoutControlChars } from "../../../model/sanitize.ts";
@@ -59,6 +60,11 @@ export const pruneOption = [
   "delete the application's deployments and objects that are no longer in the files",
 ] as const;
 
+export const switchDataOption = [
+  "--switch-data",
+  "let a Compose service switch from its deployed data to what its relative paths mean here; the old data is kept",
+] as const;
+
 export const applicationOption = [
   "--application <name>",
   "treat the manifests as the complete application of this name (not needed for a Compose project)",
@@ -78,6 +84,9 @@ interface FileFlags extends AgentFlags {
   readonly names?: readonly string[];
   readonly application?: string;
   readonly build?: true;
+  readonly switchData?: true;
+  /** See `ReadOptions.foldersAsVolumes`. */
+  readonly foldersAsVolumes?: boolean;
   /** Set by the commands that only print the files. */
   readonly mayBeOffline?: boolean;
   /** The caller compares the files with the fleet, which decides which remarks to print. */
@@ -105,6 +114,8 @@ export async function readFiles(
     areSourcesFound: flags.file.length === 0,
     signal: console.interrupted,
     mayBeOffline: flags.mayBeOffline,
+    switchesData: flags.switchData,
+    foldersAsVolumes: flags.foldersAsVolumes,
     fleet: () => connect(flags, context),
     ...(remote === undefined ? {} : { farArchitecture: () => architectureOf(remote.client) }),
   };
@@ -119,8 +130,13 @@ export async function readFiles(
   const input = { file: "-", called: "standard input", open: () => console.input() };
   const sources = paths.map((path) => (path === "-" ? input : path));
   const declared = await readDeclarations(sources, options);
+  const { notes = [], blocked } = declared.composed ?? {};
+  // A command that only prints the files shows why an apply would fail.
+  const refusals = new Set<ComposeNote>(
+    flags.mayBeOffline === true ? [...(blocked?.values() ?? [])].flat() : [],
+  );
   if (flags.json !== true)
-    for (const { message, about, ...place } of declared.composed?.notes ?? [])
+    for (const { message, about, ...place } of [...notes, ...refusals])
       if (about === undefined || flags.defersRemarks !== true)
         await console.writeError(withoutControlChars(`note: ${formatPlace(place)}: ${message}\n`));
   return flags.application === undefined ? declared : asApplication(declared, flags.application);

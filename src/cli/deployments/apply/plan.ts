@@ -15,6 +15,7 @@ import {
   onlyOption,
   profileOption,
   pruneOption,
+  switchDataOption,
   pullOption,
   readChosen,
 } from "./file-flags.ts";
@@ -33,6 +34,7 @@ export function registerPlan(program: Program, context: CliContext): void {
     .option(...profileOption)
     .option(...asBuiltOption)
     .option(...pruneOption)
+    .option(...switchDataOption)
     .option(...applicationOption)
     .addOption(pullOption())
     .option(

@@ -22,9 +22,21 @@ export interface ComposeHost {
    * or if an entry is neither a directory nor a regular file.
    */
   filesBelow(path: string): readonly string[] | undefined;
+  /** Returns whether the path is missing, or a directory without data. A directory that cannot be read is not empty. */
+  isEmpty(path: string): boolean;
 }
 
+/** The files that only keep an empty directory in git, or that a file manager leaves in it. */
+export const placeholderNames: ReadonlySet<string> = new Set([
+  ".gitkeep",
+  ".gitignore",
+  ".keep",
+  ".DS_Store",
+]);
+
 export interface FileStat {
+  /** Equal for all paths of one file. */
+  readonly id?: string;
   readonly isFile: boolean;
   /** Permission bits. */
   readonly mode: number;

@@ -1,9 +1,9 @@
 /** Implements `ComposeHost` on the real file system. */
-import { readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
+import { lstatSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
 import { ok, refused } from "../../../model/outcome.ts";
 import { errorCode } from "../../../model/error-message.ts";
-import type { ComposeHost } from "./compose-host.ts";
+import { placeholderNames, type ComposeHost } from "./compose-host.ts";
 
 /** Maximum size of a file to read, far above that of any valid file. */
 export const fileBytesMax = 8 * 1024 * 1024;
@@ -57,9 +57,19 @@ export function diskHost(env: ComposeHost["env"], folder = ".", within?: string)
       if (isHidden(path)) return undefined;
       try {
         const stat = statSync(path);
-        return { isFile: stat.isFile(), mode: stat.mode & 0o777 };
+        return { id: `${stat.dev}:${stat.ino}`, isFile: stat.isFile(), mode: stat.mode & 0o777 };
       } catch {
         return undefined;
+      }
+    },
+    isEmpty(path) {
+      if (isHidden(path)) return false;
+      try {
+        // A broken symlink is not missing: its data may be on a disk that is not mounted.
+        if (lstatSync(path, { throwIfNoEntry: false }) === undefined) return true;
+        return readdirSync(path).every((name) => placeholderNames.has(name));
+      } catch {
+        return false;
       }
     },
     filesBelow(path) {

@@ -34,6 +34,8 @@ export interface ProjectOptions {
 
 export interface Project {
   readonly name: string;
+  /** The absolute folder of the first file. */
+  readonly folder: string;
   readonly tree: MapTree;
   /** The enabled services. */
   readonly services: ReadonlyMap<string, Entry>;
@@ -103,7 +105,7 @@ export function readProject(
     report.refuse(services.at, "all services are disabled by their profiles: enable some with --profile");
   const enabled = new Map(on);
   if (!checkReferences(tree, enabled, report)) return undefined;
-  return { name, tree, services: enabled, known: new Set(services.entries.keys()), secretVariables };
+  return { name, folder, tree, services: enabled, known: new Set(services.entries.keys()), secretVariables };
 }
 
 /** Returns the project's name without checking its services, or undefined if the files do not show it. */

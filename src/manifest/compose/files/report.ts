@@ -61,7 +61,7 @@ export class Report {
 
   refuse(at: Origin | FilePlace, message: string): void {
     if (this.#faults.size >= faultsMax || ("source" in at && this.#unfilled.has(keyOf(at)))) return;
-    const fault = this.#faultOf(at, message);
+    const fault = this.faultOf(at, message);
     // Deduplicate, so that an error in an anchor is reported once however often it is used.
     this.#faults.set(JSON.stringify([fault.file, fault.line, fault.column, fault.message]), fault);
   }
@@ -70,7 +70,7 @@ export class Report {
   note(at: Origin | FilePlace, message: string): void {
     if (this.#notes.size >= faultsMax || this.#noted.has(message)) return;
     this.#noted.add(message);
-    const note = this.#faultOf(at, message);
+    const note = this.faultOf(at, message);
     if (!this.#notes.has(note.message)) this.#notes.set(note.message, note);
   }
 
@@ -89,7 +89,7 @@ export class Report {
     const known = this.#notes.get(key);
     if (known === undefined && this.#notes.size >= faultsMax) return;
     const services = [...new Set([...(known?.about?.services ?? []), ...this.#services])];
-    this.#notes.set(key, { ...(known ?? this.#faultOf(at, message)), about: { services, fields } });
+    this.#notes.set(key, { ...(known ?? this.faultOf(at, message)), about: { services, fields } });
   }
 
   /** Adds a warning that is reported at each of its positions. `message` must not contain a variable's value. */
@@ -126,7 +126,8 @@ export class Report {
     this.#filled.push(text);
   }
 
-  #faultOf(at: Origin | FilePlace, message: string): Fault {
+  /** Returns a redacted error without reporting it. */
+  faultOf(at: Origin | FilePlace, message: string): Fault {
     if (!("source" in at)) return { ...at, message };
     let shown = message;
     for (const text of this.#filled)

@@ -4,7 +4,7 @@ import { asRegistryImage } from "../../../model/images/own-image.ts";
 import { describe } from "../../validation/check.ts";
 import { expectText } from "../files/expect.ts";
 import { memberOf, textOf, type MapTree, type TextTree } from "../files/tree.ts";
-import { shellQuote } from "../../../format/shell-quote.ts";
+import { shellWord } from "../../../format/shell-quote.ts";
 import { placeOf } from "../../yaml/tree.ts";
 import { buildOf } from "./build.ts";
 import type { ServiceContext } from "./service-context.ts";
@@ -38,13 +38,13 @@ export function imageOf(name: string, service: MapTree, context: ServiceContext)
   const reference = `registry.example.com/${project.name}/${name}:1`;
   const word = (key: string, flag: string): string => {
     const text = textOf(memberOf(build.value, key));
-    return text === undefined ? "" : ` ${flag} ${quotedWord(text)}`;
+    return text === undefined ? "" : ` ${flag} ${shellWord(text)}`;
   };
   const directory = textOf(build.value) ?? textOf(memberOf(build.value, "context")) ?? ".";
   const { folder } = build.value.at.source;
   const file = textOf(memberOf(build.value, "dockerfile"));
-  const dockerfile = file === undefined ? "" : ` -f ${quotedWord(`${directory.replace(/\/$/, "")}/${file}`)}`;
-  const message = `${name} has no image: use muster apply --build, or a registry. In ${describe(folder)}: docker build -t ${reference}${dockerfile}${word("target", "--target")} ${quotedWord(directory)} && docker push ${reference}; then write image: ${reference}`;
+  const dockerfile = file === undefined ? "" : ` -f ${shellWord(`${directory.replace(/\/$/, "")}/${file}`)}`;
+  const message = `${name} has no image: use muster apply --build, or a registry. In ${describe(folder)}: docker build -t ${reference}${dockerfile}${word("target", "--target")} ${shellWord(directory)} && docker push ${reference}; then write image: ${reference}`;
   if (unbuilt === undefined || build.value.kind === "nothing") {
     report.refuse(build.key, message);
     return undefined;
@@ -52,8 +52,4 @@ export function imageOf(name: string, service: MapTree, context: ServiceContext)
   unbuilt.set(`${namespace}/${name}`, { ...placeOf(build.key), message });
   report.note(build.key, `only muster apply --build builds ${name}; other commands use its last build`);
   return generated(build.key);
-}
-
-function quotedWord(text: string): string {
-  return /^[\w./:@%+=-]+$/.test(text) ? text : shellQuote(text);
 }

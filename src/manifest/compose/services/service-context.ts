@@ -2,6 +2,8 @@
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { MissingPath } from "../volumes/inline-files.ts";
+import type { Replacement } from "../volumes/fleet-data.ts";
+import type { Tree } from "../files/tree.ts";
 import type { Fault } from "../../yaml/source.ts";
 import type { Project } from "../files/project.ts";
 import type { Report } from "../files/report.ts";
@@ -26,6 +28,8 @@ export interface ServiceContext {
   readonly report: Report;
   /** Collects the bind mount sources that do not exist, by path. */
   readonly missing: Map<string, MissingPath>;
+  /** Collects what replaces a bind mount of a relative path, by its entry in `volumes`. */
+  readonly replacements: Map<Tree, Replacement>;
   readonly namespace: string;
   readonly isDeployed: (key: DeploymentKey) => boolean;
   /** Collects `Composed.downtimeAdvice`. */

@@ -2,7 +2,8 @@
 #
 # `with` sets values, by path, that make the map valid and put it to use. `web.` is short for `services.web.`.
 # Each other line is `KEY: [EFFECT, VALUE, MORE]`. Setting KEY to VALUE must have the EFFECT: a different `spec`,
-# a different `build` request, a different `path` to create, a `note` or an `error`. MORE extends `with`.
+# a different `build` request, a different `path` to create, a `blocked` apply, a `note` or an `error`.
+# MORE extends `with`.
 
 "":
   # Compose ignores `version` too.
@@ -297,7 +298,7 @@ volumes.data:
   with: { web.volumes: ["data:/data"] }
   driver: [error, other]
   driver_opts: [spec, { type: none, o: bind, device: /srv }]
-  external: [error, true]
+  external: [blocked, true]
   labels: [note, [a=b]]
   name: [note, other]
   x-muster-copies: [spec, 2]

@@ -1,11 +1,13 @@
 /** A `ComposeHost` with its files in a map, by absolute path. */
 import { ok, refused } from "../../../model/outcome.ts";
-import type { ComposeHost } from "../files/compose-host.ts";
+import { placeholderNames, type ComposeHost } from "../files/compose-host.ts";
 
 export const folder = "/srv/shop";
 
 export function inMemory(files: ReadonlyMap<string, string>, env: ComposeHost["env"] = {}): ComposeHost {
   const at = (path: string): string | undefined => files.get(path);
+  const below = (path: string): readonly string[] =>
+    [...files.keys()].flatMap((file) => (file.startsWith(`${path}/`) ? file.slice(path.length + 1) : []));
   return {
     env,
     folder,
@@ -17,9 +19,7 @@ export function inMemory(files: ReadonlyMap<string, string>, env: ComposeHost["e
         : ok(new TextEncoder().encode(text));
     },
     stat: (path) => (at(path) === undefined ? undefined : { isFile: true, mode: 0o644 }),
-    filesBelow(path) {
-      const inside = [...files.keys()].filter((file) => file.startsWith(`${path}/`));
-      return inside.length === 0 ? undefined : inside.map((file) => file.slice(path.length + 1));
-    },
+    filesBelow: (path) => (below(path).length === 0 ? undefined : below(path)),
+    isEmpty: (path) => at(path) === undefined && below(path).every((name) => placeholderNames.has(name)),
   };
 }

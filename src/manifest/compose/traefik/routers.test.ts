@@ -18,6 +18,7 @@ function read(lines: readonly string[], others: object = {}) {
       architecture: "amd64",
       stat: () => undefined,
       filesBelow: () => undefined,
+      isEmpty: () => true,
       read: () => refused({ isMissing: true, message: "is not there" }),
     },
   );

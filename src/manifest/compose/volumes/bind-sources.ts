@@ -1,7 +1,7 @@
 /** Resolves and checks the host path of a bind mount. */
 import { posix } from "node:path";
 import { describe } from "../../validation/check.ts";
-import type { ComposeHost } from "../files/compose-host.ts";
+import type { ComposeHost, FileStat } from "../files/compose-host.ts";
 import type { Report } from "../files/report.ts";
 import type { Tree } from "../files/tree.ts";
 import type { ServiceContext } from "../services/service-context.ts";
@@ -10,6 +10,11 @@ import type { InlineFile } from "./inline-files.ts";
 
 export function isDockerSocket(path: string): boolean {
   return path.endsWith("/docker.sock");
+}
+
+/** Returns whether a missing path is probably meant to be a file. */
+export function looksLikeFile(path: string): boolean {
+  return /[^/]\.(?!d$)[a-z]\w{1,9}$/i.test(path);
 }
 
 export function boundPath(
@@ -33,14 +38,14 @@ export function boundPath(
   if (isDockerSocket(path))
     report.note(from.at, "the Docker socket shows only Docker's containers, not Muster's");
   if (host.isOutside === true) {
-    checkFromOutside({ source, brought }, from, report);
+    checkFromOutside({ source, brought, stat: host.stat(path) }, from, report);
     return path;
   }
   const exists = host.stat(path) !== undefined;
   if (isDockerSocket(path)) checkSocket(exists, from, report);
   else if (!exists && mustExist !== true) {
     missing.set(path, brought === undefined ? { path } : { path, file: brought });
-    if (brought === undefined && /[^/]\.(?!d$)[a-z]\w{1,9}$/i.test(path))
+    if (brought === undefined && looksLikeFile(path))
       report.note(
         from.at,
         `${describe(source)} does not exist and will be created as a directory; create it first if it should be a file`,
@@ -61,13 +66,27 @@ export function boundPath(
 }
 
 function checkFromOutside(
-  { source, brought }: { readonly source: string; readonly brought: InlineFile | undefined },
+  {
+    source,
+    brought,
+    stat,
+  }: {
+    readonly source: string;
+    readonly brought: InlineFile | undefined;
+    readonly stat: FileStat | undefined;
+  },
   from: Tree,
   report: Report,
 ): void {
-  const alternatives =
-    "mount text files from the project directory with :ro to embed them, use a volume, or use an absolute path on the node";
-  if (brought !== undefined)
+  const alternatives = "use a path in the project folder, a volume, or an absolute path on the node";
+  if (isRelative(source) && (brought !== undefined || stat?.isFile === true))
+    report.refuse(
+      from.at,
+      `${describe(source)} cannot be embedded in the spec, because it is binary, too large, unreadable, or empty and without :ro: put the file into a folder and mount that, or use an absolute path on the node`,
+    );
+  else if (isRelative(source) && stat === undefined && looksLikeFile(source))
+    report.refuse(from.at, `${describe(source)} does not exist: create the file, or the folder if it is one`);
+  else if (brought !== undefined)
     report.refuse(
       from.at,
       `${describe(source)} cannot be created on a node from this computer: ${alternatives}`,

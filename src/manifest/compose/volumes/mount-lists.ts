@@ -41,7 +41,7 @@ const mountKeys = [
  */
 const controlGroups = "/sys/fs/cgroup";
 
-interface MountParts {
+export interface MountParts {
   readonly type: string;
   readonly source: string;
   readonly target: string;
@@ -59,11 +59,11 @@ interface MountParts {
   readonly brought?: InlineFile | undefined;
 }
 
-/** Returns the mounts and embedded files. If two have the same target, the last one wins. */
-export function mountsOf(
+/** Returns the mounts by target. If two have the same target, the last one wins. */
+export function mountPartsOf(
   service: MapTree,
   context: ServiceContext,
-): { readonly mounts: readonly DraftValue[]; readonly files: readonly DraftValue[] } {
+): ReadonlyMap<string, { readonly parts: MountParts; readonly from: Tree }> {
   const { report } = context;
   const all = new Map<string, { readonly parts: MountParts; readonly from: Tree }>();
   const add = (parts: MountParts | undefined, from: Tree): void => {
@@ -82,19 +82,39 @@ export function mountsOf(
     add(item.kind === "map" ? longMount(item, context) : shortMount(item, context), item);
   for (const text of expectTexts(memberOf(service, "tmpfs"), "paths", report, { orText: true }))
     add(memoryMount(text, report), text);
+  return all;
+}
+
+/** Returns the mounts and embedded files. */
+export function mountsOf(
+  service: MapTree,
+  context: ServiceContext,
+): { readonly mounts: readonly DraftValue[]; readonly files: readonly DraftValue[] } {
+  const { report } = context;
+  const all = mountPartsOf(service, context);
   const mounts: DraftValue[] = [];
   const files: DraftValue[] = [];
   const volumes = new Map<string, string>();
   let embeddedBytes = 0;
   for (const [place, { parts, from }] of all) {
-    const texts = filesToEmbed(parts, from, embeddedBytesMax - embeddedBytes, context);
+    const replacement = context.replacements.get(from);
+    const isSealed = replacement === "sealed";
+    const mayEmbed = isSealed || (parts.isReadOnly && replacement === undefined);
+    const texts = mayEmbed ? filesToEmbed(parts, from, embeddedBytesMax - embeddedBytes, context) : undefined;
+    if (isSealed)
+      report.remark(
+        from.at,
+        `${describe(parts.source)} is embedded in the spec as a secret file, which the service cannot change; add :ro if it is not secret`,
+        /^files/,
+      );
     let isFile = false;
     for (const text of texts ?? []) {
       embeddedBytes += bytesOf(text);
       const own = posix.resolve("/", text.path);
       isFile ||= own === place;
       // Skip a file of an embedded directory if another mount has the same target.
-      if (own === place || !all.has(own)) files.push({ value: text, from });
+      if (own === place || !all.has(own))
+        files.push({ value: isSealed ? { ...text, secret: "true" } : text, from });
     }
     if (isFile) continue;
     // The files of an embedded directory are placed on a tmpfs, which hides the image's files in that
@@ -119,17 +139,14 @@ export function mountsOf(
   return { mounts, files };
 }
 
-/**
- * Returns the files to embed in the spec, or undefined if the source must be mounted instead. Only read-only
- * bind mounts with a relative path are embedded.
- */
-function filesToEmbed(
-  { type, source, target, isReadOnly, brought }: MountParts,
+/** Returns the files to embed in the spec, or undefined if the source is not a relative path to small text files. */
+export function filesToEmbed(
+  { type, source, target, brought }: MountParts,
   from: Tree,
   bytesMax: number,
   { composeHost: host }: ServiceContext,
 ): readonly EmbeddedFile[] | undefined {
-  if (type !== "bind" || !isReadOnly || !isRelative(source)) return undefined;
+  if (type !== "bind" || !isRelative(source)) return undefined;
   const path = absolutePath(source, from, host);
   const seen = brought === undefined ? host : withFile(host, path, brought);
   return embeddedFiles({ source: path, target }, bytesMax, seen);
@@ -270,6 +287,17 @@ function writtenMount(
   if (type === "tmpfs" && isReadOnly)
     report.note(from.at, "read_only is ignored: a tmpfs is always writable");
   if (type === "tmpfs") return { target, tmpfs: size ?? "0", exec: `${parts.isExecutable === true}` };
+  const replacement = context.replacements.get(from);
+  // As with a bind mount, a `bare` volume is not initialized from the image.
+  if (typeof replacement === "object")
+    return {
+      target,
+      volume: replacement.volume,
+      shared: "true",
+      bare: "true",
+      readOnly,
+      ...omitUndefined({ subpath: replacement.subpath || undefined, propagation }),
+    };
   if (type === "bind")
     return {
       target,

@@ -7,7 +7,7 @@ import { expectFlag, expectMap, expectText, noteUnknownKeys } from "../files/exp
 import { isPath, volumeNameOf } from "./mount-lists.ts";
 import type { Project } from "../files/project.ts";
 import { templateMessage } from "../services/swarm-templates.ts";
-import type { Report } from "../files/report.ts";
+import { Report } from "../files/report.ts";
 import { sectionKeys } from "../files/section-keys.ts";
 import { memberOf, textOf, type Tree } from "../files/tree.ts";
 import { checkRemoteSource, remoteSourceOf } from "./remote-volumes.ts";
@@ -96,15 +96,16 @@ function checkUndeclared(volume: string, unused: readonly string[], from: Tree, 
     );
 }
 
+export function isExternal(volume: Tree | undefined): boolean {
+  const external = memberOf(volume, "external");
+  return external?.kind === "map" || expectFlag(external, new Report()) === true;
+}
+
 function checkVolume(volume: Tree | undefined, report: Report): void {
   const map = expectMap(volume, sectionKeys.volumes, report);
   noteIgnoredLabels(map, report);
   const external = memberOf(map, "external");
-  if (external !== undefined && (external.kind === "map" || expectFlag(external, report) === true))
-    report.refuse(
-      external.at,
-      "external Docker volumes are not supported: remove external, and copy the data with muster cp; projects share a volume when both are applied with the same -n",
-    );
+  if (external?.kind !== "map") expectFlag(external, report);
   const driver = expectText(memberOf(map, "driver"), "a driver", report);
   const options = memberOf(map, "driver_opts");
   const folder = boundFolderOf(map);
@@ -134,7 +135,7 @@ export function namedVolumesIn(service: Tree): readonly string[] {
 }
 
 /** Returns the named volumes that a service mounts, each with its source position. */
-function volumesOf(service: Tree): readonly (readonly [name: string, from: Tree])[] {
+export function volumesOf(service: Tree | undefined): readonly (readonly [name: string, from: Tree])[] {
   const volumes = memberOf(service, "volumes");
   if (volumes?.kind !== "list") return [];
   return volumes.items.flatMap((item): readonly (readonly [string, Tree])[] => {

@@ -78,7 +78,11 @@ function withOrder(
   { report, downtimeAdvice }: ServiceContext,
 ): DeploymentSpec {
   const order = orderOf(service);
-  const volumes = namedVolumesIn(service);
+  // A project folder's volume takes its flag from the top-level volume of its name.
+  const folders = allVolumeMountsOf(spec.template)
+    .filter(({ bare }) => bare)
+    .map(({ volume }) => [...flags.keys()].find((key) => volumeNameOf(key) === volume) ?? volume);
+  const volumes = [...new Set([...namedVolumesIn(service), ...folders])];
   const candidate = { ...spec, ...canonicalUpdate({ ...spec.update, order: "start-first" }) };
   const written = allVolumeMountsOf(spec.template).flatMap(({ readOnly, volume }) =>
     readOnly ? [] : volume,

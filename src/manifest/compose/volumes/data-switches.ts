@@ -1,0 +1,107 @@
+/**
+ * Finds the deployed mounts that an apply would switch to other data, although the file does not say so. Only a
+ * relative path can do that, because its meaning depends on where the file is read. An absolute path or a named
+ * volume in the file is always what the user asks for.
+ */
+import { posix } from "node:path";
+import { shellWord } from "../../../format/shell-quote.ts";
+import type { Mount } from "../../../model/deployment/spec.ts";
+import { isLocalVolume } from "../../../model/deployment/template.ts";
+import { describe } from "../../validation/check.ts";
+import type { ServiceContext } from "../services/service-context.ts";
+import type { DeployedData } from "./deployed-data.ts";
+import type { Replacement } from "./fleet-data.ts";
+import type { PathMount } from "./project-paths.ts";
+
+/** What a mount of a relative path becomes. */
+export type MountData = Replacement | "bind" | "embedded";
+
+export interface SwitchContext extends Pick<ServiceContext, "project" | "namespace" | "composeHost"> {
+  readonly data: DeployedData;
+  /** The command that imports the project's folders. */
+  readonly importCommand: string;
+  /** Returns the words that tell how to confirm a switch of these deployments. */
+  readonly confirmation: (deployments: readonly string[]) => string;
+}
+
+/** Returns the refusal if the mount would switch to other data. */
+export function switchRefusal(mount: PathMount, next: MountData, context: SwitchContext): string | undefined {
+  const { project, namespace, data, confirmation } = context;
+  const tail = posix.relative(project.folder, mount.path).replace(/^(\.\.(\/|$))+/, "");
+  const isInCheckout = (path: string): boolean => path.endsWith(`/${tail}`);
+  const replaced = data.replacedBy(
+    mount,
+    (old) => old.kind === "bind" && isInCheckout(old.source) && !mount.otherSources.includes(old.source),
+  );
+  const found = replaced.find(({ mount: old }) => {
+    if (old.kind === "volume") return leavesVolume(old, next, data);
+    if (old.kind !== "bind") return false;
+    if (next !== "bind" && next !== "embedded") return true;
+    // Another relative path, or a new `:ro`, is an edit of the file.
+    if (isSameFolder(old.source, mount.path, context) || !(tail === "" || isInCheckout(old.source)))
+      return false;
+    if (next === "embedded") return old.readOnly;
+    return !old.readOnly || context.composeHost.isEmpty(mount.path);
+  });
+  if (found === undefined) return undefined;
+  const { deployment, mount: old } = found;
+  const before = old.kind === "bind" ? `the host path ${describe(old.source)}` : formatVolume(old);
+  const advice = adviceOf(old, mount, next, { ...context, deployment });
+  return `${namespace}/${deployment} has its data in ${before}, and would switch to ${formatData(mount, next)}: ${advice}; to switch, ${confirmation([deployment])}`;
+}
+
+function leavesVolume(old: Extract<Mount, { kind: "volume" }>, next: MountData, data: DeployedData): boolean {
+  if (next === "embedded" || next === "sealed") return false;
+  // A named volume becomes a bind mount only through an edit of the file.
+  if (next === "bind") return old.bare === true;
+  if (!isLocalVolume(old) && old.from === undefined) return true;
+  if (old.volume === next.volume) return false;
+  // The user has prepared a volume that exists. With nested folders, it may be left over from an earlier file.
+  return !data.exists(next.volume) || (old.bare === true && (old.subpath ?? next.subpath) !== "");
+}
+
+/** Checkouts may link to one folder. */
+function isSameFolder(old: string, path: string, { composeHost: host }: SwitchContext): boolean {
+  if (old === path) return true;
+  const id = host.isOutside === true ? undefined : host.stat(old)?.id;
+  return id !== undefined && id === host.stat(path)?.id;
+}
+
+function formatVolume(mount: Mount | Exclude<Replacement, "sealed">): string {
+  const { volume = "", subpath = "" } = "volume" in mount ? mount : {};
+  return `${subpath === "" ? "" : `${describe(subpath)} of `}the volume ${volume}`;
+}
+
+function formatData({ path }: PathMount, next: MountData): string {
+  if (next === "bind") return `the host path ${describe(path)}`;
+  return typeof next === "string" ? "a read-only copy of the files here" : formatVolume(next);
+}
+
+function adviceOf(
+  old: Mount,
+  { source }: PathMount,
+  next: MountData,
+  { namespace, deployment, importCommand }: SwitchContext & { readonly deployment: string },
+): string {
+  const keep = (name: string): string => `to keep it there, write ${name} in place of ${describe(source)}`;
+  const stop = `muster stop ${namespace}/${deployment}`;
+  if (old.kind === "volume") {
+    if (
+      old.subpath !== undefined ||
+      old.perReplica === true ||
+      (typeof next === "object" && next.subpath !== "")
+    )
+      return "to keep it there, restore the earlier paths in the file";
+    const data = `${namespace}/volume:${old.volume}`;
+    const clone = (volume: string): string =>
+      `muster volume snapshot ${data} --name move and muster volume clone ${data}@move ${namespace}/volume:${volume}`;
+    return `${keep(old.volume)}${typeof next === "object" ? `; to move it, run ${stop}, ${clone(next.volume)}` : ""}`;
+  }
+  const path = old.kind === "bind" ? old.source : "";
+  if (typeof next !== "object") return keep("that path");
+  const command =
+    next.subpath === ""
+      ? `muster volume import ${namespace}/volume:${next.volume} ${shellWord(path)} on its machine`
+      : `${importCommand} in that project folder`;
+  return `${keep("that path")}; to move it, run ${stop}, then ${command}, and switch`;
+}
