@@ -116,7 +116,7 @@ const absences = [
 ];
 /** Routes that describe one node, and streams or operations that talk to the nodes concerned. */
 const otherRoutes =
-  /^\/(metrics|targets)$|\/(openapi\.json|status|volumes|images|ports|details|trace|operations|watch|:lock|logs|exec|attach|forward|files)$/;
+  /^\/(metrics|targets)$|\/(openapi\.json|status|volumes|images|ports|details|trace|operations|watch|:lock|logs|exec|attach|forward|files|archive)$/;
 
 async function markedOf(node: SimulatedNode, paths: readonly string[], caller?: Caller): Promise<string[]> {
   const unix = socketOf(node, caller);

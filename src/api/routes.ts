@@ -80,7 +80,7 @@ import type {
   SnapshotRequest,
   SnapshotsView,
 } from "../model/storage/snapshot.ts";
-import type { SnapshotSelection } from "./snapshots.ts";
+import type { ArchiveKey, SnapshotSelection } from "./snapshots.ts";
 
 /** A route whose request has no query and no body. */
 interface Bare<Response> {
@@ -211,6 +211,8 @@ interface VolumeRoutes {
   "POST /v1/volumes/snapshots/restores": WithBody<RestoreRequest, SnapshotOperation>;
   "POST /v1/volumes/snapshots/imports": WithBody<ImportRequest, SnapshotOperation>;
   "POST /v1/volumes/snapshots/imports/finish": WithBody<SnapshotKey, SnapshotOperation>;
+  "PUT /v1/volumes/snapshots/archive": WithArchive<SnapshotKey, Empty>;
+  "GET /v1/volumes/snapshots/archive": WithQuery<ArchiveKey, AsyncIterable<Uint8Array>>;
   "GET /v1/volumes/snapshots/operations": WithQuery<SnapshotKey, SnapshotOperation>;
   "DELETE /v1/volumes/snapshots/operations": WithQuery<SnapshotKey, SnapshotOperation>;
 }

@@ -20,6 +20,11 @@ export interface SnapshotSelection {
   readonly node?: NodeId;
 }
 
+/** Identifies one volume of a snapshot. */
+export interface ArchiveKey extends SnapshotKey {
+  readonly volume: string;
+}
+
 /**
  * All methods reject with ProblemError. An operation runs in the background, and the caller polls `operation`.
  * A key finds nothing outside its namespace.
@@ -31,6 +36,14 @@ export interface SnapshotsApi {
   /** Chooses a node. A job on that node can then write to the snapshot with the operation's ID. */
   beginImport(request: ImportRequest, requester: SnapshotRequester): Promise<SnapshotOperation>;
   finishImport(key: SnapshotKey): Promise<SnapshotOperation>;
+  /** Unpacks the archive of an import that began with `archive`. The operation then syncs the files. */
+  writeArchive(
+    key: SnapshotKey,
+    archive: AsyncIterable<Uint8Array>,
+    requester: SnapshotRequester,
+  ): Promise<void>;
+  /** Returns a tar archive, which throws instead of ending early. */
+  readArchive(key: ArchiveKey, requester: SnapshotRequester): Promise<AsyncIterable<Uint8Array>>;
   operation(key: SnapshotKey): Promise<SnapshotOperation>;
   /** Asks an operation to fail. A restore that has begun to swap still succeeds. */
   cancel(key: SnapshotKey, requester: SnapshotRequester): Promise<SnapshotOperation>;

@@ -45,3 +45,15 @@ export async function readAtMost(
   }
   return Buffer.concat(read);
 }
+
+export function streamOf(source: AsyncIterable<Uint8Array>): ReadableStream<Uint8Array> {
+  const iterator = source[Symbol.asyncIterator]();
+  return new ReadableStream<Uint8Array>({
+    async pull(controller) {
+      const { done, value } = await iterator.next();
+      if (done === true) controller.close();
+      else controller.enqueue(value);
+    },
+    cancel: () => void iterator.return?.().catch(() => undefined),
+  });
+}

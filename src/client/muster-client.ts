@@ -60,7 +60,10 @@ export class MusterClient {
   });
   readonly configs = new ConfigsClient((route, sent, options) => this.#json(route, sent, options));
   readonly documents = new DocumentsClient((route, sent, options) => this.#json(route, sent, options));
-  readonly snapshots = new SnapshotsClient((route, sent) => this.#json(route, sent));
+  readonly snapshots = new SnapshotsClient(
+    (route, sent, options) => this.#json(route, sent, options),
+    (route, sent, options) => this.#fetch(route, sent, options),
+  );
   readonly #listings = listingsOf((route, sent) => this.#json(route, sent));
   readonly nodes = this.#listings.nodes;
   readonly reachableNodes = this.#listings.reachableNodes;

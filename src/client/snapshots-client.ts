@@ -1,6 +1,6 @@
 /** The client for snapshots of volumes. `waiting/snapshot-operation.ts` waits for an operation's result. */
 import type { Route } from "../api/routes.ts";
-import type { SnapshotSelection } from "../api/snapshots.ts";
+import type { ArchiveKey, SnapshotSelection } from "../api/snapshots.ts";
 import type {
   ImportRequest,
   RestoreRequest,
@@ -9,8 +9,19 @@ import type {
   SnapshotView,
 } from "../model/storage/snapshot.ts";
 import type { RequestOf, ResponseOf } from "./http/calls.ts";
+import { brokenSave, completeBody } from "./http/responses.ts";
+import type { CallOptions } from "./http/send.ts";
 
-type JsonRequest = <const R extends Route>(route: R, sent: RequestOf<R>) => Promise<ResponseOf<R>>;
+type JsonRequest = <const R extends Route>(
+  route: R,
+  sent: RequestOf<R>,
+  options?: CallOptions,
+) => Promise<ResponseOf<R>>;
+type StreamRequest = <const R extends Route>(
+  route: R,
+  sent: RequestOf<R>,
+  options: CallOptions,
+) => Promise<Response>;
 
 /** Returns only the key's fields, because the API rejects all others. */
 export function snapshotKeyOf(one: SnapshotKey | SnapshotView): SnapshotKey {
@@ -19,9 +30,11 @@ export function snapshotKeyOf(one: SnapshotKey | SnapshotView): SnapshotKey {
 
 export class SnapshotsClient {
   readonly #json: JsonRequest;
+  readonly #stream: StreamRequest;
 
-  constructor(json: JsonRequest) {
+  constructor(json: JsonRequest, stream: StreamRequest) {
     this.#json = json;
+    this.#stream = stream;
   }
 
   list(query: SnapshotSelection) {
@@ -43,6 +56,20 @@ export class SnapshotsClient {
 
   finishImport(key: SnapshotKey) {
     return this.#json("POST /v1/volumes/snapshots/imports/finish", { body: snapshotKeyOf(key) });
+  }
+
+  async writeArchive(
+    key: SnapshotKey,
+    archive: ReadableStream<Uint8Array>,
+    signal: AbortSignal,
+  ): Promise<void> {
+    await this.#json("PUT /v1/volumes/snapshots/archive", { query: snapshotKeyOf(key), archive }, { signal });
+  }
+
+  async readArchive(key: ArchiveKey, signal: AbortSignal): Promise<AsyncIterable<Uint8Array>> {
+    const query = { ...snapshotKeyOf(key), volume: key.volume };
+    const { body } = await this.#stream("GET /v1/volumes/snapshots/archive", { query }, { signal });
+    return completeBody(body ?? new ReadableStream<Uint8Array>(), brokenSave(signal));
   }
 
   operation(key: SnapshotKey) {

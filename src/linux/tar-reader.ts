@@ -39,6 +39,8 @@ export interface TarEntry {
   readonly deviceMinor: number;
   /** Extended attributes by name (byte string). */
   readonly attributes: ReadonlyMap<string, Uint8Array>;
+  /** For a sparse file: its size with the holes. The data then has the format of tar-sparse.ts. */
+  readonly sparseBytes?: number;
 }
 
 /** Receives the parsed entries in archive order. The chunk passed to `data` is valid only during the call. */
@@ -76,6 +78,26 @@ export function displayName(bytes: string): string {
   });
 }
 
+export function formatArchiveError({ entry, message }: ArchiveError): string {
+  return entry === "" ? message : `${message} (at ${displayName(entry.slice(-300))})`;
+}
+
+/** Splits a path into its names. Throws ArchiveError unless the path stays within the archive's directory. */
+export function relativeComponents(path: string): readonly string[] {
+  const components = path.split("/").filter((name) => name !== "" && name !== ".");
+  if (path.startsWith("/") || components.includes("..") || path.includes("\0"))
+    throw new ArchiveError(path, 'a path must be relative, and must not contain ".."');
+  return components;
+}
+
+export interface TarReaderOptions {
+  /**
+   * For the data of a volume, of which nothing may be lost unnoticed: requires the end marker and only zeros after it,
+   * refuses ACLs that are stored only as text, and reads sparse files.
+   */
+  readonly isVolume?: boolean;
+}
+
 type Records = Map<string, Buffer>;
 
 interface Special {
@@ -86,6 +108,7 @@ interface Special {
 
 export class TarReader {
   readonly #sink: TarSink;
+  readonly #isVolume: boolean;
   readonly #header = Buffer.alloc(blockBytes);
   #headerFilled = 0;
   #entryName = "";
@@ -100,8 +123,9 @@ export class TarReader {
   #longPath: string | undefined;
   #longLink: string | undefined;
 
-  constructor(sink: TarSink) {
+  constructor(sink: TarSink, { isVolume = false }: TarReaderOptions = {}) {
     this.#sink = sink;
+    this.#isVolume = isVolume;
   }
 
   /**
@@ -112,7 +136,10 @@ export class TarReader {
     let at = 0;
     while (at < chunk.length) {
       // Bytes after the end marker are not part of the archive.
-      if (this.#zeroBlocks >= 2) return;
+      if (this.#zeroBlocks >= 2) {
+        if (this.#isVolume && chunk.subarray(at).some((byte) => byte !== 0)) throw this.#afterEnd();
+        return;
+      }
       if (this.#dataLeft > 0) at += this.#takeData(chunk, at);
       else if (this.#paddingLeft > 0) {
         const skipped = Math.min(this.#paddingLeft, chunk.length - at);
@@ -142,8 +169,21 @@ export class TarReader {
    */
   end(): void {
     const inHeader = this.#header.subarray(0, this.#headerFilled);
-    if (this.#dataLeft > 0 || this.#special !== undefined || inHeader.some((byte) => byte !== 0))
+    const lacksMarker = this.#isVolume && this.#zeroBlocks < 2;
+    if (
+      this.#dataLeft > 0 ||
+      this.#special !== undefined ||
+      inHeader.some((byte) => byte !== 0) ||
+      lacksMarker
+    )
       throw new ArchiveError(this.#entryName, "the archive is truncated");
+  }
+
+  #afterEnd(): ArchiveError {
+    return new ArchiveError(
+      this.#entryName,
+      "data follows the end marker, so the archive is damaged, or several were joined",
+    );
   }
 
   #takeData(chunk: Uint8Array, at: number): number {
@@ -176,6 +216,7 @@ export class TarReader {
     this.#headerFilled = 0;
     if (this.#header.every((byte) => byte === 0)) this.#zeroBlocks += 1;
     else {
+      if (this.#isVolume && this.#zeroBlocks > 0) throw this.#afterEnd();
       this.#zeroBlocks = 0;
       this.#readHeader(this.#header);
     }
@@ -220,14 +261,19 @@ export class TarReader {
     const records = new Map([...this.#globalRecords, ...this.#records]);
     const isUstar = fieldString(header, 257, 6) === "ustar";
     const prefix = isUstar && header[263] === 0x30 ? fieldString(header, 345, 155) : "";
+    const isSparse = this.#isVolume && recordString(records, "GNU.sparse.major") === "1";
     const path =
-      recordString(records, "path") ?? this.#longPath ?? (prefix === "" ? name : `${prefix}/${name}`);
+      (isSparse ? recordString(records, "GNU.sparse.name") : undefined) ??
+      recordString(records, "path") ??
+      this.#longPath ??
+      (prefix === "" ? name : `${prefix}/${name}`);
     const linkPath = recordString(records, "linkpath") ?? this.#longLink ?? fieldString(header, 157, 100);
     const kind = kinds.get(type);
+    const hasSparseRecords = records.keys().some((key) => key.startsWith("GNU.sparse."));
+    if (this.#isVolume) refuseLossyFormat(path, records, !isSparse && (type === "S" || hasSparseRecords));
     if (kind === undefined)
       throw new ArchiveError(path, `tar entries of type "${displayName(type)}" are not supported`);
-    for (const key of records.keys())
-      if (key.startsWith("GNU.sparse.")) throw new ArchiveError(path, "sparse files are not supported");
+    if (hasSparseRecords && !isSparse) throw new ArchiveError(path, "sparse files are not supported");
     // Archives older than ustar mark a directory by its name only.
     const isDirectory = kind === "directory" || (kind === "file" && path.endsWith("/"));
     // Only regular files carry data, whatever the size field says (as in Go's archive/tar).
@@ -247,6 +293,7 @@ export class TarReader {
       deviceMajor: fieldNumber(header, 329, 8, path),
       deviceMinor: fieldNumber(header, 337, 8, path),
       attributes: attributesOf(records),
+      ...(isSparse && { sparseBytes: recordNumber(records, "GNU.sparse.realsize", path, 0) }),
     };
   }
 
@@ -256,6 +303,23 @@ export class TarReader {
     else if (type === "g") readRecords(bytes, this.#globalRecords);
     else readRecords(bytes, this.#records);
   }
+}
+
+function refuseLossyFormat(path: string, records: Records, isOldSparse: boolean): void {
+  if (isOldSparse)
+    throw new ArchiveError(
+      path,
+      "this format of sparse files is not supported; create the archive with --format=pax",
+    );
+  // GNU tar stores an ACL as text with --acls. An ACL without a mask only repeats the mode.
+  const isLost = (type: string, isExtended: RegExp): boolean =>
+    isExtended.test(recordString(records, `SCHILY.acl.${type}`) ?? "") &&
+    !records.has(`${attributePrefix}system.posix_acl_${type}`);
+  if (isLost("access", /mask:/) || isLost("default", /:/))
+    throw new ArchiveError(
+      path,
+      "an ACL in text form is not supported; create the archive with --xattrs instead of --acls",
+    );
 }
 
 /** Returns the bytes of a field up to the first NUL. */
@@ -361,6 +425,12 @@ function recordTime(records: Records, entry: string, fallbackSeconds: number): b
 function attributesOf(records: Records): ReadonlyMap<string, Uint8Array> {
   const attributes = new Map<string, Uint8Array>();
   for (const [key, value] of records)
-    if (key.startsWith(attributePrefix)) attributes.set(key.slice(attributePrefix.length), value);
+    if (key.startsWith(attributePrefix))
+      attributes.set(unescapeKey(key.slice(attributePrefix.length)), value);
   return attributes;
+}
+
+/** GNU tar escapes `=` and `%` in the name of an attribute. */
+function unescapeKey(key: string): string {
+  return key.replaceAll(/%(3D|25)/g, (escape) => decodeURIComponent(escape));
 }

@@ -16,8 +16,13 @@ export interface TarHeader {
   readonly sizeBytes: number;
   /** Whole milliseconds since 1970. */
   readonly mtimeMs?: number;
+  /** Replaces `mtimeMs`. */
+  readonly mtimeNs?: bigint;
   readonly deviceMajor?: number;
   readonly deviceMinor?: number;
+  readonly attributes?: ReadonlyMap<string, Uint8Array>;
+  /** See `TarEntry`. */
+  readonly sparseBytes?: number;
 }
 
 const defaults = { linkPath: "", mode: 0o644, uid: 0, gid: 0, mtimeMs: 0, deviceMajor: 0, deviceMinor: 0 };
@@ -43,9 +48,21 @@ export function tarPadding(sizeBytes: number): Uint8Array {
   return new Uint8Array((blockBytes - (sizeBytes % blockBytes)) % blockBytes);
 }
 
-export function tarHeader(entry: TarHeader): Uint8Array {
+export function tarHeader({ mtimeNs, attributes, sparseBytes, ...entry }: TarHeader): Uint8Array {
   const header = { ...defaults, ...entry };
+  if (mtimeNs !== undefined) header.mtimeMs = Number(mtimeNs / 1_000_000n);
   const records: (readonly [string, string])[] = [];
+  if (sparseBytes !== undefined) {
+    const fields = { major: 1, minor: 0, name: entry.path, realsize: sparseBytes };
+    for (const [key, value] of Object.entries(fields)) records.push([`GNU.sparse.${key}`, String(value)]);
+    // A reader without support for sparse files must not take the data for the file's content.
+    header.path = entry.path.replace(/[^/]*$/, "GNUSparseFile.0/$&");
+  }
+  for (const [name, value] of attributes ?? [])
+    records.push([
+      `SCHILY.xattr.${name.replaceAll(/[%=]/g, encodeURIComponent)}`,
+      Buffer.from(value).toString("latin1"),
+    ]);
   if (header.path.length > nameBytesMax) records.push(["path", header.path]);
   if (header.linkPath.length > nameBytesMax) records.push(["linkpath", header.linkPath]);
   for (const [key, value, digits] of [
@@ -55,7 +72,8 @@ export function tarHeader(entry: TarHeader): Uint8Array {
   ] as const)
     if (value >= 8 ** digits) records.push([key, String(value)]);
   const seconds = Math.floor(header.mtimeMs / 1_000);
-  if (seconds < 0 || seconds >= 8 ** 11 || header.mtimeMs % 1_000 !== 0)
+  if (mtimeNs !== undefined && mtimeNs % 1_000_000n !== 0n) records.push(["mtime", formatNs(mtimeNs)]);
+  else if (seconds < 0 || seconds >= 8 ** 11 || header.mtimeMs % 1_000 !== 0)
     records.push(["mtime", (header.mtimeMs / 1_000).toFixed(3)]);
   const main = block(header, types[header.kind], header.sizeBytes);
   if (records.length === 0) return main;
@@ -64,7 +82,12 @@ export function tarHeader(entry: TarHeader): Uint8Array {
   return Buffer.concat([block(pax, paxType, body.length), body, tarPadding(body.length), main]);
 }
 
-function block(header: Required<TarHeader>, type: string, sizeBytes: number): Buffer {
+function formatNs(timeNs: bigint): string {
+  const digits = String(timeNs < 0n ? -timeNs : timeNs).padStart(10, "0");
+  return `${timeNs < 0n ? "-" : ""}${digits.slice(0, -9)}.${digits.slice(-9)}`;
+}
+
+function block(header: typeof defaults & { readonly path: string }, type: string, sizeBytes: number): Buffer {
   const bytes = Buffer.alloc(blockBytes);
   const put = (text: string, at: number, length: number): void => {
     bytes.write(text.slice(0, length), at, length, "latin1");

@@ -67,6 +67,18 @@ export interface SnapshotStore {
   /** Sends one volume of a snapshot to `receive` on another node. */
   send(id: string, volume: string, stream: Duplex): Promise<void>;
   receive(draft: string, volume: string, stream: Duplex, control: CopyControl): Promise<void>;
+  /**
+   * Adds a volume with the content of a tar archive to a draft, and returns notes for the user. Writes nothing outside
+   * that volume. Rejects with `bad-archive` if the archive is invalid, empty, or lacks its end marker.
+   */
+  unpack(
+    draft: string,
+    volume: string,
+    archive: AsyncIterable<Uint8Array>,
+    signal: AbortSignal,
+  ): Promise<readonly string[]>;
+  /** Yields one volume of a snapshot as a tar archive, whose first entry is `./`. */
+  pack(id: string, volume: string, signal: AbortSignal): AsyncIterable<Uint8Array>;
 
   /** Syncs a draft, and then makes it a snapshot atomically (B3). Rejects unless each volume is a real directory. */
   finish(record: SnapshotRecord): Promise<Snapshot>;

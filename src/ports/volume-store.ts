@@ -101,6 +101,8 @@ export type VolumeErrorInfo =
   | { readonly code: "bad-volume"; readonly volume: string }
   /** The volume is shared within a namespace, and is stored on another node. */
   | { readonly code: "elsewhere"; readonly volume: string }
+  /** The archive of an import is invalid or incomplete. The message is the reason. */
+  | { readonly code: "bad-archive" }
   | { readonly code: "failed"; readonly volume: string; readonly detail: string };
 
 export class VolumeError extends Error {

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import type { Snapshot, SnapshotRecord } from "../../src/model/storage/snapshot.ts";
 import type { CopyControl, SnapshotStore } from "../../src/ports/snapshot-store.ts";
 import { VolumeError } from "../../src/ports/volume-store.ts";
+import { archiveOf, chunksOf, entry } from "../tar-entries.ts";
 import { streamPair } from "./stream-pair.ts";
 import type { CopierMachine } from "./volume-copier-suite.ts";
 
@@ -61,6 +62,47 @@ export function runSnapshotStoreSuite(name: string, open: () => SnapshotMachine)
       await expect(machine.volumes.directory(owner, "data", user)).rejects.toThrow("not a directory");
       expect(await machine.volumes.remove(owner.deployment, "data")).toBe(true);
       expect(await store.findVolume(data)).toBeUndefined();
+    });
+
+    test("pack yields an archive from which unpack restores the same files", async () => {
+      await takeSnapshot(store);
+      await store.createDraft(second);
+      expect(
+        await store.unpack(second, "copy", store.pack(first, "data", control.signal), control.signal),
+      ).toEqual([]);
+      expect(machine.readSnapshot(second, "copy")).toEqual({ a: "one", b: "two" });
+      for (const [id, volume] of [
+        [first, "absent"],
+        [second, "copy"],
+      ] as const)
+        await expect(Array.fromAsync(store.pack(id, volume, control.signal))).rejects.toThrow(VolumeError);
+    });
+
+    test.each([
+      ["no input", Buffer.of()],
+      ["no entry", archiveOf()],
+      ["an end within a file", entry("a", "x".repeat(600)).subarray(0, 1_024)],
+      ["an end between two entries", entry("a", "one")],
+      ["a zeroed header", archiveOf(entry("a"), Buffer.alloc(512), entry("b"))],
+      ["a second archive", Buffer.concat([archiveOf(entry("a")), archiveOf(entry("b"))])],
+      ["a parent directory", archiveOf(entry("a/../../b"))],
+      ["an absolute path", archiveOf(entry("/b"))],
+    ])("unpack refuses an archive with %s", async (_fault, archive) => {
+      await store.createDraft(first);
+      await expect(store.unpack(first, "data", chunksOf(archive), control.signal)).rejects.toMatchObject({
+        info: { code: "bad-archive" },
+      });
+    });
+
+    test("unpack rejects after an abort, although its input is stalled", async () => {
+      const stop = new AbortController();
+      async function* stalled(): AsyncGenerator<Uint8Array> {
+        yield entry("a", "one");
+        stop.abort();
+        await new Promise(() => {});
+      }
+      await store.createDraft(first);
+      await expect(store.unpack(first, "data", stalled(), stop.signal)).rejects.toThrow(VolumeError);
     });
 
     test("a snapshot has the volumes as the last pass read them, and is listed only after finish", async () => {

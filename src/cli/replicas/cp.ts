@@ -8,7 +8,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { parseCopyEndpoint, type CopyEndpoint } from "./copy-endpoint.ts";
 import { RunFailure, usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
-import { untilInterrupted } from "../../client/bounded-input.ts";
+import { streamOf, untilInterrupted } from "../../client/bounded-input.ts";
 import { isReset } from "../../client/http/responses.ts";
 import { packLocal, unpackLocal } from "./local-archive.ts";
 import { connect, show, type Program } from "../root.ts";
@@ -118,15 +118,4 @@ async function copyIn(
     });
   });
   return counted.bytes;
-}
-
-function streamOf(source: AsyncIterable<Uint8Array>): ReadableStream<Uint8Array> {
-  const iterator = source[Symbol.asyncIterator]();
-  return new ReadableStream<Uint8Array>({
-    async pull(controller) {
-      const { done, value } = await iterator.next();
-      if (done === true) controller.close();
-      else controller.enqueue(value);
-    },
-  });
 }

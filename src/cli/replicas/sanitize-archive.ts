@@ -76,7 +76,7 @@ class Filter implements TarSink {
     const hasSetId = entry.kind === "file" && (entry.mode & setIdBits) !== 0;
     if (hasSetId) this.#report.setIdCleared.push(displayName(entry.path));
     const mode = hasSetId ? entry.mode & ~setIdBits : entry.mode;
-    this.#chunks.push(tarHeader({ ...entry, mode, mtimeMs: Number(entry.mtimeNs / 1_000_000n) }));
+    this.#chunks.push(tarHeader({ ...entry, mode, attributes: new Map() }));
   }
 
   data(chunk: Uint8Array): void {

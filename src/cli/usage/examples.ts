@@ -207,6 +207,8 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster volume restore db@before-upgrade",
     "muster volume clone db@before-upgrade staging/db",
     "muster volume clone db yesterday --backup latest --path data/contract.pdf",
+    "muster volume import shop/volume:db ./db",
+    "muster volume export shop/volume:db ./db-copy",
     "muster volume rm db@before-upgrade",
     "muster volume move db --to n2",
     "muster volume verify db",

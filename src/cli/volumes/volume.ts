@@ -20,6 +20,7 @@ import { ignoreRefusal } from "../../model/problems/problem.ts";
 import { formatDeclaration } from "../../model/storage/volume-users.ts";
 import { volumeCommand } from "./volume-command.ts";
 import { Option } from "@commander-js/extra-typings";
+import { registerExport, registerImport } from "./archives/commands.ts";
 import { listBackups } from "./backups/list.ts";
 import { registerBackup } from "./backups/start.ts";
 import { listSnapshots } from "./snapshots/list.ts";
@@ -90,6 +91,8 @@ export function registerVolume(program: Program, context: CliContext): void {
   registerSnapshot(volume, context);
   registerRestore(volume, context);
   registerClone(volume, context);
+  registerImport(volume, context);
+  registerExport(volume, context);
   registerBackup(volume, context);
   registerMove(volume, context);
   registerVerify(volume, context);

@@ -79,6 +79,9 @@ export const remoteOldCopiesSince = 6;
 /** The protocol version that added uploads of live files, and restores in place. */
 export const liveFilesSince = 6;
 
+/** The version that added the import and export of volumes as tar archives, and temporary snapshots. */
+export const volumeArchivesSince = 6;
+
 /** The protocol version that added resource warnings to gossip and to status reports. */
 export const resourceWarningsSince = 5;
 

@@ -36,6 +36,8 @@ export interface SnapshotRecord {
   readonly shared?: readonly string[];
   /** The data comes from a deployment that only operators may change. */
   readonly isOperatorOnly?: true;
+  /** The node removes the snapshot after an export, or a minute after the last poll of its operation. */
+  readonly isTemporary?: true;
   /** The caller's name. */
   readonly by?: string;
 }
@@ -74,6 +76,8 @@ export interface SnapshotRequest {
    * the operation's ID to read a plain volume's live files. The last part of the mount's target names the volume.
    */
   readonly live?: boolean;
+  /** For an export: see `isTemporary`. An operator's temporary snapshot passes a full storage quota. */
+  readonly temporary?: boolean;
 }
 
 /** Asks for an empty directory that a job fills, for example from a backup. */
@@ -88,6 +92,11 @@ export interface ImportRequest extends Pick<
    * restore. `check` makes the same checks, but deletes nothing and reserves no space.
    */
   readonly inPlace?: "check" | "discard";
+  /**
+   * The caller uploads a tar archive of the only volume, and no job is needed. The result is a temporary snapshot. The
+   * request is refused if a restore into `of` with these options would be. With `dryRun`, only the checks run.
+   */
+  readonly archive?: Pick<RestoreRequest, "replace" | "forgetLost"> & { readonly dryRun?: boolean };
   /** The node for data that no node has yet. Existing data stays on its node. */
   readonly node?: NodeId;
 }

@@ -41,7 +41,11 @@ function formatLoss(view: FleetView, { ref, lost }: Data): string {
 }
 
 /** Refuses to replace or abandon data without the user's consent. */
-export function checkTarget(view: FleetView, data: Data, { replace, forgetLost }: RestoreRequest): void {
+export function checkTarget(
+  view: FleetView,
+  data: Data,
+  { replace, forgetLost }: Pick<RestoreRequest, "replace" | "forgetLost">,
+): void {
   if (replace !== true && (data.node !== undefined || (data.lost.length > 0 && forgetLost !== true)))
     throw new ProblemError({
       code: "already-exists",

@@ -119,7 +119,10 @@ export class Operations {
   /** Returns the active operations' shares of the storage quota, by ID. */
   quotaBytes(selector: string): Map<string, number> {
     const own = this.#active().filter(({ view }) => selects(selector, view.namespace));
-    return new Map(own.map(({ plan, view }) => [view.id, plan.quota.bytes ?? view.copiedBytes]));
+    // An archive can be larger than its client has announced.
+    const bytesOf = ({ plan: { kind, quota }, view }: Entry): number =>
+      kind === "import" ? Math.max(quota.bytes ?? 0, view.copiedBytes) : (quota.bytes ?? view.copiedBytes);
+    return new Map(own.map((entry) => [entry.view.id, bytesOf(entry)]));
   }
 
   /** Returns the disk space that a new operation may take. */
@@ -261,9 +264,11 @@ export class Operations {
   }
 }
 
-function roomAdvice({ kind }: Plan): Pick<Problem, "next" | "lacksRoom"> {
+function roomAdvice({ kind, quota }: Plan): Pick<Problem, "next" | "lacksRoom"> {
+  // Only the download of a backup is exempt from the quota.
+  const alternative = kind === "import" && !quota.isExempt ? "" : (withoutCopy[kind] ?? "");
   return {
-    next: `remove snapshots on that node, or enlarge its disk${withoutCopy[kind] ?? ""}`,
+    next: `remove snapshots on that node, or enlarge its disk${alternative}`,
     lacksRoom: true,
   };
 }

@@ -16,9 +16,12 @@ import {
   type SnapshotRequest,
   matchesData,
 } from "../../model/storage/snapshot.ts";
+import { newIdentity } from "../../model/storage/data-identity.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { OwnedVolume } from "../../ports/volume-copier.ts";
 import { placesOf } from "../moving/fence.ts";
+import type { Archives } from "./archives.ts";
+import type { Leases } from "./leases.ts";
 import { checkReader, checkRemover, checkTarget, mappingOf, newName, nodeOf } from "./checks.ts";
 import { externalVolumesOf, findData } from "./find-data.ts";
 import {
@@ -42,6 +45,8 @@ export type PlansPorts = SnapshotRequestsPorts &
     readonly requests: SnapshotRequests;
     readonly transfers: Transfers;
     readonly imports: Imports;
+    readonly archives: Archives;
+    readonly leases: Leases;
     readonly steps: Steps;
     readonly quota: {
       checkStorage<T>(namespace: string, addedBytes: number | undefined, begin: () => Promise<T>): Promise<T>;
@@ -72,7 +77,9 @@ export class Plans {
     const name = await this.#newName(data.ref, { wanted: request.name });
     if (request.ignoreQuota === true && request.isConfined === true)
       throw new ProblemError({ code: "forbidden", message: "only an operator can set ignoreQuota" });
-    const [size, isExempt] = [await steps.measure(data), request.ignoreQuota === true];
+    const temporary = request.temporary === true ? ({ isTemporary: true } as const) : undefined;
+    const isExempt = request.ignoreQuota === true || (temporary !== undefined && request.isConfined !== true);
+    const size = await steps.measure(data);
     return {
       ...this.#planOf(data, request),
       ...size,
@@ -87,7 +94,15 @@ export class Plans {
         work.signal.throwIfAborted();
         work.enter("syncing");
         const identities = await identitiesInDraft(ports, data, work.id);
-        const { bytes } = await snapshots.finish({ ...record, ...identities, id: work.id, name, atMs });
+        if (temporary) ports.leases.renew(work.id);
+        const { bytes } = await snapshots.finish({
+          ...record,
+          ...identities,
+          ...temporary,
+          id: work.id,
+          name,
+          atMs,
+        });
         // The volumes can grow during the copy, and a measurement can time out.
         if (!isExempt && bytes > (size.bytes ?? 0)) await quota.checkExcess(data.ref.namespace, bytes);
         return true;
@@ -187,7 +202,10 @@ export class Plans {
       ...this.#planOf(whole, request),
       kind: "restore",
       quota: {
-        bytes: Math.max(snapshot.bytes, replaced?.bytes ?? 0),
+        // The quota has already counted the temporary snapshot of an import.
+        bytes:
+          Math.max(snapshot.bytes, replaced?.bytes ?? 0) -
+          (consume && snapshot.isTemporary ? snapshot.bytes : 0),
         isExempt: isConfined !== true && (consume || !isClone),
       },
       name,
@@ -195,7 +213,7 @@ export class Plans {
       neededBytes: extraBytes + (needsCopy ? snapshot.bytes : 0),
       ignoresReserve: consume && isLocal && kept.length < data.volumes.size,
       run: async (work) => {
-        noteOmissions(work);
+        if (!snapshot.isTemporary) noteOmissions(work);
         noteUndeclared(data, work);
         await transfers.fill(work, snapshot, mapping, consume);
         const access = this.#recheck(whole, await findData(this.#ports, whole.ref, snapshot), request);
@@ -223,16 +241,8 @@ export class Plans {
     };
   }
 
-  async import({
-    of,
-    name: wanted,
-    atMs,
-    volumes,
-    identities,
-    bytes,
-    inPlace,
-    by,
-  }: ImportRequest & SnapshotRequester): Promise<Plan> {
+  async import(request: ImportRequest & SnapshotRequester): Promise<Plan> {
+    const { of, name: wanted, atMs, volumes, identities, bytes, inPlace, by } = request;
     const name = await this.#newName(of, { wanted });
     // The origin of imported data is unknown, so editors cannot read it.
     const record = {
@@ -256,7 +266,43 @@ export class Plans {
       check() {},
       run: (work) => this.#ports.imports.run({ ...record, id: work.id }, bytes, work).then(() => true),
     };
+    if (request.archive !== undefined) return this.#fromArchive(plan, request);
     return inPlace === undefined ? plan : this.#inPlace(plan, record, inPlace);
+  }
+
+  /** Makes the checks of the restore that will follow, so that a refusal comes before the upload. */
+  async #fromArchive(plan: Plan, request: ImportRequest & SnapshotRequester): Promise<Plan> {
+    const { archives, steps, entropy } = this.#ports;
+    const { of, name, atMs, volumes, bytes, by, isConfined } = request;
+    if (volumes.length !== 1 || (request.inPlace ?? request.identities) !== undefined)
+      throw new ProblemError({
+        code: "invalid-request",
+        message: "an import with archive has one volume, and neither inPlace nor identities",
+      });
+    const data = await findData(this.#ports, of, { of, volumes });
+    this.#authorize(data, request);
+    if (data.node !== undefined) await steps.checkReplace(data, bytes);
+    const record: Omit<SnapshotRecord, "id"> = {
+      of,
+      name,
+      atMs,
+      volumes,
+      isTemporary: true,
+      ...byField(by),
+      // Like a clone, the files continue no earlier data.
+      identities: Object.fromEntries(volumes.map((one) => [one, newIdentity(entropy, { isAdopted: false })])),
+      ...(isConfined !== true && { isOperatorOnly: true }),
+    };
+    const isKept = request.archive?.dryRun !== true;
+    return {
+      ...plan,
+      quota: { bytes, isExempt: false },
+      isOperatorOnly: isConfined !== true,
+      async run(work) {
+        if (isKept) await archives.runImport({ ...record, id: work.id }, bytes, work);
+        return isKept;
+      },
+    };
   }
 
   /** Lets an import take the disk space of the data that it will replace. */

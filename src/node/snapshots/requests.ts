@@ -1,24 +1,31 @@
 /** The API for snapshots. The node that receives a request forwards it to the node with the data. */
-import type { SnapshotRequester, SnapshotsApi, SnapshotSelection } from "../../api/snapshots.ts";
-import { behindProblem, liveFilesSince, snapshotsSince } from "../../model/fleet/protocol.ts";
+import type { ArchiveKey, SnapshotRequester, SnapshotsApi, SnapshotSelection } from "../../api/snapshots.ts";
+import {
+  behindProblem,
+  liveFilesSince,
+  snapshotsSince,
+  volumeArchivesSince,
+} from "../../model/fleet/protocol.ts";
 import { rangeOfPrefix } from "../../model/fleet/ring.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
-import type {
-  ImportRequest,
-  RestoreRequest,
-  SnapshotKey,
-  SnapshotOperation,
-  SnapshotRequest,
-  SnapshotsView,
-  SnapshotView,
+import {
+  formatSnapshot,
+  type ImportRequest,
+  type RestoreRequest,
+  type SnapshotKey,
+  type SnapshotOperation,
+  type SnapshotRequest,
+  type SnapshotsView,
+  type SnapshotView,
 } from "../../model/storage/snapshot.ts";
 import { TransportError } from "../../ports/transport.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 import { unreachableIn } from "../fleet/listings.ts";
+import type { Archives } from "./archives.ts";
 import { checkReader, checkRemover, checkTarget, mappingOf, nodeOf } from "./checks.ts";
 import { chooseNode, type ChooseNodePorts } from "./choose-node.ts";
 import { findData, type FindDataPorts } from "./find-data.ts";
@@ -32,9 +39,11 @@ const queryTimeoutMs = 3_000;
 
 export class SnapshotRequests implements SnapshotsApi {
   readonly #ports: SnapshotRequestsPorts;
+  readonly #archives: Archives;
 
-  constructor(ports: SnapshotRequestsPorts) {
+  constructor(ports: SnapshotRequestsPorts, archives: Archives) {
     this.#ports = ports;
+    this.#archives = archives;
   }
 
   async list({ namespace, node = "" }: SnapshotSelection): Promise<SnapshotsView> {
@@ -76,7 +85,8 @@ export class SnapshotRequests implements SnapshotsApi {
     const { peers, view } = this.#ports;
     const data = await findData(this.#ports, request.of);
     const node = request.empty === undefined ? nodeOf(view, data) : (data.node ?? peers.self);
-    if (request.live === true) this.#refuseEarlierRelease(node);
+    if (request.live === true) this.#refuseEarlierRelease(node, liveFilesSince);
+    if (request.temporary === true) this.#refuseEarlierRelease(node, volumeArchivesSince);
     return this.#change(
       node,
       peers.call(node, methods.takeSnapshot, { ...request, ...requester }, beginTimeoutMs, { isGivenUp }),
@@ -116,8 +126,10 @@ export class SnapshotRequests implements SnapshotsApi {
   ): Promise<SnapshotOperation> {
     const data = await findData(this.#ports, request.of, { ...request, isImport: true });
     mappingOf(request, data);
+    if (request.archive !== undefined) checkTarget(this.#ports.view, data, request.archive);
     const node = data.node ?? (await chooseNode(this.#ports, data, { bytes: request.bytes, wanted }));
-    if (request.inPlace !== undefined) this.#refuseEarlierRelease(node);
+    if (request.inPlace !== undefined) this.#refuseEarlierRelease(node, liveFilesSince);
+    if (request.archive !== undefined) this.#refuseEarlierRelease(node, volumeArchivesSince);
     return this.#change(
       node,
       this.#ports.peers.call(
@@ -135,6 +147,26 @@ export class SnapshotRequests implements SnapshotsApi {
       key.node,
       this.#ports.peers.call(key.node, methods.finishImport, key, queryTimeoutMs),
     );
+  }
+
+  writeArchive(
+    key: SnapshotKey,
+    archive: AsyncIterable<Uint8Array>,
+    requester: SnapshotRequester,
+  ): Promise<void> {
+    return this.#archives.write(key, archive, requester);
+  }
+
+  async readArchive(key: ArchiveKey, requester: SnapshotRequester): Promise<AsyncIterable<Uint8Array>> {
+    const snapshot = await this.find(key);
+    checkReader(snapshot, requester);
+    if (!snapshot.volumes.includes(key.volume))
+      throw new ProblemError({
+        code: "not-found",
+        message: `${formatSnapshot(snapshot)} has no volume ${key.volume}`,
+      });
+    this.#refuseEarlierRelease(key.node, volumeArchivesSince);
+    return this.#archives.read(key);
   }
 
   operation(key: SnapshotKey): Promise<SnapshotOperation> {
@@ -164,11 +196,11 @@ export class SnapshotRequests implements SnapshotsApi {
     );
   }
 
-  /** An earlier release would ignore `live` and `inPlace`. */
-  #refuseEarlierRelease(node: NodeId): void {
+  /** An earlier release would ignore the request's newer fields. */
+  #refuseEarlierRelease(node: NodeId, since: number): void {
     const { discovery, view } = this.#ports;
     const name = nodeNameOf(view, node);
-    if (discovery.behind(liveFilesSince).includes(name)) throw new ProblemError(behindProblem([name]));
+    if (discovery.behind(since).includes(name)) throw new ProblemError(behindProblem([name]));
   }
 
   async #change<T>(node: NodeId, call: Promise<Outcome<T, Problem>>): Promise<T> {

@@ -11,11 +11,13 @@ import { volumeKey } from "../../core/moving/move-records.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { unfinished } from "../moving/fence.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
+import { Archives } from "./archives.ts";
 import { checkRemover } from "./checks.ts";
 import { checkPlain, copyPlain, type CopyPlainPorts } from "./copy-plain.ts";
 import { copyReplicated, replicatedSize, type CopyReplicatedPorts } from "./copy-replicated.ts";
 import { Imports } from "./imports.ts";
 import { Installs, type InstallsPorts } from "./install.ts";
+import { Leases } from "./leases.ts";
 import { discardData, refuseDiscarded, type LiveFilesPorts } from "./live-files.ts";
 import { Operations, type OperationsPorts, type Plan } from "./operations.ts";
 import { Plans, type PlansPorts } from "./plans.ts";
@@ -49,6 +51,7 @@ export class Snapshots {
   readonly #operations: Operations;
   readonly #transfers: Transfers;
   readonly #imports: Imports;
+  readonly #leases: Leases;
   readonly #closed = new AbortController();
 
   constructor(ports: SnapshotsPorts) {
@@ -63,12 +66,25 @@ export class Snapshots {
     });
     ports.promiseTable.mounts.register(mounter);
     const isMounted = (id: string): boolean => mounter.isMounted(id);
-    const requests = (this.requests = new SnapshotRequests(ports));
     const transfers = (this.#transfers = new Transfers({ ...ports, isMounted }));
+    const leases = (this.#leases = new Leases({ ...ports, transfers }));
+    const archives = new Archives({ ...ports, transfers, leases });
+    const requests = (this.requests = new SnapshotRequests(ports, archives));
     const imports = (this.#imports = new Imports({ ...ports, isMounted }));
     this.#operations = new Operations(ports);
     const activePromises = () => unfinished(ports.promiseTable);
-    this.#serve(new Plans({ ...ports, requests, transfers, imports, activePromises, steps: this.#steps() }));
+    this.#serve(
+      new Plans({
+        ...ports,
+        requests,
+        transfers,
+        imports,
+        archives,
+        leases,
+        activePromises,
+        steps: this.#steps(),
+      }),
+    );
   }
 
   /** Completes the installations of earlier agents and removes their drafts, in the background. */
@@ -139,6 +155,7 @@ export class Snapshots {
     for (const { signal } = this.#closed; !signal.aborted; await pause(clock, sweepIntervalMs, signal))
       await snapshots
         .removeLeftovers()
+        .finally(() => this.#leases.sweep())
         .catch((error: unknown) =>
           logger.warn("failed to remove unfinished snapshots", { error: errorMessage(error) }),
         );
@@ -172,7 +189,13 @@ export class Snapshots {
     peers.handle(methods.beginImport, (_from, request, deadline) =>
       this.#begin(plans.import(request), deadline),
     );
-    peers.handle(methods.snapshotOperation, (_from, key) => this.#respond(() => operations.get(key)));
+    peers.handle(methods.snapshotOperation, (_from, key) =>
+      this.#respond(() => {
+        const operation = operations.get(key);
+        this.#leases.renew(key.id);
+        return operation;
+      }),
+    );
     peers.handle(methods.cancelSnapshot, (_from, key) =>
       this.#respond(() => operations.cancel(key, key.by, key.isConfined === true)),
     );

@@ -87,15 +87,21 @@ export class Transfers {
   }
 
   async #use(id: string, isRemoval: boolean, work: () => Promise<void>): Promise<void> {
+    const release = this.hold(id, isRemoval);
+    await work().finally(release);
+  }
+
+  /** Counts a use of the snapshot until the returned function is called. */
+  hold(id: string, isRemoval: boolean): () => void {
     const isBusy = this.#uses.values().some((other) => other.id === id && (isRemoval || other.isRemoval));
     if (isBusy || (isRemoval && this.#ports.isMounted(id)))
       throw new ProblemError({
         code: "conflict",
-        message: "a backup, a restore or a removal is using the snapshot",
+        message: "a backup, a restore, an export or a removal is using the snapshot",
         next: "try again when that has finished",
       });
     const use = { id, isRemoval };
     this.#uses.add(use);
-    await work().finally(() => this.#uses.delete(use));
+    return () => void this.#uses.delete(use);
   }
 }

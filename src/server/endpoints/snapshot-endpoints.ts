@@ -4,7 +4,7 @@ import { closedObject } from "../../manifest/validation/check.ts";
 import { listLengthMax } from "../../manifest/values/fields.ts";
 import { replicasMax } from "../../model/deployment/spec.ts";
 import { pauseLimitMaxMs, snapshotIdPattern, snapshotNamePattern } from "../../model/storage/snapshot.ts";
-import { body, endpoint, json, query } from "../http/endpoint.ts";
+import { archive, archiveResponse, body, endpoint, json, query } from "../http/endpoint.ts";
 import { flag, integerInRange } from "../requests/body-values.ts";
 import { nameSchema } from "../requests/request-schemas.ts";
 import { nodeId, requesterOf } from "./move-endpoints.ts";
@@ -38,11 +38,12 @@ const snapshotName = v.pipe(
   ),
 );
 
-const key = closedObject({
+const keyFields = {
   namespace: nameSchema,
   node: nodeId,
   id: v.pipe(v.string(), v.regex(snapshotIdPattern, "expected an ID of 16 hexadecimal digits")),
-});
+};
+const key = closedObject(keyFields);
 
 const volumes = v.pipe(
   v.array(nameSchema),
@@ -79,6 +80,7 @@ export const snapshotEndpoints = [
         empty: v.exactOptional(volumes),
         ignoreQuota: v.exactOptional(v.boolean()),
         live: v.exactOptional(flag),
+        temporary: v.exactOptional(flag),
       }),
     ),
     response: json("snapshotOperation"),
@@ -120,8 +122,8 @@ export const snapshotEndpoints = [
   endpoint({
     method: "POST",
     path: "/v1/volumes/snapshots/imports",
-    needs: "operate",
-    summary: "Create an empty snapshot for a job to fill",
+    needs: "change",
+    summary: "Create an empty snapshot for an archive or a job to fill",
     takes: body(
       closedObject({
         of: data,
@@ -131,6 +133,13 @@ export const snapshotEndpoints = [
         identities: v.exactOptional(identities),
         bytes: integerInRange(0, Number.MAX_SAFE_INTEGER),
         inPlace: v.exactOptional(v.picklist(["check", "discard"], "expected check or discard")),
+        archive: v.exactOptional(
+          closedObject({
+            replace: v.exactOptional(flag),
+            forgetLost: v.exactOptional(flag),
+            dryRun: v.exactOptional(flag),
+          }),
+        ),
         node: v.exactOptional(nodeId),
       }),
     ),
@@ -146,6 +155,28 @@ export const snapshotEndpoints = [
     takes: body(key),
     response: json("snapshotOperation"),
     handle: ({ api, given }) => api.snapshots.finishImport(given),
+  }),
+  endpoint({
+    method: "PUT",
+    path: "/v1/volumes/snapshots/archive",
+    needs: "change",
+    summary: "Unpack a tar archive into an import",
+    takes: archive(key),
+    response: json("empty"),
+    async handle({ api, caller, given, isGivenUp }) {
+      await api.snapshots.writeArchive(given.query, given.archive, requesterOf({ caller, isGivenUp }));
+      return {};
+    },
+  }),
+  endpoint({
+    method: "GET",
+    path: "/v1/volumes/snapshots/archive",
+    needs: "reveal",
+    summary: "Download one volume of a snapshot as a tar archive",
+    takes: query(closedObject({ ...keyFields, volume: nameSchema })),
+    response: archiveResponse,
+    handle: ({ api, caller, given, isGivenUp }) =>
+      api.snapshots.readArchive(given, requesterOf({ caller, isGivenUp })),
   }),
   endpoint({
     method: "GET",

@@ -135,8 +135,12 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
     "POST /v1/volumes/snapshots": { body: { of: absent } },
     "DELETE /v1/volumes/snapshots": { query: snapshotQuery },
     "POST /v1/volumes/snapshots/restores": { body: { snapshot, into: absent } },
-    "POST /v1/volumes/snapshots/imports": { body: { of: absent }, isInvalid: true },
+    "POST /v1/volumes/snapshots/imports": {
+      body: { of: absent, name: "x", atMs: 0, volumes: ["data"], bytes: 0, archive: { dryRun: true } },
+    },
     "POST /v1/volumes/snapshots/imports/finish": { body: snapshot },
+    "PUT /v1/volumes/snapshots/archive": { query: snapshotQuery, body: {} },
+    "GET /v1/volumes/snapshots/archive": { query: `${snapshotQuery}&volume=data` },
     "GET /v1/volumes/snapshots/operations": { query: snapshotQuery },
     "DELETE /v1/volumes/snapshots/operations": { query: snapshotQuery },
     "GET /v1/deployments": { query: `namespace=${namespace}` },

@@ -39,7 +39,14 @@ export function snapshotsFor(api: SnapshotsApi, caller: Caller, refuse: () => ne
       change([request.snapshot, request.into], () => api.restore(request, confined(requester))),
     cancel: (key, requester) => change([key], () => api.cancel(key, confined(requester))),
     remove: (key, requester) => change([key], () => api.remove(key, confined(requester))),
-    beginImport: refuse,
+    // A job that mounts an import needs an operator.
+    beginImport: (request, requester) =>
+      request.archive === undefined
+        ? refuse()
+        : change([request.of], () => api.beginImport(request, confined(requester))),
+    writeArchive: (key, archive, requester) =>
+      change([key], () => api.writeArchive(key, archive, confined(requester))),
+    readArchive: (key, requester) => change([key], () => api.readArchive(key, confined(requester))),
     finishImport: refuse,
   };
 }

@@ -1,6 +1,6 @@
 /**
- * The audit log for one user or program: one line for each change, each container access and each refused
- * request.
+ * The audit log for one user or program: one line for each change, each container access, each export of a volume
+ * and each refused request.
  */
 import type { Problem } from "../../model/problems/problem.ts";
 import { withoutTokens } from "../../model/permissions/token.ts";
@@ -41,6 +41,7 @@ const readOnlyRoutes = [
  * every two seconds.
  */
 const lockConfirmation = "POST /v1/stores/:namespace/:name/locks/:lock";
+const volumeExport = "GET /v1/volumes/snapshots/archive";
 const textMax = 200;
 /**
  * At most `refusalsMax` refusals are logged per `refusalWindowMs`. Any caller can cause unlimited refusals,
@@ -73,6 +74,8 @@ export class AuditLog {
     if (isRefused) return this.refused(problem, fields);
     const outcome = problem?.code ?? "ok";
     if (needs === "enter") this.#logger.info(`${this.#subject} accessed a container`, { ...fields, outcome });
+    else if (`${method} ${path}` === volumeExport)
+      this.#logger.info(`${this.#subject} exported a volume`, { ...fields, outcome });
     else if (method !== "GET")
       this.#logger.info(`${this.#subject} requested a change`, { ...fields, outcome });
   }

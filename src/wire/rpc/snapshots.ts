@@ -40,6 +40,7 @@ export function snapshotViewOf(is: ViewRules): Checked<SnapshotView> {
     perReplica: optional(v.array(text)),
     shared: optional(v.array(text)),
     isOperatorOnly: optional(v.literal(true)),
+    isTemporary: optional(v.literal(true)),
     by: optional(text),
     bytes: is.count,
     emptyVolumes: optional(v.array(text)),
@@ -89,6 +90,14 @@ const response = outcomeOf(operation);
 export const snapshotFetchMethod = "snapshots.fetch";
 export const snapshotFetchSchema = v.object({ id: key.id, volume: nameSchema });
 
+/** The stream with the tar archive of a snapshot's `volume` or, without `volume`, for an import. */
+export const snapshotArchiveMethod = "snapshots.archive";
+export const snapshotArchiveSchema = v.object({
+  ...key,
+  volume: optional(nameSchema),
+  isConfined: requester.isConfined,
+});
+
 export const snapshotMethods = {
   listSnapshots: {
     name: "snapshots.list",
@@ -109,6 +118,7 @@ export const snapshotMethods = {
       empty: optional(v.array(nameSchema)),
       ignoreQuota: optional(v.boolean()),
       live: flag,
+      temporary: flag,
       ...requester,
     }),
     response,
@@ -136,6 +146,7 @@ export const snapshotMethods = {
       identities: optional(v.record(text, v.pipe(text, v.regex(dataIdentityPattern)))),
       bytes: countSchema,
       inPlace: optional(v.picklist(["check", "discard"])),
+      archive: optional(v.object({ replace: flag, forgetLost: flag, dryRun: flag })),
       ...requester,
     }),
     response,

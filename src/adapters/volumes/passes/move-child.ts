@@ -9,11 +9,16 @@
  *
  * `muster internal-move copy DIRECTORY TARGET` is both ends in one process, which allows reflinks. The process
  * chroots into the source, and reaches the target through a file descriptor.
+ *
+ * `muster internal-move pack|unpack DIRECTORY` writes the directory to stdout as a tar archive, or fills it from stdin.
  */
 import { openSync, readSync, writeSync } from "node:fs";
 import { constants } from "node:os";
 import { isErrno } from "../../../linux/files.ts";
 import { FileSyscalls } from "../../../linux/file-syscalls.ts";
+import { ArchiveError, formatArchiveError } from "../../../linux/tar-reader.ts";
+import { VolumePacker } from "../archives/pack-volume.ts";
+import { VolumeUnpacker } from "../archives/unpack-volume.ts";
 import { jsonLine } from "../json-lines.ts";
 import { DirectSink } from "./direct-sink.ts";
 import { reasonOf } from "./failure-at.ts";
@@ -32,7 +37,7 @@ interface Calls {
 /** Entry point of the child process. Returns the exit status. */
 export function moveMain([direction = "", root, target = ""]: readonly string[]): number {
   try {
-    if (root === undefined || !["send", "receive", "copy"].includes(direction))
+    if (root === undefined || !["send", "receive", "copy", "pack", "unpack"].includes(direction))
       throw new Error("internal-move is an internal command that only the agent may run");
     const tree = new FileSyscalls();
     const ports = { tree, calls: new FileCalls(root), directWriters: new DirectWriters(tree) };
@@ -41,9 +46,15 @@ export function moveMain([direction = "", root, target = ""]: readonly string[])
     ports.tree.changeRoot(root);
     process.chdir("/");
     if (targetFd !== undefined) copy(ports, openSync("/", "r"), targetFd);
+    else if (direction === "pack") new VolumePacker(ports, 1).pack(openSync("/", "r"));
+    else if (direction === "unpack") unpack(ports, openSync("/", "r"));
     else (direction === "send" ? send : receive)(ports, openSync("/", "r"));
     return 0;
   } catch (error) {
+    if (error instanceof ArchiveError) {
+      writeSync(2, jsonLine({ failure: formatArchiveError(error), isBadArchive: true }));
+      return 1;
+    }
     const reason = reasonOf(error);
     writeSync(
       2,
@@ -51,6 +62,11 @@ export function moveMain([direction = "", root, target = ""]: readonly string[])
     );
     return 1;
   }
+}
+
+function unpack(ports: Calls, root: number): void {
+  process.umask(0);
+  writeSync(2, jsonLine({ notes: new VolumeUnpacker(ports, root).unpack(0) }));
 }
 
 function send(ports: Calls, root: number): void {

@@ -133,7 +133,7 @@ export async function startPass(input: Bun.FileSink, isLast: boolean): Promise<v
 }
 
 /** Writes to the child and waits until the bytes are flushed. */
-async function feed(input: Bun.FileSink, bytes: Uint8Array): Promise<void> {
+export async function feed(input: Bun.FileSink, bytes: Uint8Array): Promise<void> {
   await input.write(bytes);
   await input.flush();
 }

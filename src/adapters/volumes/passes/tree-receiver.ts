@@ -21,7 +21,7 @@ const numberedName = "numbered";
  * Writeback is started after this many bytes. The agent's own fsyncs can wait behind all dirty data on the
  * disk, so the copy must not accumulate much.
  */
-const unwrittenBytesMax = 8 * 1024 * 1024;
+export const unwrittenBytesMax = 8 * 1024 * 1024;
 
 export class TreeReceiver {
   readonly #tree: FileSyscalls;

@@ -30,6 +30,7 @@ export const recordSchema = v.object({
   perReplica: v.exactOptional(v.array(v.string())),
   shared: v.exactOptional(v.array(v.string())),
   isOperatorOnly: v.exactOptional(v.literal(true)),
+  isTemporary: v.exactOptional(v.literal(true)),
   by: v.exactOptional(v.string()),
 });
 

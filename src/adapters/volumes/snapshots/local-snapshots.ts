@@ -11,11 +11,12 @@ import type { CopyControl, LiveCopy, SnapshotStore, VolumeMapping } from "../../
 import type { Duplex } from "../../../ports/transport.ts";
 import type { OwnedVolume } from "../../../ports/volume-copier.ts";
 import { parseJson } from "../../../wire/encoding/json.ts";
+import { packWith, unpackWith } from "../archives/archive-process.ts";
 import { ifExists } from "../local-volumes.ts";
 import { LocalCopy, type CopiedTree } from "../passes/local-copy.ts";
 import { acknowledge, receivePasses, SendingProcess } from "../passes/move-process.ts";
 import { treeName } from "../passes/records.ts";
-import { checkVolumePath, wrapErrors } from "../volume-name.ts";
+import { checkVolumePath, volumeFailure, wrapErrors } from "../volume-name.ts";
 import {
   recordSchema,
   snapshotIds,
@@ -212,6 +213,27 @@ export class LocalSnapshots implements SnapshotStore {
       await rename(join(staging, treeName), to);
     });
     await acknowledge(stream, received).finally(() => control.signal.removeEventListener("abort", abort));
+  }
+
+  unpack(
+    draft: string,
+    volume: string,
+    archive: AsyncIterable<Uint8Array>,
+    signal: AbortSignal,
+  ): Promise<readonly string[]> {
+    return wrapErrors("the archive cannot be unpacked", volume, async () => {
+      await this.addEmpty(draft, volume);
+      return unpackWith([...this.#command, "unpack", volumePath(this.#root, draft, volume)], archive, signal);
+    });
+  }
+
+  async *pack(id: string, volume: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    try {
+      await this.#checkFinished(id);
+      yield* packWith([...this.#command, "pack", await volumeDirectory(this.#root, id, volume)], signal);
+    } catch (error) {
+      throw volumeFailure(`volume ${volume} cannot be exported`, volume, error);
+    }
   }
 
   finish(record: SnapshotRecord): Promise<Snapshot> {

@@ -1,4 +1,12 @@
 import * as v from "valibot";
+import {
+  ArchiveError,
+  formatArchiveError,
+  relativeComponents,
+  TarReader,
+} from "../../../linux/tar-reader.ts";
+import { tarEnd, tarHeader, tarPadding } from "../../../linux/tar-writer.ts";
+import { VolumeError } from "../../../ports/volume-store.ts";
 import type { Snapshot, SnapshotRecord } from "../../../model/storage/snapshot.ts";
 import { pause, type Clock } from "../../../ports/clock.ts";
 import type { CopyControl, LiveCopy, SnapshotStore, VolumeMapping } from "../../../ports/snapshot-store.ts";
@@ -134,6 +142,59 @@ export class MemorySnapshots implements SnapshotStore {
       await this.#fill(draft, copies);
     });
     return acknowledge(stream, received);
+  }
+
+  /** Keeps only the regular files. */
+  async unpack(
+    draft: string,
+    volume: string,
+    archive: AsyncIterable<Uint8Array>,
+    signal: AbortSignal,
+  ): Promise<readonly string[]> {
+    const files: MemoryFiles = new Map();
+    this.#entry(draft).volumes.set(volume, files);
+    let name: string | undefined;
+    const reader = new TarReader(
+      {
+        entry({ kind, path }) {
+          name = relativeComponents(path).join("/");
+          if (kind === "file") files.set(name, "");
+        },
+        data: (chunk) =>
+          files.set(name ?? "", `${files.get(name ?? "")}${Buffer.from(chunk).toString("latin1")}`),
+        entryEnd() {},
+      },
+      { isVolume: true },
+    );
+    const read = async (): Promise<void> => {
+      for await (const chunk of archive) reader.push(chunk);
+      reader.end();
+      if (name === undefined) throw new ArchiveError("", "the archive has no entries");
+    };
+    await new Promise((resolve, reject) => {
+      signal.addEventListener("abort", () => reject(signal.reason));
+      read().then(resolve, reject);
+    }).catch((error: unknown) => {
+      throw error instanceof ArchiveError
+        ? new VolumeError(formatArchiveError(error), { code: "bad-archive" })
+        : failure(error);
+    });
+    return [];
+  }
+
+  async *pack(id: string, volume: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    const files = this.#finishedFiles(id, volume);
+    yield tarHeader({ kind: "directory", path: "./", mode: 0o755, sizeBytes: 0 });
+    for (const [name, text] of files) {
+      if (signal.aborted) throw failure(signal.reason);
+      const data = Buffer.from(text, "latin1");
+      yield Buffer.concat([
+        tarHeader({ kind: "file", path: `./${name}`, sizeBytes: data.length }),
+        data,
+        tarPadding(data.length),
+      ]);
+    }
+    yield tarEnd;
   }
 
   async finish(record: SnapshotRecord): Promise<Snapshot> {

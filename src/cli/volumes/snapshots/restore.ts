@@ -14,7 +14,7 @@ import { restoreTarget } from "./restore-target.ts";
 import { runRestore } from "./run-restore.ts";
 import { findSnapshot, snapshotHelp } from "./snapshot-argument.ts";
 
-const forgetLostOption = [
+export const forgetLostOption = [
   "--forget-lost",
   "abandon the present data if its machines are down or its disk is missing; this cannot be undone",
 ] as const;

@@ -39,12 +39,7 @@ export async function runRestore(
   const done = await restoreData(invocation, request);
   await onRestored?.();
   const replaced = done.name === undefined ? undefined : (await resultOf(client, done)).argument;
-  // A restore of lost data replaces only what the disk had instead, which is usually nothing.
-  const advice =
-    request.forgetLost === true
-      ? `the snapshot ${replaced} has the files that were on the disk, and no lost data\n`
-      : `the replaced data is the snapshot ${replaced}\nto undo this, run: muster volume restore ${replaced}\n`;
-  const undo = replaced === undefined ? "" : advice;
+  const undo = formatUndo(replaced, request);
   await show(
     context,
     flags,
@@ -53,6 +48,18 @@ export async function runRestore(
       `${formatData(done.of)} on ${done.nodeName}: ${verb} from ${source}${formatDamage(damagedFiles)}\n${undo}`,
   );
   await awaitUsers(invocation, [done], before);
+}
+
+/** Returns the lines about `replaced`, the snapshot with the former data. */
+export function formatUndo(
+  replaced: string | undefined,
+  { forgetLost }: Pick<RestoreRequest, "forgetLost">,
+): string {
+  if (replaced === undefined) return "";
+  // A restore of lost data replaces only what the disk had instead, which is usually nothing.
+  return forgetLost === true
+    ? `the snapshot ${replaced} has the files that were on the disk, and no lost data\n`
+    : `the replaced data is the snapshot ${replaced}\nto undo this, run: muster volume restore ${replaced}\n`;
 }
 
 export function formatDamage({ length }: readonly string[] = []): string {

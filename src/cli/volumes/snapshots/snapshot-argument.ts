@@ -31,6 +31,8 @@ export function snapshotArgument({ id, of, name }: Identity, all: readonly Ident
 export interface FoundSnapshot {
   readonly snapshot: SnapshotView;
   readonly argument: string;
+  /** With `allowsPart`: the volumes that the argument names, if any. */
+  readonly volumes?: readonly string[];
 }
 
 /** Rejects unless exactly one snapshot matches. */
@@ -39,6 +41,7 @@ export async function findSnapshot(
   text: string,
   namespace: string,
   noun = "snapshot",
+  { allowsPart = false } = {},
 ): Promise<FoundSnapshot> {
   const [data = "", name = "", extra] = text.split("@");
   if (name === "" || extra !== undefined)
@@ -75,8 +78,13 @@ export async function findSnapshot(
       `choose one by its ID: ${matches.map(({ snapshot }) => formatChoice(snapshot)).join(", ")}`,
     );
   const { snapshot, candidate } = match;
-  refusePart(candidate, snapshot.volumes);
-  return { snapshot, argument: snapshotArgument(snapshot, snapshots) };
+  const { volumes } = candidate;
+  if (!allowsPart) refusePart(candidate, snapshot.volumes);
+  return {
+    snapshot,
+    argument: snapshotArgument(snapshot, snapshots),
+    ...(allowsPart && volumes && { volumes }),
+  };
 }
 
 function isOf({ data, volumes = [] }: Candidate, snapshot: SnapshotView): boolean {

@@ -1,4 +1,5 @@
 /** `muster volume snapshot`. */
+import { Option } from "@commander-js/extra-typings";
 import { joined } from "../../../format/counting.ts";
 import { formatDuration, formatPassTime } from "../../../format/duration.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -18,6 +19,11 @@ import { dataHelp, resolveData } from "./data-argument.ts";
 import { printNotes, resultOf, runOperation, timeoutOption } from "./progress.ts";
 import { snapshotOmissions } from "../backups/warnings.ts";
 
+export const pauseLimitOption = () =>
+  new Option("--within <duration>", "fail rather than pause the containers for longer")
+    .argParser(flag(parsePauseLimit))
+    .default(defaultPauseLimitMs);
+
 export function registerSnapshot(volume: VolumeCommand, context: CliContext): void {
   volume
     .command("snapshot")
@@ -26,12 +32,7 @@ export function registerSnapshot(volume: VolumeCommand, context: CliContext): vo
     )
     .argument("<name>", dataHelp)
     .option("--name <name>", "the snapshot's name (default: the time in UTC)", flag(parseSnapshotName))
-    .option(
-      "--within <duration>",
-      "fail rather than pause the containers for longer",
-      flag(parsePauseLimit),
-      defaultPauseLimitMs,
-    )
+    .addOption(pauseLimitOption())
     .addOption(timeoutOption())
     .action(async (text, { name, within }, command) => {
       const flags = command.optsWithGlobals();
