@@ -15,6 +15,8 @@ import { colocationNotes } from "./notes/colocation.ts";
 import { specsForFleet } from "./legacy-jobs.ts";
 import { withImagePort } from "./image-ports.ts";
 import { findOrphans } from "./orphans.ts";
+import { keptVolumesOf } from "../../model/storage/volumes.ts";
+import { refuseUnfinishedDeletions } from "../volumes/unfinished.ts";
 import { refuseOutdatedDependencies } from "./outdated-jobs.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import { changesTemplate, tagsOfSpecs, type MovedTags } from "./moved-tags.ts";
@@ -94,6 +96,10 @@ export async function survey(
   const before = (spec: DeploymentSpec): DeploymentSpec | undefined => views.get(deploymentName(spec))?.spec;
   await options.onMessages?.(currentRemarks(declared, specs, before));
   const tagsOf = await tagsOfSpecs(client, specs, views, options);
+  await refuseUnfinishedDeletions(
+    client,
+    specs.filter((spec) => !views.has(deploymentName(spec)) && keptVolumesOf(spec).length > 0),
+  );
   await refuseOutdatedDependencies(client, specs, async (spec) => {
     const view = views.get(deploymentName(spec));
     const isStarted = view === undefined || isStopped(view.spec) || tagsOf(spec).moved.length > 0;

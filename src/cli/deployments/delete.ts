@@ -20,7 +20,8 @@ import { deleteDeclared } from "../../applying/delete.ts";
 import { unnamedDataWarning } from "../../model/storage/unnamed-data.ts";
 import { findUnnamedData } from "../../client/queries/unnamed-data.ts";
 import { announceLoss } from "../terminal/confirm.ts";
-import { isKnown } from "../../model/deployment/listed-deployment.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { warnOfUnnamedData } from "./unnamed-data-warning.ts";
 import { discardOption } from "../terminal/discard-option.ts";
 import { counted } from "../../format/counting.ts";
@@ -31,12 +32,18 @@ import { removeUnusedHistories } from "../../applying/releases/history.ts";
 import { isBackupAddOn } from "../../client/queries/backup-status.ts";
 import { deletedAddOnLines } from "../volumes/backups/warnings.ts";
 import { printNotes } from "../volumes/snapshots/progress.ts";
+import { deleteNamespace } from "../volumes/namespaces/delete.ts";
+import { folderProject } from "./folder-project.ts";
 
 export function registerDelete(program: Program, context: CliContext): void {
   program
     .command("delete")
     .argument("[name]", "NAME or NAMESPACE/NAME")
     .option(...allOption)
+    .option(
+      "--volumes",
+      "with --all and -n: also delete the namespace's volumes, snapshots, secrets, configs, stores and documents, on all machines",
+    )
     .option(...fileOption)
     .option(...envFileOption)
     .option(...profileOption)
@@ -47,6 +54,10 @@ export function registerDelete(program: Program, context: CliContext): void {
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (nameArgument, options, command) => {
       const flags = command.optsWithGlobals();
+      if (options.volumes === true) {
+        checkVolumesFlag(context, nameArgument, flags, command.getOptionValueSourceWithGlobals("namespace"));
+        return deleteNamespace({ client: connect(flags, context), context, flags }, flags);
+      }
       if (flags.file.length > 0) {
         if (nameArgument !== undefined || flags.all === true)
           throw usageFailure(
@@ -81,20 +92,7 @@ export function registerDelete(program: Program, context: CliContext): void {
       if (name === undefined) {
         const all = await allOf(client, flags.namespace, { withHolders: true });
         const names = all.filter((one) => !isHolder(one)).map(deploymentName);
-        const warning = unnamedDataWarning(
-          "the deletion",
-          await findUnnamedData(client, all.filter(isKnown)),
-        );
-        await announceLoss(context.console, flags, [
-          ...(warning === undefined ? [] : [warning]),
-          ...all
-            .filter(isKnown)
-            .filter(({ spec: { template } }) => template.api && template.labels["muster.program"])
-            .map(
-              (one) =>
-                `the deletion includes the add-on ${deploymentName(one)}, ${isBackupAddOn(one) ? "so its backups end" : "which no apply brings back"}; muster stop --all or muster delete -f FILE would keep it`,
-            ),
-        ]);
+        await announceLoss(context.console, flags, await lossesOf(client, all));
         if (options.yes !== true)
           throw usageFailure(
             names.length === 0
@@ -129,4 +127,37 @@ export function registerDelete(program: Program, context: CliContext): void {
       await printNotes(context, flags, [...(await deletedAddOnLines(client, [key])).values()]);
       await noteRemainingSnapshots(context, flags, client, [key]);
     });
+}
+
+async function lossesOf(client: MusterClient, all: readonly ListedDeployment[]): Promise<readonly string[]> {
+  const warning = unnamedDataWarning("the deletion", await findUnnamedData(client, all.filter(isKnown)));
+  return [
+    ...(warning === undefined ? [] : [warning]),
+    ...all
+      .filter(isKnown)
+      .filter(({ spec: { template } }) => template.api && template.labels["muster.program"])
+      .map(
+        (one) =>
+          `the deletion includes the add-on ${deploymentName(one)}, ${isBackupAddOn(one) ? "so its backups end" : "which no apply brings back"}; muster stop --all or muster delete -f FILE would keep it`,
+      ),
+  ];
+}
+
+/** An empty variable in a script must not select a default namespace, so only `-n` counts. */
+function checkVolumesFlag(
+  context: CliContext,
+  name: string | undefined,
+  { all, file }: { readonly all?: true; readonly file: readonly string[] },
+  namespaceSource: string | undefined,
+): void {
+  if (all !== true || name !== undefined || file.length > 0)
+    throw usageFailure(
+      "--volumes deletes a whole namespace, so it requires --all, and takes no name or file",
+      "run muster delete --all --volumes -n NAMESPACE; or delete without --volumes, and then run muster volume rm",
+    );
+  if (namespaceSource !== "cli")
+    throw usageFailure(
+      "--volumes requires -n, and never uses a default namespace",
+      `add -n ${folderProject(context) ?? "NAMESPACE"}; muster namespace ls lists the namespaces`,
+    );
 }

@@ -83,8 +83,10 @@ export interface SnapshotRequest {
 /** Asks for an empty directory that a job fills, for example from a backup. */
 export interface ImportRequest extends Pick<
   SnapshotRecord,
-  "of" | "name" | "atMs" | "volumes" | "identities"
+  "of" | "name" | "atMs" | "volumes" | "identities" | "perReplica"
 > {
+  /** The operator knows that the data is not from an operator-only deployment. */
+  readonly forEditors?: boolean;
   /** The expected size. */
   readonly bytes: number;
   /**
@@ -113,6 +115,8 @@ export interface RestoreRequest {
   readonly consume?: boolean;
   /** Replaces the replica instead of restarting its containers, so its init containers see the restored data. */
   readonly newInstance?: boolean;
+  /** Restores only these volumes of the snapshot. */
+  readonly volumes?: readonly string[];
   /** The node for data that no node has yet. Existing data stays on its node. */
   readonly node?: NodeId;
 }

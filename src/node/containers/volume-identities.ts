@@ -41,6 +41,8 @@ const entrySchema = v.object({
   /** The identity of the data that a restore may put in place. */
   next: v.exactOptional(v.string()),
   isCache: v.exactOptional(v.literal(true)),
+  /** The data comes from a snapshot that editors may read, and no replica has mounted it since. */
+  isForEditors: v.exactOptional(v.literal(true)),
 });
 type Entry = v.InferOutput<typeof entrySchema>;
 
@@ -125,7 +127,8 @@ export class VolumeIdentities {
         [identity, keys] = isStored ? [label.identity, label.keys] : [undefined, undefined];
       }
       const next = entry?.next === identity ? undefined : entry?.next;
-      const current = { owner, volume, ...omitUndefined({ identity, keys: keys && [...keys], next }) };
+      const kept = { keys: keys && [...keys], next, isForEditors: entry?.isForEditors };
+      const current = { owner, volume, ...omitUndefined({ identity, ...kept }) };
       if (!Bun.deepEquals(this.#entries.get(key), current)) await this.#save(key, current);
       return omitUndefined({ identity });
     });
@@ -170,11 +173,27 @@ export class VolumeIdentities {
   }
 
   /** Called before a mount. A directory does not show whether it is a cache, which may go missing. */
-  declare({ owner, volume }: OwnedVolume, { isCache }: { readonly isCache: boolean }): Promise<void> {
+  async declare({ owner, volume }: OwnedVolume, { isCache }: { readonly isCache: boolean }): Promise<void> {
     const key = volumeKey({ owner, volume });
+    await this.markForEditors(this.resolve({ owner, volume }), false);
     return this.#locks.run(key, async () => {
       if (isCache !== (this.#entries.get(key)?.isCache ?? false))
         await this.#save(key, isCache ? { owner, volume, isCache } : undefined);
+    });
+  }
+
+  /** Returns whether editors may copy and replace the volume's data while no deployment declares it. */
+  isForEditors(volume: OwnedVolume): boolean {
+    return this.#entries.get(volumeKey(volume))?.isForEditors === true;
+  }
+
+  markForEditors(volume: OwnedVolume, isForEditors: boolean): Promise<void> {
+    const key = volumeKey(volume);
+    return this.#locks.run(key, async () => {
+      const entry = this.#entries.get(key);
+      if (entry === undefined || this.isForEditors(volume) === isForEditors) return;
+      const { isForEditors: _before, ...rest } = entry;
+      await this.#save(key, { ...rest, ...(isForEditors && { isForEditors }) });
     });
   }
 

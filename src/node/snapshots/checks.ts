@@ -82,6 +82,20 @@ export function checkRemover(snapshot: SnapshotRecord, requester: SnapshotReques
     });
 }
 
+/** Returns the snapshot with only the volumes that the request selects. */
+export function selectedPart(snapshot: SnapshotView, { volumes }: RestoreRequest): SnapshotView {
+  const unknown = volumes?.find((volume) => !snapshot.volumes.includes(volume));
+  if (unknown !== undefined)
+    throw new ProblemError({
+      code: "not-found",
+      message: `${formatSnapshot(snapshot)} has no volume ${unknown}`,
+      next: `choose from ${joined(snapshot.volumes)}`,
+    });
+  const selected = (all: readonly string[] = []): string[] => all.filter((one) => volumes?.includes(one));
+  if (volumes === undefined) return snapshot;
+  return { ...snapshot, volumes: selected(snapshot.volumes), shared: selected(snapshot.shared) };
+}
+
 /** Pairs volumes by name. A single volume fits a single volume of any name. */
 export function mappingOf(
   snapshot: Pick<SnapshotRecord, "of" | "name" | "volumes">,

@@ -22,7 +22,15 @@ import type { OwnedVolume } from "../../ports/volume-copier.ts";
 import { placesOf } from "../moving/fence.ts";
 import type { Archives } from "./archives.ts";
 import type { Leases } from "./leases.ts";
-import { checkReader, checkRemover, checkTarget, mappingOf, newName, nodeOf } from "./checks.ts";
+import {
+  checkReader,
+  checkRemover,
+  checkTarget,
+  mappingOf,
+  newName,
+  nodeOf,
+  selectedPart,
+} from "./checks.ts";
 import { externalVolumesOf, findData } from "./find-data.ts";
 import {
   identitiesInDraft,
@@ -166,7 +174,7 @@ export class Plans {
     const { view, steps, requests, transfers, snapshots, peers, clock } = this.#ports;
     const { consume = false, isConfined, by } = request;
     const requester = { ...byField(by), ...(isConfined && { isConfined }) };
-    const snapshot = await requests.find(request.snapshot);
+    const snapshot = selectedPart(await requests.find(request.snapshot), request);
     checkReader(snapshot, request);
     if (consume) checkRemover(snapshot, request);
     const whole = await findData(this.#ports, request.into, snapshot);
@@ -219,6 +227,7 @@ export class Plans {
         const access = this.#recheck(whole, await findData(this.#ports, whole.ref, snapshot), request);
         work.signal.throwIfAborted();
         const origins = originsOf(snapshot, data, mapping);
+        await this.#markForEditors(data, false);
         if (data.node === undefined) {
           await labelDraft(this.#ports, { ...data, origins }, work.id);
           await steps.install(data, work, requester);
@@ -235,6 +244,7 @@ export class Plans {
             },
             work,
           );
+        await this.#markForEditors(data, snapshot.isOperatorOnly !== true && !isDeclared(data));
         if (consume && !isLocal) await requests.remove(request.snapshot, requester).catch(ignoreRefusal);
         return name !== undefined;
       },
@@ -242,7 +252,18 @@ export class Plans {
   }
 
   async import(request: ImportRequest & SnapshotRequester): Promise<Plan> {
-    const { of, name: wanted, atMs, volumes, identities, bytes, inPlace, by } = request;
+    const {
+      of,
+      name: wanted,
+      atMs,
+      volumes,
+      identities,
+      perReplica,
+      forEditors,
+      bytes,
+      inPlace,
+      by,
+    } = request;
     const name = await this.#newName(of, { wanted });
     // The origin of imported data is unknown, so editors cannot read it.
     const record = {
@@ -251,7 +272,8 @@ export class Plans {
       atMs,
       volumes,
       ...(identities && { identities }),
-      isOperatorOnly: true,
+      ...(perReplica && { perReplica }),
+      ...(forEditors !== true && { isOperatorOnly: true as const }),
       ...byField(by),
     } as const;
     const plan: Plan = {
@@ -339,6 +361,14 @@ export class Plans {
     return { ...(isOperatorOnly && { isOperatorOnly }) };
   }
 
+  /** A deployment that was declared during the restore may have mounted the data already. */
+  async #markForEditors(data: Data, isForEditors: boolean): Promise<void> {
+    const { identities, activePromises } = this.#ports;
+    const mounted = () => activePromises().flatMap((terms) => placesOf(terms).map(({ key }) => key));
+    for (const place of data.volumes.values())
+      await identities.markForEditors(place, isForEditors && !mounted().includes(place.key));
+  }
+
   /** Checks the caller's access to the data, and describes a snapshot of it. */
   #authorize(
     data: Data,
@@ -353,10 +383,11 @@ export class Plans {
           data.users.some(({ id }) => id === terms.deployment) ||
           placesOf(terms).some(({ key }) => keys.includes(key)),
       );
+    const isForEditors = data.volumes.values().every((place) => this.#ports.identities.isForEditors(place));
     const problem = [
       ...data.users.map(viewProblem),
       // The deleted deployment that left this data may have been operator-only.
-      data.node === undefined || isDeclared(data) ? undefined : undeclaredProblem(data.ref),
+      data.node === undefined || isDeclared(data) || isForEditors ? undefined : undeclaredProblem(data.ref),
       ...running.map((terms) => machineProblem(deploymentName(terms), machineAccessOf(terms.template))),
     ].find((one) => one !== undefined);
     if (problem !== undefined && isConfined === true) throw new ProblemError(problem);
@@ -421,7 +452,7 @@ function isDeclared({ ref, users }: Data): boolean {
 function undeclaredProblem(ref: DataRef): Problem {
   return {
     code: "forbidden",
-    message: `no deployment declares ${formatData(ref)}, so only an operator can copy or replace its data`,
+    message: `no deployment declares ${formatData(ref)}, and its data may come from an operator-only deployment, so only an operator can copy or replace it`,
     next: "apply its manifest first",
   };
 }

@@ -26,7 +26,7 @@ import { methods } from "../../wire/rpc/methods.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 import { unreachableIn } from "../fleet/listings.ts";
 import type { Archives } from "./archives.ts";
-import { checkReader, checkRemover, checkTarget, mappingOf, nodeOf } from "./checks.ts";
+import { checkReader, checkRemover, checkTarget, mappingOf, nodeOf, selectedPart } from "./checks.ts";
 import { chooseNode, type ChooseNodePorts } from "./choose-node.ts";
 import { findData, type FindDataPorts } from "./find-data.ts";
 import { failedChange } from "../peers/deadlines.ts";
@@ -101,7 +101,7 @@ export class SnapshotRequests implements SnapshotsApi {
     // The leader would refuse `restore-data` only after the restore has begun.
     const behind = discovery.behind(snapshotsSince);
     if (behind.length > 0) throw new ProblemError(behindProblem(behind));
-    const snapshot = await this.find(request.snapshot);
+    const snapshot = selectedPart(await this.find(request.snapshot), request);
     checkReader(snapshot, requester);
     if (request.consume === true) checkRemover(snapshot, requester);
     const data = await findData(this.#ports, request.into, snapshot);
@@ -114,6 +114,7 @@ export class SnapshotRequests implements SnapshotsApi {
         preferred: snapshot.node,
         isConsumed: request.consume === true,
       }));
+    if (request.volumes !== undefined) this.#refuseEarlierRelease(node, liveFilesSince);
     return this.#change(
       node,
       peers.call(node, methods.restoreSnapshot, { ...request, ...requester }, beginTimeoutMs, { isGivenUp }),
@@ -128,7 +129,8 @@ export class SnapshotRequests implements SnapshotsApi {
     mappingOf(request, data);
     if (request.archive !== undefined) checkTarget(this.#ports.view, data, request.archive);
     const node = data.node ?? (await chooseNode(this.#ports, data, { bytes: request.bytes, wanted }));
-    if (request.inPlace !== undefined) this.#refuseEarlierRelease(node, liveFilesSince);
+    if ((request.inPlace ?? request.perReplica) !== undefined)
+      this.#refuseEarlierRelease(node, liveFilesSince);
     if (request.archive !== undefined) this.#refuseEarlierRelease(node, volumeArchivesSince);
     return this.#change(
       node,

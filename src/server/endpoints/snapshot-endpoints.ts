@@ -112,6 +112,7 @@ export const snapshotEndpoints = [
         forgetLost: v.exactOptional(flag),
         consume: v.exactOptional(flag),
         newInstance: v.exactOptional(flag),
+        volumes: v.exactOptional(volumes),
         node: v.exactOptional(nodeId),
       }),
     ),
@@ -131,6 +132,8 @@ export const snapshotEndpoints = [
         atMs: integerInRange(0, timeMaxMs),
         volumes,
         identities: v.exactOptional(identities),
+        perReplica: v.exactOptional(volumes),
+        forEditors: v.exactOptional(flag),
         bytes: integerInRange(0, Number.MAX_SAFE_INTEGER),
         inPlace: v.exactOptional(v.picklist(["check", "discard"], "expected check or discard")),
         archive: v.exactOptional(

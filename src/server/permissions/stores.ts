@@ -115,7 +115,12 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
     unlock: async (store, ...args) => api.unlock(await checkNotProtected(store), ...args),
     put: async (store, value, ...rest) => api.put(await checkNotProtected(store, value.key), value, ...rest),
     remove: async (store, key, ...rest) => api.remove(await checkNotProtected(store, key), key, ...rest),
-    delete: async (store, ...args) => api.delete(await checkNotProtected(store), ...args),
+    async delete(store, ...args) {
+      // The removal of a namespace's last secret leaves the store behind.
+      const found = store.name === configStoreName ? await api.values(store, {}) : undefined;
+      const isEmpty = found?.ok === true && found.value.values.length === 0;
+      return api.delete(isEmpty ? store : await checkNotProtected(store), ...args);
+    },
     recover: async (store, ...args) =>
       api.recover(await checkNotProtected(checkNotCsiRecord(store)), ...args),
     saved: () => refuse("this requires the operator role"),

@@ -9,7 +9,12 @@ import { earlierBackups } from "../../../addons/backup/restore-plan.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
-import { formatData, type DataRef, type RestoreRequest } from "../../../model/storage/snapshot.ts";
+import {
+  formatData,
+  type DataRef,
+  type ImportRequest,
+  type RestoreRequest,
+} from "../../../model/storage/snapshot.ts";
 import { Progress } from "../../terminal/progress-line.ts";
 import { formatCopied, printNotes, runOperation, type Invocation } from "../snapshots/progress.ts";
 import { awaitImport, checkInPlace, inPlacePrefix, unfinishedInPlace } from "./in-place.ts";
@@ -18,6 +23,8 @@ import { formatTaken, type FoundBackup, type FoundCatalog } from "./list.ts";
 export interface DownloadOptions extends RestoreOptions {
   /** Has the alternatives to a damaged backup. */
   readonly catalog: FoundCatalog;
+  /** Further fields of the import. */
+  readonly importing?: Pick<ImportRequest, "node" | "perReplica" | "forEditors">;
   /** Deletes the present data before the download. Until `isRestored`, a failure may leave the users stopped. */
   readonly inPlace?: { readonly isRestored: () => boolean };
 }
@@ -32,7 +39,7 @@ export async function withDownload<T>(
   invocation: Invocation,
   backup: FoundBackup,
   data: DataRef,
-  { catalog, inPlace, ...restoreOptions }: DownloadOptions,
+  { catalog, inPlace, importing, ...restoreOptions }: DownloadOptions,
   restore: (request: RestoreRequest, damagedFiles: readonly string[]) => Promise<T>,
 ): Promise<T> {
   const { client, context, flags } = invocation;
@@ -40,7 +47,15 @@ export async function withDownload<T>(
   const { atMs, bytes, volumes, identities = {} } = backup;
   const of = data.name === undefined ? data : { replica: 0, ...data };
   const name = `${inPlace ? inPlacePrefix : "download-"}${crypto.randomUUID().slice(0, 8)}`;
-  const request = { of, name, atMs, bytes, volumes, ...(inPlace && { inPlace: "discard" as const }) };
+  const request = {
+    of,
+    name,
+    atMs,
+    bytes,
+    volumes,
+    ...importing,
+    ...(inPlace && { inPlace: "discard" as const }),
+  };
   if (inPlace) await checkInPlace(invocation, backup, request, restoreOptions.skipDamaged === true);
   const begun = await snapshots.beginImport({ ...request, identities }).catch((error: unknown) => {
     // The API of 0.4.0 refuses the field.

@@ -22,6 +22,8 @@ export interface Invocation {
   readonly client: MusterClient;
   readonly context: CliContext;
   readonly flags: { readonly json?: true; readonly timeout: number };
+  /** The command prints a summary instead of each operation's notes. */
+  readonly hidesNotes?: boolean;
 }
 
 export const timeoutOption = () =>
@@ -71,7 +73,7 @@ export async function runOperation(
         await progress.show(`${subject}: ${formatStage(operation)}`, formatCopied(operation));
     },
   }).finally(() => progress.clear());
-  await printNotes(context, flags, done.notes ?? []);
+  if (invocation.hidesNotes !== true) await printNotes(context, flags, done.notes ?? []);
   return done;
 }
 

@@ -7,6 +7,7 @@ import { usageFailure } from "../../terminal/failure.ts";
 import { cloneBackup } from "../backups/clone.ts";
 import { restoreNamespace } from "../backups/restore-all.ts";
 import { restoreBackup } from "../backups/restore.ts";
+import { cloneNamespace } from "../namespaces/clone.ts";
 import type { VolumeCommand } from "../volume-command.ts";
 import { dataHelp, resolveData } from "./data-argument.ts";
 import { timeoutOption } from "./progress.ts";
@@ -84,21 +85,31 @@ export function registerClone(volume: VolumeCommand, context: CliContext): void 
   volume
     .command("clone")
     .description(
-      "copy a snapshot or a backup into the volumes of another deployment, or into another shared volume",
+      "copy a snapshot or a backup into the volumes of another deployment, or into another shared volume; --all copies all data of a namespace into another namespace",
     )
-    .argument("<snapshot>", `${snapshotHelp}; with --backup, only DATA`)
-    .argument("<target>", dataHelp)
+    .argument("<snapshot>", `${snapshotHelp}; with --backup, only DATA; with --all, a namespace`)
+    .argument("<target>", `${dataHelp}; with --all, a namespace`)
+    .option("--all", "copy all volumes of a namespace, from the live data or with --backup latest")
     .option("--backup <id>", "copy from the backup add-on's repository: latest, or an ID")
     .option("--path <path>", "with --backup: copy only this file or directory, given as VOLUME/PATH")
     .option("--replace", "replace the target's data, and keep that data as a snapshot")
     .option(...forgetLostOption)
     .option(...skipDamagedOption)
     .addOption(timeoutOption())
-    .action(async (text, target, { backup, path, replace, forgetLost, skipDamaged }, command) => {
+    .action(async (text, target, { all, backup, path, replace, forgetLost, skipDamaged }, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
-      const into = await resolveData(client, target, flags.namespace);
       if (backup === undefined) refuseBackupOptions({ "--skip-damaged": skipDamaged, "--path": path });
+      if (all) {
+        if ((path ?? forgetLost ?? skipDamaged) !== undefined || (backup ?? "latest") !== "latest")
+          throw usageFailure(
+            "--all takes only --backup latest and --replace",
+            "for a backup's ID, --path, --forget-lost or --skip-damaged, clone one volume or deployment at a time",
+          );
+        const options = { fromBackups: backup !== undefined, replace: replace === true };
+        return cloneNamespace({ client, context, flags }, text, target, options);
+      }
+      const into = await resolveData(client, target, flags.namespace);
       const consent = omitUndefined({ replace, forgetLost, skipDamaged });
       if (backup !== undefined) {
         if (text.includes("@"))

@@ -14,9 +14,10 @@ import { resultOf, runOperation, type Invocation } from "./progress.ts";
 export async function restoreData(
   invocation: Invocation,
   request: RestoreRequest,
+  retrying = (begin: () => Promise<SnapshotOperation>): Promise<SnapshotOperation> => begin(),
 ): Promise<SnapshotOperation> {
   const done = await runOperation(invocation, async (client) => {
-    const operation = await client.snapshots.restore(request);
+    const operation = await retrying(() => client.snapshots.restore(request));
     // The restore continues if this command is killed.
     await outdateJobs(client.withTimeout(historyTimeoutMs), request.into).catch(() => {});
     return operation;
