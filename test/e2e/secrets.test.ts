@@ -1,5 +1,7 @@
 /** Tests of secrets and configs through the compiled binary, in a lab of three. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { existsSync, readFileSync } from "node:fs";
+import { join } from "node:path";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
@@ -100,5 +102,25 @@ describe.skipIf(missing.length > 0)("secrets", () => {
         return seen.trim() === "short\nnew key" || notYet(seen);
       });
     expect(await promises("reader")).toEqual(readers);
+  });
+
+  test("a Compose variable from a piped env file reaches the container, and is in no muster.db", async () => {
+    const password = `MARKER$$ $(HOME) "\n2`;
+    await fleet.withInput("n2", `DB_PASSWORD='${password}'\r\n`, "secret", "set", "--env-file", "-");
+    const service = {
+      image: fleet.image,
+      command: ["sh", "-c", loop],
+      healthcheck: { test: "test $$$$ -gt 0", interval: "1s" },
+      environment: { URL: "db://${DB_PASSWORD}@$$(MUSTER_NODE)", PLAIN: "PUBLIC-TEXT" },
+    };
+    const file = { "x-muster-secrets": ["DB_PASSWORD"], services: { shop: service } };
+    const { code, errors } = await fleet.withInput("n1", JSON.stringify(file), "apply", "-f", "-", "--wait");
+    expect(code, errors).toBe(0);
+    expect((await inside("shop", 'echo "$URL"')).trim()).toBe(`db://${password}@$(MUSTER_NODE)`);
+    const paths = ["n1", "n2", "n3"].flatMap((node) =>
+      ["muster.db", "muster.db-wal"].map((name) => join(fleet.dataDirectory(node), name)),
+    );
+    const stored = Buffer.concat(paths.filter(existsSync).map((path) => readFileSync(path)));
+    expect([stored.includes("PUBLIC-TEXT"), stored.includes("MARKER$")]).toEqual([true, false]);
   });
 });

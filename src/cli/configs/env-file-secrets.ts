@@ -98,6 +98,7 @@ async function readVariables(
     lookup,
     host,
     report,
+    keepsCr: true,
     // The unset variable is not named, because `pa$word` would show a part of the password.
     onUnset: (place) =>
       notes.add(

@@ -57,6 +57,7 @@ export function envOfFiles(
     earlier,
     host,
     report,
+    keepsCr,
     onUnset = (place, variable) => report.unset(place, variable),
   }: {
     /** Variables that take precedence over the files. */
@@ -65,6 +66,8 @@ export function envOfFiles(
     readonly earlier?: Lookup;
     readonly host: ComposeHost;
     readonly report: Report;
+    /** See `parseEnvLines`. */
+    readonly keepsCr?: boolean;
     /** Called for each variable that a line uses, and that has no value or default. */
     readonly onUnset?: (place: FilePlace, variable: string) => void;
   },
@@ -92,7 +95,7 @@ export function envOfFiles(
     const { values, faults, unset } =
       isRaw === true
         ? parseRawLines(text, lookup)
-        : parseEnvLines(text, lookup, (variable) => all.get(variable) ?? earlier?.(variable));
+        : parseEnvLines(text, lookup, (variable) => all.get(variable) ?? earlier?.(variable), keepsCr);
     for (const { line, message } of faults) report.refuse({ file: name, line, column: 1 }, message);
     // In a password with a dollar sign, the name of the unset variable is a part of the password.
     for (const { line, name: variable, usedBy } of unset)

@@ -25,13 +25,20 @@ const lineSyntaxHint = "a line must be NAME=value, a name alone, or a comment th
 
 /**
  * Parses an env file. A bare name takes its value from `lookup`. Variables in values are resolved from
- * `lookup`, then from earlier lines, then from `earlier` files.
+ * `lookup`, then from earlier lines, then from `earlier` files. With `keepsCr`, a quoted value keeps its CRLF line
+ * endings, as in Compose. Deployed specs depend on the default, which converts them to LF.
  */
-export function parseEnvLines(text: string, lookup: Lookup, earlier: Lookup = () => undefined): EnvValues {
+export function parseEnvLines(
+  text: string,
+  lookup: Lookup,
+  earlier: Lookup = () => undefined,
+  keepsCr = false,
+): EnvValues {
   const values = new Map<string, string>();
   const faults: EnvFault[] = [];
   const unset: UnsetVariable[] = [];
-  const source = text.replace(/^\ufeff/, "").replaceAll(/\r\n?/g, "\n");
+  const lines = keepsCr && text.includes("\n") ? text : text.replaceAll(/\r\n?/g, "\n");
+  const source = lines.replace(/^\ufeff/, "");
   const known: Lookup = (name) => lookup(name) ?? values.get(name) ?? earlier(name);
   let at = 0;
   let line = 1;

@@ -3,7 +3,7 @@ import type { FilePlace } from "../../../model/problems/problem.ts";
 import { describe } from "../../validation/check.ts";
 import type { Fault } from "../../yaml/source.ts";
 import { placeOf } from "../../yaml/tree.ts";
-import { replaceReferences } from "../secrets/references.ts";
+import { replaceReferences, secretsKey } from "../secrets/references.ts";
 import type { Origin, TextTree } from "./tree.ts";
 
 /** Maximum number of errors, and of notes, to collect. */
@@ -104,7 +104,7 @@ export class Report {
    * Otherwise it is a warning, and only if `effect` says what happens instead.
    */
   unset(at: Origin | FilePlace, variable: string, effect?: string): void {
-    const advice = `set it in a committed .env, write \${${variable}:-} if it may be empty, or use a secret`;
+    const advice = `set it in a committed .env, write \${${variable}:-} if it may be empty, or list it in ${secretsKey}`;
     if (this.#refusesUnset) this.refuse(at, `${formatUnset(variable)}: ${advice}`);
     else if (effect !== undefined) this.note(at, `${formatUnset(variable)}: ${effect}`);
   }
