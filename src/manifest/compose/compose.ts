@@ -38,6 +38,7 @@ import { noteSecretVariables } from "./secrets/listed-variables.ts";
 import { shellWord } from "../../format/shell-quote.ts";
 import type { FolderOptions } from "./volumes/fleet-data.ts";
 import { resolveFolders, type ResolvedFolders } from "./volumes/project-folders.ts";
+import { namedVolumesOf, type NamedVolume } from "./volumes/docker-names.ts";
 import { declaredVolumesOf } from "./volumes/declared-volumes.ts";
 
 export interface ComposeOptions extends ProjectOptions, FolderOptions {
@@ -81,6 +82,9 @@ export interface Composed extends ResolvedFolders {
   readonly off: readonly DeploymentKey[];
   /** The project as `NAMESPACE/APPLICATION`. `specs` holds all of its enabled services. */
   readonly project: string;
+  /** The project's name in Docker. */
+  readonly dockerProject: string;
+  readonly namedVolumes: readonly NamedVolume[];
 }
 
 export function readCompose(
@@ -141,6 +145,8 @@ export function readCompose(
         folders: resolved?.folders ?? [],
         blocked: resolved?.blocked ?? new Map(),
         off,
+        dockerProject: project?.name ?? "",
+        namedVolumes: project === undefined ? [] : namedVolumesOf(project),
         project: `${namespace}/${labelOf(project?.name ?? "")}`,
       })
     : refused(report.faults);

@@ -77,7 +77,7 @@ export function pullOption() {
   ] as const);
 }
 
-interface FileFlags extends AgentFlags {
+export interface FileFlags extends AgentFlags {
   readonly file: readonly string[];
   readonly envFile: readonly string[];
   readonly profile: readonly string[];

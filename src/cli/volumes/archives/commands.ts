@@ -6,7 +6,16 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import { formatSize } from "../../images/image-format.ts";
-import { connect, show } from "../../root.ts";
+import {
+  appendValue,
+  envFileOption,
+  profileOption,
+  type FileFlags,
+} from "../../deployments/apply/file-flags.ts";
+import { exportProject } from "../docker/export-project.ts";
+import { importProject } from "../docker/import-project.ts";
+import { readProject } from "../docker/project.ts";
+import { connect, explicitNamespace, show } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { flag } from "../../terminal/flags.ts";
@@ -22,15 +31,27 @@ import { checkFolder, exportToFolder, exportToOutput, type ExportSource } from "
 import { importArchives } from "./import-archives.ts";
 import { sourceAt } from "./sources.ts";
 
+const projectFlags = "-f, --file <path>";
+
 export function registerImport(volume: VolumeCommand, context: CliContext): void {
   volume
     .command("import")
-    .description("fill a volume from a local folder or a tar archive, also before the first apply")
+    .description(
+      "fill a volume from a local folder or a tar archive, or all volumes of a stopped Compose project from Docker; works before the first apply",
+    )
     .argument("[data]", volumeHelp)
     .argument(
       "[path]",
       "a folder, a tar file, or - for a tar archive on standard input; gzip and zstd are detected",
     )
+    .option(
+      projectFlags,
+      "import the named volumes and the folders of this Compose file; may be repeated",
+      appendValue,
+      [],
+    )
+    .option(...envFileOption)
+    .option(...profileOption)
     .option("--replace", "replace the volume's data, and keep that data as a snapshot")
     .option(...forgetLostOption)
     .option("--node <name>", "the machine for a volume that does not exist yet", flag(parseMachine))
@@ -41,10 +62,14 @@ export function registerImport(volume: VolumeCommand, context: CliContext): void
       const invocation = { client, context, flags };
       const options = omitUndefined({ replace, forgetLost });
       const node = nodeName === undefined ? undefined : await findNode(client, nodeName);
+      if (namesProject(flags, text)) {
+        const project = await readProject(flags, explicitNamespace(command, flags, context), context);
+        return importProject(invocation, project, { ...options, ...omitUndefined({ node }) });
+      }
       if (text === undefined || !path)
         throw usageFailure(
-          "name the volume and the source",
-          "for example: muster volume import shop/volume:db ./db",
+          "name the volume and the source, or a Compose file",
+          "for example: muster volume import shop/volume:db ./db, or muster volume import -f compose.yaml",
         );
       if (path === "-" && context.console.terminal !== undefined)
         throw usageFailure(
@@ -71,16 +96,28 @@ export function registerExport(volume: VolumeCommand, context: CliContext): void
     )
     .argument("[data]", `${volumeHelp}; with @NAME, that snapshot of it`)
     .argument("[path]", "a new or empty folder, or - for a tar archive on standard output")
+    .option(
+      projectFlags,
+      "export into Docker's volumes and the folders of this Compose file; may be repeated",
+      appendValue,
+      [],
+    )
+    .option(...envFileOption)
+    .option(...profileOption)
     .addOption(pauseLimitOption())
     .addOption(timeoutOption())
     .action(async (text, path, { within: withinMs }, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const invocation = { client, context, flags };
+      if (namesProject(flags, text)) {
+        const project = await readProject(flags, explicitNamespace(command, flags, context), context);
+        return exportProject(invocation, project, withinMs);
+      }
       if (text === undefined || !path)
         throw usageFailure(
-          "name the volume and the destination",
-          "for example: muster volume export shop/volume:db ./db",
+          "name the volume and the destination, or a Compose file",
+          "for example: muster volume export shop/volume:db ./db, or muster volume export -f compose.yaml",
         );
       checkDestination(context, path);
       const source = { ...(await findSource(client, text, flags.namespace)), withinMs };
@@ -94,6 +131,17 @@ export function registerExport(volume: VolumeCommand, context: CliContext): void
           `${done.volume} on ${done.nodeName}: exported ${formatSize(done.archiveBytes)} to ${sanitize(path)}\n`,
       );
     });
+}
+
+function namesProject({ file, envFile, profile }: FileFlags, data: string | undefined): boolean {
+  if (file.length > 0 && data !== undefined)
+    throw usageFailure(
+      "-f names a Compose file, and cannot be used with a volume",
+      "give a folder or an archive as the second argument, without -f",
+    );
+  if (file.length === 0 && envFile.length + profile.length > 0)
+    throw usageFailure("--env-file and --profile require a Compose file", "specify the file with -f");
+  return file.length > 0;
 }
 
 function checkDestination({ console }: CliContext, path: string): void {

@@ -16,7 +16,8 @@ import { DeployedData, isFolderVolume } from "./deployed-data.ts";
 import { emptyFleet, type FolderOptions, type ProjectFolder } from "./fleet-data.ts";
 import { volumeNameOf } from "./mount-lists.ts";
 import { pathGroupsOf, writesFolder, type PathGroup, type PathMount } from "./project-paths.ts";
-import { isExternal, volumesOf } from "./volume-rules.ts";
+import { isExternal } from "./docker-names.ts";
+import { volumesOf } from "./volume-rules.ts";
 
 const namesMax = 5;
 

@@ -2,12 +2,13 @@
 import { describe } from "../../validation/check.ts";
 import { nearest } from "../../validation/nearest.ts";
 import { noteIgnoredLabels } from "../services/ignored-labels.ts";
+import { namedVolumesOf } from "./docker-names.ts";
 import { boundFolderOf } from "./bound-volumes.ts";
 import { expectFlag, expectMap, expectText, noteUnknownKeys } from "../files/expect.ts";
 import { isPath, volumeNameOf } from "./mount-lists.ts";
 import type { Project } from "../files/project.ts";
 import { templateMessage } from "../services/swarm-templates.ts";
-import { Report } from "../files/report.ts";
+import type { Report } from "../files/report.ts";
 import { sectionKeys } from "../files/section-keys.ts";
 import { memberOf, textOf, type Tree } from "../files/tree.ts";
 import { checkRemoteSource, remoteSourceOf } from "./remote-volumes.ts";
@@ -48,20 +49,15 @@ function noteIgnoredNames(
   report: Report,
 ): void {
   const declared = memberOf(project.tree, "volumes");
-  const realVolumes = used.filter(
-    (key) =>
-      (boundFolderOf(memberOf(declared, key)) ?? remoteSourceOf(memberOf(declared, key))) === undefined,
-  );
-  const nameOf = (key: string): Tree | undefined => memberOf(memberOf(declared, key), "name");
-  const dockerNameOf = (key: string): string => textOf(nameOf(key)) || `${project.name}_${key}`;
-  const byName = Map.groupBy(realVolumes, dockerNameOf);
-  for (const key of realVolumes) {
-    const name = nameOf(key);
-    if (name === undefined || dockerNameOf(key) === `${project.name}_${key}`) continue;
-    const same = byName.get(dockerNameOf(key)) ?? [];
+  const named = namedVolumesOf(project).filter(({ key }) => used.includes(key));
+  const byName = Map.groupBy(named, ({ dockerName }) => dockerName);
+  for (const { key, dockerName } of named) {
+    const name = memberOf(memberOf(declared, key), "name");
+    if (name === undefined || dockerName === `${project.name}_${key}`) continue;
+    const same = (byName.get(dockerName) ?? []).map((one) => one.key);
     report.note(
       name.at,
-      templateMessage(dockerNameOf(key)) ??
+      templateMessage(dockerName) ??
         (same.length > 1
           ? `${same.join(" and ")} are one volume in Docker but separate volumes in Muster: use one of them in all mounts`
           : `name is ignored: the volume is ${volumeNameOf(key)} in the namespace ${namespace}; to share it between projects, use the same key and the same -n`),
@@ -94,11 +90,6 @@ function checkUndeclared(volume: string, unused: readonly string[], from: Tree, 
       from.at,
       `${shown} is treated as a volume although the top-level volumes does not define it; for a directory, write ${describe(`./${volume}`)}`,
     );
-}
-
-export function isExternal(volume: Tree | undefined): boolean {
-  const external = memberOf(volume, "external");
-  return external?.kind === "map" || expectFlag(external, new Report()) === true;
 }
 
 function checkVolume(volume: Tree | undefined, report: Report): void {

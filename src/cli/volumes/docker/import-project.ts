@@ -1,0 +1,133 @@
+/** `muster volume import -f`: copies the named volumes and the folders of a stopped Compose project into the fleet. */
+import { CommandFailure } from "../../../client/failures.ts";
+import { joined } from "../../../format/counting.ts";
+import { shellWord } from "../../../format/shell-quote.ts";
+import { isKnown } from "../../../model/deployment/listed-deployment.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { importArchives, type ImportOptions, type ImportSource } from "../archives/import-archives.ts";
+import { folderSource } from "../archives/sources.ts";
+import { printNotes, type Invocation } from "../snapshots/progress.ts";
+import { Docker, type DockerContainer } from "./docker.ts";
+import { placeVolume } from "./placement.ts";
+import { findStored, hasEntries, type Project, type StoredVolumes } from "./project.ts";
+import {
+  findDirectories,
+  folderLabel,
+  refuseRunningContainers,
+  refuseRunningReplicas,
+  refuseUnnamedVolumes,
+  writersOf,
+  writtenPathsOf,
+  type Directory,
+} from "./sources.ts";
+
+export async function importProject(
+  invocation: Invocation,
+  project: Project,
+  { node, ...options }: ImportOptions & { readonly node?: NodeId },
+): Promise<void> {
+  const { client, context, flags } = invocation;
+  const { namespace, dockerProject, namedVolumes, specs } = project;
+  const docker = await Docker.open(context, { isRequired: namedVolumes.length > 0 });
+  const state = { volumes: (await docker?.volumes()) ?? [], containers: (await docker?.containers()) ?? [] };
+  const stored = await findStored(client, project);
+  // An empty folder of a fresh checkout must not replace the fleet's data.
+  const directories = findDirectories(project, state).filter(
+    ({ volume, path }) => !stored.nodes.has(volume) || hasEntries(path),
+  );
+  if (directories.length === 0) throw nothingToImport(project, docker !== undefined);
+  const writersAmong = (containers: readonly DockerContainer[]): readonly DockerContainer[] =>
+    directories.flatMap((directory) => writersOf(directory, containers, dockerProject));
+  const hasVolumes = state.volumes.some(({ Name }) => namedVolumes.some((one) => one.dockerName === Name));
+  if (hasVolumes || writersAmong(state.containers).length > 0) await docker?.checkOwners();
+  refuseRunningContainers(directories, state.containers, dockerProject);
+  const deployed = (await client.deployments(namespace)).filter(isKnown);
+  const running = deployed.filter(({ replicas }) => replicas.some(({ phase }) => phase !== "completed"));
+  refuseRunningReplicas(
+    directories,
+    running.map(({ spec }) => spec),
+  );
+  refuseUnnamedVolumes(project, state);
+  if (options.replace !== true) refuseExisting(namespace, directories, stored);
+  const facts = { specs, nodes: await client.nodes(), stored: stored.nodes };
+  const startsOf = (containers: readonly DockerContainer[]): string =>
+    writersAmong(containers)
+      .map(({ Name, State }) => Name + State.StartedAt)
+      .toSorted()
+      .join();
+  const checkStillStopped = async (): Promise<void> => {
+    if (startsOf((await docker?.containers()) ?? []) !== startsOf(state.containers))
+      throw new CommandFailure({
+        code: "conflict",
+        message: "a container of the project has started or changed meanwhile",
+        next: "run docker compose stop, and import again",
+      });
+  };
+  const sources: ImportSource[] = [];
+  for (const { volume, path, label } of directories) {
+    const { bytes, open } = await folderSource(path);
+    sources.push({
+      data: { namespace, volume },
+      label,
+      bytes,
+      open: () => open().pipeThrough(new TransformStream({ flush: checkStillStopped })),
+      ...(node === undefined ? placeVolume(volume, facts) : { node }),
+    });
+  }
+  await printNotes(context, flags, omissionsOf(project, directories, stored));
+  await importArchives(invocation, sources, options);
+}
+
+function nothingToImport(
+  { namedVolumes, folders, dockerProject }: Project,
+  hasDocker: boolean,
+): CommandFailure {
+  const missing = [
+    ...namedVolumes.map(({ dockerName }) => `Docker's volume ${dockerName}`),
+    ...folders.map(({ path }) => folderLabel(path)),
+  ];
+  return new CommandFailure({
+    code: "not-found",
+    message:
+      missing.length === 0
+        ? `the project ${dockerProject} has no named volume and no folder to import`
+        : `this computer has no data in ${joined(missing)}${hasDocker ? "" : ", and has no docker command"}`,
+    next: "run this command on the Docker host, in the project's folder; a project without data needs only muster apply",
+  });
+}
+
+function refuseExisting(namespace: string, directories: readonly Directory[], stored: StoredVolumes): void {
+  const existing = directories.filter(({ volume }) => stored.nodes.has(volume));
+  const other = directories.find((one) => !existing.includes(one));
+  if (existing.length > 0)
+    throw new CommandFailure({
+      code: "already-exists",
+      message: `the fleet already has ${joined(existing.map(({ volume }) => `${namespace}/volume:${volume}`))}; nothing was changed`,
+      next: `--replace replaces that data with ${joined(existing.map(({ label }) => label))}, and keeps it as a snapshot${other === undefined ? "" : `; to import only ${other.label}, run muster volume import ${namespace}/volume:${other.volume} ${shellWord(other.path)}`}`,
+    });
+}
+
+/** Describes the project's data that the import does not bring. */
+function omissionsOf(project: Project, directories: readonly Directory[], stored: StoredVolumes): string[] {
+  const isAbsent = ({ volume }: { readonly volume: string }): boolean =>
+    !stored.nodes.has(volume) && !directories.some((one) => one.volume === volume);
+  return [
+    ...project.namedVolumes
+      .filter(isAbsent)
+      .map(
+        ({ dockerName, volume }) =>
+          `this computer has no Docker volume ${dockerName}, so ${volume} starts empty`,
+      ),
+    ...project.folders
+      .filter(isAbsent)
+      .map(({ path, volume }) => `${folderLabel(path)} does not exist, so ${volume} starts empty`),
+    ...project.specs.flatMap((spec) =>
+      writtenPathsOf(spec)
+        .filter(hasEntries)
+        .map(
+          (path) =>
+            `${path} is not imported, because ${spec.name} mounts it by its absolute path on the machine that runs it; to move it, mount a named volume there, and run muster volume import ${project.namespace}/volume:NAME ${shellWord(path)}`,
+        ),
+    ),
+  ];
+}

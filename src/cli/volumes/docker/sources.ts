@@ -1,0 +1,151 @@
+/** Finds the directories in which Docker has a project's data, and checks that none is in use or left behind. */
+import { existsSync, realpathSync } from "node:fs";
+import { basename, relative } from "node:path";
+import { CommandFailure } from "../../../client/failures.ts";
+import { joined } from "../../../format/counting.ts";
+import { shellWord } from "../../../format/shell-quote.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { mainContainer } from "../../../model/deployment/template.ts";
+import { composeLabels, copyAdvice, type DockerContainer, type DockerVolume } from "./docker.ts";
+import { hasEntries, type Project } from "./project.ts";
+
+export interface Directory {
+  /** The volume that gets the files. */
+  readonly volume: string;
+  readonly path: string;
+  /** The source's name in messages. */
+  readonly label: string;
+}
+
+export interface DockerState {
+  readonly volumes: readonly DockerVolume[];
+  readonly containers: readonly DockerContainer[];
+}
+
+const conflict = (message: string, next: string) => new CommandFailure({ code: "conflict", message, next });
+const projectOf = ({ Config }: DockerContainer) => Config.Labels[composeLabels.project];
+export const folderLabel = (path: string): string => relative(".", path).replace(/^(?!\.\.\/)/, "./");
+
+/** Returns the named volumes that Docker has, and the folders that exist. */
+export function findDirectories(project: Project, docker: DockerState): readonly Directory[] {
+  const volumes = project.namedVolumes.flatMap(({ dockerName, volume }) => {
+    const found = docker.volumes.find(({ Name }) => Name === dockerName);
+    return found === undefined
+      ? []
+      : { volume, path: directoryOf(found), label: `Docker's volume ${dockerName}` };
+  });
+  refuseOtherProjectName(project, docker);
+  const folders = project.folders
+    .filter(({ path }) => existsSync(path) || hasEntries(path))
+    .map(({ volume, path }) => ({ volume, path, label: folderLabel(path) }));
+  return [...volumes, ...folders];
+}
+
+/** Docker mounts a volume with a driver or options only while a container runs. */
+export function directoryOf({ Name, Driver, Options, Mountpoint }: DockerVolume): string {
+  if (Driver !== "local" || "device" in Options)
+    throw conflict(`Docker's volume ${Name} is not a directory on this computer`, copyAdvice);
+  return Mountpoint;
+}
+
+/** `docker compose -p` leaves no trace in the files, and the project's volumes would seem not to exist. */
+function refuseOtherProjectName({ dockerProject, namedVolumes }: Project, docker: DockerState): void {
+  const own = namedVolumes.filter(({ key, dockerName }) => dockerName === `${dockerProject}_${key}`);
+  const names = new Set(docker.volumes.map(({ Name }) => Name));
+  if (own.length === 0 || own.some(({ dockerName }) => names.has(dockerName))) return;
+  const others = [...new Set(docker.volumes.flatMap(({ Labels }) => Labels[composeLabels.project] ?? []))]
+    .filter((other) => own.some(({ key }) => names.has(`${other}_${key}`)))
+    .toSorted();
+  if (others.length > 0)
+    throw conflict(
+      `Docker has no volume of the project ${dockerProject}, such as ${own[0]?.dockerName}, but has volumes with the same keys in ${joined(others)}`,
+      `if the project has another name in Docker, put it in .env, as in COMPOSE_PROJECT_NAME=${shellWord(others[0] ?? "")}; to import only a folder, run muster volume import volume:NAME FOLDER`,
+    );
+}
+
+function realPath(path: string): string {
+  try {
+    return realpathSync(path);
+  } catch {
+    return path;
+  }
+}
+
+function contains(folder: string, path: string): boolean {
+  return `${realPath(path)}/`.startsWith(`${realPath(folder)}/`);
+}
+
+/** Returns the containers that can write to a directory. A mount of `/` or a home, as of a file manager, does not count. */
+export function writersOf(
+  { path }: Pick<Directory, "path">,
+  containers: readonly DockerContainer[],
+  dockerProject: string,
+): readonly DockerContainer[] {
+  return containers.filter((container) =>
+    container.Mounts.some(
+      ({ Source, RW }) =>
+        RW &&
+        Source !== "" &&
+        (contains(path, Source) || (projectOf(container) === dockerProject && contains(Source, path))),
+    ),
+  );
+}
+
+export function refuseRunningContainers(
+  directories: readonly Omit<Directory, "volume">[],
+  containers: readonly DockerContainer[],
+  dockerProject: string,
+): void {
+  for (const directory of directories) {
+    const running = writersOf(directory, containers, dockerProject).filter(({ State }) => State.Running);
+    const names = running.map(({ Name }) => basename(Name));
+    if (names.length > 0)
+      throw conflict(
+        `${directory.label} is in use by ${joined(names)}; nothing was changed`,
+        running.every((one) => projectOf(one) === dockerProject)
+          ? "run docker compose stop first"
+          : `run docker stop ${names.join(" ")} first`,
+      );
+  }
+}
+
+/** `running` are the fleet's deployments with replicas, which may have the folders as bind mounts. */
+export function refuseRunningReplicas(
+  directories: readonly Directory[],
+  running: readonly DeploymentSpec[],
+): void {
+  for (const { path, label } of directories) {
+    const user = running.find((spec) => writtenPathsOf(spec).some((source) => contains(path, source)));
+    if (user !== undefined)
+      throw conflict(
+        `${label} is in use by ${user.namespace}/${user.name}; nothing was changed`,
+        `run muster stop --all --wait -n ${user.namespace} first`,
+      );
+  }
+}
+
+export function writtenPathsOf({ template }: DeploymentSpec): readonly string[] {
+  return mainContainer(template).mounts.flatMap((mount) =>
+    mount.kind === "bind" && !mount.readOnly ? mount.source : [],
+  );
+}
+
+/** Refuses a volume with files that a container of the project has, and that the files do not name. */
+export function refuseUnnamedVolumes(
+  { dockerProject, namedVolumes }: Project,
+  { containers, volumes }: DockerState,
+): void {
+  const unnamed = volumes.filter(
+    ({ Name, Options }) =>
+      !("device" in Options) && !namedVolumes.some(({ dockerName }) => dockerName === Name),
+  );
+  for (const { Config, Mounts } of containers.filter((one) => projectOf(one) === dockerProject))
+    for (const { Name, Destination } of Mounts) {
+      const service = Config.Labels[composeLabels.service] ?? "";
+      if (unnamed.some((one) => one.Name === Name && hasEntries(one.Mountpoint)))
+        throw conflict(
+          `${service} has files in ${Destination}, in a volume that the Compose file does not name; nothing was changed`,
+          `to import them, add "${service}-data:${Destination}" to the volumes of ${service}, and "${service}-data: { name: ${Name} }" to the top-level volumes; to leave them behind, run docker compose rm ${shellWord(service)}`,
+        );
+    }
+}
