@@ -1,5 +1,10 @@
 import type { ContainerChoice } from "../../api/containers.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
+import { isStopped } from "../../model/deployment/replica-count.ts";
+import { allVolumeMountsOf } from "../../model/deployment/template.ts";
+import { keptVolumesOf } from "../../model/storage/volumes.ts";
+import { formatTarget } from "../volumes/archives/archive-target.ts";
+import { hasCode, ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { parseName } from "../../manifest/values/fields.ts";
@@ -29,11 +34,17 @@ export function registerCp(program: Program, context: CliContext): void {
       const client = connect(flags, context);
       const choiceOf = ({ target: { replica } }: InContainer): ContainerChoice =>
         omitUndefined({ replica, container: options.container });
+      const explain = (end: InContainer, verb: "import" | "export") => async (error: unknown) =>
+        failIfBroken(await withVolumeAdvice(client, end, verb, error));
       let bytes: number;
       if (from.kind === "container" && to.kind !== "container")
-        bytes = await copyOut(client, { from, to, choice: choiceOf(from) }, context).catch(failIfBroken);
+        bytes = await copyOut(client, { from, to, choice: choiceOf(from) }, context).catch(
+          explain(from, "export"),
+        );
       else if (to.kind === "container" && from.kind !== "container")
-        bytes = await copyIn(client, { from, to, choice: choiceOf(to) }, context).catch(failIfBroken);
+        bytes = await copyIn(client, { from, to, choice: choiceOf(to) }, context).catch(
+          explain(to, "import"),
+        );
       else
         throw usageFailure(
           from.kind === "container"
@@ -53,6 +64,36 @@ function isBroken(error: unknown): error is Error {
 /** A copy whose connection broke exits with 125, like the other streaming commands. */
 function failIfBroken(error: unknown): never {
   throw isBroken(error) ? new RunFailure(error) : error;
+}
+
+/** A stopped deployment has no container, but its volumes can be imported and exported. */
+async function withVolumeAdvice(
+  client: MusterClient,
+  { target, path }: InContainer,
+  verb: "import" | "export",
+  error: unknown,
+): Promise<unknown> {
+  if (!(error instanceof ProblemError) || !hasCode(error, "not-found", "conflict")) return error;
+  const view = await client.find(target.key).catch(() => undefined);
+  if (view === undefined || !isKnown(view) || !isStopped(view.spec)) return error;
+  const [mount] = allVolumeMountsOf(view.spec.template)
+    .filter((one) => `${path}/`.startsWith(`${one.target}/`))
+    .toSorted((a, b) => b.target.length - a.target.length);
+  const use = keptVolumesOf(view.spec).find(({ volume }) => volume === mount?.volume);
+  if (use === undefined) return error;
+  const data = formatTarget({
+    data: { ...use, namespace: view.namespace, replica: use.replica ?? target.replica ?? 0 },
+    volume: use.volume,
+  });
+  const command = `muster volume ${verb} ${data} FOLDER`;
+  return new ProblemError({
+    code: error.problem.code,
+    message: `${deploymentName(view)} is stopped, and cp needs a container`,
+    next:
+      verb === "import"
+        ? `to replace all files of the volume, run ${command} --replace`
+        : `to copy all files of the volume, run ${command}`,
+  });
 }
 
 async function copyOut(
