@@ -400,6 +400,8 @@ export interface VolumeView {
   readonly bytes?: number;
   /** When a replica last requested the volume, in wall-clock milliseconds since the Unix epoch. */
   readonly usedAtMs: number;
+  /** An import, a clone or a restore has created the volume, and no replica has mounted it since. */
+  readonly isNeverUsed?: true;
   /** Set for a replicated volume, which has no `bytes`. */
   readonly copy?: VolumeCopyView;
   /** Absent for a cache, a copy that is not mounted, and on a machine of 0.4.0. */

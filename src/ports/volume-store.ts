@@ -23,6 +23,8 @@ export interface VolumeOwner {
 export interface VolumeUser {
   readonly replica: number;
   readonly promise: PromiseId;
+  /** An import, a clone or a restore has created the volumes for this replica, which has not requested them yet. */
+  readonly isExpected?: true;
   /** Wall-clock time in milliseconds since the Unix epoch. */
   readonly atMs: number;
 }
@@ -56,6 +58,8 @@ export interface StoredVolume {
    * time that a replica requested any of the deployment's volumes.
    */
   readonly usedAtMs: number;
+  /** All recorded users of the owner's volumes have `isExpected`. */
+  readonly isNeverUsed?: true;
 }
 
 export interface VolumeStore {

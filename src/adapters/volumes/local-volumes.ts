@@ -43,7 +43,13 @@ const ownerSchema = v.object({
   namespace: v.string(),
   name: v.exactOptional(v.string()),
   /** By replica slot: the latest promise that used the volumes, and the time of that promise's first use. */
-  users: v.optional(v.record(v.string(), v.object({ promise: v.string(), atMs: v.number() })), {}),
+  users: v.optional(
+    v.record(
+      v.string(),
+      v.object({ promise: v.string(), atMs: v.number(), isExpected: v.exactOptional(v.literal(true)) }),
+    ),
+    {},
+  ),
   /** When a container last stopped using each volume. */
   released: v.exactOptional(v.record(v.string(), v.number())),
 });
@@ -127,12 +133,21 @@ export class LocalVolumes implements VolumeStore {
     const found: StoredVolume[] = [];
     for (const { owner, uses, volumes } of await this.owners()) {
       const parent = join(this.#root, owner.deployment);
-      const released = new Map(Object.entries((await readOwnerRecord(parent))?.released ?? {}));
+      const record = await readOwnerRecord(parent);
+      const released = new Map(Object.entries(record?.released ?? {}));
+      const users = Object.values(record?.users ?? {});
+      const isNeverUsed = users.length > 0 && users.every(({ isExpected }) => isExpected);
       for (const volume of volumes) {
         const usedAtMs = released.get(volume) ?? Math.max(...uses.map(({ atMs }) => atMs));
         const path = join(parent, volume);
         const bytes = (await diskUsage([path], measureTimeoutMs)).get(path);
-        found.push({ owner, volume, usedAtMs, ...omitUndefined({ bytes }) });
+        found.push({
+          owner,
+          volume,
+          usedAtMs,
+          ...omitUndefined({ bytes }),
+          ...(isNeverUsed && { isNeverUsed }),
+        });
       }
     }
     return found;
@@ -199,7 +214,7 @@ export class LocalVolumes implements VolumeStore {
     for (const above of [this.#root, dirname(this.#root)]) await syncDirectory(above);
     await this.#ownerFileLock.run(parent, async () => {
       const users = { ...(await readOwnerRecord(parent))?.users };
-      for (const { replica, promise, atMs } of previousUsers) users[replica] = { promise, atMs };
+      for (const { replica, ...user } of previousUsers) users[replica] = user;
       await writeDurably(join(parent, ownerFile), JSON.stringify({ namespace, name, users }));
     });
   }

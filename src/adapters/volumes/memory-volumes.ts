@@ -105,7 +105,11 @@ export class MemoryVolumes implements VolumeStore {
   }
 
   async list(): Promise<readonly StoredVolume[]> {
-    return [...this.#held.values()];
+    return [...this.#held.values()].map((held) => {
+      const users = [...(this.#users.get(held.owner.deployment)?.values() ?? [])];
+      const isNeverUsed = users.length > 0 && users.every(({ isExpected }) => isExpected);
+      return { ...held, ...(isNeverUsed && { isNeverUsed }) };
+    });
   }
 
   async owners(): Promise<readonly OwnedData[]> {

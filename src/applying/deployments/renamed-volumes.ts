@@ -29,14 +29,13 @@ export async function refuseRenamedVolumes(
     if (user === undefined || mounted.includes(name)) continue;
     const stored = (await client.allVolumes()).nodes
       .flatMap(({ volumes }) => volumes)
-      .filter((one) => isHere(one) && (isSharedVolume(one) || (one.copy && one.name === user.name)))
-      .map(({ volume }) => volume);
-    if (stored.includes(name)) continue;
+      .filter((one) => isHere(one) && (isSharedVolume(one) || (one.copy && one.name === user.name)));
+    if (stored.some(({ volume }) => volume === name)) continue;
     const targets = namedMountsOf(declared).flatMap(({ volume, target }) => (volume === name ? target : []));
     const own = deployed.filter((spec) => spec.application === user.application && spec.holder === undefined);
     const candidates =
       own.length === 0
-        ? stored.filter((volume) => !mounted.includes(volume))
+        ? stored.flatMap(({ volume, isNeverUsed }) => (isNeverUsed || mounted.includes(volume) ? [] : volume))
         : namedMountsOf(own).flatMap(({ volume, target }) => (targets.includes(target) ? volume : []));
     const kept = [...composeVolumes.filter(isHere).map((one) => one.name), ...volumesOf(declared)];
     const former = candidates.find((volume) => !kept.includes(volume));

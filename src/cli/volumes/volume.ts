@@ -124,7 +124,8 @@ async function plainRows(
   );
   return rows.map(({ nodeName, ...row }) => {
     const deployments = lists.get(row.namespace);
-    const note = deployments === undefined ? "not in use" : formatDeclaration(row, deployments);
+    const declaration = deployments === undefined ? "not in use" : formatDeclaration(row, deployments);
+    const note = declaration ?? (row.isNeverUsed && "not used yet");
     return { ...row, node: nodeName, ...(row.isInUse ? {} : omitUndefined({ note })) };
   });
 }

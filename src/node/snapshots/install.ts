@@ -161,7 +161,7 @@ export class Installs {
     if (conflict === undefined) {
       await copier.takeIntoUse(
         id,
-        (owner?.slots ?? [0]).map((replica) => ({ replica, promise: id, atMs })),
+        (owner?.slots ?? [0]).map((replica) => ({ replica, promise: id, atMs, isExpected: true })),
         atMs,
       );
       await forgetOthers(this.#ports, installation);

@@ -372,6 +372,7 @@ export function volumeViewOf(is: ViewRules): Checked<VolumeView> {
     isInUse: flag,
     bytes: optional(is.count),
     usedAtMs: number,
+    isNeverUsed: optional(v.literal(true)),
     copy: optional(volumeCopyViewOf(is)),
     identity: optional(text),
     missing: optional(is.word(["absent", "replaced"])),

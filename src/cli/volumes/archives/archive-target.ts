@@ -6,7 +6,7 @@ import { formatData, type DataRef } from "../../../model/storage/snapshot.ts";
 import { keptVolumesOf } from "../../../model/storage/volumes.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import type { Candidate } from "../data-name.ts";
-import { refuseOtherKinds, resolveName } from "../volume-target.ts";
+import { findDeployment, keyOf, refuseOtherKinds, resolveName } from "../volume-target.ts";
 
 export interface ArchiveTarget {
   readonly data: DataRef;
@@ -32,7 +32,7 @@ export async function findTarget(
     throw new ProblemError({
       code: "not-found",
       message: `there is no deployment or shared volume ${namespace}/${name}`,
-      next: `before the first apply, name a Compose volume or another shared volume as ${namespace}/volume:NAME; for a deployment's own volume, first apply its manifest with replicas: 0`,
+      next: `before the first apply, name a Compose volume or another shared volume as ${namespace}/volume:NAME, and a manifest's own volume as ${namespace}/${name}/VOLUME`,
     });
   if (!isKnown(deployment)) throw new ProblemError(unknownProblem(deployment, "its volumes are not known"));
   const uses = keptVolumesOf(deployment.spec).filter(
@@ -52,6 +52,20 @@ export async function findTarget(
   // A deployment's copies contain all volumes that it stores, even those that are marked as shared.
   const isShared = use.name === undefined && !(use.stores && use.storage === "replicated");
   return { data: isShared ? { namespace, volume } : data, volume };
+}
+
+/** Like `findTarget`, but `NAMESPACE/DEPLOYMENT/VOLUME` may name the own volume of a deployment that does not exist yet. */
+export async function findImportTarget(
+  client: MusterClient,
+  candidates: readonly [Candidate, ...Candidate[]],
+): Promise<ArchiveTarget> {
+  const [{ data, volumes: [volume, ...others] = [] }] = candidates;
+  const isFuture =
+    volume !== undefined &&
+    others.length === 0 &&
+    data.replica === undefined &&
+    (await findDeployment(client, keyOf(data))) === undefined;
+  return isFuture ? { data, volume } : findTarget(client, candidates);
 }
 
 export function severalVolumes(subject: string, choices: readonly string[]): Error {

@@ -73,9 +73,38 @@ test("a folder that is imported before the first apply becomes the service's vol
   expect(await run(`volume import volume:db ${folder} --node n3`)).toContain(
     `first/volume:db on n3: imported from ${folder}`,
   );
+  expect(await run("volume ls")).toContain("not used yet");
   await apply(web);
   expect(await run("ps")).toContain("n3");
   expect([await rowsOf("web"), await snapshots()]).toEqual(["old", []]);
+  await run("delete web --wait");
+  await waitFor("the volume is left over", async () => (await run("volume ls")).includes("left over"));
+});
+
+test("a deployment's own volume can be imported before the first apply", async () => {
+  const { run, apply, rowsOf } = commandsIn("own");
+  expect(await run("volume import own/db/data -", tarOf("old"))).toContain("must mount its own volume data");
+  await apply("{name: db, image: web, mounts: [data:/data]}");
+  expect(await rowsOf("db")).toBe("old");
+});
+
+test("an imported volume is not taken for the former data of a renamed Compose volume", async () => {
+  const { run } = commandsIn("named");
+  await run("volume import volume:other -", tarOf("old"));
+  const path = `${newPath()}-compose.yaml`;
+  writeFileSync(path, "{services: {web: {image: web, volumes: ['db:/db']}}, volumes: {db: {name: shop-db}}}");
+  await run(`apply -f ${path} --wait`);
+});
+
+test("cp names the commands for a volume of a stopped deployment", async () => {
+  const { run, apply, exitsWith } = commandsIn("stopped");
+  await apply(web);
+  await run("stop web --wait");
+  expect(await exitsWith(1, "cp - web:/db/sub", tarOf(""))).toContain(
+    "muster volume import stopped/volume:db FOLDER --replace",
+  );
+  expect(await exitsWith(1, "cp web:/db -")).toContain("muster volume export stopped/volume:db FOLDER");
+  expect(await exitsWith(1, "cp web:/dbx -")).not.toContain("muster volume");
 });
 
 test("an import replaces data only with --replace, and keeps the former data as a snapshot", async () => {

@@ -26,7 +26,7 @@ import { pauseLimitOption } from "../snapshots/take.ts";
 import type { VolumeCommand } from "../volume-command.ts";
 import { parseMachine } from "../volume-move.ts";
 import { candidatesOf } from "../volume-target.ts";
-import { findTarget, severalVolumes, volumeHelp } from "./archive-target.ts";
+import { findImportTarget, findTarget, severalVolumes, volumeHelp } from "./archive-target.ts";
 import { checkFolder, exportToFolder, exportToOutput, type ExportSource } from "./export-archive.ts";
 import { importArchives } from "./import-archives.ts";
 import { sourceAt } from "./sources.ts";
@@ -76,7 +76,7 @@ export function registerImport(volume: VolumeCommand, context: CliContext): void
           "standard input is a terminal",
           "pipe a tar archive into the command, or name a folder or a file",
         );
-      const target = await findTarget(client, await candidatesOf(client, text, flags.namespace));
+      const target = await findImportTarget(client, await candidatesOf(client, text, flags.namespace));
       const label = path === "-" ? "standard input" : path;
       const source = {
         ...target,

@@ -11,7 +11,7 @@ import { show } from "../../root.ts";
 import { withSteps } from "../../terminal/progress-line.ts";
 import { formatCopied, resultOf, runOperation, type Invocation } from "../snapshots/progress.ts";
 import { awaitUsers, formatUndo, restoreData } from "../snapshots/run-restore.ts";
-import { findTarget, formatTarget, type ArchiveTarget } from "./archive-target.ts";
+import { findImportTarget, formatTarget, type ArchiveTarget } from "./archive-target.ts";
 import { explainOldAgent, OperationWatch } from "./operation-watch.ts";
 import { decompressed, type Source } from "./sources.ts";
 
@@ -86,7 +86,7 @@ async function check(
   const plans: Planned[] = [];
   for (const source of sources) {
     const { data, volume, group } = source;
-    const target = await findTarget(invocation.client, [
+    const target = await findImportTarget(invocation.client, [
       { data, ...(data.name !== undefined && volume !== undefined && { volumes: [volume] }) },
     ]);
     const first = plans.find((plan) => group !== undefined && plan.source.group === group);

@@ -134,6 +134,7 @@ export class NodeVolumes implements VolumesApi {
         volume,
         bytes,
         usedAtMs,
+        isNeverUsed,
       } = one;
       // An unreadable volume fails when it is used, and must not hide the others.
       const { identity, missing } = await identities.check(one).catch((): DataState => ({}));
@@ -144,7 +145,7 @@ export class NodeVolumes implements VolumesApi {
         ...omitUndefined({ name }),
         volume,
         isInUse,
-        ...omitUndefined({ bytes, identity, missing }),
+        ...omitUndefined({ bytes, identity, missing, isNeverUsed }),
         usedAtMs: isInUse ? Math.round(this.#ports.clock.wallMs()) : usedAtMs,
       });
     }
