@@ -4,6 +4,9 @@
  * line for each group, and for each folder directly below FOLDER. With --reasons it also prints why the other
  * files fail, most frequent reason first.
  *
+ * Each file is read twice, for an empty fleet: as on a node, and as on a laptop. A file that can be applied only after
+ * `muster volume import` does not count as accepted, and is listed separately.
+ *
  * Usage: `bun bench/compose.ts [--reasons] FOLDER`
  *
  * The percentage counts only self-contained files: every service names an image and depends only on services
@@ -11,7 +14,8 @@
  *
  * The script supplies the inputs that a file's user would provide. A required variable gets a unique number,
  * which is valid as a port, tag, amount or name; in `volumes` it gets a path. Env files and secret files
- * exist and are empty. The Docker socket exists too, as on a machine that runs Docker.
+ * exist and are empty. The Docker socket exists too, as on a machine that runs Docker. The script supplies no
+ * mounted file or folder, so a collection without the projects' folders shows each of them as missing.
  */
 import { readFileSync } from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
@@ -24,6 +28,8 @@ import { diskHost } from "../src/manifest/compose/files/disk.ts";
 import type { ComposeHost } from "../src/manifest/compose/files/compose-host.ts";
 import type { Fault } from "../src/manifest/yaml/source.ts";
 import { ok, type Outcome } from "../src/model/outcome.ts";
+
+type Reading = Outcome<Composed, readonly Fault[]>;
 
 const { values, positionals } = parseArgs({
   options: { reasons: { type: "boolean", default: false } },
@@ -50,16 +56,23 @@ class Tally {
   applied = 0;
   /** Files that applied only after the script supplied their required inputs. */
   demanding = 0;
+  /** Of the files that a node accepts, those that a laptop accepts too, at once or after an import. */
+  fromLaptop = 0;
+  afterImport = 0;
 
   line(name: string): string {
-    const share = this.whole === 0 ? "-" : `${Math.round((100 * this.applied) / this.whole)} %`;
+    const laptop = `laptop ${percent(this.fromLaptop, this.applied)} of those, ${this.fromLaptop} + ${this.afterImport} after an import`;
     const neededInputs = this.demanding === 0 ? "" : `, ${this.demanding} with inputs supplied`;
     const apart = this.files === this.whole ? "" : `; ${this.files - this.whole} are not self-contained`;
-    return `${name.padEnd(24)}${share.padStart(6)}  ${this.applied} of ${this.whole}${neededInputs}${apart}`;
+    return `${name.padEnd(23)} node ${percent(this.applied, this.whole)}, ${this.applied} of ${this.whole}${neededInputs}; ${laptop}${apart}`;
   }
 }
 
-const groups = new Map(["own", "home", "store", "tests"].map((name) => [name, new Tally()]));
+function percent(part: number, whole: number): string {
+  return whole === 0 ? "-" : `${Math.round((100 * part) / whole)} %`;
+}
+
+const groups = new Map(["all", "own", "home", "store", "tests"].map((name) => [name, new Tally()]));
 const folders = new Map<string, Tally>();
 /** Failures, keyed by the rejected field. */
 const reasons = new Map<string, { readonly files: Set<string>; readonly example: string }>();
@@ -71,16 +84,20 @@ for (const path of [...new Glob("**/*.{yaml,yml,json}").scanSync({ cwd: folder, 
   const tally = folders.get(top) ?? new Tally();
   folders.set(top, tally);
   const group = Object.entries(groupsByFolder).find(([, names]) => names.includes(top))?.[0] ?? "own";
-  const tallies = [tally, groups.get(group) ?? tally];
+  const tallies = [tally, ...[group, "all"].flatMap((one) => groups.get(one) ?? [])];
   for (const one of tallies) one.files += 1;
   if (!isSelfContained(text.toString())) continue;
-  const { read, isDemanding: needsInputs } = readWithRequiredInputs(name, text);
+  const { read, isDemanding: needsInputs } = readWithRequiredInputs(name, text, false);
+  const remote = readWithRequiredInputs(name, text, true).read;
+  const isAccepted = read.ok && read.value.blocked.size === 0;
   for (const one of tallies) {
     one.whole += 1;
-    if (read.ok) one.applied += 1;
-    if (read.ok && needsInputs) one.demanding += 1;
+    if (!isAccepted) continue;
+    one.applied += 1;
+    if (needsInputs) one.demanding += 1;
+    if (remote.ok) one[remote.value.blocked.size === 0 ? "fromLaptop" : "afterImport"] += 1;
   }
-  if (!read.ok) recordFailures(relative(folder, name), read.error);
+  recordFailures(relative(folder, name), isAccepted ? "laptop" : "node", isAccepted ? remote : read);
 }
 for (const tallies of [groups, folders]) {
   for (const [name, tally] of tallies) if (tally.files > 0) console.log(tally.line(name));
@@ -90,11 +107,16 @@ if (values.reasons)
   for (const [key, { files, example }] of [...reasons].toSorted(
     ([, a], [, b]) => b.files.size - a.files.size,
   ))
-    console.log(`${files.size} with ${key === "" ? "the file itself" : key}, such as ${example}`);
+    console.log(`${files.size} ${key}, such as ${example}`);
 
-function recordFailures(path: string, faults: readonly Fault[]): void {
+function recordFailures(path: string, where: "node" | "laptop", read: Reading): void {
+  const faults = read.ok ? [...read.value.blocked.values()].flat() : read.error;
   for (const { message, path: field = "", line } of faults) {
-    const key = field.replace(/^services\.([^.[]+|\["[^\]]*\])/, "SERVICE").replace(/^(\w+\.\w+).*/, "$1");
+    const place = field.replace(/^services\.([^.[]+|\["[^\]]*\])/, "SERVICE").replace(/^(\w+\.\w+).*/, "$1");
+    // All differences on a laptop are in `volumes`, so the first words of the message group them.
+    const words = message.replaceAll(/"[^"]*"/g, "PATH").split(/[:,]/)[0];
+    const key =
+      where === "node" ? `on a node with ${place || "the file itself"}` : `on a laptop because ${words}`;
     const found = reasons.get(key) ?? {
       files: new Set<string>(),
       example: `${path}:${line ?? 1}: ${message}`,
@@ -128,7 +150,8 @@ function membersOf(value: unknown): Readonly<Record<string, unknown>> {
 function readWithRequiredInputs(
   name: string,
   text: Uint8Array,
-): { readonly read: Outcome<Composed, readonly Fault[]>; readonly isDemanding: boolean } {
+  isOutside: boolean,
+): { readonly read: Reading; readonly isDemanding: boolean } {
   const variables: Record<string, string> = {};
   const files = new Set<string>();
   let usesDockerSocket = false;
@@ -138,6 +161,7 @@ function readWithRequiredInputs(
     const composeHost: ComposeHost = {
       ...disk,
       folder: dirname(name),
+      isOutside,
       read(path) {
         if (files.has(path)) return ok(new Uint8Array());
         const read = disk.read(path);

@@ -1,6 +1,6 @@
 /** Tests of the gitops add-on in labs, with a private repository behind an sshd on the switch. */
 import { expect, test } from "bun:test";
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { GitRepository } from "../git-repository.ts";
 import { canRun } from "../integration/machine-needs.ts";
@@ -8,6 +8,7 @@ import { notYet, waitFor } from "../wait-for.ts";
 import { mustRun } from "./binary.ts";
 import { pushExampleImages } from "./example-images.ts";
 import { Fleet, registryHost } from "./fleet.ts";
+import { Laptop } from "./sshd.ts";
 import { isLong } from "../rounds.ts";
 
 const isPossible = canRun("gitops", ["docker-registry", "skopeo", "umoci", "git", "ssh", "sshd"]);
@@ -73,7 +74,7 @@ async function labOf(machines: number) {
       );
     const shows = (machine: string, words: RegExp, command = "gitops") =>
       waitFor(`${command} prints ${words}`, async () => {
-        const { out, errors } = await fleet.on(machine, ...command.split(" "), "-n", "shop");
+        const { out, errors } = await fleet.on(machine, "-n", "shop", ...command.split(" "));
         return words.test(out + errors) || notYet(out + errors);
       });
     const push = async (replicas: number): Promise<RegExp> => {
@@ -82,7 +83,7 @@ async function labOf(machines: number) {
     };
     const runs = async (machine: string) =>
       (await fleet.client(machine).runs({ namespace: "shop", name: "once" })).runs;
-    return { fleet, add, shows, push, runs, [Symbol.asyncDispose]: end };
+    return { fleet, repository, add, shows, push, runs, [Symbol.asyncDispose]: end };
   } catch (error) {
     await end();
     throw error;
@@ -119,6 +120,53 @@ test.skipIf(!isPossible)(
       await fleet.text(other, "logs", "shop/gitops"),
     ];
     expect(shown.join()).not.toContain(keyLine);
+  },
+);
+
+test.skipIf(!isPossible)(
+  "a project folder keeps its data while a node, a laptop and GitOps apply the project in turn",
+  async () => {
+    await using lab = await labOf(1);
+    const { fleet, repository, add, shows } = lab;
+    const laptop = await Laptop.beside(fleet);
+    const project = (folder: string): Record<string, string> => ({
+      "compose.yaml": `name: shop
+services:
+  web:
+    image: ${fleet.image}
+    command: [sh, /start.sh]
+    stop_grace_period: 1s
+    volumes: ["${folder}:/data", "./start.sh:/start.sh"]
+`,
+      "start.sh": "echo started >> /data/log; exec sleep 600\n",
+    });
+    const [onNode = "", onLaptop = ""] = ["node", "laptop"].map((name) => {
+      const folder = join(fleet.directory, `${name}-checkout`);
+      mkdirSync(folder);
+      for (const [file, text] of Object.entries(project("./data"))) writeFileSync(join(folder, file), text);
+      return join(folder, "compose.yaml");
+    });
+    const remote = ["--host", "ssh://root@n1", "apply", "-f", onLaptop, "--wait"];
+    const starts = (count: number) =>
+      shows("n1", new RegExp(`^(started\\n){${count}}$`), "exec web -- cat /data/log");
+    await fleet.text("n1", "apply", "-f", onNode, "--wait");
+    await starts(1);
+    const refusal = { code: 1, errors: expect.stringContaining("has its data in the host path") };
+    expect(await laptop.run(...remote)).toMatchObject(refusal);
+    expect(await fleet.on("n1", "apply", "-f", onLaptop)).toMatchObject(refusal);
+
+    await fleet.text("n1", "stop", "shop/web", "--wait");
+    await fleet.text("n1", "volume", "import", "shop/volume:data", join(dirname(onNode), "data"));
+    await laptop.text(...remote, "--switch-data");
+    await starts(2);
+    expect(await fleet.text("n1", "apply", "-f", onNode)).toContain("unchanged");
+
+    await repository.commit(project("./data"));
+    await add("host-key");
+    await shows("n1", /is applied$/m);
+    await repository.commit(project("./renamed"));
+    await shows("n1", /has its data in the volume data/);
+    await starts(2);
   },
 );
 

@@ -30,6 +30,12 @@ export function isCausedByCommit(error: unknown): boolean {
   );
 }
 
+/** Continues a long error on a second line, so that the command at its end is not cut off. */
+function wrapped(line: string): readonly string[] {
+  const at = line.length > lineLengthMax ? line.lastIndexOf("; ", lineLengthMax) : -1;
+  return shortened(at < 0 ? [line] : [line.slice(0, at), line.slice(at + 2)]);
+}
+
 export function linesOf(error: unknown): readonly string[] {
   if (error instanceof AggregateError) return error.errors.flatMap(linesOf);
   const {
@@ -43,6 +49,6 @@ export function linesOf(error: unknown): readonly string[] {
     [[file, line, column].filter(Boolean).join(":"), path, cause].filter(Boolean).join(": "),
   );
   return placed.length > 0
-    ? placed.map((line) => line.slice(0, lineLengthMax))
+    ? placed.flatMap(wrapped)
     : [[message.slice(0, lineLengthMax), next].filter(Boolean).join("; ")];
 }

@@ -87,3 +87,22 @@ test("a repository that only mounts a volume neither owns nor converts it", asyn
   expect(spec.application).toBeUndefined();
   expect(spec.holder?.userResources?.memoryBytes).toBe(2 ** 25);
 });
+
+test("a commit that renames a project folder is refused until its service is deleted", async () => {
+  const file = (folder: string): string => project("", "web").replace('"uploads:', `"${folder}:`);
+  await converge(file("./uploads"), [false]);
+  await mountedAt(node, "/data")[0]?.write("photo", "cat");
+  await converge(file("./uploads").replace("uploads: {}", "uploads: {x-muster-copies: 2}"), [true]);
+  await converge(file("./uploads"), [false]);
+  expect(await sync(file("./photos"))).toMatchObject({
+    outcome: "refused",
+    faults: [
+      expect.stringContaining("has its data in the volume uploads"),
+      expect.stringMatching(/muster delete shop\/web.*commit$/),
+    ],
+  });
+  expect(mountedAt(node, "/data")[0]?.read("photo")).toBe("cat");
+  await editor.muster("delete shop/web --wait");
+  await converge(file("./photos"), [false]);
+  expect(mountedAt(node, "/data")[0]?.read("photo")).toBeUndefined();
+});

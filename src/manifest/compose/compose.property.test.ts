@@ -22,6 +22,7 @@ const nowhere = {
   stat: () => undefined,
   filesBelow: () => undefined,
   isEmpty: () => true,
+  isChangedSince: () => false,
 };
 const read = (value: unknown) =>
   readCompose([{ name: "compose.yaml", text: JSON.stringify(value) }], {}, nowhere);

@@ -24,6 +24,8 @@ export interface ComposeHost {
   filesBelow(path: string): readonly string[] | undefined;
   /** Returns whether the path is missing, or a directory without data. A directory that cannot be read is not empty. */
   isEmpty(path: string): boolean;
+  /** Returns whether anything in a directory was modified after a wall-clock time. Checks a limited number of entries. */
+  isChangedSince(path: string, atMs: number): boolean;
 }
 
 /** The files that only keep an empty directory in git, or that a file manager leaves in it. */

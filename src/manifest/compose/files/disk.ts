@@ -22,6 +22,24 @@ export function isBelow(path: string, folder: string): boolean {
   }
 }
 
+/** Maximum number of entries whose modification time is checked. */
+const checkedEntriesMax = 10_000;
+
+function isChangedSince(folder: string, atMs: number): boolean {
+  // The loop also visits the paths that it appends. The final dot follows a symlink to the folder.
+  const paths = [`${folder}/.`];
+  for (const path of paths)
+    try {
+      const stat = lstatSync(path);
+      if (stat.mtimeMs > atMs) return true;
+      const names = stat.isDirectory() ? readdirSync(path) : [];
+      paths.push(...names.slice(0, checkedEntriesMax - paths.length).map((name) => join(path, name)));
+    } catch {
+      // An entry that cannot be read proves nothing.
+    }
+  return false;
+}
+
 export const outsideMessage = "is outside the directory that is being applied";
 
 /**
@@ -72,6 +90,7 @@ export function diskHost(env: ComposeHost["env"], folder = ".", within?: string)
         return false;
       }
     },
+    isChangedSince: (path, atMs) => !isHidden(path) && isChangedSince(path, atMs),
     filesBelow(path) {
       if (isHidden(path)) return undefined;
       const files: string[] = [];

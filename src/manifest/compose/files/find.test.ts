@@ -19,6 +19,7 @@ function found(
     stat: (path) => (files[path] === undefined ? undefined : { isFile: true, mode: 0o644 }),
     filesBelow: () => undefined,
     isEmpty: () => true,
+    isChangedSince: () => false,
   });
 }
 

@@ -20,6 +20,7 @@ export function inMemory(files: ReadonlyMap<string, string>, env: ComposeHost["e
     },
     stat: (path) => (at(path) === undefined ? undefined : { isFile: true, mode: 0o644 }),
     filesBelow: (path) => (below(path).length === 0 ? undefined : below(path)),
+    isChangedSince: () => false,
     isEmpty: (path) => at(path) === undefined && below(path).every((name) => placeholderNames.has(name)),
   };
 }

@@ -19,6 +19,7 @@ function read(lines: readonly string[], others: object = {}) {
       stat: () => undefined,
       filesBelow: () => undefined,
       isEmpty: () => true,
+      isChangedSince: () => false,
       read: () => refused({ isMissing: true, message: "is not there" }),
     },
   );

@@ -14,7 +14,7 @@ export function isDockerSocket(path: string): boolean {
 
 /** Returns whether a missing path is probably meant to be a file. */
 export function looksLikeFile(path: string): boolean {
-  return /[^/]\.(?!d$)[a-z]\w{1,9}$/i.test(path);
+  return /[^/]\.(?!d$)[a-z]\w{1,9}$/i.test(path) || /\/(\.env|\.ht\w+|[A-Z]\w+file)$/.test(path);
 }
 
 export function boundPath(
@@ -85,7 +85,10 @@ function checkFromOutside(
       `${describe(source)} cannot be embedded in the spec, because it is binary, too large, unreadable, or empty and without :ro: put the file into a folder and mount that, or use an absolute path on the node`,
     );
   else if (isRelative(source) && stat === undefined && looksLikeFile(source))
-    report.refuse(from.at, `${describe(source)} does not exist: create the file, or the folder if it is one`);
+    report.refuse(
+      from.at,
+      `${describe(source)} does not exist: create the file, or end the path with / if it is a folder`,
+    );
   else if (brought !== undefined)
     report.refuse(
       from.at,

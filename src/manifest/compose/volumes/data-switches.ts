@@ -1,14 +1,14 @@
 /**
  * Finds the deployed mounts that an apply would switch to other data, although the file does not say so. Only a
- * relative path can do that, because its meaning depends on where the file is read. An absolute path or a named
- * volume in the file is always what the user asks for.
+ * path that is relative, or starts with `~`, `$HOME` or `$PWD`, can do that, because its meaning depends on where the
+ * file is read. Any other path, or a named volume, is always what the user asks for.
  */
-import { posix } from "node:path";
 import { shellWord } from "../../../format/shell-quote.ts";
 import type { Mount } from "../../../model/deployment/spec.ts";
 import { isLocalVolume } from "../../../model/deployment/template.ts";
 import { describe } from "../../validation/check.ts";
 import type { ServiceContext } from "../services/service-context.ts";
+import { isRelative } from "./bind-sources.ts";
 import type { DeployedData } from "./deployed-data.ts";
 import type { Replacement } from "./fleet-data.ts";
 import type { PathMount } from "./project-paths.ts";
@@ -16,7 +16,7 @@ import type { PathMount } from "./project-paths.ts";
 /** What a mount of a relative path becomes. */
 export type MountData = Replacement | "bind" | "embedded";
 
-export interface SwitchContext extends Pick<ServiceContext, "project" | "namespace" | "composeHost"> {
+export interface SwitchContext extends Pick<ServiceContext, "namespace" | "composeHost"> {
   readonly data: DeployedData;
   /** The command that imports the project's folders. */
   readonly importCommand: string;
@@ -26,15 +26,15 @@ export interface SwitchContext extends Pick<ServiceContext, "project" | "namespa
 
 /** Returns the refusal if the mount would switch to other data. */
 export function switchRefusal(mount: PathMount, next: MountData, context: SwitchContext): string | undefined {
-  const { project, namespace, data, confirmation } = context;
-  const tail = posix.relative(project.folder, mount.path).replace(/^(\.\.(\/|$))+/, "");
+  const { namespace, data, confirmation } = context;
+  const { tail } = mount;
   const isInCheckout = (path: string): boolean => path.endsWith(`/${tail}`);
   const replaced = data.replacedBy(
     mount,
     (old) => old.kind === "bind" && isInCheckout(old.source) && !mount.otherSources.includes(old.source),
   );
   const found = replaced.find(({ mount: old }) => {
-    if (old.kind === "volume") return leavesVolume(old, next, data);
+    if (old.kind === "volume") return isRelative(mount.source) && leavesVolume(old, next, data);
     if (old.kind !== "bind") return false;
     if (next !== "bind" && next !== "embedded") return true;
     // Another relative path, or a new `:ro`, is an edit of the file.
@@ -55,7 +55,7 @@ function leavesVolume(old: Extract<Mount, { kind: "volume" }>, next: MountData, 
   // A named volume becomes a bind mount only through an edit of the file.
   if (next === "bind") return old.bare === true;
   if (!isLocalVolume(old) && old.from === undefined) return true;
-  if (old.volume === next.volume) return false;
+  if (old.volume === next.volume) return old.bare === true && (old.subpath ?? "") !== next.subpath;
   // The user has prepared a volume that exists. With nested folders, it may be left over from an earlier file.
   return !data.exists(next.volume) || (old.bare === true && (old.subpath ?? next.subpath) !== "");
 }

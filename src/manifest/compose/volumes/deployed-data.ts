@@ -1,11 +1,11 @@
 /** Answers questions about the data that a project's services have in the fleet. */
 import { labelOf } from "../../../model/deployment/dns-label.ts";
-import type { DeploymentSpec, Mount } from "../../../model/deployment/spec.ts";
+import type { ContainerTemplate, DeploymentSpec, Mount } from "../../../model/deployment/spec.ts";
 import { allVolumeMountsOf, mainContainer } from "../../../model/deployment/template.ts";
 import { isSharedMount } from "../../../model/storage/held-mounts.ts";
 import { isSharedVolume } from "../../../model/storage/volumes.ts";
 import type { Project } from "../files/project.ts";
-import type { Deployed, FleetData } from "./fleet-data.ts";
+import type { Deployed, FleetData, Stored } from "./fleet-data.ts";
 import type { PathMount } from "./project-paths.ts";
 
 export interface DeployedMount {
@@ -40,20 +40,23 @@ export class DeployedData {
     return this.#fleet.stored(this.#namespace).unreachable;
   }
 
-  /** Returns the service's deployment. For a new service, returns those that it may be a new name for. */
-  predecessorsOf(name: string): readonly DeploymentSpec[] {
-    const own = this.#specs.filter((spec) => this.#isOwn(spec));
-    const namesakes = own.filter((spec) => spec.name === name);
-    return namesakes.length > 0 ? namesakes : own.filter((spec) => !this.#services.has(spec.name));
+  containerOf(name: string): ContainerTemplate | undefined {
+    const spec = this.#specs.find((one) => one.name === name);
+    return spec && mainContainer(spec.template);
   }
 
-  /** Returns the deployed mounts that `mount` would replace. `isSame` finds one whose target has changed. */
+  /** Returns the deployed mounts that `mount` would replace. `isSame` finds one with another target or service name. */
   replacedBy(mount: PathMount, isSame: (deployed: Mount) => boolean): readonly DeployedMount[] {
-    return this.predecessorsOf(mount.name).flatMap(({ name, template }) => {
-      const { mounts } = mainContainer(template);
-      const found = mounts.find(({ target }) => target === mount.target) ?? mounts.find(isSame);
-      return found === undefined ? [] : { deployment: name, mount: found };
-    });
+    const own = this.containerOf(mount.name)?.mounts;
+    const found = own?.find(({ target }) => target === mount.target) ?? own?.find(isSame);
+    if (own !== undefined) return found === undefined ? [] : [{ deployment: mount.name, mount: found }];
+    return this.#specs
+      .filter((spec) => this.#isOwn(spec) && !this.#services.has(spec.name))
+      .flatMap(({ name, template }) =>
+        mainContainer(template).mounts.flatMap((old) =>
+          isSame(old) ? { deployment: name, mount: old } : [],
+        ),
+      );
   }
 
   /** Returns whether a deployment of the project has such a mount. */
@@ -76,15 +79,16 @@ export class DeployedData {
   }
 
   exists(volume: string): boolean {
-    return this.usersOf(volume).length > 0 || this.storedVolumes().includes(volume);
+    return this.usersOf(volume).length > 0 || this.storedVolumes().some((one) => one.volume === volume);
   }
 
-  /** Returns the shared volumes on the machines that respond, and the volumes of the project's services. */
-  storedVolumes(): readonly string[] {
+  /** Returns the shared volumes on the machines that respond, and the replicated volumes of the project's services. */
+  storedVolumes(): Stored["volumes"] {
     return this.#fleet
       .stored(this.#namespace)
-      .volumes.filter((one) => isSharedVolume(one) || this.#services.has(one.name ?? ""))
-      .map(({ volume }) => volume);
+      .volumes.filter(
+        (one) => isSharedVolume(one) || (one.copy !== undefined && this.#services.has(one.name ?? "")),
+      );
   }
 
   get #specs(): readonly DeploymentSpec[] {

@@ -13,7 +13,7 @@ export interface Deployed {
 
 export interface Stored {
   /** The namespace's volumes on the machines that responded. */
-  readonly volumes: readonly Pick<VolumeView, "name" | "volume">[];
+  readonly volumes: readonly Pick<VolumeView, "name" | "volume" | "copy" | "usedAtMs">[];
   /** The machines that did not respond. */
   readonly unreachable: readonly string[];
 }

@@ -4,22 +4,24 @@
  */
 import { posix } from "node:path";
 import { labelOf } from "../../../model/deployment/dns-label.ts";
-import { mainContainer } from "../../../model/deployment/template.ts";
 import { shortList } from "../../../model/short-list.ts";
 import { describe } from "../../validation/check.ts";
 import type { Fault } from "../../yaml/source.ts";
 import { memberOf, textOf, type Tree } from "../files/tree.ts";
 import type { ServiceContext } from "../services/service-context.ts";
-import { looksLikeFile } from "./bind-sources.ts";
+import { isRelative, looksLikeFile } from "./bind-sources.ts";
 import { switchRefusal, type MountData, type SwitchContext } from "./data-switches.ts";
 import { DeployedData, isFolderVolume } from "./deployed-data.ts";
+import { embeddedBytesMax, embeddedFiles } from "./embedded-files.ts";
 import { emptyFleet, type FolderOptions, type ProjectFolder } from "./fleet-data.ts";
 import { volumeNameOf } from "./mount-lists.ts";
-import { pathGroupsOf, writesFolder, type PathGroup, type PathMount } from "./project-paths.ts";
 import { isExternal } from "./docker-names.ts";
 import { volumesOf } from "./volume-rules.ts";
+import { pathGroupsOf, pathMountsOf, writesFolder, type PathGroup, type PathMount } from "./project-paths.ts";
 
 const namesMax = 5;
+/** The volume may be on another machine, whose clock differs. */
+const clockSkewMs = 5_000;
 
 export interface ResolvedFolders {
   readonly folders: readonly ProjectFolder[];
@@ -53,7 +55,14 @@ export function resolveFolders(
         blocked.set(name, [...(blocked.get(name) ?? []), fault]);
     },
   };
-  const groups = pathGroupsOf(service);
+  const { relative = [], absolute = [] } = Object.groupBy(pathMountsOf(service), ({ source }) =>
+    isRelative(source) ? "relative" : "absolute",
+  );
+  const groups = pathGroupsOf(relative, project.folder);
+  for (const mount of options.switchesData === true ? [] : absolute) {
+    const message = switchRefusal(mount, "bind", context);
+    if (message !== undefined) context.block([mount.name], mount.from, message);
+  }
   const folders = groups.flatMap((group) =>
     report.about(
       group.mounts.map((mount) => mount.service),
@@ -72,7 +81,9 @@ function resolveGroup(
   const { top, volume, mounts } = group;
   const { composeHost: host, data, foldersAsVolumes, switchesData } = context;
   if (top.isFile && mounts.every((one) => one.isReadOnly && one.isEmbeddable)) return undefined;
-  const isFolder = !top.isFile && !(host.stat(top.path) === undefined && looksLikeFile(top.path));
+  // A checkout may lack an imported folder with a name such as example.org.
+  const isFolder =
+    !top.isFile && (host.stat(top.path) !== undefined || !looksLikeFile(top.source) || data.exists(volume));
   const isWritten = mounts.some(writesFolder);
   const isCandidate = isFolder && (isWritten || !isEmbedded(group, context));
   const collision = isCandidate ? collisionOf(group, all, context) : undefined;
@@ -134,10 +145,9 @@ function isReadOnly(mount: object): boolean {
 
 /** Returns whether the service is deployed with embedded files at the mount's target. */
 function hasFiles({ name, target }: PathMount, data: DeployedData, isSecret = false): boolean {
-  return data
-    .predecessorsOf(name)
-    .flatMap(({ template }) => mainContainer(template).files)
-    .some(({ path, secret = false }) => secret === isSecret && `${path}/`.startsWith(`${target}/`));
+  return (data.containerOf(name)?.files ?? []).some(
+    ({ path, secret = false }) => secret === isSecret && `${path}/`.startsWith(`${target}/`),
+  );
 }
 
 /** Returns what a path becomes that is not in a volume. */
@@ -202,6 +212,8 @@ function checkVolume({ top, volume, mounts }: PathGroup, context: Context): stri
     report.remark(top.from.at, `${folder} is the volume ${volume}${text}`, /^mounts/);
     return undefined;
   };
+  if (hasNewerFiles(top.path, volume, context))
+    return `${folder} has files that are newer than its volume ${volume}: to use the folder, run ${importCommand} --replace, or write its absolute path; to use the volume as it is, ${context.confirmation([])}`;
   if (data.exists(volume)) return remark(", and the service does not see the folder on this computer");
   const isRequired = mounts.some(({ mustExist }) => mustExist) && host.stat(top.path) === undefined;
   const isEmpty = host.isEmpty(top.path) && !isRequired && !mounts.some(({ brought }) => brought);
@@ -210,14 +222,28 @@ function checkVolume({ top, volume, mounts }: PathGroup, context: Context): stri
   if (isEmpty) return remark(`, which starts empty${leftOverHint(context)}`);
   if (data.unreachable.length > 0) return `${folder} is the volume ${volume}, and ${formatUnreachable(data)}`;
   const where = context.manager === undefined ? "" : " in a folder that has the files";
-  const orEmbed = mounts.some(writesFolder) ? "; if it has only a few text files, add :ro instead" : "";
+  const canEmbed =
+    mounts.some(writesFolder) && embeddedFiles({ source: top.path, target: "/" }, embeddedBytesMax, host);
+  const orEmbed = canEmbed ? "; if no service writes to it, add :ro instead" : "";
   const state = isRequired ? "must exist" : "is not empty";
   return `${folder} ${state}, and the fleet does not have it yet: to copy it into the volume ${volume}, run ${importCommand}${where}${orEmbed}`;
 }
 
+/** A deleted service leaves no spec. If it wrote to the folder after the import, the volume is out of date. */
+function hasNewerFiles(path: string, volume: string, context: Context): boolean {
+  const { data, composeHost: host } = context;
+  if (!canBind(context) || context.switchesData === true || data.usersOf(volume).length > 0) return false;
+  const times = data.storedVolumes().flatMap((one) => (one.volume === volume ? one.usedAtMs : []));
+  return (
+    times.length > 0 && !host.isEmpty(path) && host.isChangedSince(path, Math.max(...times) + clockSkewMs)
+  );
+}
+
 /** A deleted service leaves no spec, so a renamed folder shows only in a volume that nothing mounts. */
 function leftOverHint({ data }: Context): string {
-  const unused = [...new Set(data.storedVolumes())].filter((volume) => data.usersOf(volume).length === 0);
+  const unused = [...new Set(data.storedVolumes().map(({ volume }) => volume))].filter(
+    (volume) => data.usersOf(volume).length === 0,
+  );
   return unused.length === 0 ? "" : `; no deployment mounts the data in ${shortList(unused, namesMax)}`;
 }
 

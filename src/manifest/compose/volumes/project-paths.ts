@@ -22,6 +22,8 @@ export interface PathMount extends MountParts {
   readonly from: Tree;
   /** The absolute path on this computer. */
   readonly path: string;
+  /** The part of the path that is the same in every checkout and for every user. */
+  readonly tail: string;
   /** The service's bind mounts, as absolute paths. */
   readonly otherSources: readonly string[];
   readonly isFile: boolean;
@@ -39,8 +41,8 @@ export interface PathGroup {
   readonly hasDisabledWriter: boolean;
 }
 
-export function pathGroupsOf(context: ServiceContext): readonly PathGroup[] {
-  const all = pathMountsOf(context);
+/** `all` has mounts of relative paths. */
+export function pathGroupsOf(all: readonly PathMount[], projectFolder: string): readonly PathGroup[] {
   const enabled = all.filter(({ isEnabled }) => isEnabled);
   const byPath = new Map(enabled.toReversed().map((mount) => [mount.path, mount]));
   const topOf = (path: string): PathMount | undefined =>
@@ -51,7 +53,7 @@ export function pathGroupsOf(context: ServiceContext): readonly PathGroup[] {
       ? []
       : {
           top,
-          volume: folderVolumeName(posix.relative(context.project.folder, top.path)),
+          volume: folderVolumeName(posix.relative(projectFolder, top.path)),
           mounts: mounts.filter(({ isEnabled }) => isEnabled),
           hasDisabledWriter: mounts.some((mount) => !mount.isEnabled && writesFolder(mount)),
         },
@@ -62,7 +64,8 @@ export function writesFolder({ isReadOnly, isFile }: PathMount): boolean {
   return !isReadOnly && !isFile;
 }
 
-function pathMountsOf(context: ServiceContext): readonly PathMount[] {
+/** Returns the bind mounts whose path depends on where the file is read, or by whom. */
+export function pathMountsOf(context: ServiceContext): readonly PathMount[] {
   const { project, composeHost: host } = context;
   // `mountsOf` reports the errors of the enabled services.
   const quiet = { ...context, report: new Report() };
@@ -73,9 +76,10 @@ function pathMountsOf(context: ServiceContext): readonly PathMount[] {
     const all = tree?.kind === "map" ? [...mountPartsOf(tree, quiet)] : [];
     const otherSources = all.map(([, { parts, from }]) => absolutePath(parts.source, from, host));
     for (const [target, { parts, from }] of all) {
-      if (parts.type !== "bind" || !isRelative(parts.source) || /^[a-z]:|\\/i.test(parts.source)) continue;
+      if (parts.type !== "bind" || /^[a-z]:|\\/i.test(parts.source)) continue;
       const path = absolutePath(parts.source, from, host);
-      if (isDockerSocket(path)) continue;
+      const tail = tailOf(parts.source, from, context);
+      if (tail === undefined || isDockerSocket(path)) continue;
       const isEnabled = project.services.has(service);
       if (!isEnabled && parts.isReadOnly) continue;
       const seen = parts.brought === undefined ? host : withFile(host, path, parts.brought);
@@ -94,6 +98,7 @@ function pathMountsOf(context: ServiceContext): readonly PathMount[] {
         isEnabled,
         from,
         path,
+        tail,
         otherSources,
         isFile,
         isEmbeddable,
@@ -101,6 +106,18 @@ function pathMountsOf(context: ServiceContext): readonly PathMount[] {
     }
   }
   return mounts;
+}
+
+/** Returns undefined for a path that is the same everywhere. */
+function tailOf(source: string, from: Tree, { project, composeHost }: ServiceContext): string | undefined {
+  const text = memberOf(from, "source") ?? from;
+  const [first] = (text.kind === "text" ? text.filled?.values : undefined) ?? [];
+  const isBase = (first?.name === "PWD" || first?.name === "HOME") && source.startsWith(first.value);
+  if (!isRelative(source) && !source.startsWith("~") && !isBase) return undefined;
+  const base = isRelative(source)
+    ? project.folder
+    : absolutePath(isBase ? first.value : "~", from, composeHost);
+  return posix.relative(base, absolutePath(source, from, composeHost)).replace(/^(\.\.(\/|$))+/, "");
 }
 
 const hashLength = 8;
