@@ -26,6 +26,8 @@ export interface ArchivesPorts {
   readonly snapshots: SnapshotStore;
   readonly transfers: Transfers;
   readonly leases: Leases;
+  /** Returns whether the operation's draft is still being created. */
+  readonly isPreparing: (id: string) => boolean;
   readonly quota: { checkExcess(namespace: string, bytes: number): Promise<void> };
 }
 
@@ -38,6 +40,7 @@ interface WaitingImport {
 }
 
 const openTimeoutMs = 3_000;
+const draftPollMs = 10;
 /** A check of the quota asks all nodes. */
 const quotaIntervalMs = 1_000;
 
@@ -106,6 +109,7 @@ export class Archives {
   }
 
   async #accept(key: SnapshotKey & SnapshotRequester, archive: Archive): Promise<void> {
+    while (this.#ports.isPreparing(key.id)) await pause(this.#ports.clock, draftPollMs);
     const waiting = this.#waiting.get(key.id);
     if (waiting?.record.of.namespace !== key.namespace)
       throw new ProblemError({

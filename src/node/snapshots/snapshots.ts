@@ -68,7 +68,9 @@ export class Snapshots {
     const isMounted = (id: string): boolean => mounter.isMounted(id);
     const transfers = (this.#transfers = new Transfers({ ...ports, isMounted }));
     const leases = (this.#leases = new Leases({ ...ports, transfers }));
-    const archives = new Archives({ ...ports, transfers, leases });
+    const isPreparing = (id: string): boolean =>
+      this.#operations.list().some((one) => one.id === id && one.stage === "preparing");
+    const archives = new Archives({ ...ports, transfers, leases, isPreparing });
     const requests = (this.requests = new SnapshotRequests(ports, archives));
     const imports = (this.#imports = new Imports({ ...ports, isMounted }));
     this.#operations = new Operations(ports);

@@ -178,6 +178,14 @@ test("the node ends the import and removes the temporary snapshot of a client th
   });
 });
 
+test("an archive that arrives before its draft exists is accepted", async () => {
+  const { snapshots } = node.agent;
+  const request = { of: { namespace: "early", volume: "db" }, name: "x", atMs: 0, volumes: ["db"], bytes: 0 };
+  const begun = await snapshots.beginImport({ ...request, archive: {}, node: node.world.node(1).id }, {});
+  expect(begun.stage).toBe("preparing");
+  await snapshots.writeArchive(begun, chunksOf(Buffer.from(tarOf("new"))), {});
+});
+
 test("the storage quota counts the bytes of an archive of unknown size once", async () => {
   const { run, exitsWith, snapshots } = commandsIn("quota");
   await run("namespace quota quota --storage 1Mi");
