@@ -56,6 +56,7 @@ function isOf(one: ContainerRate, { key, replica }: Target): boolean {
 }
 
 function formatStats({ containers, unreachable }: Rates): string {
+  const spansNamespaces = containers.some(({ namespace }) => namespace !== containers[0]?.namespace);
   const table = formatTable(
     [
       "REPLICA",
@@ -73,7 +74,7 @@ function formatStats({ containers, unreachable }: Rates): string {
       "THROTTLED",
     ],
     containers.map((one) => [
-      `${one.name}/${one.replica}`,
+      `${spansNamespaces ? `${one.namespace}/` : ""}${one.name}/${one.replica}`,
       one.container,
       one.node,
       one.sleep ?? formatShare(one.cpuMillis),
