@@ -3,6 +3,8 @@ import { expect, test } from "bun:test";
 import { oldestProtocol } from "../../src/model/fleet/protocol.ts";
 import { caughtUpWithinMs } from "../../src/node/fleet/directory/fleet-record.ts";
 import { agentOf, Previews } from "../network/previews.ts";
+import { musterIn } from "../storage/command-line.ts";
+import { isLong } from "../../test/rounds.ts";
 
 const grant = (namespaces: readonly string[]) => ({ name: "ci", role: "editor", namespaces }) as const;
 const byRoot = { by: "root" };
@@ -37,7 +39,9 @@ test("after a partition, grants intersect and the widest quota applies", async (
   }
 });
 
-test.each([{}, { viewSize: 16 }])("removed previews are freed, and their quota stays (%j)", async (view) => {
+const views = isLong ? [{}, { viewSize: 16 }] : [{}];
+
+test.each(views)("removed previews are freed, and their quota stays (%j)", async (view) => {
   await using fleet = new Previews(3, view);
   await fleet.boot();
   const { quotas } = agentOf(fleet.world.node(1));
@@ -45,7 +49,11 @@ test.each([{}, { viewSize: 16 }])("removed previews are freed, and their quota s
   for (const [at, node] of fleet.world.nodes.entries()) {
     await fleet.must(fleet.declare(`pr-${at}`, node));
     expect(await fleet.ask(fleet.declare("pr-late"))).toMatchObject({ error: { code: "over-quota" } });
-    await fleet.must(fleet.delete(`pr-${at}`, node));
+    const to = { world: fleet.world, agent: agentOf(node) };
+    for (const words of ["secret set key -", "delete --all --volumes --yes"])
+      expect(await musterIn(to, `${words} -n pr-${at}`, "a")).toMatchObject({ code: 0 });
+    // With partial views, the fleet limits its queries per second.
+    await fleet.world.run(2_000);
   }
   await fleet.free();
   expect(fleet.existing()).toEqual([""]);

@@ -19,6 +19,7 @@ import {
 } from "../../model/permissions/caller.ts";
 import { isSelfOnly } from "../../model/permissions/program.ts";
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
+import { isPattern } from "../../model/permissions/namespace-pattern.ts";
 
 const rules: Readonly<Record<Need, string>> = {
   look: "viewing requires the viewer role",
@@ -52,7 +53,8 @@ export function requirePermission(caller: Caller, need: Need, namespace?: string
       message,
       next: `the namespace ${systemNamespace} holds the fleet's add-ons: ask an operator`,
     });
-  const [own] = caller.namespaces ?? [];
+  const [first] = caller.namespaces ?? [];
+  const own = first !== undefined && isPattern(first) ? `one that matches ${first}` : first;
   throw new ProblemError({
     code: "forbidden",
     message,

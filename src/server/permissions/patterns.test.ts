@@ -72,7 +72,14 @@ describe("a grant for a pattern", () => {
     await outputOf(ci, apply, manifest("pr-1"));
     await outputOf(ci, apply, manifest("pr-2"));
     expect(await refusalOf(ci, apply, manifest("prod"))).toContain("-n 'pr-*' -n prod");
-    for (const command of ["ps -A", "namespace ls", "events -A", "ps -A --json"]) {
+    for (const command of [
+      "ps -A",
+      "namespace ls",
+      "events -A",
+      "ps -A --json",
+      "stats -A",
+      "completion names",
+    ]) {
       const out = await outputOf(ci, command);
       expect(out, command).toContain("pr-2");
       expect(out, command).not.toContain("prod");
@@ -101,7 +108,9 @@ describe("a grant for a pattern", () => {
   });
 
   test("a pattern is not a default namespace", async () => {
-    expect(await refusalOf(ci, "inspect web")).toContain("no access to the namespace default");
+    const errors = await refusalOf(ci, "inspect web");
+    expect(errors).toContain("no access to the namespace default");
+    expect(errors).toContain("such as one that matches pr-*");
   });
 
   test("a spec refers only to deployments of matching namespaces", async () => {
