@@ -77,6 +77,7 @@ test("a project from a laptop keeps its volume and its sealed file when it is ap
   expect(await applied("node", file)).toBe("data sealed");
   const { writes } = await apply(client, await read("laptop", file, laptop));
   expect(writes).toMatchObject([{ response: { changed: false } }]);
+  expect(await applied("node", web("./data:/data", "./logs:/logs"))).toBe("data logs");
 });
 
 test("a bind mount becomes a volume only on request, even if the volume exists", async () => {

@@ -87,7 +87,7 @@ function resolveGroup(
   const isWritten = mounts.some(writesFolder);
   const isCandidate = isFolder && (isWritten || !isEmbedded(group, context));
   const collision = isCandidate ? collisionOf(group, all, context) : undefined;
-  const isVolume = isCandidate && (!canBind(context) || prefersVolume(group, collision, context));
+  const isVolume = isCandidate && (!canBind(context) || prefersVolume(group, all, context));
   if (isVolume && collision !== undefined) context.report.refuse(top.from.at, collision);
   const refusals = mounts.flatMap((mount) => {
     const next = isVolume
@@ -159,16 +159,26 @@ function fileData(mount: PathMount, context: Context): MountData {
 }
 
 /** Decides on a node, where the folder could also be a bind mount. */
-function prefersVolume(group: PathGroup, collision: string | undefined, context: Context): boolean {
+function prefersVolume(group: PathGroup, all: readonly PathGroup[], context: Context): boolean {
+  if (context.foldersAsVolumes === true) return true;
+  // An empty folder follows the others, so that the whole project can still be applied from a laptop.
+  const followsOthers = (): boolean =>
+    context.composeHost.isEmpty(group.top.path) &&
+    all.some((one) => one.mounts.some(writesFolder) && hasVolume(one, all, context) === true);
+  return hasVolume(group, all, context) ?? followsOthers();
+}
+
+/** Returns undefined if neither the fleet nor the file asks for a volume or for a bind mount. */
+function hasVolume(group: PathGroup, all: readonly PathGroup[], context: Context): boolean | undefined {
   const { data, project } = context;
   const { volume } = group;
-  if (context.foldersAsVolumes === true) return true;
   if (context.switchesData !== true && isBound(group, data)) return false;
   if (data.mounts((mount) => isFolderVolume(mount, volume))) return true;
   // A named volume of Compose has this name, and may have other data.
-  if (collision !== undefined || data.usersOf(volume).some(({ application }) => application !== undefined))
-    return false;
-  return textOf(memberOf(entryOf(volume, project), "x-muster-copies")) === "2" || data.exists(volume);
+  const isTaken = data.usersOf(volume).some(({ application }) => application !== undefined);
+  if (isTaken || collisionOf(group, all, context) !== undefined) return false;
+  const hasCopies = textOf(memberOf(entryOf(volume, project), "x-muster-copies")) === "2";
+  return hasCopies || data.exists(volume) || undefined;
 }
 
 function isBound({ mounts }: PathGroup, data: DeployedData): boolean {
