@@ -1,10 +1,12 @@
 /** Tests of `secret set --env-file`, `x-muster-secrets` and piped env files against an in-memory node. */
-import { afterEach, beforeEach, expect, test } from "bun:test";
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { writeFileSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { userAt } from "../../../test/callers.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { ConfigsClient } from "../../client/configs-client.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 import { runAgainst } from "../testing/cli-harness.ts";
 
 let node: MemoryNode;
@@ -123,6 +125,23 @@ test.each([
     expect.stringContaining(error),
   ]);
   expect(JSON.parse(await said("secret ls --json"))).toEqual([]);
+});
+
+test("secret set --env-file waits for the store's rate limit, and counts the secrets before a failure", async () => {
+  using set = spyOn(ConfigsClient.prototype, "set");
+  set
+    .mockRejectedValueOnce(new ProblemError({ code: "too-many-requests", message: "too fast" }))
+    .mockResolvedValueOnce({ version: 1, changed: true, users: [] })
+    .mockRejectedValueOnce(new ProblemError({ code: "over-quota", message: "the store is full" }));
+  const { code, out, errors } = await node.muster("secret set --env-file -", "A=1\nB=2\nC=3\n");
+  expect([code, out]).toEqual([1, "secret default/a: version 1\n"]);
+  expect(errors).toMatch(/1 of 3 secrets are set, and the error below concerns b[^]*the store is full/);
+});
+
+test("an override file may have nothing but x-muster-secrets", async () => {
+  const file = put("compose.yaml", "services: {web: {image: web, environment: [PW]}}");
+  const override = put("secrets.yaml", "x-muster-secrets: [PW]");
+  expect(await said(`compose config -f ${file} -f ${override}`)).toContain("from: pw");
 });
 
 test("an empty value replaces a secret only with --exact", async () => {

@@ -1,4 +1,5 @@
 /** `muster secret set --env-file`, which uses the parser of Compose's `.env`. No message has a value. */
+import { poll } from "../../client/waiting/wait.ts";
 import { diskHost } from "../../manifest/compose/files/disk.ts";
 import { envOfFiles, requiredEnvFile } from "../../manifest/compose/files/env-files.ts";
 import { Report } from "../../manifest/compose/files/report.ts";
@@ -20,22 +21,38 @@ type SetCommand = WriteCommand<
 >;
 
 export async function setEnvSecrets(paths: readonly string[], command: SetCommand): Promise<void> {
-  const { context, client, flags } = command;
+  const { context, flags } = command;
   const { secrets, notes } = await readEnvSecrets(paths, command);
   for (const note of notes) await context.console.writeError(withoutControlChars(`note: ${note}\n`));
   const writes: ConfigWrite[] = [];
   for (const [name, content] of secrets) {
-    const key = { namespace: flags.namespace, name };
-    const write = {
-      ...key,
-      ...(await client.configs.set("secret", key, content, flags.again === true, flags)),
-    };
+    const write = await setSecret(name, content, command).catch(async (error: unknown) => {
+      if (writes.length > 0)
+        await context.console.writeError(
+          `note: ${writes.length} of ${secrets.size} secrets are set, and the error below concerns ${name}; the command is safe to repeat\n`,
+        );
+      throw error;
+    });
     writes.push(write);
     // Each line appears at once, so that a failure shows which secrets were set.
     if (flags.json !== true) await showWrite(command, write);
   }
   if (flags.json === true) await show(context, flags, writes, () => "");
   await awaitUsers(command, writes);
+}
+
+/** Repeats the request after a transient error, because a long file exceeds the write rate of the store. */
+function setSecret(
+  name: string,
+  content: string,
+  { context, client, flags }: SetCommand,
+): Promise<ConfigWrite> {
+  const key = { namespace: flags.namespace, name };
+  const subject = { name: `the secret ${name}`, lacks: "is not set", next: "run the command again" };
+  return poll(subject, { timeoutMs: flags.timeout, signal: context.console.interrupted }, async () => ({
+    done: { ...key, ...(await client.configs.set("secret", key, content, flags.again === true, flags)) },
+    state: "",
+  }));
 }
 
 interface EnvSecrets {

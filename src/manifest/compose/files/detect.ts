@@ -2,12 +2,13 @@
 import { isMap, isScalar } from "yaml";
 import { readText } from "../../yaml/decoding.ts";
 import { parseDocuments } from "../../yaml/documents.ts";
+import { secretsKey } from "../secrets/references.ts";
 
 /** Top-level keys of Muster and Kubernetes manifests, which a Compose file never has. */
 const foreignKeys = ["image", "containers", "apiVersion", "kind"];
 const ownKeys = ["services", "include"];
 /** Top-level keys that identify an override file, which may have no `services`. */
-const partKeys = [...ownKeys, "networks", "volumes", "configs", "secrets"];
+const partKeys = [...ownKeys, "networks", "volumes", "configs", "secrets", secretsKey];
 
 /**
  * Returns whether the text is a Compose file. Set `isPart` if it is applied together with another Compose
