@@ -76,7 +76,7 @@ export interface SnapshotRequest {
    * the operation's ID to read a plain volume's live files. The last part of the mount's target names the volume.
    */
   readonly live?: boolean;
-  /** For an export: see `isTemporary`. An operator's temporary snapshot passes a full storage quota. */
+  /** For an export or a clone: see `isTemporary`. An operator's temporary snapshot passes a full storage quota. */
   readonly temporary?: boolean;
 }
 

@@ -193,9 +193,9 @@ export class Snapshots {
     );
     peers.handle(methods.snapshotOperation, (_from, key) =>
       this.#respond(() => {
-        const operation = operations.get(key);
+        // A clone may keep its snapshot for longer than the node remembers the operation.
         this.#leases.renew(key.id);
-        return operation;
+        return operations.get(key);
       }),
     );
     peers.handle(methods.cancelSnapshot, (_from, key) =>

@@ -39,7 +39,7 @@ import {
   type Source,
 } from "./sources.ts";
 import { nodeFor, planSteps, refuseSplitUsers, type Placed, type Step } from "./steps.ts";
-import { awaitFilled, removeSnapshots, takeSnapshots, whenIdle } from "./temporary-snapshots.ts";
+import { awaitFilled, TemporarySnapshots, whenIdle } from "./temporary-snapshots.ts";
 
 interface Options {
   readonly fromBackups: boolean;
@@ -76,7 +76,8 @@ export async function cloneNamespace(
   let hasBegun = clone.isRepeat;
   await documents.put({ ...marker, content: source });
   try {
-    const snapshots = clone.catalog === undefined ? await snapshotsOf(clone) : undefined;
+    await using temporary = new TemporarySnapshots(invocation);
+    const snapshots = clone.catalog === undefined ? await snapshotsOf(clone, temporary) : undefined;
     const placed: Placed[] = [];
     hasBegun = true;
     for (const step of clone.steps) {
@@ -91,8 +92,6 @@ export async function cloneNamespace(
     if (hasBegun) throw new SeveralFailures([error, unfinished(clone, done.length, error)]);
     await documents.delete(marker).catch(() => undefined);
     throw error;
-  } finally {
-    await printNotes(context, flags, await removeSnapshots(client, source, target));
   }
   await documents.delete(marker);
   const replaced = done.flatMap((one) => one.replaced ?? []);
@@ -191,18 +190,14 @@ async function refuseSilentNodes({ client }: Invocation, source: string): Promis
     });
 }
 
-async function snapshotsOf({
-  invocation,
-  from,
-  into,
-  steps,
-}: Clone): Promise<ReadonlyMap<Source, SnapshotView>> {
-  const { client } = invocation;
+async function snapshotsOf(
+  { invocation, from, steps }: Clone,
+  temporary: TemporarySnapshots,
+): Promise<ReadonlyMap<Source, SnapshotView>> {
   const sources = [...new Set(steps.map(({ source }) => source))];
   for (;;) {
-    await removeSnapshots(client, from.name, into.name);
-    const taken = await takeSnapshots(invocation, sources, into.name);
-    if ((await readMarker(client, from.name, unfinishedCloneName)) === undefined) return taken;
+    const taken = await temporary.take(sources);
+    if ((await readMarker(invocation.client, from.name, unfinishedCloneName)) === undefined) return taken;
     await awaitFilled(invocation, from.name);
   }
 }
@@ -222,7 +217,7 @@ async function runStep(
     );
   const restore = (request: Pick<RestoreRequest, "snapshot" | "volumes">): Promise<SnapshotOperation> =>
     restoreData(
-      { ...invocation, hidesNotes: !isDeclared || !declaresData(from) },
+      { ...invocation, hidesNotes: !isDeclared },
       { ...request, into, replace, ...omitUndefined({ node }) },
       (begin) =>
         whenIdle(

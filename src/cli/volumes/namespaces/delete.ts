@@ -1,9 +1,5 @@
 /** `muster delete --all --volumes`: removes a namespace's deployments with all their data. */
-import {
-  readMarker,
-  unfinishedCloneName,
-  unfinishedDeletionName,
-} from "../../../applying/volumes/unfinished.ts";
+import { unfinishedDeletionName } from "../../../applying/volumes/unfinished.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { isBackupAddOn } from "../../../client/queries/backup-status.ts";
@@ -25,7 +21,6 @@ import { confirm } from "../../terminal/confirm.ts";
 import { SeveralFailures, usageFailure } from "../../terminal/failure.ts";
 import { printNotes, type Invocation } from "../snapshots/progress.ts";
 import { formatItem, listContents, listers, type Item } from "./contents.ts";
-import { removeSnapshots } from "./temporary-snapshots.ts";
 
 const retryMs = 250;
 
@@ -56,9 +51,6 @@ export async function deleteNamespace(
   const removed: Item[] = [];
   if (items.length + unreachable.length > 0) {
     await client.documents.put({ ...marker, content: "muster delete --all --volumes has not finished" });
-    const source = await readMarker(client, namespace, unfinishedCloneName);
-    if (source !== undefined)
-      await printNotes(context, flags, await removeSnapshots(client, source, namespace));
     const failures = await removeAll(invocation, namespace, unreachable.length === 0, async (item) => {
       if (item.isInternal === true) return;
       removed.push(item);

@@ -1,70 +1,90 @@
-/** The snapshots that `muster volume clone --all` takes of its source. Their names identify the target. */
+/** The snapshots that `muster volume clone --all` takes of its source. */
 import { readMarker, unfinishedCloneName } from "../../../applying/volumes/unfinished.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { sleep } from "../../../client/sleep.ts";
+import type { SnapshotsClient } from "../../../client/snapshots-client.ts";
 import { waitForOperation } from "../../../client/waiting/snapshot-operation.ts";
 import { poll } from "../../../client/waiting/wait.ts";
-import { errorMessage } from "../../../model/error-message.ts";
-import { hasCode, ignoreNotFound } from "../../../model/problems/problem.ts";
+import { hasCode } from "../../../model/problems/problem.ts";
 import {
   formatData,
-  formatSnapshot,
+  type DataRef,
   isFinished,
   type SnapshotOperation,
   type SnapshotView,
 } from "../../../model/storage/snapshot.ts";
 import { waitWithProgress } from "../../deployments/wait-with-progress.ts";
-import { withSteps } from "../../terminal/progress-line.ts";
+import { withSteps, type SetStep } from "../../terminal/progress-line.ts";
 import { formatCopied, formatStage, type Invocation } from "../snapshots/progress.ts";
 import type { Source } from "./sources.ts";
 
-/** After this time, any clone of the source removes the snapshots of a killed command. */
-const abandonedAfterMs = 24 * 3_600_000;
-const namePattern = /^clone-[\da-f]{8}\.(.+)$/;
-const suffixOf = (target: string): string => target.slice(-48);
-
+const renewalMs = 10_000;
 /** An operation may end between a refusal and the listing, so a refusal is final only after this many idle listings. */
 const idleListingsMax = 3;
 const busyPauseMs = 200;
 
-/** Takes the snapshots concurrently, so that they are close together. After a failure, no operation is left running. */
-export async function takeSnapshots(
-  { client, context, flags }: Invocation,
-  sources: readonly Source[],
-  target: string,
-): Promise<ReadonlyMap<Source, SnapshotView>> {
-  const name = `clone-${crypto.randomUUID().slice(0, 8)}.${suffixOf(target)}`;
-  const failed = new AbortController();
-  const signal = AbortSignal.any([context.console.interrupted, failed.signal]);
-  const { snapshots } = client.uninterrupted();
-  const taken = new Map<Source, SnapshotView>();
-  await withSteps({ context, flags }, (setStep) => {
-    const take = async (source: Source): Promise<void> => {
-      const { of } = source;
-      const wait = { signal, timeoutMs: flags.timeout };
-      const begun = await whenIdle(client, of.namespace, wait, () => {
-        setStep(`${formatData(of)}: waiting for its snapshot`);
-        return snapshots.take({ of, name });
-      });
-      const onPoll = (one: SnapshotOperation): void =>
-        setStep(`${formatData(of)}: taking a snapshot`, `, ${formatStage(one)}${formatCopied(one)}`);
-      const { id, node, nodeName } = await waitForOperation(client, begun, { ...wait, onPoll });
-      const snapshot = (await snapshots.list({ namespace: of.namespace, node })).snapshots.find(
-        (one) => one.id === id,
-      );
-      if (snapshot === undefined)
-        throw new CommandFailure({
-          code: "failed",
-          message: `${nodeName} does not list the new snapshot of ${formatData(of)}`,
-          next: `check that no other command clones into ${target}, and try again`,
-        });
-      taken.set(source, snapshot);
-    };
-    return Promise.all(sources.map((source) => take(source).catch((error: unknown) => failed.abort(error))));
-  });
-  failed.signal.throwIfAborted();
-  return taken;
+/** Keeps the leases of the snapshots until its disposal, which removes them. */
+export class TemporarySnapshots {
+  readonly #invocation: Invocation;
+  readonly #snapshots: SnapshotsClient;
+  readonly #begun: SnapshotOperation[] = [];
+  readonly #renewal = setInterval(() => {
+    for (const one of this.#begun) this.#snapshots.operation(one).catch(() => undefined);
+  }, renewalMs);
+
+  constructor(invocation: Invocation) {
+    this.#invocation = invocation;
+    this.#snapshots = invocation.client.uninterrupted().snapshots;
+  }
+
+  /** Takes the snapshots concurrently, so that they are close together. A failure cancels the others. */
+  async take(sources: readonly Source[]): Promise<ReadonlyMap<Source, SnapshotView>> {
+    const { context } = this.#invocation;
+    const failed = new AbortController();
+    const signal = AbortSignal.any([context.console.interrupted, failed.signal]);
+    const taken = new Map<Source, SnapshotView>();
+    await withSteps(this.#invocation, (setStep) =>
+      Promise.all(
+        sources.map((source) =>
+          this.#takeOne(source.of, signal, setStep).then(
+            (snapshot) => taken.set(source, snapshot),
+            (error: unknown) => failed.abort(error),
+          ),
+        ),
+      ),
+    );
+    failed.signal.throwIfAborted();
+    return taken;
+  }
+
+  async #takeOne(of: DataRef, signal: AbortSignal, setStep: SetStep): Promise<SnapshotView> {
+    const { client, flags } = this.#invocation;
+    const wait = { signal, timeoutMs: flags.timeout };
+    const name = `clone-${crypto.randomUUID().slice(0, 8)}`;
+    const begun = await whenIdle(client, of.namespace, wait, () => {
+      setStep(`${formatData(of)}: waiting for its snapshot`);
+      return this.#snapshots.take({ of, name, temporary: true });
+    });
+    this.#begun.push(begun);
+    const onPoll = (one: SnapshotOperation): void =>
+      setStep(`${formatData(of)}: taking a snapshot`, `, ${formatStage(one)}${formatCopied(one)}`);
+    const { id, node, nodeName } = await waitForOperation(client, begun, { ...wait, onPoll });
+    const { snapshots } = await this.#snapshots.list({ namespace: of.namespace, node });
+    const snapshot = snapshots.find((one) => one.id === id);
+    if (snapshot !== undefined) return snapshot;
+    throw new CommandFailure({
+      code: "failed",
+      message: `${nodeName} does not list the new snapshot of ${formatData(of)}`,
+      next: `check ${nodeName}, and try again`,
+    });
+  }
+
+  /** Never rejects, because a node removes a snapshot whose lease has expired. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    clearInterval(this.#renewal);
+    await Promise.allSettled(this.#begun.map((one) => this.#snapshots.remove(one)));
+  }
 }
 
 /** Repeats `begin` while other operations of the namespace may be the reason for its refusal. */
@@ -104,34 +124,4 @@ export async function awaitFilled({ client, context, flags }: Invocation, source
       state: "a clone into it has not finished",
     })),
   );
-}
-
-/** Removes the snapshots for this target, and the abandoned ones. Never rejects, and returns a note for each failure. */
-export async function removeSnapshots(
-  client: MusterClient,
-  source: string,
-  target: string,
-): Promise<readonly string[]> {
-  const { snapshots } = client.uninterrupted();
-  const notes: string[] = [];
-  const next = `muster volume ls --snapshots -n ${source} lists it, and muster volume rm removes it`;
-  try {
-    for (const snapshot of (await snapshots.list({ namespace: source })).snapshots) {
-      const [, suffix] = namePattern.exec(snapshot.name) ?? [];
-      const isOwn = suffix === suffixOf(target);
-      if (isOwn || (suffix !== undefined && Date.now() - snapshot.atMs > abandonedAfterMs))
-        await snapshots
-          .remove(snapshot)
-          .catch(ignoreNotFound)
-          .catch((error: unknown) => {
-            if (isOwn)
-              notes.push(
-                `the temporary snapshot ${formatSnapshot(snapshot)} remains: ${errorMessage(error)}; ${next}`,
-              );
-          });
-    }
-  } catch (error) {
-    notes.push(`a temporary snapshot may remain: ${errorMessage(error)}; ${next}`);
-  }
-  return notes;
 }
