@@ -206,6 +206,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster volume restore db --backup latest",
     "muster volume restore db@before-upgrade",
     "muster volume clone db@before-upgrade staging/db",
+    "muster volume clone --all shop staging",
     "muster volume clone db yesterday --backup latest --path data/contract.pdf",
     "muster volume import shop/volume:db ./db",
     "muster volume export shop/volume:db ./db-copy",
@@ -219,6 +220,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster delete web --wait --timeout 2m",
     "muster delete -f k8s/",
     "muster delete --all -n shop --yes",
+    "muster delete --all --volumes -n pr-12",
   ],
   install: [
     "muster install --dry-run",

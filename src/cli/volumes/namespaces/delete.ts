@@ -66,7 +66,7 @@ export async function deleteNamespace(
   await show(context, flags, { namespace, deleted, notes }, () =>
     removed.length === 0
       ? `the namespace ${namespace} has nothing to delete\n`
-      : `nothing is left of the namespace ${namespace}\n`,
+      : `the namespace ${namespace} is deleted\n`,
   );
 }
 
@@ -111,7 +111,7 @@ async function keptNotes(client: MusterClient, namespace: string): Promise<reado
     ),
   ];
   const backups = addOns.flatMap(({ addOn, words = [] }) => {
-    const repository = words.find((word) => word.startsWith("repository="))?.replace(/\/\/[^/]*@/, "//");
+    const repository = words.find((word) => word.startsWith("repository="));
     if (repository === undefined) return [];
     const command = addBackupCommand(addOn, [repository, "password=@FILE"]);
     return `the off-site backups remain, but the secret with their password is deleted, so keep a copy of it; ${command} and then muster volume ls --backups -n ${namespace} find them again`;

@@ -17,7 +17,12 @@ import { configStoreName } from "../../../model/storage/config.ts";
 import { csiStoreName } from "../../../model/storage/csi.ts";
 import { formatData, type DataRef } from "../../../model/storage/snapshot.ts";
 import { replicaOf } from "../../../model/storage/volume-users.ts";
-import { deploymentsOf, keptVolumesOf, mountedSharedVolumesOf } from "../../../model/storage/volumes.ts";
+import {
+  deploymentsOf,
+  hasKeptVolumes,
+  keptVolumesOf,
+  mountedSharedVolumesOf,
+} from "../../../model/storage/volumes.ts";
 import type { VolumeView } from "../../../model/views.ts";
 import { latestFailure } from "../backups/choose.ts";
 import { readState, type FoundBackup, type FoundCatalog } from "../backups/list.ts";
@@ -55,7 +60,7 @@ export async function readNamespace(client: MusterClient, name: string): Promise
 
 /** A namespace that declares no volumes, such as a seed for previews, is cloned with all the data that it has. */
 export function declaresData({ views }: Namespace): boolean {
-  return views.some(({ spec }) => keptVolumesOf(spec).length > 0);
+  return views.some(({ spec }) => hasKeptVolumes(spec));
 }
 
 export function liveSources(from: Namespace): readonly Source[] {

@@ -28,3 +28,19 @@ export function commandsOf(user: Pick<MemoryNode, "muster">) {
       run(`apply -f - --wait -n ${namespace}`, manifests.join("\n---\n")),
   };
 }
+
+/** Returns the files of the namespace's plain volumes, by `OWNER/VOLUME`. */
+export async function filesIn(
+  { world }: MemoryNode,
+  namespace: string,
+): Promise<Map<string, Map<string, string>>> {
+  const found = new Map<string, Map<string, string>>();
+  for (const { volumes } of world.nodes)
+    for (const { owner, volume } of await volumes.list())
+      if (owner.namespace === namespace)
+        found.set(
+          `${owner.name ?? "shared"}/${volume}`,
+          volumes.files(owner.deployment, volume) ?? new Map(),
+        );
+  return found;
+}

@@ -1,0 +1,108 @@
+/** Tests `muster delete --all --volumes` in a simulated fleet. */
+import { afterAll, expect, test } from "bun:test";
+import { userAt } from "../../../../test/callers.ts";
+import { createMemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
+import { runAgainst } from "../../testing/cli-harness.ts";
+import { application, commandsOf, filesIn } from "./testing/application.ts";
+
+const node = await createMemoryNode({ nodes: 3 });
+const editor = userAt(node, { name: "ci", role: "editor", namespaces: ["pr-*"] });
+const [root, ci] = [commandsOf(node), commandsOf(editor)];
+afterAll(async () => {
+  for (const one of [editor, node]) await one.close();
+});
+
+const dbOn = (name: string): string =>
+  `{name: db, image: web, mounts: [data:/data], place: {on: [node=${name}]}}`;
+const listings = [
+  "ps",
+  "volume ls",
+  "volume ls --old",
+  "volume ls --snapshots",
+  "secret ls",
+  "config ls",
+  "store ls",
+  "document ls",
+];
+
+async function expectNothingIn(namespace: string): Promise<void> {
+  for (const words of listings) expect(await root.run(`${words} -n ${namespace} --json`), words).toBe("[]\n");
+  expect(await root.run("namespace ls")).not.toContain(`${namespace} `);
+}
+
+test("an editor removes everything of a namespace, and nothing of another", async () => {
+  await root.apply("pr-10", [dbOn("n2")]);
+  await ci.apply("pr-1", application);
+  await ci.apply("pr-1", ["{name: moved, image: web, mounts: [data:/data], place: {prefer: [node=n2]}}"]);
+  await ci.run("apply -f - -n pr-1", "{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {b: c}}");
+  for (const words of [
+    "volume move moved",
+    "volume snapshot db",
+    "secret set key",
+    "config set motd",
+    "store set flags a b",
+  ])
+    await ci.run(`${words} -n pr-1`, "x");
+  const listed = await ci.exitsWith(2, "delete --all --volumes -n pr-1");
+  for (const line of [
+    "deployment pr-1/web",
+    "volume pr-1/db/data on n2",
+    "old copy pr-1/moved/data",
+    "secret pr-1/key",
+  ])
+    expect(listed).toContain(`\n  ${line}`);
+  expect(await ci.run("ps -n pr-1")).toContain("web");
+  await ci.run("delete --all --volumes --yes -n pr-1");
+  await expectNothingIn("pr-1");
+  expect(node.world.nodes.flatMap(({ disks }) => [...disks.copies.keys()])).toEqual([]);
+  expect((await filesIn(node, "pr-10")).size).toBe(1);
+  expect(await ci.run("delete --all --volumes --yes -n pr-1")).toContain("nothing to delete");
+});
+
+test("an editor removes the data of deleted deployments", async () => {
+  await ci.apply("pr-2", application);
+  await ci.run("delete --all --yes -n pr-2");
+  const { deleted } = JSON.parse(await ci.run("delete --all --volumes --yes -n pr-2 --json"));
+  expect(deleted).toContainEqual({ kind: "volume", name: "pr-2/volume:uploads", node: "n3" });
+  await expectNothingIn("pr-2");
+});
+
+test("an operator-only deployment stops an editor before the first deletion, and its host path stays", async () => {
+  await root.apply("pr-3", [dbOn("n2"), "{name: host, image: web, mounts: [/srv:/srv]}"]);
+  expect(await ci.exitsWith(1, "delete --all --volumes --yes -n pr-3")).toContain("pr-3/host");
+  expect(await ci.run("ps -n pr-3")).toContain("db");
+  expect(await root.run("delete --all --volumes --yes -n pr-3")).toContain("not deleted: the host path /srv");
+});
+
+test("the deletion of a backup add-on names its repository", async () => {
+  await root.run("add backup -n saved repository=rest:https://backup.example.org/x password=@-", "x");
+  const output = await root.run("delete --all --volumes --yes -n saved");
+  expect(output).toMatch(/off-site backups remain.*repository=rest:https:\/\/backup.example.org\/x/);
+  await expectNothingIn("saved");
+});
+
+test.each([
+  "delete --all --volumes --yes",
+  "delete --all --volumes --yes -n muster",
+  "delete db --volumes -n pr-10",
+  "delete -f - --volumes -n pr-10",
+])("%s is a usage error, also with $MUSTER_NAMESPACE", async (words) => {
+  const env = { MUSTER_NAMESPACE: "pr-10" };
+  expect((await runAgainst(node.socketPath, words.split(" "), "", { env })).code).toBe(2);
+});
+
+test("the volume of a machine that was off does not become the data of a new preview", async () => {
+  await ci.apply("pr-4", [dbOn("n3")]);
+  (await filesIn(node, "pr-4")).get("db/data")?.set("row", "old");
+  node.world.powerOff(node.world.node(3));
+  await waitFor("the loss of n3", async () => /n3 .*dead/.test(await root.run("nodes")));
+  expect(await ci.exitsWith(1, "delete --all --volumes --yes -n pr-4")).toContain("no response from n3");
+  await node.world.startAgent(node.world.node(3));
+  await waitFor("the return of n3", async () => (await root.run("volume ls -n pr-4")).includes("data"));
+  for (const words of ["apply -f -", "run --name db -v data:/data web", "volume clone --all pr-10 pr-4"])
+    expect(await ci.exitsWith(1, `-n pr-4 ${words}`, dbOn("n3"))).toContain("has not finished");
+  await ci.run("delete --all --volumes --yes -n pr-4");
+  await ci.apply("pr-4", [dbOn("n3")]);
+  expect((await filesIn(node, "pr-4")).get("db/data")?.has("row")).toBe(false);
+});
