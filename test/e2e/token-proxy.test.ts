@@ -92,6 +92,35 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
       expect(await previews(words)).toMatchObject({ code: 0 });
   });
 
+  test("a token clones a preview from a seed, and deletes it with its data", async () => {
+    const token = (
+      await root(..."access add seeded --role editor -n review-* -n seed --token".split(" "))
+    ).trim();
+    const asJob = async (words: string, input?: string): Promise<string> => {
+      const { code, out, errors } = await run(command(words.split(" ")), envOf(token), input);
+      expect(code, errors).toBe(0);
+      return out;
+    };
+    const db = JSON.stringify({
+      name: "db",
+      image: lab.fleet.image,
+      command: ["sleep", "1000"],
+      stopTimeout: "1s",
+      mounts: ["data:/data"],
+    });
+    await lab.fleet.withInput("n1", db, "apply", "-n", "origin", "-f", "-", "--wait");
+    await root("exec", "origin/db", "--", "sh", "-c", "echo row >/data/table");
+    await root("volume", "clone", "--all", "origin", "seed");
+    await asJob("volume clone --all seed review-1");
+    await asJob("secret set -n review-1 --env-file -", "DB_PASSWORD=x");
+    await asJob("apply -n review-1 -f - --wait", db);
+    expect(await asJob("exec review-1/db -- cat /data/table")).toBe("row\n");
+    await asJob("delete --all --volumes --yes -n review-1");
+    await root("delete", "--all", "--volumes", "--yes", "-n", "origin");
+    for (const noun of ["volume", "store", "document"])
+      expect(await root(noun, "ls", "-n", "review-1", "--json")).toBe("[]\n");
+  });
+
   test("exec, logs -f and cp work", async () => {
     const logs = Bun.spawn([...command(["logs", "-f", "shop/web"])], {
       env: { ...process.env, ...envOf(tokens.ci) },

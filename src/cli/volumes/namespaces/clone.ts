@@ -73,15 +73,17 @@ export async function cloneNamespace(
   const marker = { namespace: target, name: unfinishedCloneName };
   const { documents } = client.uninterrupted();
   const done: Cloned[] = [];
+  const placed: Placed[] = [];
   let hasBegun = clone.isRepeat;
   await documents.put({ ...marker, content: source });
   try {
     await using temporary = new TemporarySnapshots(invocation);
     const snapshots = clone.catalog === undefined ? await snapshotsOf(clone, temporary) : undefined;
-    const placed: Placed[] = [];
     hasBegun = true;
     for (const step of clone.steps) {
       const snapshot = snapshots?.get(step.source);
+      // A snapshot lacks the volumes that no replica has created yet.
+      if (snapshot?.volumes.some((volume) => step.volumes.includes(volume)) === false) continue;
       const candidates = [...(snapshot === undefined ? [] : [snapshot.node]), ...clone.into.liveNodes];
       const cloned = await runStep(clone, step, snapshot, nodeFor(step, { ...clone, placed }, candidates));
       placed.push({ step, node: cloned.node });
@@ -89,7 +91,7 @@ export async function cloneNamespace(
       if (flags.json !== true) await show(context, flags, cloned, formatCloned);
     }
   } catch (error) {
-    if (hasBegun) throw new SeveralFailures([error, unfinished(clone, done.length, error)]);
+    if (hasBegun) throw new SeveralFailures([error, unfinished(clone, placed, error)]);
     await documents.delete(marker).catch(() => undefined);
     throw error;
   }
@@ -263,12 +265,13 @@ function formatCloned({ of, nodeName, source }: Cloned): string {
 }
 
 /** Describes the target after `error`, and has the same exit code. */
-function unfinished({ steps, into }: Clone, doneCount: number, error: unknown): CommandFailure {
+function unfinished({ steps, into }: Clone, placed: readonly Placed[], error: unknown): CommandFailure {
+  const written = placed.map(({ step }) => step);
   const names = (part: readonly Step[]): string =>
     part.map((step) => formatData(step.into)).join(", ") || "nothing";
   return new CommandFailure({
     code: error instanceof CommandFailure ? error.problem.code : "failed",
-    message: `the clone into ${into.name} has not finished: it has written ${names(steps.slice(0, doneCount))}, but not ${names(steps.slice(doneCount))}`,
+    message: `the clone into ${into.name} has not finished: it has written ${names(written)}, but not ${names(steps.filter((step) => !written.includes(step)))}`,
     next: "run the same command again, which copies all volumes anew",
   });
 }

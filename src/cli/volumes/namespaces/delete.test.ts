@@ -1,5 +1,6 @@
 /** Tests `muster delete --all --volumes` in a simulated fleet. */
 import { afterAll, expect, test } from "bun:test";
+import { join } from "node:path";
 import { userAt } from "../../../../test/callers.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
@@ -76,7 +77,9 @@ test("an operator-only deployment stops an editor before the first deletion, and
 });
 
 test("the deletion of a backup add-on names its repository", async () => {
-  await root.run("add backup -n saved repository=rest:https://backup.example.org/x password=@-", "x");
+  const password = join(node.directory, "password");
+  await Bun.write(password, "only for this test");
+  await root.run(`add backup -n saved repository=rest:https://backup.example.org/x password=@${password}`);
   const output = await root.run("delete --all --volumes --yes -n saved");
   expect(output).toMatch(/off-site backups remain.*repository=rest:https:\/\/backup.example.org\/x/);
   await expectNothingIn("saved");

@@ -36,6 +36,7 @@ export async function deleteNamespace(
     );
   const { items, unreachable } = await listContents(client, namespace);
   await refuseForbidden(client, namespace, items);
+  await refuseDrivers(client, namespace);
   const notes = await keptNotes(client, namespace);
   const listed = items
     .filter(({ isInternal }) => isInternal !== true)
@@ -87,6 +88,19 @@ async function refuseForbidden(
       code: "forbidden",
       message: `nothing in the namespace ${namespace} was deleted: ${reason}`,
       next: "ask an operator",
+    });
+}
+
+/** Without its driver, no CSI volume of any namespace can be removed. */
+async function refuseDrivers(client: MusterClient, namespace: string): Promise<void> {
+  const driver = (await client.deployments(namespace))
+    .filter(isKnown)
+    .find(({ status, spec }) => status === "active" && spec.template.csi !== undefined);
+  if (driver !== undefined)
+    throw new ProblemError({
+      code: "conflict",
+      message: `nothing in the namespace ${namespace} was deleted: ${driver.name} is a CSI driver, which the volumes of any namespace may need`,
+      next: `remove its volumes with muster volume rm, and then run muster delete ${namespace}/${driver.name}`,
     });
 }
 

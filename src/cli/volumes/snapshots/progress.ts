@@ -77,14 +77,16 @@ export async function runOperation(
   return done;
 }
 
-/** Prints nothing with `--json`, because scripts then parse standard error. */
+/** Prints nothing with `--json`, because scripts then parse standard error. Skips the notes in `printed`. */
 export async function printNotes(
   { console }: CliContext,
-  { json }: { readonly json?: true },
+  { json, printed }: { readonly json?: true; readonly printed?: Set<string> },
   notes: readonly string[],
 ): Promise<void> {
-  if (json !== true)
-    for (const note of notes) await console.writeError(`note: ${sanitize(withVolumeNames(note))}\n`);
+  for (const note of json === true ? [] : notes.filter((one) => printed?.has(one) !== true)) {
+    printed?.add(note);
+    await console.writeError(`note: ${sanitize(withVolumeNames(note))}\n`);
+  }
 }
 
 /** Returns the snapshot that an operation has made. A failed listing must not hide the operation's success. */

@@ -107,7 +107,8 @@ export function registerClone(volume: VolumeCommand, context: CliContext): void 
             "for a backup's ID, --path, --forget-lost or --skip-damaged, clone one volume or deployment at a time",
           );
         const options = { fromBackups: backup !== undefined, replace: replace === true };
-        return cloneNamespace({ client, context, flags }, text, target, options);
+        const once = { ...flags, printed: new Set<string>() };
+        return cloneNamespace({ client, context, flags: once }, text, target, options);
       }
       const into = await resolveData(client, target, flags.namespace);
       const consent = omitUndefined({ replace, forgetLost, skipDamaged });
