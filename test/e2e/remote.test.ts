@@ -1,6 +1,7 @@
 /** Tests from a laptop outside the fleet, with the system's ssh and a context of three machines. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { randomBytes } from "node:crypto";
+import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { readBackup } from "../../src/backup/backup-file.ts";
 import { allPids, argumentsOf } from "../../src/lab/processes.ts";
@@ -80,6 +81,24 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
       "on n2 only\n",
     );
     expect(await fleet.text("n2", "image", "ls")).toContain("idle:1");
+  });
+
+  test("a folder on the laptop becomes a volume of another machine before the first apply, and comes back", async () => {
+    const [sent, back] = [join(laptop.home, "sent"), join(laptop.home, "back")];
+    const bytes = randomBytes(3_000_000);
+    await Bun.write(join(sent, "rows"), bytes);
+    await Bun.$`chown -R 999:999 ${sent} && chmod 700 ${sent}`;
+    const shop = (...words: readonly string[]) => laptop.text("--context", "lab", "-n", "shop", ...words);
+    await shop("volume", "import", "volume:db", sent, "--node", "n3");
+    const manifest = join(laptop.home, "db.yaml");
+    const mounts = [{ volume: "db", target: "/db", shared: true }];
+    writeFileSync(manifest, JSON.stringify({ name: "db", image: fleet.image, mounts }));
+    await shop("apply", "-f", manifest, "--wait");
+    expect(await shop("exec", "db", "--", "ls", "-lnd", "/db")).toMatch(/^drwx------ +\d+ 999 +999 /);
+    await shop("volume", "export", "db", back);
+    expect([readFileSync(join(back, "rows")).equals(bytes), statSync(back).uid]).toEqual([true, 999]);
+    expect(await shop("volume", "ls", "--snapshots")).not.toContain("@");
+    await shop("delete", "db", "--wait");
   });
 
   test.if(isLong)(

@@ -143,6 +143,24 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
     expect(Buffer.compare(await Bun.file(back).bytes(), bytes)).toBe(0);
   });
 
+  test("CI imports and exports a volume, and a viewer cannot", async () => {
+    const [sent, back] = [join(lab.fleet.directory, "folder"), join(lab.fleet.directory, "copy")];
+    const bytes = crypto.getRandomValues(new Uint8Array(3_000_000));
+    await Bun.write(join(sent, "rows"), bytes);
+    const mounts = [{ volume: "db", target: "/db", shared: true }];
+    const manifest = JSON.stringify({ name: "db", image: lab.fleet.image, replicas: 0, mounts });
+    for (const words of [
+      `volume import shop/volume:db ${sent}`,
+      "apply -n shop -f -",
+      `volume export shop/db ${back}`,
+    ])
+      expect(await ci(words, manifest)).toMatchObject({ code: 0 });
+    expect(Buffer.compare(await Bun.file(join(back, "rows")).bytes(), bytes)).toBe(0);
+    const refused = await run(command(["volume", "export", "shop/db", "-"]), envOf(tokens.wall));
+    expect(refused).toMatchObject({ code: 1, out: "", errors: expect.stringContaining("viewer role") });
+    expect(await ci("delete shop/db --wait")).toMatchObject({ code: 0 });
+  });
+
   test.skipIf(!isLong)("a session and a log stream survive two idle minutes", async () => {
     const env = { ...process.env, ...envOf(tokens.ci) };
     const logs = Bun.spawn([...command(["logs", "-f", "--tail", "0", "shop/web"])], { env });
