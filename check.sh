@@ -33,7 +33,7 @@ declare -A part_pattern=(
   [runtime]='/(container|daemon|wasm|oci|image|node-images|process|runtime|guard|prober|apparmor|systemd|exec|spec|several|streams)'
   [soak]='/soak\.'
   [mediawiki]='/mediawiki[.-]'
-  [compose]='/compose-comparison\.'
+  [compose]='/compose-(comparison|move)\.'
   [commands]='.'
 )
 names=(quick all sample smoke package site servers "${all_checks[@]}" "${parts[@]}")

@@ -96,25 +96,25 @@ export class Laptop {
   }
 
   run(...args: readonly string[]): Promise<Ran> {
-    return run(this.#words(args), this.#env());
+    return run(this.#words(args), this.environment());
   }
 
   /** Runs `muster ...` and returns its stdout. Rejects on a non-zero exit code. */
   text(...args: readonly string[]): Promise<string> {
-    return mustRun(this.#words(args), this.#env());
+    return mustRun(this.#words(args), this.environment());
   }
 
   /** Like `run`, but runs Muster from source, as the npm package does. */
   runFromSource(...args: readonly string[]): Promise<Ran> {
     return run(
       this.#words(args, [process.execPath, join(import.meta.dir, "../../src/main.ts")]),
-      this.#env(),
+      this.environment(),
     );
   }
 
   start(...args: readonly string[]): Bun.Subprocess<"ignore", "pipe", "pipe"> {
     return Bun.spawn([...this.#words(args)], {
-      env: { ...process.env, ...this.#env() },
+      env: { ...process.env, ...this.environment() },
       stdio: ["ignore", "pipe", "pipe"],
     });
   }
@@ -123,7 +123,8 @@ export class Laptop {
     return ["nsenter", `--net=/run/netns/muster-${this.#fleet.name}-sw`, ...program, ...args];
   }
 
-  #env(): Record<string, string> {
+  /** Returns the variables that give a command the laptop's keys and contexts. */
+  environment(): Record<string, string> {
     const { home } = this;
     return {
       ...{

@@ -44,8 +44,15 @@ interface DockerContainer {
   readonly Name: string;
 }
 
+/** Returns the command line that runs a program in a directory of the Docker host. */
+export type OnDockerHost = (directory: string, ...words: readonly string[]) => readonly string[];
+
 /** Starts dockerd on a machine of the lab, and pulls the images. */
-export async function startCompose(fleet: Fleet, machine: string): Promise<Tool> {
+export async function startDockerHost(
+  fleet: Fleet,
+  machine: string,
+  references: readonly string[],
+): Promise<OnDockerHost> {
   await startDaemon(fleet, machine, "docker", {
     // Docker's DNS server and published ports need iptables, which acts on the machine's network namespace.
     iptables: true,
@@ -56,14 +63,19 @@ export async function startCompose(fleet: Fleet, machine: string): Promise<Tool>
   });
   const pid = defined(readPid(join(fleet.directory, "lab"), machine), `${machine} is on`);
   const client = ["DOCKER_HOST=unix:///run/docker.sock", `DOCKER_CONFIG=${join(fleet.directory, "docker")}`];
-  const within = (directory: string, ...words: readonly string[]) =>
+  const within: OnDockerHost = (directory, ...words) =>
     inMachine(pid, ["env", "-C", directory, ...client, ...words]);
-  const docker = (...words: readonly string[]) => within("/", "docker", ...words);
   // A pull by the short name would first wait for Docker Hub, which the lab cannot reach.
-  for (const image of Object.keys(images)) {
-    await mustRun(docker("pull", `${registryHost}/${image}`));
-    await mustRun(docker("tag", `${registryHost}/${image}`, image));
+  for (const image of references) {
+    await mustRun(within("/", "docker", "pull", `${registryHost}/${image}`));
+    await mustRun(within("/", "docker", "tag", `${registryHost}/${image}`, image));
   }
+  return within;
+}
+
+export async function startCompose(fleet: Fleet, machine: string): Promise<Tool> {
+  const within = await startDockerHost(fleet, machine, Object.keys(images));
+  const docker = (...words: readonly string[]) => within("/", "docker", ...words);
   return {
     name: "compose",
     address: addressOf(machine),
