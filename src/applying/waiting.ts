@@ -1,4 +1,5 @@
 /** Waits for writes to take effect. */
+import { withVolumeNames } from "../format/volume-names.ts";
 import type { MusterClient } from "../client/muster-client.ts";
 import type { WaitOptions } from "../client/waiting/wait.ts";
 import type { Reached } from "./kind.ts";
@@ -36,7 +37,8 @@ export async function waitForAll(
     const wait = kindOf(write).wait(client, write);
     const onState = (state?: string): void => {
       if (state === undefined) states.delete(write);
-      else states.set(write, state);
+      // In the joined line, the wording for a volume would also change the states that follow it.
+      else states.set(write, withVolumeNames(state));
       if (states.size > 0) options.onState?.(shortList([...states.values()], statesMax));
     };
     return (): Promise<Arrived | Missed> =>

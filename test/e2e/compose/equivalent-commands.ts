@@ -1,4 +1,4 @@
-/** The tables "Equivalent commands" of docs/start/from-compose.md and docs/reference/compose.md, as code. */
+/** The table "Equivalent commands" of docs/reference/compose.md, as code. */
 import { parseArgs } from "node:util";
 
 interface Setting {

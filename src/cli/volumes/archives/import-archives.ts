@@ -169,7 +169,10 @@ async function upload(
     if (!isLocal && !hadFailed && !(error instanceof ProblemError)) await watch.poll();
     throw notImported(source, isLocal ? ended.signal.reason : (watch.failed.reason ?? error));
   }
-  return runOperation(invocation, () => client.uninterrupted().snapshots.operation(begun));
+  // The notes of an upload name the files that were left out.
+  return runOperation({ ...invocation, hidesNotes: false }, () =>
+    client.uninterrupted().snapshots.operation(begun),
+  );
 }
 
 function notImported({ label }: ImportSource, cause: unknown): Error {

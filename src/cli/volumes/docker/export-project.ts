@@ -4,7 +4,6 @@ import { basename, dirname, join } from "node:path";
 import { CommandFailure } from "../../../client/failures.ts";
 import { joined } from "../../../format/counting.ts";
 import { programOutput } from "../../../linux/run-program.ts";
-import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import { keptVolumesOf } from "../../../model/storage/volumes.ts";
 import { show } from "../../root.ts";
@@ -12,7 +11,7 @@ import { findTarget } from "../archives/archive-target.ts";
 import { checkFolder, exportToFolder, type Exported } from "../archives/export-archive.ts";
 import { printNotes, type Invocation } from "../snapshots/progress.ts";
 import { Docker } from "./docker.ts";
-import { findStored, hasEntries, type Project, type StoredVolumes } from "./project.ts";
+import { findRunning, findStored, hasEntries, type Project, type StoredVolumes } from "./project.ts";
 import { directoryOf, folderLabel, refuseRunningContainers, type Directory } from "./sources.ts";
 
 /** Downloads all volumes beside their destinations, and only then moves them into place. Overwrites nothing. */
@@ -125,20 +124,16 @@ function refuseOldData(destinations: readonly Directory[]): void {
 /** Describes the data that Docker will not have. */
 async function omissionsOf({ client }: Invocation, project: Project): Promise<string[]> {
   const known = new Set([...project.namedVolumes, ...project.folders].map(({ volume }) => volume));
-  const views = (await client.deployments(project.namespace))
-    .filter(isKnown)
-    .filter(({ name, spec }) => spec.holder === undefined && project.specs.some((one) => one.name === name));
-  const running = views.filter(
-    ({ spec, replicas }) =>
-      keptVolumesOf(spec).length > 0 && replicas.some(({ phase }) => phase !== "completed"),
+  const running = (await findRunning(client, project.namespace)).filter((spec) =>
+    keptVolumesOf(spec).some(({ volume }) => known.has(volume)),
   );
   return [
-    ...views.flatMap(({ namespace, name, spec }) =>
+    ...project.specs.flatMap((spec) =>
       keptVolumesOf(spec)
         .filter(({ volume }) => !known.has(volume))
         .map(
           ({ volume }) =>
-            `the volume ${volume} of ${name} was not exported, because the Compose file does not name it; to get its files, run muster volume export ${namespace}/${name}/${volume} FOLDER`,
+            `the volume ${volume} of ${spec.name} was not exported, because the Compose file does not name it; to get its files, run muster volume export ${spec.namespace}/${spec.name}/${volume} FOLDER`,
         ),
     ),
     ...(running.length === 0

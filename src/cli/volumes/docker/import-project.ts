@@ -2,14 +2,15 @@
 import { CommandFailure } from "../../../client/failures.ts";
 import { joined } from "../../../format/counting.ts";
 import { shellWord } from "../../../format/shell-quote.ts";
-import { isKnown } from "../../../model/deployment/listed-deployment.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { NodeId } from "../../../model/ids.ts";
+import { keptVolumesOf } from "../../../model/storage/volumes.ts";
 import { importArchives, type ImportOptions, type ImportSource } from "../archives/import-archives.ts";
 import { folderSource } from "../archives/sources.ts";
 import { printNotes, type Invocation } from "../snapshots/progress.ts";
 import { Docker, type DockerContainer } from "./docker.ts";
 import { placeVolume } from "./placement.ts";
-import { findStored, hasEntries, type Project, type StoredVolumes } from "./project.ts";
+import { findRunning, findStored, hasEntries, type Project, type StoredVolumes } from "./project.ts";
 import {
   findDirectories,
   folderLabel,
@@ -41,14 +42,11 @@ export async function importProject(
   const hasVolumes = state.volumes.some(({ Name }) => namedVolumes.some((one) => one.dockerName === Name));
   if (hasVolumes || writersAmong(state.containers).length > 0) await docker?.checkOwners();
   refuseRunningContainers(directories, state.containers, dockerProject);
-  const deployed = (await client.deployments(namespace)).filter(isKnown);
-  const running = deployed.filter(({ replicas }) => replicas.some(({ phase }) => phase !== "completed"));
-  refuseRunningReplicas(
-    directories,
-    running.map(({ spec }) => spec),
-  );
+  const running = await findRunning(client, namespace);
+  refuseRunningReplicas(directories, running);
   refuseUnnamedVolumes(project, state);
   if (options.replace !== true) refuseExisting(namespace, directories, stored);
+  refuseRunningUsers(namespace, directories, running);
   const facts = { specs, nodes: await client.nodes(), stored: stored.nodes };
   const startsOf = (containers: readonly DockerContainer[]): string =>
     writersAmong(containers)
@@ -75,7 +73,8 @@ export async function importProject(
     });
   }
   await printNotes(context, flags, omissionsOf(project, directories, stored));
-  await importArchives(invocation, sources, options);
+  // The restores of a first import would only note that no deployment mounts the volumes yet.
+  await importArchives({ ...invocation, hidesNotes: stored.nodes.size === 0 }, sources, options);
 }
 
 function nothingToImport(
@@ -104,6 +103,23 @@ function refuseExisting(namespace: string, directories: readonly Directory[], st
       code: "already-exists",
       message: `the fleet already has ${joined(existing.map(({ volume }) => `${namespace}/volume:${volume}`))}; nothing was changed`,
       next: `--replace replaces that data with ${joined(existing.map(({ label }) => label))}, and keeps it as a snapshot${other === undefined ? "" : `; to import only ${other.label}, run muster volume import ${namespace}/volume:${other.volume} ${shellWord(other.path)}`}`,
+    });
+}
+
+/** A service restarts after each volume, and would write to a mixture of old and new data. */
+function refuseRunningUsers(
+  namespace: string,
+  directories: readonly Directory[],
+  running: readonly DeploymentSpec[],
+): void {
+  const users = running.filter((spec) =>
+    keptVolumesOf(spec).some(({ volume }) => directories.some((one) => one.volume === volume)),
+  );
+  if (directories.length > 1 && users.length > 0)
+    throw new CommandFailure({
+      code: "conflict",
+      message: `${joined(users.map(({ name }) => name))} would run while only some of the volumes are replaced; nothing was changed`,
+      next: `run muster stop --all --wait -n ${namespace} first, and muster apply afterwards`,
     });
 }
 

@@ -2,6 +2,9 @@
 import { readdirSync } from "node:fs";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { Composed } from "../../../manifest/compose/compose.ts";
+import { isKnown } from "../../../model/deployment/listed-deployment.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { isHolder } from "../../../model/storage/held-volumes.ts";
 import { errorCode } from "../../../model/error-message.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { isSharedVolume, keptVolumesOf } from "../../../model/storage/volumes.ts";
@@ -55,6 +58,17 @@ export async function findStored(
       .map(({ volume }) => [volume, node] as const),
   );
   return { nodes: new Map(entries), unreachable };
+}
+
+/** Returns the specs of the namespace's deployments that have containers. */
+export async function findRunning(
+  client: MusterClient,
+  namespace: string,
+): Promise<readonly DeploymentSpec[]> {
+  return (await client.deployments(namespace))
+    .filter(isKnown)
+    .filter((view) => !isHolder(view) && view.replicas.some(({ phase }) => phase !== "completed"))
+    .map(({ spec }) => spec);
 }
 
 /** Returns whether the path is a folder with entries. A folder that the user cannot read may have some. */

@@ -4,6 +4,7 @@ import { basename, relative } from "node:path";
 import { CommandFailure } from "../../../client/failures.ts";
 import { joined } from "../../../format/counting.ts";
 import { shellWord } from "../../../format/shell-quote.ts";
+import { volumeNameOf } from "../../../manifest/compose/volumes/mount-lists.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { mainContainer } from "../../../model/deployment/template.ts";
 import { composeLabels, copyAdvice, type DockerContainer, type DockerVolume } from "./docker.ts";
@@ -142,10 +143,11 @@ export function refuseUnnamedVolumes(
   for (const { Config, Mounts } of containers.filter((one) => projectOf(one) === dockerProject))
     for (const { Name, Destination } of Mounts) {
       const service = Config.Labels[composeLabels.service] ?? "";
+      const key = volumeNameOf(`${service}-${Destination}`);
       if (unnamed.some((one) => one.Name === Name && hasEntries(one.Mountpoint)))
         throw conflict(
           `${service} has files in ${Destination}, in a volume that the Compose file does not name; nothing was changed`,
-          `to import them, add "${service}-data:${Destination}" to the volumes of ${service}, and "${service}-data: { name: ${Name} }" to the top-level volumes; to leave them behind, run docker compose rm ${shellWord(service)}`,
+          `to import them, add "${key}:${Destination}" to the volumes of ${service}, and "${key}: { name: ${Name} }" to the top-level volumes; to leave them behind, run docker compose rm ${shellWord(service)}`,
         );
     }
 }
