@@ -73,14 +73,17 @@ describe.skipIf(!canRun("volume restores", [...missingTools(), "restic", rclone]
     await muster(`volume clone records yesterday --backup ${id} --path data/table`);
     const read = ["run", "--rm", "--name=yesterday", "-v", "data:/data", fleet.image, "cat", "/data/table"];
     expect(await fleet.text("n1", ...read)).toBe("first\n");
+    const [{ namespace }] = JSON.parse(await muster("ps --json"));
     await muster("volume backup records");
-    expect(await muster("volume clone --all default staging --backup latest")).toContain(
+    expect(await muster(`volume clone --all ${namespace} staging --backup latest`)).toContain(
       "staging/records on",
     );
     const staged = ["run", "--rm", "-n", "staging", "--name=records", "-v", "data:/data", fleet.image];
     expect(await fleet.text("n1", ...staged, "cat", "/data/table")).toBe("first\n");
     await muster("delete --all --volumes --yes -n staging");
     const restic = ["restic", "--no-cache", "--no-lock", "--repo", repository, "--password-file", password];
+    const { code, errors } = await fleet.on("n1", "delete", "--all", "--volumes", "--yes", "-n", namespace);
+    expect([code, errors]).toEqual([0, expect.stringMatching(/off-site backups remain.*repository=rest:/)]);
     expect(await mustRun([...restic, "dump", id, "/data/data/table"])).toBe("first\n");
   });
 });

@@ -143,7 +143,7 @@ async function lossesOf(client: MusterClient, all: readonly ListedDeployment[]):
   ];
 }
 
-/** An empty variable in a script must not select a default namespace, so only `-n` counts. */
+/** An empty variable in a script must not select a default namespace, not even that of the caller's grant. */
 function checkVolumesFlag(
   context: CliContext,
   name: string | undefined,
@@ -155,9 +155,9 @@ function checkVolumesFlag(
       "--volumes deletes a whole namespace, so it requires --all, and takes no name or file",
       "run muster delete --all --volumes -n NAMESPACE; or delete without --volumes, and then run muster volume rm",
     );
-  if (namespaceSource !== "cli")
+  if (namespaceSource !== "cli" && (context.env["MUSTER_NAMESPACE"] ?? "") === "")
     throw usageFailure(
-      "--volumes requires -n, and never uses a default namespace",
+      "--volumes requires -n or $MUSTER_NAMESPACE, and never uses a default namespace",
       `add -n ${folderProject(context) ?? "NAMESPACE"}; muster namespace ls lists the namespaces`,
     );
 }

@@ -1,6 +1,5 @@
 /** Tests `muster delete --all --volumes` in a simulated fleet. */
 import { afterAll, expect, test } from "bun:test";
-import { join } from "node:path";
 import { userAt } from "../../../../test/callers.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
@@ -76,22 +75,13 @@ test("an operator-only deployment stops an editor before the first deletion, and
   expect(await root.run("delete --all --volumes --yes -n pr-3")).toContain("not deleted: the host path /srv");
 });
 
-test("the deletion of a backup add-on names its repository", async () => {
-  const password = join(node.directory, "password");
-  await Bun.write(password, "only for this test");
-  await root.run(`add backup -n saved repository=rest:https://backup.example.org/x password=@${password}`);
-  const output = await root.run("delete --all --volumes --yes -n saved");
-  expect(output).toMatch(/off-site backups remain.*repository=rest:https:\/\/backup.example.org\/x/);
-  await expectNothingIn("saved");
-});
-
 test.each([
   "delete --all --volumes --yes",
   "delete --all --volumes --yes -n muster",
   "delete db --volumes -n pr-10",
   "delete -f - --volumes -n pr-10",
-])("%s is a usage error, also with $MUSTER_NAMESPACE", async (words) => {
-  const env = { MUSTER_NAMESPACE: "pr-10" };
+])("%s is a usage error, also with an empty $MUSTER_NAMESPACE", async (words) => {
+  const env = { MUSTER_NAMESPACE: "" };
   expect((await runAgainst(node.socketPath, words.split(" "), "", { env })).code).toBe(2);
 });
 
