@@ -38,7 +38,6 @@ describe.if(isLong && canReplicate("the move from Docker Compose", programs))("T
   const sh = async (command: string): Promise<string> => {
     const words = onDockerHost(folder, "sh", "-ec", `exec 2>&1; ${command}`);
     const { code, out } = await run(words, environment());
-    console.log(`$ ${command}\n${out}`);
     expect(code, `${command}\n${out}`).toBe(0);
     expect(out).not.toContain("marker");
     return out;
@@ -112,15 +111,9 @@ describe.if(isLong && canReplicate("the move from Docker Compose", programs))("T
     await at("n1", 8001).attach("in the preview", 1);
     await sh("muster delete --all --volumes -n pr-1 --yes");
     expect(await at("n1").attachments()).toEqual(stored);
-    for (const listing of [
-      "ps -A",
-      "volume ls",
-      "volume ls --old",
-      "volume ls --snapshots",
-      "secret ls -A",
-      "namespace ls",
-    ])
+    for (const listing of ["ps -A", "volume ls", "volume ls --old", "volume ls --snapshots", "namespace ls"])
       expect(await fleet.text("n2", ...listing.split(" "))).not.toContain("pr-1");
+    expect(await fleet.json("n2", "secret", "ls", "-n", "pr-1")).toEqual([]);
     expect(await fleet.text("n2", "volume", "ls", "--snapshots", "--json")).not.toContain("books");
     for (const machine of machines)
       await waitFor(`${machine} has no file of the preview`, async () => {

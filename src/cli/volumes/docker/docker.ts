@@ -122,7 +122,14 @@ export class Docker {
     try {
       for (let at = 0; at < names.length; at += batchSize) {
         const text = await this.#run(kind, "inspect", "--", ...names.slice(at, at + batchSize));
-        all.push(...v.parse(v.array(schema), JSON.parse(text)));
+        const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), v.array(schema)), text);
+        if (!parsed.success)
+          throw new CommandFailure({
+            code: "failed",
+            message: `cannot read the output of docker ${kind} inspect: ${parsed.issues[0].message}`,
+            next: copyAdvice,
+          });
+        all.push(...parsed.output);
       }
     } catch (error) {
       // A short-lived container of another project may have ended since the listing.

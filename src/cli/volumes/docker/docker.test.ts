@@ -1,0 +1,116 @@
+/** Tests `-f` of `volume import` and `volume export` with a scripted `docker`. test/e2e/docker-import.test.ts has a real one. */
+import { afterAll, expect, test } from "bun:test";
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { createMemoryNode } from "../../../../test/memory-node.ts";
+import { runAgainst } from "../../testing/cli-harness.ts";
+
+const node = await createMemoryNode({ nodes: 3 });
+afterAll(() => node.close());
+
+/** Prints the file that is named after the first two arguments. A file with `.next` replaces it for the next call. */
+const script = `#!/bin/sh
+file="$(dirname "$0")/$1-\${2%%=*}"
+cat "$file" || exit 1
+[ ! -e "$file.next" ] || mv "$file.next" "$file"
+`;
+
+const withFolder = 'services: { web: { image: web, volumes: ["./data:/data"] } }';
+const withBoth = 'services: { web: { image: web, volumes: ["./data:/data", "db:/db"] } }\nvolumes: { db: }';
+
+function project(name: string, compose: string) {
+  const folder = join(node.directory, name);
+  const write = (path: string, content: string | object, mode = 0o644): void => {
+    mkdirSync(dirname(join(folder, path)), { recursive: true });
+    writeFileSync(join(folder, path), typeof content === "string" ? content : JSON.stringify(content), {
+      mode,
+    });
+  };
+  const container = (StartedAt: string) => [
+    {
+      Name: "/web-1",
+      State: { Running: false, StartedAt },
+      Config: { Labels: null },
+      Mounts: [{ Type: "bind", Source: join(folder, "data"), Destination: "/data", RW: true }],
+    },
+  ];
+  write("compose.yaml", compose);
+  write("data/photo", "photo");
+  write("docker/db/rows", "rows");
+  write("bin/docker", script, 0o755);
+  write("bin/context-inspect", `unix://${join(folder, "bin/docker")}`);
+  write("bin/info---format", "Debian []");
+  write("bin/volume-ls", `${name}_db`);
+  const volume = { Name: `${name}_db`, Driver: "local", Mountpoint: join(folder, "docker/db") };
+  write("bin/volume-inspect", [volume]);
+  write("bin/container-ls", "1");
+  write("bin/container-inspect", container("noon"));
+  const run = (command: string, path = `${join(folder, "bin")}:/usr/bin:/bin`) =>
+    runAgainst(node.socketPath, [...command.split(" "), "-f", join(folder, "compose.yaml")], "", {
+      env: { PATH: path },
+    });
+  const stored = async (): Promise<{ volume: string; node: string }[]> =>
+    JSON.parse((await node.muster(`volume ls -n ${name} --json`)).out);
+  return { folder, write, container, volume, run, stored };
+}
+
+test.each([
+  ["remote", "context-inspect", "ssh://old-host", "run this command on the Docker host"],
+  ["rootless", "info---format", 'Debian ["name=rootless"]', "with rootless Docker"],
+  ["desktop", "info---format", "Docker Desktop []", "docker compose cp"],
+  ["garbled", "volume-inspect", "[{", "docker volume inspect"],
+])("a %s Docker is refused, and nothing is imported", async (name, answer, text, message) => {
+  const { write, run, stored } = project(name, withBoth);
+  write(`bin/${answer}`, text);
+  expect(await run("volume import")).toMatchObject({ code: 1, errors: expect.stringContaining(message) });
+  expect(await stored()).toEqual([]);
+});
+
+test("a volume of a driver is refused, because its directory is empty while no container runs", async () => {
+  const { write, volume, run } = project("driver", withBoth);
+  write("bin/volume-inspect", [{ ...volume, Options: { type: "tmpfs", device: "tmpfs" } }]);
+  expect((await run("volume import")).errors).toContain("is not a directory on this computer");
+});
+
+test("a container that has run during the upload fails the import of all volumes", async () => {
+  const { write, container, run, stored } = project("started", withBoth);
+  write("bin/container-inspect.next", container("later"));
+  expect(await run("volume import")).toMatchObject({ code: 1, errors: expect.stringContaining("meanwhile") });
+  expect(await stored()).toEqual([]);
+});
+
+test("a folder needs no Docker, and an empty folder does not replace its volume", async () => {
+  const { folder, run } = project("folder", withFolder);
+  expect(await run("volume import", "")).toMatchObject({ code: 0 });
+  await Bun.$`rm ${folder}/data/photo`;
+  expect(await run("volume import --replace", "")).toMatchObject({ code: 1 });
+  expect(await run("volume export", "")).toMatchObject({ code: 0 });
+  expect(readFileSync(join(folder, "data/photo"), "utf8")).toBe("photo");
+  expect(readdirSync(folder).filter((name) => name.startsWith("."))).toEqual([]);
+});
+
+test("a folder goes to the machine that has the service's other volume", async () => {
+  const { folder, write, run, stored } = project("beside", withBoth);
+  await node.muster(`volume import beside/volume:db ${join(folder, "docker/db")} --node n3`);
+  write("bin/volume-ls", "");
+  expect(await run("volume import")).toMatchObject({ code: 0 });
+  expect((await stored()).map((one) => one.node)).toEqual(["n3", "n3"]);
+});
+
+test("placement rules that no machine meets are refused before the upload", async () => {
+  const rules = "deploy: { placement: { constraints: [node.labels.disk==ssd] } }, image";
+  const { run } = project("rules", withBoth.replace("image", rules));
+  expect((await run("volume import")).errors).toContain(
+    "no running machine meets the placement rules of web",
+  );
+});
+
+test("a service with its own copies starts on the imported volume", async () => {
+  const compose =
+    'services: { db: { image: web, volumes: ["db:/db"], x-muster-copies: 2 } }\nvolumes: { db: }';
+  const { folder, run } = project("copies", compose);
+  expect(await run("volume import")).toMatchObject({ code: 0 });
+  expect(await run("apply --wait")).toMatchObject({ code: 0 });
+  expect(await node.muster(`volume export copies/db ${join(folder, "out")}`)).toMatchObject({ code: 0 });
+  expect(readFileSync(join(folder, "out/rows"), "utf8")).toBe("rows");
+});
