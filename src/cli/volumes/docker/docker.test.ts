@@ -79,6 +79,26 @@ test("a container that has run during the upload fails the import of all volumes
   expect(await stored()).toEqual([]);
 });
 
+test.each([
+  ["renamed", "prod", ["compose.yaml"], "COMPOSE_PROJECT_NAME=prod"],
+  ["override", "override", ["compose.yaml", "more.yaml"], "add -f"],
+])("the %s project is refused, because Docker runs it on other data", async (name, own, files, message) => {
+  const { folder, write, container, run } = project(name, withBoth);
+  write("more.yaml", "");
+  const Labels = {
+    "com.docker.compose.project": own,
+    "com.docker.compose.project.config_files": files.map((file) => join(folder, file)).join(),
+  };
+  write("bin/container-inspect", [{ ...container("noon")[0], Config: { Labels } }]);
+  expect(await run("volume import")).toMatchObject({ code: 1, errors: expect.stringContaining(message) });
+});
+
+test("a volume of the project that the files do not name is noted", async () => {
+  const { write, volume, run } = project("unlisted", withFolder);
+  write("bin/volume-inspect", [{ ...volume, Labels: { "com.docker.compose.project": "unlisted" } }]);
+  expect((await run("volume import")).errors).toContain("unlisted_db is not imported");
+});
+
 test("a folder needs no Docker, and an empty folder does not replace its volume", async () => {
   const { folder, run } = project("folder", withFolder);
   expect(await run("volume import", "")).toMatchObject({ code: 0 });

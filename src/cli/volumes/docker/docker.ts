@@ -39,7 +39,7 @@ export type DockerContainer = v.InferOutput<typeof containerSchema>;
 
 export const composeLabels = {
   project: "com.docker.compose.project",
-  folder: "com.docker.compose.project.working_dir",
+  files: "com.docker.compose.project.config_files",
   service: "com.docker.compose.service",
   volume: "com.docker.compose.volume",
 } as const;

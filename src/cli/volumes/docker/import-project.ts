@@ -8,7 +8,7 @@ import { keptVolumesOf } from "../../../model/storage/volumes.ts";
 import { importArchives, type ImportOptions, type ImportSource } from "../archives/import-archives.ts";
 import { folderSource } from "../archives/sources.ts";
 import { printNotes, type Invocation } from "../snapshots/progress.ts";
-import { Docker, type DockerContainer } from "./docker.ts";
+import { composeLabels, Docker, type DockerContainer, type DockerVolume } from "./docker.ts";
 import { placeVolume } from "./placement.ts";
 import { findRunning, findStored, hasEntries, type Project, type StoredVolumes } from "./project.ts";
 import {
@@ -72,7 +72,10 @@ export async function importProject(
       ...(node === undefined ? placeVolume(volume, facts) : { node }),
     });
   }
-  await printNotes(context, flags, omissionsOf(project, directories, stored));
+  await printNotes(context, flags, [
+    ...omissionsOf(project, directories, stored),
+    ...unlistedNotes(project, state.volumes),
+  ]);
   // The restores of a first import would only note that no deployment mounts the volumes yet.
   await importArchives({ ...invocation, hidesNotes: stored.nodes.size === 0 }, sources, options);
 }
@@ -146,4 +149,14 @@ function omissionsOf(project: Project, directories: readonly Directory[], stored
         ),
     ),
   ];
+}
+
+/** Describes the project's volumes that are not in the files, such as those of an override file. */
+function unlistedNotes({ dockerProject, namedVolumes }: Project, volumes: readonly DockerVolume[]): string[] {
+  return volumes
+    .filter(
+      ({ Labels, Mountpoint }) => Labels[composeLabels.project] === dockerProject && hasEntries(Mountpoint),
+    )
+    .filter(({ Name }) => !namedVolumes.some(({ dockerName }) => dockerName === Name))
+    .map(({ Name }) => `Docker's volume ${Name} is not imported, because the given files do not name it`);
 }

@@ -14,6 +14,8 @@ import { usageFailure } from "../../terminal/failure.ts";
 
 export interface Project extends Pick<Composed, "specs" | "folders" | "dockerProject" | "namedVolumes"> {
   readonly namespace: string;
+  /** The Compose files, as the user named them. */
+  readonly files: readonly string[];
 }
 
 /** `namespace` is undefined if the user did not choose one. */
@@ -29,6 +31,7 @@ export async function readProject(
   const { specs, folders, dockerProject, namedVolumes, project } = composed;
   return {
     namespace: project.split("/")[0] ?? "",
+    files: flags.file,
     specs,
     folders,
     dockerProject,

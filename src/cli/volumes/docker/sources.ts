@@ -35,6 +35,7 @@ export function findDirectories(project: Project, docker: DockerState): readonly
       ? []
       : { volume, path: directoryOf(found), label: `Docker's volume ${dockerName}` };
   });
+  refuseOtherInvocation(project, docker.containers);
   refuseOtherProjectName(project, docker);
   const folders = project.folders
     .filter(({ path }) => existsSync(path) || hasEntries(path))
@@ -49,7 +50,33 @@ export function directoryOf({ Name, Driver, Options, Mountpoint }: DockerVolume)
   return Mountpoint;
 }
 
-/** `docker compose -p` leaves no trace in the files, and the project's volumes would seem not to exist. */
+/** The containers show whether Compose ran with `-p` or with further files, and therefore on other data. */
+function refuseOtherInvocation(
+  { dockerProject, files }: Project,
+  containers: readonly DockerContainer[],
+): void {
+  const given = files.map(realPath);
+  const filesOf = ({ Config }: DockerContainer): readonly string[] =>
+    (Config.Labels[composeLabels.files] ?? "").split(",").filter(existsSync).map(realPath);
+  const related = containers.filter((one) => filesOf(one).some((file) => given.includes(file)));
+  const own = related.filter((one) => projectOf(one) === dockerProject);
+  const [other] = own.length === 0 ? related.flatMap((one) => projectOf(one) ?? []) : [];
+  if (other !== undefined)
+    throw conflict(
+      `Docker runs these files as the project ${other}, not as ${dockerProject}`,
+      nameAdvice(other),
+    );
+  const further = own.flatMap(filesOf).find((file) => !given.includes(file));
+  if (further !== undefined)
+    throw conflict(
+      `Docker runs the project with the further file ${further}, which may mount other data`,
+      `add -f ${shellWord(further)}`,
+    );
+}
+
+const nameAdvice = (name: string): string => `add COMPOSE_PROJECT_NAME=${shellWord(name)} to .env`;
+
+/** After `docker compose -p NAME down`, only the volumes show the name. */
 function refuseOtherProjectName({ dockerProject, namedVolumes }: Project, docker: DockerState): void {
   const own = namedVolumes.filter(({ key, dockerName }) => dockerName === `${dockerProject}_${key}`);
   const names = new Set(docker.volumes.map(({ Name }) => Name));
@@ -60,7 +87,7 @@ function refuseOtherProjectName({ dockerProject, namedVolumes }: Project, docker
   if (others.length > 0)
     throw conflict(
       `Docker has no volume of the project ${dockerProject}, such as ${own[0]?.dockerName}, but has volumes with the same keys in ${joined(others)}`,
-      `if the project has another name in Docker, put it in .env, as in COMPOSE_PROJECT_NAME=${shellWord(others[0] ?? "")}; to import only a folder, run muster volume import volume:NAME FOLDER`,
+      `if the project has another name in Docker, ${nameAdvice(others[0] ?? "")}; to import only a folder, run muster volume import volume:NAME FOLDER`,
     );
 }
 
