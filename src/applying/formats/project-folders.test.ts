@@ -139,6 +139,14 @@ test("a renamed folder is refused until its volume exists", async () => {
   expect(await applied("laptop", web("./store:/data"), laptop)).toBe("store");
 });
 
+test("after a delete, a renamed folder gets a note that names the old volume", async () => {
+  await createVolume("data");
+  const { composed } = await read("laptop", web("./store:/data"), laptop);
+  expect(composed?.notes).toMatchObject([
+    { message: expect.stringContaining("starts empty; no deployment mounts the data in data") },
+  ]);
+});
+
 test("a folder with files blocks its own services until it is imported", async () => {
   put("laptop/data/rows");
   const file = `services: { web: { image: web, volumes: ["./data:/data:ro"] }, db: { image: web, volumes: ["./data:/data"] }, other: { image: web } }`;
@@ -164,12 +172,22 @@ test("a read-only volume stays when a checkout has only its text files", async (
   expect(await applied("ci", file, { ...laptop, switchesData: true })).toBe("embedded");
 });
 
+test("a broken symlink and a submodule are not empty folders", async () => {
+  put("laptop/.gitmodules", "path = theme");
+  mkdirSync(join(node.directory, "laptop/theme"));
+  symlinkSync("/mnt/absent", join(node.directory, "laptop/disk"));
+  for (const folder of ["./theme", "./disk"])
+    expect(await applied("laptop", web(`${folder}:/data`), laptop)).toContain("is not empty");
+});
+
 test("a node does not use a volume that is older than its folder", async () => {
   await createVolume("data");
   const usedAtMs = (await client.allVolumes()).nodes[0]?.volumes[0]?.usedAtMs ?? 0;
   const paths = [put("node/data/rows"), join(node.directory, "node/data")];
   for (const path of paths) utimesSync(path, 0, usedAtMs / 1000 + 60);
-  expect(await applied("node", web("./data:/data"))).toContain("has files that are newer than its volume");
+  expect(await applied("node", web("./data:/data"))).toContain(
+    "has changed since its volume data was last used",
+  );
   for (const path of paths) utimesSync(path, 0, usedAtMs / 1000);
   expect(await applied("node", web("./data:/data"))).toBe("data");
 });

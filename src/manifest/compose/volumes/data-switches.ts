@@ -98,6 +98,7 @@ function adviceOf(
     return `${keep(old.volume)}${typeof next === "object" ? `; to move it, run ${stop}, ${clone(next.volume)}` : ""}`;
   }
   const path = old.kind === "bind" ? old.source : "";
+  if (next === "sealed") return `${keep("that path")}; if the service only reads it, add :ro`;
   if (typeof next !== "object") return keep("that path");
   const command =
     next.subpath === ""

@@ -108,7 +108,7 @@ function resolveGroup(
     );
   else for (const { at, message } of refusals) context.block(names, at, message);
   if (isCandidate && foldersAsVolumes !== true && unknown === undefined && refusals.length === 0) {
-    const message = isVolume ? checkVolume(group, context) : checkBindMount(group, collision, context);
+    const message = isVolume ? checkVolume(group, all, context) : checkBindMount(group, collision, context);
     if (message !== undefined) context.block(names, top.from, message);
   }
   return isCandidate ? { path: top.path, volume, isReadOnly: !isWritten } : undefined;
@@ -212,7 +212,11 @@ function collisionOf(group: PathGroup, all: readonly PathGroup[], { project }: C
 }
 
 /** Returns the reason why a folder's volume cannot be mounted yet, or else adds a remark. */
-function checkVolume({ top, volume, mounts }: PathGroup, context: Context): string | undefined {
+function checkVolume(
+  { top, volume, mounts }: PathGroup,
+  all: readonly PathGroup[],
+  context: Context,
+): string | undefined {
   const { data, report, namespace, importCommand, composeHost: host } = context;
   const folder = describe(top.source);
   const foreign = data.foreignUserOf(volume);
@@ -223,13 +227,13 @@ function checkVolume({ top, volume, mounts }: PathGroup, context: Context): stri
     return undefined;
   };
   if (hasNewerFiles(top.path, volume, context))
-    return `${folder} has files that are newer than its volume ${volume}: to use the folder, run ${importCommand} --replace, or write its absolute path; to use the volume as it is, ${context.confirmation([])}`;
+    return `${folder} has changed since its volume ${volume} was last used: if the volume is out of date, run ${importCommand} --replace; then ${context.confirmation([])}. To mount the folder itself, write its absolute path`;
   if (data.exists(volume)) return remark(", and the service does not see the folder on this computer");
   const isRequired = mounts.some(({ mustExist }) => mustExist) && host.stat(top.path) === undefined;
   const isEmpty = host.isEmpty(top.path) && !isRequired && !mounts.some(({ brought }) => brought);
   // The fleet records where a shared volume is, so the service waits for a machine that is off.
   if (isEmpty && data.unreachable.length > 0) return remark("");
-  if (isEmpty) return remark(`, which starts empty${leftOverHint(context)}`);
+  if (isEmpty) return remark(`, which starts empty${leftOverHint(all, context)}`);
   if (data.unreachable.length > 0) return `${folder} is the volume ${volume}, and ${formatUnreachable(data)}`;
   const where = context.manager === undefined ? "" : " in a folder that has the files";
   const canEmbed =
@@ -250,9 +254,11 @@ function hasNewerFiles(path: string, volume: string, context: Context): boolean 
 }
 
 /** A deleted service leaves no spec, so a renamed folder shows only in a volume that nothing mounts. */
-function leftOverHint({ data }: Context): string {
+function leftOverHint(all: readonly PathGroup[], { data, project }: Context): string {
+  const isDeclared = (volume: string): boolean =>
+    all.some((group) => group.volume === volume) || entryOf(volume, project) !== undefined;
   const unused = [...new Set(data.storedVolumes().map(({ volume }) => volume))].filter(
-    (volume) => data.usersOf(volume).length === 0,
+    (volume) => !isDeclared(volume) && data.usersOf(volume).length === 0,
   );
   return unused.length === 0 ? "" : `; no deployment mounts the data in ${shortList(unused, namesMax)}`;
 }
