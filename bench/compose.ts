@@ -56,7 +56,7 @@ class Tally {
   applied = 0;
   /** Files that applied only after the script supplied their required inputs. */
   demanding = 0;
-  /** Of the files that a node accepts, those that a laptop accepts too, at once or after an import. */
+  /** Files that both a node and a laptop accept, at once or after an import. */
   fromLaptop = 0;
   afterImport = 0;
 

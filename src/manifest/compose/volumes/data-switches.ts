@@ -13,7 +13,7 @@ import type { DeployedData } from "./deployed-data.ts";
 import type { Replacement } from "./fleet-data.ts";
 import type { PathMount } from "./project-paths.ts";
 
-/** What a mount of a relative path becomes. */
+/** The result for a mount of a relative path. */
 export type MountData = Replacement | "bind" | "embedded";
 
 export interface SwitchContext extends Pick<ServiceContext, "namespace" | "composeHost"> {

@@ -1,4 +1,4 @@
-/** What the Compose reader needs to know about the fleet to choose between a bind mount and a volume. */
+/** The state of the fleet that the Compose reader needs to choose between a bind mount and a volume. */
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { VolumeView } from "../../../model/views.ts";
 
