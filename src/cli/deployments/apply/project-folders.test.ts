@@ -2,15 +2,15 @@
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { mkdirSync, symlinkSync, utimesSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { userAt } from "../../../test/callers.ts";
-import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
-import { MusterClient } from "../../client/muster-client.ts";
-import { mainContainer } from "../../model/deployment/template.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
-import { apply } from "../apply.ts";
-import { readDeclarations } from "../files.ts";
-import { selectDeclarations } from "../selection.ts";
-import type { ReadOptions } from "./format.ts";
+import { userAt } from "../../../../test/callers.ts";
+import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
+import { MusterClient } from "../../../client/muster-client.ts";
+import { mainContainer } from "../../../model/deployment/template.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
+import { apply } from "../../../applying/apply.ts";
+import { readDeclarations } from "../../../applying/files.ts";
+import { selectDeclarations } from "../../../applying/selection.ts";
+import type { ReadOptions } from "../../../applying/formats/format.ts";
 
 const { signal } = new AbortController();
 const laptop = { farArchitecture: async () => "amd64" };
