@@ -110,6 +110,11 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
     to: "src/linux/tar-",
     why: "an archive from a container is checked before it is unpacked",
   },
+  {
+    from: "src/cli/volumes/archives/checked-archive.ts",
+    to: "src/linux/tar-",
+    why: "an export is checked before it is unpacked",
+  },
   { from: "src/cli/images/partial-archive.ts", to: "src/linux/tar-", why: "an upload repacks an archive" },
   ...["cli", "doctor", "backup", "server/users", "lab"].map((folder) => ({
     from: `src/${folder}/`,

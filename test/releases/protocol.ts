@@ -48,6 +48,7 @@ const wholes = {
   copyHeaderSchema: "copy-header",
   movingVolumeSchema: "volume-copy-header",
   snapshotFetchSchema: "snapshots.fetch",
+  snapshotArchiveSchema: "snapshots.archive",
   blobRangeSchema: "image-blob-header",
   copyFrameSchema: "copy-frame",
   eventsHeaderSchema: "events-header",

@@ -80,6 +80,7 @@ export class Archives {
     work.enter("syncing");
     const { bytes } = await snapshots.finish(record);
     if (bytes > expectedBytes) await quota.checkExcess(record.of.namespace, bytes);
+    work.signal.throwIfAborted();
   }
 
   async write(key: SnapshotKey, archive: Archive, { isConfined }: SnapshotRequester): Promise<void> {

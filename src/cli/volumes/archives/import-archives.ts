@@ -177,7 +177,9 @@ async function upload(
 
 function notImported({ label }: ImportSource, cause: unknown): Error {
   const known = cause instanceof ProblemError || cause instanceof CommandFailure ? cause.problem : undefined;
-  if (hasCode(cause, "forbidden", "unauthorized") && cause instanceof Error) return cause;
+  // The refusal of a quota has its details in `places`.
+  if (cause instanceof ProblemError && (cause.problem.places ?? hasCode(cause, "forbidden", "unauthorized")))
+    return cause;
   return new CommandFailure({
     code: known?.code ?? "failed",
     message: `cannot import ${label}, and nothing was changed: ${known?.message ?? errorMessage(cause)}`,
