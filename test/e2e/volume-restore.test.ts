@@ -27,7 +27,7 @@ describe.skipIf(!canRun("volume restores", [...missingTools(), "restic", rclone]
   }
 
   beforeAll(async () => {
-    fleet = await Fleet.shared("restore");
+    fleet = await Fleet.shared("restore", "restored");
     await deploy("records");
     await inside("records", "cd /data; echo first >table; chown 70:71 table; chmod 640 table");
   });
@@ -73,16 +73,15 @@ describe.skipIf(!canRun("volume restores", [...missingTools(), "restic", rclone]
     await muster(`volume clone records yesterday --backup ${id} --path data/table`);
     const read = ["run", "--rm", "--name=yesterday", "-v", "data:/data", fleet.image, "cat", "/data/table"];
     expect(await fleet.text("n1", ...read)).toBe("first\n");
-    const [{ namespace }] = JSON.parse(await muster("ps --json"));
     await muster("volume backup records");
-    expect(await muster(`volume clone --all ${namespace} staging --backup latest`)).toContain(
-      "staging/records on",
+    expect(await muster("volume clone --all restore restored --backup latest")).toContain(
+      "restored/records on",
     );
-    const staged = ["run", "--rm", "-n", "staging", "--name=records", "-v", "data:/data", fleet.image];
+    const staged = ["run", "--rm", "-n", "restored", "--name=records", "-v", "data:/data", fleet.image];
     expect(await fleet.text("n1", ...staged, "cat", "/data/table")).toBe("first\n");
-    await muster("delete --all --volumes --yes -n staging");
+    await muster("delete --all --volumes --yes -n restored");
     const restic = ["restic", "--no-cache", "--no-lock", "--repo", repository, "--password-file", password];
-    const { code, errors } = await fleet.on("n1", "delete", "--all", "--volumes", "--yes", "-n", namespace);
+    const { code, errors } = await fleet.on("n1", "delete", "--all", "--volumes", "--yes", "-n", "restore");
     expect([code, errors]).toEqual([0, expect.stringMatching(/off-site backups remain.*repository=rest:/)]);
     expect(await mustRun([...restic, "dump", id, "/data/data/table"])).toBe("first\n");
   });

@@ -58,7 +58,8 @@ export function explainOldAgent(field: string): (error: unknown) => never {
       throw error;
     throw new ProblemError({
       code: "unsupported",
-      message: "the agent runs an earlier release, which cannot import or export a volume",
+      message:
+        "the agent runs an earlier release, which cannot import or export a volume, or clone a namespace",
       next: "upgrade the fleet with muster node upgrade",
     });
   };

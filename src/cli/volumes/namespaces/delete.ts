@@ -147,7 +147,8 @@ async function removeAll(
       writes.push(await item.remove());
       await onRemoved(item);
     });
-    if (errors.length > 0) return errors;
+    // The request for a large volume times out while its node deletes the files.
+    if (errors.length > 0 && (await list(client, namespace)).items.length > 0) return errors;
     // A machine that is off never confirms the stop of its replicas.
     for (const write of canWait ? writes : [])
       if (write !== undefined)
