@@ -28,6 +28,6 @@ export async function refuseUnfinishedDeletions(
       throw new ProblemError({
         code: "conflict",
         message: `the deletion of the namespace ${namespace} has not finished, so a machine may still have its old volumes; nothing was changed`,
-        next: `finish it with muster delete --all --volumes -n ${namespace}; to use the remaining data instead, run muster document rm ${unfinishedDeletionName} -n ${namespace}`,
+        next: `repeat the command that deletes the namespace with its volumes; to use the remaining data instead, run muster document rm ${namespace}/${unfinishedDeletionName}`,
       });
 }

@@ -85,6 +85,14 @@ test.each([
   expect((await runAgainst(node.socketPath, words.split(" "), "", { env })).code).toBe(2);
 });
 
+test("the suggested command accepts the data of an unfinished deletion", async () => {
+  await editor.client.documents.put({ namespace: "pr-5", name: "muster-unfinished-deletion", content: "" });
+  const [, words = ""] =
+    /run muster (document rm .*)/.exec(await ci.exitsWith(1, "apply -f - -n pr-5", dbOn("n2"))) ?? [];
+  await ci.run(words);
+  await ci.apply("pr-5", [dbOn("n2")]);
+});
+
 test("the volume of a machine that was off does not become the data of a new preview", async () => {
   await ci.apply("pr-4", [dbOn("n3")]);
   (await filesIn(node, "pr-4")).get("db/data")?.set("row", "old");

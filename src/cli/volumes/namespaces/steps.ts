@@ -2,12 +2,16 @@
 import { conditionOf } from "../../../addons/backup/namespace-state.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { holderNameOf } from "../../../model/storage/guest-volume.ts";
 import { isHolder } from "../../../model/storage/held-volumes.ts";
 import { usesCopies } from "../../../model/storage/replication.ts";
 import { formatData, type DataRef } from "../../../model/storage/snapshot.ts";
 import { replicaOf } from "../../../model/storage/volume-users.ts";
-import { deploymentsOf, keptVolumesOf, ownVolumesOf } from "../../../model/storage/volumes.ts";
+import {
+  deploymentsOf,
+  isSharedVolume,
+  keptVolumesOf,
+  ownVolumesOf,
+} from "../../../model/storage/volumes.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { Namespace, Source } from "./sources.ts";
 
@@ -88,7 +92,7 @@ function stateOf(into: DataRef, target: Namespace): Pick<Step, "isDeclared" | "h
     });
   const rows = target.rows.filter((row) =>
     name === undefined
-      ? row.volume === volume && (row.name === undefined || row.name === holderNameOf(volume))
+      ? row.volume === volume && isSharedVolume(row)
       : row.name === name && (row.copy?.replica ?? replicaOf(row.volume) ?? replica) === replica,
   );
   const isDeclared = condition !== "undeclared";
