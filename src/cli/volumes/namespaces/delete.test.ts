@@ -29,6 +29,10 @@ const listings = [
 async function expectNothingIn(namespace: string): Promise<void> {
   for (const words of listings) expect(await root.run(`${words} -n ${namespace} --json`), words).toBe("[]\n");
   expect(await root.run("namespace ls")).not.toContain(`${namespace} `);
+  await waitFor(`the metrics without ${namespace}`, async () => {
+    const all = await Promise.all(node.world.live.map(({ agent }) => agent?.fleet.metrics()));
+    return !JSON.stringify(all).includes(`"${namespace}"`);
+  });
 }
 
 test("an editor removes everything of a namespace, and nothing of another", async () => {

@@ -192,7 +192,7 @@ export async function omissionNotes(
         `not cloned: the ${kind}s that ${into.name} lacks (${joined(missing)}); ${
           kind === "secret"
             ? `a cloned database keeps its password, so set the same values with muster secret set -n ${into.name} --env-file FILE`
-            : `muster config set -n ${into.name} creates them`
+            : `create each with muster config set NAME -n ${into.name}`
         }`,
       );
   }
