@@ -84,6 +84,8 @@ export interface Composed extends ResolvedFolders {
   readonly project: string;
   /** The project's name in Docker. */
   readonly dockerProject: string;
+  /** The absolute path of the project's folder. */
+  readonly projectFolder: string;
   readonly namedVolumes: readonly NamedVolume[];
 }
 
@@ -146,6 +148,7 @@ export function readCompose(
         blocked: resolved?.blocked ?? new Map(),
         off,
         dockerProject: project?.name ?? "",
+        projectFolder: project?.folder ?? "",
         namedVolumes: project === undefined ? [] : namedVolumesOf(project),
         project: `${namespace}/${labelOf(project?.name ?? "")}`,
       })
@@ -158,7 +161,7 @@ function importCommandOf(
 ): string {
   const words = [
     ...files.flatMap(({ name }) => ["-f", name]),
-    ...envFiles.flatMap((file) => (typeof file === "string" ? ["--env-file", file] : [])),
+    ...envFiles.flatMap((file) => ["--env-file", typeof file === "string" ? file : "PIPE"]),
     ...profiles.flatMap((profile) => ["--profile", profile]),
     ...(namespace === undefined ? [] : ["-n", namespace]),
   ];

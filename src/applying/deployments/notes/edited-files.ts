@@ -3,7 +3,7 @@ import { statSync } from "node:fs";
 import { join } from "node:path";
 import { diskHost, isBelow } from "../../../manifest/compose/files/disk.ts";
 import { shownPath } from "../../../manifest/compose/files/shown-path.ts";
-import { embeddedBytesMax, embeddedFiles } from "../../../manifest/compose/volumes/embedded-files.ts";
+import { embeddedFiles } from "../../../manifest/compose/volumes/embedded-files.ts";
 import { boundPathsOf } from "../../../model/deployment/template.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { Coverage } from "../../declared.ts";
@@ -33,6 +33,6 @@ function configFilesAt(source: string, folder: string): readonly string[] {
   const host = diskHost({}, folder);
   if (/^\/(proc|sys|dev|run)\//.test(source)) return [];
   if (host.stat(source)?.isFile !== true && !isBelow(source, folder)) return [];
-  const files = embeddedFiles({ source, target: "/" }, embeddedBytesMax, host) ?? [];
+  const files = embeddedFiles({ source, target: "/" }, host) ?? [];
   return files.map(({ path }) => join(source, path.slice(1)));
 }

@@ -129,6 +129,52 @@ test("a bind-mounted file becomes a copy only with :ro", async () => {
   expect(await applied("laptop", web("./state:/state:ro"), laptop)).toBe("embedded");
 });
 
+test.each([
+  ["a file", "./key:/key", "key", "other", laptop],
+  ["a folder", "./certs:/certs:ro", "certs/key", "other", laptop],
+  ["a folder, except for .gitkeep", "./certs:/certs:ro", "certs/key", "certs/.gitkeep", laptop],
+  ["a folder, on a node", "./certs:/certs:ro", "certs/key", "other", {}],
+])(
+  "a checkout that lacks %s does not replace the embedded files",
+  async (_name, mount, own, other, options) => {
+    put(`laptop/${own}`);
+    put(`ci/${other}`);
+    await applied("laptop", web(mount), laptop);
+    expect(await applied("ci", web(mount), options)).toContain("is missing or empty here");
+    expect(await applied("ci", web(mount), { ...options, switchesData: true })).not.toContain("refused");
+  },
+);
+
+test("a binary file is embedded from a laptop, unless the service may write to it", async () => {
+  for (const name of ["laptop/favicon.ico", "laptop/app.db", "node/favicon.ico"])
+    put(name, new Uint8Array([0, 255, 0]));
+  const icon = web("./favicon.ico:/favicon.ico");
+  expect((await read("node", icon)).composed?.specs).toMatchObject([
+    { template: { containers: [{ mounts: [{ kind: "bind" }] }] } },
+  ]);
+  expect((await read("laptop", icon, laptop)).composed?.specs).toMatchObject([
+    { template: { containers: [{ files: [{ content: "AP8A", binary: true, secret: true }] }] } },
+  ]);
+  expect(await applied("laptop", icon, laptop)).toBe("sealed");
+  expect(await applied("node", icon)).toBe("sealed");
+  expect(await applied("laptop", web("./app.db:/app.db"), laptop)).toContain("add :ro");
+  expect(await applied("laptop", web("./app.db:/app.db:ro"), laptop)).toBe("sealed");
+});
+
+test.each([
+  ["./conf.d:/etc/conf.d", "conf-d"],
+  ["./name.with.dots:/data", "name-with-dots"],
+  ["./example.org:/www/example.org", "example-org"],
+  ["./certs:/acme.sh", "certs"],
+  ["./settings/:/settings.json", "settings"],
+  ["./settings:/settings.json", "does not exist"],
+  ["./tls.key:/run/key", "does not exist"],
+  ["./init.lua:/etc/init.lua", "does not exist"],
+])("the missing source of %s is told apart as a file or a folder", async (mount, result) => {
+  const outcome = await applied("laptop", web(mount), laptop);
+  expect(outcome.replace(/^refused.*(does not exist).*/, "$1")).toBe(result);
+});
+
 test("a renamed folder is refused until its volume exists", async () => {
   await applied("laptop", web("./data:/data"), laptop);
   for (const options of [laptop, {}])

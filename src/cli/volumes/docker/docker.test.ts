@@ -3,7 +3,10 @@ import { afterAll, expect, test } from "bun:test";
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
+import { readDeclarations } from "../../../applying/files.ts";
+import { MusterClient } from "../../../client/muster-client.ts";
 import { runAgainst } from "../../testing/cli-harness.ts";
+import { placeVolume } from "./placement.ts";
 
 const node = await createMemoryNode({ nodes: 3 });
 afterAll(() => node.close());
@@ -107,6 +110,47 @@ test("a folder needs no Docker, and an empty folder does not replace its volume"
   expect(await run("volume export", "")).toMatchObject({ code: 0 });
   expect(readFileSync(join(folder, "data/photo"), "utf8")).toBe("photo");
   expect(readdirSync(folder).filter((name) => name.startsWith("."))).toEqual([]);
+});
+
+test("a folder with only .gitkeep does not replace its volume", async () => {
+  const { folder, run } = project("gitkeep", withFolder);
+  expect(await run("volume import", "")).toMatchObject({ code: 0 });
+  await Bun.$`mv ${folder}/data/photo ${folder}/data/.gitkeep`;
+  expect(await run("volume import --replace", "")).toMatchObject({ code: 1 });
+});
+
+test("a folder is refused if Docker mounted another one in its place", async () => {
+  const { folder, write, container, run } = project(
+    "variable",
+    withFolder.replace("./data", "${DIR:-./data}"),
+  );
+  write("real/photo", "newer");
+  const Labels = { "com.docker.compose.project": "variable", "com.docker.compose.service": "web" };
+  const Mounts = [{ Type: "bind", Source: join(folder, "real"), Destination: "/data", RW: true }];
+  write("bin/container-inspect", [{ ...container("noon")[0], Config: { Labels }, Mounts }]);
+  expect((await run("volume import")).errors).toContain("which the given files do not mount there");
+  write("real.env", "DIR=./real");
+  expect(await run(`volume import --env-file ${folder}/real.env`)).toMatchObject({ code: 0 });
+});
+
+test("a service with only build is imported, with its variables from a pipe", async () => {
+  const { folder, stored } = project("built", 'services: { web: { build: ., volumes: ["${DIR}:/data"] } }');
+  const words = ["volume", "import", "-f", join(folder, "compose.yaml"), "--env-file", "-"];
+  expect(await runAgainst(node.socketPath, words, "DIR=./data", { env: {} })).toMatchObject({ code: 0 });
+  expect(await stored()).toMatchObject([{ volume: "data" }]);
+});
+
+test("a volume stays on this machine if its service also has a bind mount", async () => {
+  const { folder, write } = project("bound", withFolder.replace('"]', '", "./init.sh:/init.sh"]'));
+  write("init.sh", "true");
+  const { signal } = new AbortController();
+  const { specs } =
+    (await readDeclarations([join(folder, "compose.yaml")], { foldersAsVolumes: true, signal })).composed ??
+    {};
+  const nodes = await new MusterClient(node.socketPath).nodes();
+  const facts = { specs: specs ?? [], nodes, stored: new Map() };
+  expect(placeVolume("data", { ...facts, local: nodes[1]?.id }).node).toBe(nodes[1]?.id);
+  expect(placeVolume("data", { ...facts, local: undefined }).node).toBeUndefined();
 });
 
 test("a folder goes to the machine that has the service's other volume", async () => {

@@ -2,6 +2,7 @@
 import { CommandFailure } from "../../../client/failures.ts";
 import { joined } from "../../../format/counting.ts";
 import { shellWord } from "../../../format/shell-quote.ts";
+import { relativePathHint } from "../../../manifest/compose/volumes/bind-sources.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { keptVolumesOf } from "../../../model/storage/volumes.ts";
@@ -10,10 +11,11 @@ import { folderSource } from "../archives/sources.ts";
 import { printNotes, type Invocation } from "../snapshots/progress.ts";
 import { composeLabels, Docker, type DockerContainer, type DockerVolume } from "./docker.ts";
 import { placeVolume } from "./placement.ts";
-import { findRunning, findStored, hasEntries, type Project, type StoredVolumes } from "./project.ts";
+import { findRunning, findStored, hasData, hasEntries, type Project, type StoredVolumes } from "./project.ts";
 import {
   findDirectories,
   folderLabel,
+  refuseOtherFolders,
   refuseRunningContainers,
   refuseRunningReplicas,
   refuseUnnamedVolumes,
@@ -34,7 +36,7 @@ export async function importProject(
   const stored = await findStored(client, project);
   // An empty folder of a fresh checkout must not replace the fleet's data.
   const directories = findDirectories(project, state).filter(
-    ({ volume, path }) => !stored.nodes.has(volume) || hasEntries(path),
+    ({ volume, path }) => !stored.nodes.has(volume) || hasData(path),
   );
   if (directories.length === 0) throw nothingToImport(project, docker !== undefined);
   const writersAmong = (containers: readonly DockerContainer[]): readonly DockerContainer[] =>
@@ -45,9 +47,12 @@ export async function importProject(
   const running = await findRunning(client, namespace);
   refuseRunningReplicas(directories, running);
   refuseUnnamedVolumes(project, state);
+  refuseOtherFolders(project, state.containers);
   if (options.replace !== true) refuseExisting(namespace, directories, stored);
   refuseRunningUsers(namespace, directories, running);
-  const facts = { specs, nodes: await client.nodes(), stored: stored.nodes };
+  const nodes = await client.nodes();
+  const local = context.remote === undefined ? nodes.find(({ self }) => self)?.id : undefined;
+  const facts = { specs, nodes, local, stored: stored.nodes };
   const startsOf = (containers: readonly DockerContainer[]): string =>
     writersAmong(containers)
       .map(({ Name, State }) => Name + State.StartedAt)
@@ -145,7 +150,7 @@ function omissionsOf(project: Project, directories: readonly Directory[], stored
         .filter(hasEntries)
         .map(
           (path) =>
-            `${path} is not imported, because ${spec.name} mounts it by its absolute path on the machine that runs it; to move it, mount a named volume there, and run muster volume import ${project.namespace}/volume:NAME ${shellWord(path)}`,
+            `${path} is not imported, because ${spec.name} mounts it by its absolute path on the machine that runs it${relativePathHint(path, project.projectFolder) || `; to move it, mount a named volume there, and run muster volume import ${project.namespace}/volume:NAME ${shellWord(path)}`}`,
         ),
     ),
   ];

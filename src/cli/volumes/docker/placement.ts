@@ -2,6 +2,7 @@
 import { CommandFailure } from "../../../client/failures.ts";
 import { joined } from "../../../format/counting.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { mainContainer } from "../../../model/deployment/template.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { misfit } from "../../../model/scheduling/constraints.ts";
@@ -14,6 +15,8 @@ type Candidate = Pick<NodeView, "id" | "name" | "status" | "condition" | "labels
 export interface PlacementFacts {
   readonly specs: readonly DeploymentSpec[];
   readonly nodes: readonly Candidate[];
+  /** This computer, if it is a node of the fleet. */
+  readonly local: NodeId | undefined;
   /** A node of each volume that exists. */
   readonly stored: ReadonlyMap<string, NodeId>;
 }
@@ -23,7 +26,7 @@ const volumeNames = (spec: DeploymentSpec): string[] => keptVolumesOf(spec).map(
 /** Without `node`, the agent chooses by free space. Throws if no machine suits the volume's users. */
 export function placeVolume(
   volume: string,
-  { specs, nodes, stored }: PlacementFacts,
+  { specs, nodes, local, stored }: PlacementFacts,
 ): Pick<ImportSource, "node" | "group"> {
   if (stored.has(volume)) return {};
   const linked = new Set([volume]);
@@ -45,6 +48,11 @@ export function placeVolume(
       message: `no running machine meets the placement rules of ${joined([...users].map(({ name }) => name))}, so the volume ${volume} has no place`,
       next: "change the rules, or choose a machine with --node",
     });
-  const node = required ?? (fitting.length < open.length ? fitting[0]?.id : undefined);
+  // Other machines probably lack the paths that the services bind-mount here.
+  const hasBindMounts = users
+    .values()
+    .some(({ template }) => mainContainer(template).mounts.some(({ kind }) => kind === "bind"));
+  const preferred = hasBindMounts ? fitting.find(({ id }) => id === local)?.id : undefined;
+  const node = required ?? preferred ?? (fitting.length < open.length ? fitting[0]?.id : undefined);
   return { group: [...linked].toSorted().join(), ...omitUndefined({ node }) };
 }

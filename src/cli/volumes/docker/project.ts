@@ -2,6 +2,7 @@
 import { readdirSync } from "node:fs";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { Composed } from "../../../manifest/compose/compose.ts";
+import { diskHost } from "../../../manifest/compose/files/disk.ts";
 import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { isHolder } from "../../../model/storage/held-volumes.ts";
@@ -12,7 +13,10 @@ import { readFiles, type FileFlags } from "../../deployments/apply/file-flags.ts
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 
-export interface Project extends Pick<Composed, "specs" | "folders" | "dockerProject" | "namedVolumes"> {
+export interface Project extends Pick<
+  Composed,
+  "specs" | "folders" | "projectFolder" | "dockerProject" | "namedVolumes"
+> {
   readonly namespace: string;
   /** The Compose files, as the user named them. */
   readonly files: readonly string[];
@@ -28,12 +32,13 @@ export async function readProject(
   const { composed } = await readFiles({ ...flags, foldersAsVolumes: true, json: true }, namespace, context);
   if (composed === undefined)
     throw usageFailure("-f names no Compose file", "name a Compose file, or name one volume and a path");
-  const { specs, folders, dockerProject, namedVolumes, project } = composed;
+  const { specs, folders, projectFolder, dockerProject, namedVolumes, project } = composed;
   return {
     namespace: project.split("/")[0] ?? "",
     files: flags.file,
     specs,
     folders,
+    projectFolder,
     dockerProject,
     // A top-level entry with a folder's name only has the settings of that folder's volume.
     namedVolumes: namedVolumes.filter(({ volume }) => !folders.some((one) => one.volume === volume)),
@@ -81,4 +86,9 @@ export function hasEntries(path: string): boolean {
   } catch (error) {
     return errorCode(error) !== "ENOENT" && errorCode(error) !== "ENOTDIR";
   }
+}
+
+/** Like `hasEntries`, but ignores placeholders such as `.gitkeep`. */
+export function hasData(path: string): boolean {
+  return hasEntries(path) && !diskHost({}).isEmpty(path);
 }

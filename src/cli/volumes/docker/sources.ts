@@ -5,10 +5,11 @@ import { CommandFailure } from "../../../client/failures.ts";
 import { joined } from "../../../format/counting.ts";
 import { shellWord } from "../../../format/shell-quote.ts";
 import { volumeNameOf } from "../../../manifest/compose/volumes/mount-lists.ts";
+import { labelOf } from "../../../model/deployment/dns-label.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { mainContainer } from "../../../model/deployment/template.ts";
 import { composeLabels, copyAdvice, type DockerContainer, type DockerVolume } from "./docker.ts";
-import { hasEntries, type Project } from "./project.ts";
+import { hasData, hasEntries, type Project } from "./project.ts";
 
 export interface Directory {
   /** The volume that gets the files. */
@@ -177,4 +178,26 @@ export function refuseUnnamedVolumes(
           `to import them, add "${key}:${Destination}" to the volumes of ${service}, and "${key}: { name: ${Name} }" to the top-level volumes; to leave them behind, run docker compose rm ${shellWord(service)}`,
         );
     }
+}
+
+/** Refuses if a container wrote to another folder than the files name, as when this shell lacks a variable. */
+export function refuseOtherFolders(
+  { dockerProject, specs, folders }: Project,
+  containers: readonly DockerContainer[],
+): void {
+  for (const { Config, Mounts } of containers.filter((one) => projectOf(one) === dockerProject)) {
+    const service = Config.Labels[composeLabels.service] ?? "";
+    const spec = specs.find(({ name }) => name === labelOf(service));
+    for (const mount of spec === undefined ? [] : mainContainer(spec.template).mounts) {
+      const used = Mounts.find((one) => one.Type === "bind" && one.RW && one.Destination === mount.target);
+      if (used === undefined || !hasData(used.Source)) continue;
+      const folder = folders.find(({ volume }) => mount.kind === "volume" && volume === mount.volume);
+      const path = mount.kind === "bind" ? mount.source : folder?.path;
+      if (path === undefined || !contains(path, used.Source))
+        throw conflict(
+          `${service} has its files of ${mount.target} in ${used.Source}, which the given files do not mount there; nothing was changed`,
+          `run this command in the folder and with the variables that Docker Compose had; to leave the files behind, run docker compose rm ${shellWord(service)}`,
+        );
+    }
+  }
 }

@@ -10,7 +10,7 @@ import { withShortKeys } from "./extension-keys.ts";
 import { Loader } from "./load.ts";
 import { withoutResets } from "./merge.ts";
 import { budgetOfProject, readTrees } from "./read-tree.ts";
-import { formatUnset, Report } from "./report.ts";
+import { shellSource, formatUnset, Report } from "./report.ts";
 import { checkKeys } from "./section-keys.ts";
 import type { ComposeHost } from "./compose-host.ts";
 import { memberOf, textOf, type Entry, type Lookup, type MapTree, type Tree } from "./tree.ts";
@@ -138,7 +138,7 @@ function variablesOf(
   const shell: Lookup = (name) => (secretVariables.has(name) ? referenceTo(name) : exported(name));
   for (const variable of secretVariables.keys()) {
     const value = exported(variable);
-    if (value !== undefined) report.localSecrets.push({ variable, value, source: "the shell" });
+    if (value !== undefined) report.localSecrets.push({ variable, value, source: shellSource });
   }
   const isOff = /^(1|true)$/i.test(shell("COMPOSE_DISABLE_ENV_FILE") ?? "");
   const others = (shell("COMPOSE_ENV_FILES") ?? "").split(",").filter((path) => path !== "");

@@ -22,9 +22,11 @@ export interface LocalSecret {
   readonly variable: string;
   /** The value must never appear in a message. */
   readonly value: string;
-  /** The name of the file, or `the shell`. */
+  /** The name of the file, or `shellSource`. */
   readonly source: string;
 }
+
+export const shellSource = "the shell";
 
 export class Report {
   readonly localSecrets: LocalSecret[] = [];

@@ -5,7 +5,7 @@ import { configNamesOf } from "../../../model/storage/config.ts";
 import { describe } from "../../validation/check.ts";
 import { expectTexts } from "../files/expect.ts";
 import { withoutResets } from "../files/merge.ts";
-import { commonText, type Report } from "../files/report.ts";
+import { commonText, shellSource, type Report } from "../files/report.ts";
 import { ownKeys, volumeKeys } from "../files/extension-keys.ts";
 import { isExtension, memberOf, type Entry, type MapTree, type TextTree, type Tree } from "../files/tree.ts";
 import {
@@ -92,6 +92,14 @@ function textsIn(tree: Tree): readonly TextTree[] {
   return tree.kind === "map" ? [...tree.entries.values()].flatMap(({ value }) => textsIn(value)) : [];
 }
 
+/** Returns whether a file's content sets a listed variable, as `.env` does, or repeats its local value. */
+export function hasSecretValue(content: string, listed: ListedVariables, { localSecrets }: Report): boolean {
+  return (
+    listed.keys().some((variable) => new RegExp(`\\b${variable}["']?[ \\t]*[=:]`).test(content)) ||
+    localSecrets.some(({ value }) => !commonText.test(value) && content.includes(value))
+  );
+}
+
 /** Warns about unused variables, and about local values, which Compose would use. No message has a value. */
 export function noteSecretVariables(
   listed: ListedVariables,
@@ -103,11 +111,11 @@ export function noteSecretVariables(
   for (const [source, values] of Map.groupBy(local, (one) => one.source)) {
     const variables = [...new Set(values.map(({ variable }) => variable))];
     const at = listed.get(variables[0] ?? "")?.at;
-    if (at !== undefined)
-      report.noteEach(
-        at,
-        `the services get ${variables.join(", ")} from the secrets of ${namespace}, not from ${source}; to store the values of a file, run muster secret set -n ${namespace} --env-file FILE`,
-      );
+    if (at === undefined) continue;
+    const message = `the services get ${variables.join(", ")} from the secrets of ${namespace}, not from ${source}; to store the values of a file, run muster secret set -n ${namespace} --env-file FILE`;
+    // A file keeps its values for Docker, whereas a variable of the shell is meant for this command.
+    if (source === shellSource) report.noteEach(at, message);
+    else report.remark(at, message, /^env/);
   }
   const used = new Set(specs.flatMap(({ template }) => configNamesOf(template)));
   for (const [variable, { at }] of listed) {

@@ -18,7 +18,10 @@ export function inMemory(files: ReadonlyMap<string, string>, env: ComposeHost["e
         ? refused({ isMissing: true, message: "is not there" })
         : ok(new TextEncoder().encode(text));
     },
-    stat: (path) => (at(path) === undefined ? undefined : { isFile: true, mode: 0o644 }),
+    stat(path) {
+      if (at(path) !== undefined) return { isFile: true, mode: 0o644 };
+      return below(path).length === 0 ? undefined : { isFile: false, mode: 0o755 };
+    },
     filesBelow: (path) => (below(path).length === 0 ? undefined : below(path)),
     isChangedSince: () => false,
     isEmpty: (path) => at(path) === undefined && below(path).every((name) => placeholderNames.has(name)),

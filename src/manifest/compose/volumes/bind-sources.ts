@@ -1,28 +1,37 @@
 /** Resolves and checks the host path of a bind mount. */
 import { posix } from "node:path";
 import { describe } from "../../validation/check.ts";
-import type { ComposeHost, FileStat } from "../files/compose-host.ts";
+import type { ComposeHost } from "../files/compose-host.ts";
 import type { Report } from "../files/report.ts";
 import type { Tree } from "../files/tree.ts";
 import type { ServiceContext } from "../services/service-context.ts";
-import { embeddedBytesMax, embeddedFiles } from "./embedded-files.ts";
-import type { InlineFile } from "./inline-files.ts";
+import { embeddedFiles } from "./embedded-files.ts";
+import type { MountParts } from "./mount-parts.ts";
 
 export function isDockerSocket(path: string): boolean {
   return path.endsWith("/docker.sock");
 }
 
-/** Returns whether a missing path is probably meant to be a file. */
-export function looksLikeFile(path: string): boolean {
-  return /[^/]\.(?!d$)[a-z]\w{1,9}$/i.test(path) || /\/(\.env|\.ht\w+|[A-Z]\w+file)$/.test(path);
+const configExtension = /[^/]\.(conf|cfg|cnf|ini|json|ya?ml|toml|xml|properties|env|pem|key|crt|sql|txt)$/i;
+/** Folders have such names too, as in `wiki.js` or `acme.sh`. */
+const codeOrDataExtension = /[^/]\.(sh|js|ts|py|php|rb|html|config|db|sqlite3?|log)$/i;
+/** Excludes `conf.d`, and the folder of a site such as `example.org`. */
+const anyExtension = /[^/]\.(?!(com|org|net|io)$)[a-z]\w{1,9}$/i;
+const fileName = /\/(\.env|\.ht\w+|[A-Z]\w+file)$/;
+
+/** Returns whether a missing source is probably meant to be a file. */
+export function looksLikeFile({ source, target }: Pick<MountParts, "source" | "target">): boolean {
+  if (source.endsWith("/")) return false;
+  return (
+    [source, target].some((path) => configExtension.test(path) || fileName.test(path)) ||
+    codeOrDataExtension.test(source) ||
+    (anyExtension.test(source) && anyExtension.test(target))
+  );
 }
 
-export function boundPath(
-  source: string,
-  { mustExist, brought }: { readonly mustExist: boolean; readonly brought: InlineFile | undefined },
-  from: Tree,
-  { composeHost: host, report, missing }: ServiceContext,
-): string {
+export function boundPath(parts: MountParts, from: Tree, context: ServiceContext): string {
+  const { source, mustExist, brought } = parts;
+  const { composeHost: host, report, missing } = context;
   const path = absolutePath(source, from, host);
   if (/^[a-z]:|\\/i.test(source))
     report.refuse(
@@ -38,14 +47,14 @@ export function boundPath(
   if (isDockerSocket(path))
     report.note(from.at, "the Docker socket shows only Docker's containers, not Muster's");
   if (host.isOutside === true) {
-    checkFromOutside({ source, brought, stat: host.stat(path) }, from, report);
+    checkFromOutside(parts, path, from, context);
     return path;
   }
   const exists = host.stat(path) !== undefined;
   if (isDockerSocket(path)) checkSocket(exists, from, report);
   else if (!exists && mustExist !== true) {
     missing.set(path, brought === undefined ? { path } : { path, file: brought });
-    if (brought === undefined && looksLikeFile(path))
+    if (brought === undefined && looksLikeFile(parts))
       report.note(
         from.at,
         `${describe(source)} does not exist and will be created as a directory; create it first if it should be a file`,
@@ -54,8 +63,7 @@ export function boundPath(
   // Warn only about paths in the project or the home directory. Other nodes probably lack those, while system
   // paths exist on every node.
   if (isRelative(source) || source.startsWith("~")) {
-    const canEmbed =
-      isRelative(source) && embeddedFiles({ source: path, target: "/" }, embeddedBytesMax, host);
+    const canEmbed = isRelative(source) && embeddedFiles({ source: path, target: "/" }, host);
     report.remark(
       from.at,
       `this local path is bind-mounted, so the service runs only on a node that has it${canEmbed ? "; with :ro its text files are embedded in the spec, and it can run anywhere" : ""}`,
@@ -65,46 +73,39 @@ export function boundPath(
   return path;
 }
 
-function checkFromOutside(
-  {
-    source,
-    brought,
-    stat,
-  }: {
-    readonly source: string;
-    readonly brought: InlineFile | undefined;
-    readonly stat: FileStat | undefined;
-  },
-  from: Tree,
-  report: Report,
-): void {
-  const alternatives = "use a path in the project folder, a volume, or an absolute path on the node";
+function checkFromOutside(parts: MountParts, path: string, from: Tree, context: ServiceContext): void {
+  const { source, brought, isReadOnly } = parts;
+  const { composeHost: host, project, report } = context;
+  const stat = host.stat(path);
+  const refuse = (reason: string): void => report.refuse(from.at, `${describe(source)} ${reason}`);
+  const alternatives = "mount a path in the project folder, a volume, or an absolute path on the node";
+  const useFolder = "put the file into a folder and mount that, or use an absolute path on the node";
   if (isRelative(source) && (brought !== undefined || stat?.isFile === true))
-    report.refuse(
-      from.at,
-      `${describe(source)} cannot be embedded in the spec, because it is binary, too large, unreadable, or empty and without :ro: put the file into a folder and mount that, or use an absolute path on the node`,
+    refuse(
+      isReadOnly
+        ? `is too large to embed in the spec, or cannot be read: ${useFolder}`
+        : `is empty, binary or large, so the service probably writes to it: ${useFolder}; if the service only reads it, add :ro`,
     );
-  else if (isRelative(source) && stat === undefined && looksLikeFile(source))
-    report.refuse(
-      from.at,
-      `${describe(source)} does not exist: create the file, or end the path with / if it is a folder`,
-    );
-  else if (brought !== undefined)
-    report.refuse(
-      from.at,
-      `${describe(source)} cannot be created on a node from this computer: ${alternatives}`,
-    );
+  else if (isRelative(source) && stat === undefined && looksLikeFile(parts))
+    refuse("does not exist: create the file, or end the path with / if it is a folder");
+  else if (brought !== undefined) refuse(`cannot be created on a node from this computer: ${alternatives}`);
+  else if (isRelative(source))
+    refuse("is the device of a volume, which must be a path on the node: mount the folder directly instead");
   else if (!source.startsWith("/"))
-    report.refuse(
-      from.at,
-      `${describe(source)} is on this computer, and the service runs on another: ${alternatives}`,
-    );
+    refuse(`is on this computer, and the service runs on another: ${alternatives}`);
   else
     report.remark(
       from.at,
-      `${describe(source)} is not created from this computer: the service runs on a node that has it`,
+      `${describe(source)} is not created from this computer: the service runs on a node that has it${relativePathHint(path, project.folder)}`,
       /^mounts/,
     );
+}
+
+/** Returns advice for an absolute path inside the project's folder, such as `${PWD}/data`, or else no text. */
+export function relativePathHint(path: string, projectFolder: string): string {
+  return `${path}/`.startsWith(`${projectFolder}/`)
+    ? `; to bring it to the fleet, mount it as ${describe(`./${posix.relative(projectFolder, path)}`)}`
+    : "";
 }
 
 /**

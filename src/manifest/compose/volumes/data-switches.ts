@@ -3,31 +3,27 @@
  * path that is relative, or starts with `~`, `$HOME` or `$PWD`, can do that, because its meaning depends on where the
  * file is read. Any other path, or a named volume, is always what the user asks for.
  */
+import { posix } from "node:path";
 import { shellWord } from "../../../format/shell-quote.ts";
 import type { Mount } from "../../../model/deployment/spec.ts";
 import { isLocalVolume } from "../../../model/deployment/template.ts";
 import { describe } from "../../validation/check.ts";
-import type { ServiceContext } from "../services/service-context.ts";
+import { placeholderNames } from "../files/compose-host.ts";
 import { isRelative } from "./bind-sources.ts";
 import type { DeployedData } from "./deployed-data.ts";
 import type { Replacement } from "./fleet-data.ts";
+import type { FolderContext } from "./folder-context.ts";
 import type { PathMount } from "./project-paths.ts";
 
 /** The result for a mount of a relative path. */
 export type MountData = Replacement | "bind" | "embedded";
 
-export interface SwitchContext extends Pick<ServiceContext, "namespace" | "composeHost"> {
-  readonly data: DeployedData;
-  /** The command that imports the project's folders. */
-  readonly importCommand: string;
-  /** Returns the words that tell how to confirm a switch of these deployments. */
-  readonly confirmation: (deployments: readonly string[]) => string;
-}
-
 /** Returns the refusal if the mount would switch to other data. */
-export function switchRefusal(mount: PathMount, next: MountData, context: SwitchContext): string | undefined {
+export function switchRefusal(mount: PathMount, next: MountData, context: FolderContext): string | undefined {
   const { namespace, data, confirmation } = context;
   const { tail } = mount;
+  if (losesFiles(mount, next, context))
+    return `${describe(mount.source)} is missing or empty here, and ${namespace}/${mount.name} would lose the files that it has in ${describe(mount.target)}: add the files; to do without them, ${confirmation([mount.name])}`;
   const isInCheckout = (path: string): boolean => path.endsWith(`/${tail}`);
   const replaced = data.replacedBy(
     mount,
@@ -50,6 +46,16 @@ export function switchRefusal(mount: PathMount, next: MountData, context: Switch
   return `${namespace}/${deployment} has its data in ${before}, and would switch to ${formatData(mount, next)}: ${advice}; to switch, ${confirmation([deployment])}`;
 }
 
+/** A checkout lacks the files that git ignores, such as keys and certificates. */
+function losesFiles(mount: PathMount, next: MountData, { data, composeHost }: FolderContext): boolean {
+  return (
+    !mount.isFile &&
+    composeHost.isEmpty(mount.path) &&
+    data.filesAt(mount).some(({ path }) => !placeholderNames.has(posix.basename(path))) &&
+    !(typeof next === "object" && data.exists(next.volume))
+  );
+}
+
 function leavesVolume(old: Extract<Mount, { kind: "volume" }>, next: MountData, data: DeployedData): boolean {
   if (next === "embedded" || next === "sealed") return false;
   // A named volume becomes a bind mount only through an edit of the file.
@@ -61,7 +67,7 @@ function leavesVolume(old: Extract<Mount, { kind: "volume" }>, next: MountData, 
 }
 
 /** Checkouts may link to one folder. */
-function isSameFolder(old: string, path: string, { composeHost: host }: SwitchContext): boolean {
+function isSameFolder(old: string, path: string, { composeHost: host }: FolderContext): boolean {
   if (old === path) return true;
   const id = host.isOutside === true ? undefined : host.stat(old)?.id;
   return id !== undefined && id === host.stat(path)?.id;
@@ -79,9 +85,9 @@ function formatData({ path }: PathMount, next: MountData): string {
 
 function adviceOf(
   old: Mount,
-  { source }: PathMount,
+  { source, isReadOnly }: PathMount,
   next: MountData,
-  { namespace, deployment, importCommand }: SwitchContext & { readonly deployment: string },
+  { namespace, deployment, importCommand }: FolderContext & { readonly deployment: string },
 ): string {
   const keep = (name: string): string => `to keep it there, write ${name} in place of ${describe(source)}`;
   const stop = `muster stop ${namespace}/${deployment}`;
@@ -98,7 +104,7 @@ function adviceOf(
     return `${keep(old.volume)}${typeof next === "object" ? `; to move it, run ${stop}, ${clone(next.volume)}` : ""}`;
   }
   const path = old.kind === "bind" ? old.source : "";
-  if (next === "sealed") return `${keep("that path")}; if the service only reads it, add :ro`;
+  if (next === "sealed" && !isReadOnly) return `${keep("that path")}; if the service only reads it, add :ro`;
   if (typeof next !== "object") return keep("that path");
   const command =
     next.subpath === ""

@@ -2,11 +2,14 @@
 import { labelOf } from "../../../model/deployment/dns-label.ts";
 import type { ContainerTemplate, DeploymentSpec, Mount } from "../../../model/deployment/spec.ts";
 import { allVolumeMountsOf, mainContainer } from "../../../model/deployment/template.ts";
+import { shortList } from "../../../model/short-list.ts";
 import { isSharedMount } from "../../../model/storage/held-mounts.ts";
 import { isSharedVolume } from "../../../model/storage/volumes.ts";
 import type { Project } from "../files/project.ts";
 import type { Deployed, FleetData, Stored } from "./fleet-data.ts";
 import type { PathMount } from "./project-paths.ts";
+
+const machinesMax = 5;
 
 export interface DeployedMount {
   readonly deployment: string;
@@ -40,14 +43,21 @@ export class DeployedData {
     return this.#fleet.stored(this.#namespace).unreachable;
   }
 
-  containerOf(name: string): ContainerTemplate | undefined {
-    const spec = this.#specs.find((one) => one.name === name);
-    return spec && mainContainer(spec.template);
+  formatUnreachable(): string {
+    return `a machine that does not respond may have that volume (${shortList(this.unreachable, machinesMax)}): start the machine, and apply again`;
+  }
+
+  /** Returns the files that the deployed service has embedded in place of the mount. */
+  filesAt({ name, target }: PathMount): ContainerTemplate["files"] {
+    const { files = [], mounts = [] } = this.#containerOf(name) ?? {};
+    // An embedded folder is a tmpfs.
+    const isFolder = mounts.some((mount) => mount.kind === "tmpfs" && mount.target === target);
+    return files.filter(({ path }) => path === target || (isFolder && path.startsWith(`${target}/`)));
   }
 
   /** Returns the deployed mounts that `mount` would replace. `isSame` finds one with another target or service name. */
   replacedBy(mount: PathMount, isSame: (deployed: Mount) => boolean): readonly DeployedMount[] {
-    const own = this.containerOf(mount.name)?.mounts;
+    const own = this.#containerOf(mount.name)?.mounts;
     const found = own?.find(({ target }) => target === mount.target) ?? own?.find(isSame);
     if (own !== undefined) return found === undefined ? [] : [{ deployment: mount.name, mount: found }];
     return this.#specs
@@ -93,6 +103,11 @@ export class DeployedData {
 
   get #specs(): readonly DeploymentSpec[] {
     return this.deployed.specs.filter(({ holder, template }) => (holder ?? template.oneOff) === undefined);
+  }
+
+  #containerOf(name: string): ContainerTemplate | undefined {
+    const spec = this.#specs.find((one) => one.name === name);
+    return spec && mainContainer(spec.template);
   }
 
   /** A service with `x-muster-copies` has its volumes to itself. */

@@ -1,5 +1,5 @@
 /**
- * Embeds read-only text files from the project directory in the spec, so that a service that mounts them can
+ * Embeds small files from the project directory in the spec, so that a service that mounts them can
  * run on any node.
  */
 import { posix } from "node:path";
@@ -17,23 +17,25 @@ export interface EmbeddedFile {
 /** Maximum total size of a service's embedded files in bytes. Leaves room for the rest of the spec. */
 export const embeddedBytesMax = 128 * 1024;
 
-/**
- * Returns the text file at `source`, or all files under it. Returns undefined if any is binary or missing, or
- * if they are too large.
- */
+export interface EmbeddingLimits {
+  readonly bytesMax?: number;
+  readonly allowsBinary?: boolean;
+}
+
+/** Returns the file at `source`, or all files under it. Returns undefined if any is missing or exceeds the limits. */
 export function embeddedFiles(
   { source, target }: { readonly source: string; readonly target: string },
-  bytesMax: number,
   host: ComposeHost,
+  { bytesMax = embeddedBytesMax, allowsBinary = false }: EmbeddingLimits = {},
 ): readonly EmbeddedFile[] | undefined {
   const stat = host.stat(source);
   const names = stat?.isFile === true ? [""] : (host.filesBelow(source) ?? []);
   const texts: EmbeddedFile[] = [];
   let bytes = 0;
   for (const name of names) {
-    const text = textAt(posix.join(source, name), posix.join(target, name), host);
+    const text = fileAt(posix.join(source, name), posix.join(target, name), host);
     bytes += bytesOf(text);
-    if (text === undefined || bytes > bytesMax) return undefined;
+    if (text === undefined || bytes > bytesMax || ("binary" in text && !allowsBinary)) return undefined;
     texts.push(text);
   }
   return texts.length === 0 ? undefined : texts;
@@ -43,11 +45,14 @@ export function bytesOf(text: EmbeddedFile | undefined): number {
   return Buffer.byteLength(JSON.stringify(text ?? ""));
 }
 
-function textAt(path: string, target: string, host: ComposeHost): EmbeddedFile | undefined {
+function fileAt(path: string, target: string, host: ComposeHost): EmbeddedFile | undefined {
   const stat = host.stat(path);
   const read = host.read(path);
   if (stat === undefined || !read.ok) return undefined;
   const { text, unreadable } = readText(read.value);
-  if (unreadable !== undefined) return undefined;
-  return { path: target, content: text, mode: stat.mode.toString(8).padStart(4, "0") };
+  const content =
+    unreadable === undefined
+      ? { content: text }
+      : { content: Buffer.from(read.value).toString("base64"), binary: "true" };
+  return { path: target, ...content, mode: stat.mode.toString(8).padStart(4, "0") };
 }

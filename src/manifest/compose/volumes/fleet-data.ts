@@ -38,7 +38,7 @@ export interface ProjectFolder {
   readonly isReadOnly: boolean;
 }
 
-/** The replacement for a bind mount of a relative path. A `sealed` file is embedded although it lacks `:ro`. */
+/** The replacement for a bind mount of a relative path. A `sealed` file is embedded as a secret file. */
 export type Replacement = { readonly volume: string; readonly subpath: string } | "sealed";
 
 export interface FolderOptions {

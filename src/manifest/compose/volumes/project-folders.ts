@@ -3,19 +3,19 @@
  * reach the folder, as from a laptop, it is a shared volume that is named after its path.
  */
 import { posix } from "node:path";
-import { labelOf } from "../../../model/deployment/dns-label.ts";
 import { shortList } from "../../../model/short-list.ts";
 import { describe } from "../../validation/check.ts";
 import type { Fault } from "../../yaml/source.ts";
 import { memberOf, textOf, type Tree } from "../files/tree.ts";
 import type { ServiceContext } from "../services/service-context.ts";
 import { isRelative, looksLikeFile } from "./bind-sources.ts";
-import { switchRefusal, type MountData, type SwitchContext } from "./data-switches.ts";
+import { switchRefusal, type MountData } from "./data-switches.ts";
+import type { FolderContext } from "./folder-context.ts";
 import { DeployedData, isFolderVolume } from "./deployed-data.ts";
-import { embeddedBytesMax, embeddedFiles } from "./embedded-files.ts";
+import { embeddedFiles } from "./embedded-files.ts";
 import { emptyFleet, type FolderOptions, type ProjectFolder } from "./fleet-data.ts";
 import { volumeNameOf } from "./mount-lists.ts";
-import { isExternal } from "./docker-names.ts";
+import { checkNamedVolumes } from "./named-volumes.ts";
 import { volumesOf } from "./volume-rules.ts";
 import { pathGroupsOf, pathMountsOf, writesFolder, type PathGroup, type PathMount } from "./project-paths.ts";
 
@@ -29,10 +29,6 @@ export interface ResolvedFolders {
   readonly blocked: ReadonlyMap<string, readonly Fault[]>;
 }
 
-interface Context extends ServiceContext, SwitchContext, FolderOptions {
-  readonly block: (names: readonly string[], at: Tree, message: string) => void;
-}
-
 /** Fills `replacements`. `importCommand` is the command that imports the project's folders. */
 export function resolveFolders(
   service: ServiceContext,
@@ -41,7 +37,7 @@ export function resolveFolders(
   const { project, namespace, report } = service;
   const { fleetData = emptyFleet, foldersAsVolumes = false, manager } = options;
   const blocked = new Map<string, readonly Fault[]>();
-  const context: Context = {
+  const context: FolderContext = {
     ...options,
     ...service,
     data: new DeployedData(foldersAsVolumes ? emptyFleet : fleetData, namespace, project, manager),
@@ -69,21 +65,21 @@ export function resolveFolders(
       () => resolveGroup(group, groups, context) ?? [],
     ),
   );
-  if (!foldersAsVolumes) checkExternalVolumes(context);
+  if (!foldersAsVolumes) checkNamedVolumes(context);
   return { folders, blocked };
 }
 
 function resolveGroup(
   group: PathGroup,
   all: readonly PathGroup[],
-  context: Context,
+  context: FolderContext,
 ): ProjectFolder | undefined {
   const { top, volume, mounts } = group;
   const { composeHost: host, data, foldersAsVolumes, switchesData } = context;
   if (top.isFile && mounts.every((one) => one.isReadOnly && one.isEmbeddable)) return undefined;
   // A checkout may lack an imported folder with a name such as example.org.
   const isFolder =
-    !top.isFile && (host.stat(top.path) !== undefined || !looksLikeFile(top.source) || data.exists(volume));
+    !top.isFile && (host.stat(top.path) !== undefined || !looksLikeFile(top) || data.exists(volume));
   const isWritten = mounts.some(writesFolder);
   const isCandidate = isFolder && (isWritten || !isEmbedded(group, context));
   const collision = isCandidate ? collisionOf(group, all, context) : undefined;
@@ -114,19 +110,19 @@ function resolveGroup(
   return isCandidate ? { path: top.path, volume, isReadOnly: !isWritten } : undefined;
 }
 
-function canBind({ composeHost, data }: Context): boolean {
+function canBind({ composeHost, data }: FolderContext): boolean {
   return composeHost.isOutside !== true && !data.deployed.isEditor;
 }
 
 /** Returns whether a folder that no enabled service writes to is copied into the specs. */
-function isEmbedded({ top, volume, mounts, hasDisabledWriter }: PathGroup, context: Context): boolean {
+function isEmbedded({ top, volume, mounts, hasDisabledWriter }: PathGroup, context: FolderContext): boolean {
   const { data, composeHost: host, report } = context;
   if (!mounts.every(({ isEmbeddable }) => isEmbeddable)) return false;
   const mayHaveOtherFiles = hasDisabledWriter || host.isEmpty(top.path);
   if (context.foldersAsVolumes === true) return !hasDisabledWriter;
   const usesVolume = data.mounts((mount) => isFolderVolume(mount, volume));
   if (mayHaveOtherFiles)
-    return !usesVolume && (mounts.some((one) => hasFiles(one, data)) || !data.exists(volume));
+    return !usesVolume && (mounts.some((one) => data.filesAt(one).length > 0) || !data.exists(volume));
   // A new `:ro` asks for the copy. Otherwise this checkout may just lack the files that were imported.
   const keepsVolume =
     context.switchesData !== true &&
@@ -143,23 +139,17 @@ function isReadOnly(mount: object): boolean {
   return "readOnly" in mount && mount.readOnly === true;
 }
 
-/** Returns whether the service is deployed with embedded files at the mount's target. */
-function hasFiles({ name, target }: PathMount, data: DeployedData, isSecret = false): boolean {
-  return (data.containerOf(name)?.files ?? []).some(
-    ({ path, secret = false }) => secret === isSecret && `${path}/`.startsWith(`${target}/`),
-  );
-}
-
 /** Returns what a path becomes that is not in a volume. */
-function fileData(mount: PathMount, context: Context): MountData {
-  if (!mount.isEmbeddable) return "bind";
-  if (mount.isReadOnly) return "embedded";
-  const staysSealed = context.switchesData !== true && hasFiles(mount, context.data, true);
+function fileData(mount: PathMount, context: FolderContext): MountData {
+  if (mount.isEmbeddable && mount.isReadOnly) return "embedded";
+  if (!mount.isSealable) return "bind";
+  const staysSealed =
+    context.switchesData !== true && context.data.filesAt(mount).some(({ secret }) => secret);
   return !canBind(context) || staysSealed ? "sealed" : "bind";
 }
 
 /** Decides on a node, where the folder could also be a bind mount. */
-function prefersVolume(group: PathGroup, all: readonly PathGroup[], context: Context): boolean {
+function prefersVolume(group: PathGroup, all: readonly PathGroup[], context: FolderContext): boolean {
   if (context.foldersAsVolumes === true) return true;
   // An empty folder follows the others, so that the whole project can still be applied from a laptop.
   const followsOthers = (): boolean =>
@@ -169,7 +159,7 @@ function prefersVolume(group: PathGroup, all: readonly PathGroup[], context: Con
 }
 
 /** Returns undefined if neither the fleet nor the file asks for a volume or for a bind mount. */
-function hasVolume(group: PathGroup, all: readonly PathGroup[], context: Context): boolean | undefined {
+function hasVolume(group: PathGroup, all: readonly PathGroup[], context: FolderContext): boolean | undefined {
   const { data, project } = context;
   const { volume } = group;
   if (context.switchesData !== true && isBound(group, data)) return false;
@@ -186,14 +176,18 @@ function isBound({ mounts }: PathGroup, data: DeployedData): boolean {
 }
 
 /** Returns the top-level volume of that name. */
-function entryOf(volume: string, { tree }: Context["project"]): Tree | undefined {
+function entryOf(volume: string, { tree }: FolderContext["project"]): Tree | undefined {
   const section = memberOf(tree, "volumes");
   const entries = section?.kind === "map" ? [...section.entries] : [];
   return entries.find(([key]) => volumeNameOf(key) === volume)?.[1].value;
 }
 
 /** Returns the error if another folder or a named volume of the project needs the same name. */
-function collisionOf(group: PathGroup, all: readonly PathGroup[], { project }: Context): string | undefined {
+function collisionOf(
+  group: PathGroup,
+  all: readonly PathGroup[],
+  { project }: FolderContext,
+): string | undefined {
   const { top, volume } = group;
   const other = all.find(
     (one) =>
@@ -208,14 +202,14 @@ function collisionOf(group: PathGroup, all: readonly PathGroup[], { project }: C
   const hasOptions = memberOf(entryOf(volume, project), "driver_opts") !== undefined;
   if (other === undefined && named === undefined && !hasOptions) return undefined;
   const rival = other === undefined ? `the volume ${named?.[0] ?? volume}` : describe(other.top.source);
-  return `${describe(top.source)} and ${rival} both map to the volume name ${volume}: rename one of them`;
+  return `${describe(top.source)} and ${rival} both map to the volume name ${volume}: rename ${other === undefined ? "the folder" : "one of them"}`;
 }
 
 /** Returns the reason why a folder's volume cannot be mounted yet, or else adds a remark. */
 function checkVolume(
   { top, volume, mounts }: PathGroup,
   all: readonly PathGroup[],
-  context: Context,
+  context: FolderContext,
 ): string | undefined {
   const { data, report, namespace, importCommand, composeHost: host } = context;
   const folder = describe(top.source);
@@ -234,17 +228,17 @@ function checkVolume(
   // The fleet records where a shared volume is, so the service waits for a machine that is off.
   if (isEmpty && data.unreachable.length > 0) return remark("");
   if (isEmpty) return remark(`, which starts empty${leftOverHint(all, context)}`);
-  if (data.unreachable.length > 0) return `${folder} is the volume ${volume}, and ${formatUnreachable(data)}`;
+  if (data.unreachable.length > 0)
+    return `${folder} is the volume ${volume}, and ${data.formatUnreachable()}`;
   const where = context.manager === undefined ? "" : " in a folder that has the files";
-  const canEmbed =
-    mounts.some(writesFolder) && embeddedFiles({ source: top.path, target: "/" }, embeddedBytesMax, host);
+  const canEmbed = mounts.some(writesFolder) && embeddedFiles({ source: top.path, target: "/" }, host);
   const orEmbed = canEmbed ? "; if no service writes to it, add :ro instead" : "";
   const state = isRequired ? "must exist" : "is not empty";
   return `${folder} ${state}, and the fleet does not have it yet: to copy it into the volume ${volume}, run ${importCommand}${where}${orEmbed}`;
 }
 
 /** A deleted service leaves no spec. If it wrote to the folder after the import, the volume is out of date. */
-function hasNewerFiles(path: string, volume: string, context: Context): boolean {
+function hasNewerFiles(path: string, volume: string, context: FolderContext): boolean {
   const { data, composeHost: host } = context;
   if (!canBind(context) || context.switchesData === true || data.usersOf(volume).length > 0) return false;
   const times = data.storedVolumes().flatMap((one) => (one.volume === volume ? one.usedAtMs : []));
@@ -254,7 +248,7 @@ function hasNewerFiles(path: string, volume: string, context: Context): boolean 
 }
 
 /** A deleted service leaves no spec, so a renamed folder shows only in a volume that nothing mounts. */
-function leftOverHint(all: readonly PathGroup[], { data, project }: Context): string {
+function leftOverHint(all: readonly PathGroup[], { data, project }: FolderContext): string {
   const isDeclared = (volume: string): boolean =>
     all.some((group) => group.volume === volume) || entryOf(volume, project) !== undefined;
   const unused = [...new Set(data.storedVolumes().map(({ volume }) => volume))].filter(
@@ -263,15 +257,11 @@ function leftOverHint(all: readonly PathGroup[], { data, project }: Context): st
   return unused.length === 0 ? "" : `; no deployment mounts the data in ${shortList(unused, namesMax)}`;
 }
 
-function formatUnreachable({ unreachable }: DeployedData): string {
-  return `a machine that does not respond may have that volume (${shortList(unreachable, namesMax)}): start the machine, and apply again`;
-}
-
 /** Returns the reason why a folder cannot be bind-mounted, or else notes that its volume is not used. */
 function checkBindMount(
   group: PathGroup,
   collision: string | undefined,
-  context: Context,
+  context: FolderContext,
 ): string | undefined {
   const { top, volume } = group;
   const { data, report, composeHost: host } = context;
@@ -283,7 +273,7 @@ function checkBindMount(
       `${folder} stays a bind mount, although the volume ${volume} exists; to use the volume, stop the service, run ${context.importCommand} unless the volume is up to date, and ${context.confirmation([])}`,
     );
   else if (data.unreachable.length > 0 && !isBound(group, data) && context.switchesData !== true) {
-    const message = `${folder} may have become the volume ${volume}, and ${formatUnreachable(data)}`;
+    const message = `${folder} may have become the volume ${volume}, and ${data.formatUnreachable()}`;
     if (host.isEmpty(top.path))
       return `${message}; to start on the empty folder, ${context.confirmation([])}`;
     report.note(
@@ -292,18 +282,4 @@ function checkBindMount(
     );
   }
   return undefined;
-}
-
-/** Docker does not create an external volume, so the file relies on its data. */
-function checkExternalVolumes({ project, data, block, importCommand }: Context): void {
-  for (const [service, { value }] of project.services)
-    for (const [key, from] of volumesOf(value)) {
-      const volume = volumeNameOf(key);
-      if (!isExternal(memberOf(memberOf(project.tree, "volumes"), key)) || data.exists(volume)) continue;
-      const reason =
-        data.unreachable.length > 0
-          ? formatUnreachable(data)
-          : `the fleet has no volume ${volume}: run ${importCommand} on the Docker host to copy it, or remove external to start empty`;
-      block([labelOf(service)], from, `${key} is external, and ${reason}`);
-    }
 }

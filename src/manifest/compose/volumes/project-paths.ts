@@ -10,7 +10,8 @@ import type { ServiceContext } from "../services/service-context.ts";
 import { absolutePath, isDockerSocket, isRelative } from "./bind-sources.ts";
 import { bytesOf, embeddedBytesMax } from "./embedded-files.ts";
 import { withFile } from "./inline-files.ts";
-import { filesToEmbed, mountPartsOf, volumeNameOf, type MountParts } from "./mount-lists.ts";
+import { filesToEmbed, volumeNameOf } from "./mount-lists.ts";
+import { mountPartsOf, type MountParts } from "./mount-parts.ts";
 
 export interface PathMount extends MountParts {
   /** The name in the file. */
@@ -29,6 +30,8 @@ export interface PathMount extends MountParts {
   readonly isFile: boolean;
   /** True if the source is text that fits into the spec. */
   readonly isEmbeddable: boolean;
+  /** True if the source is one file that fits into the spec, and that the service probably only reads. */
+  readonly isSealable: boolean;
 }
 
 /** A mounted path, with the mounts of that path and of the paths below it. */
@@ -64,6 +67,9 @@ export function writesFolder({ isReadOnly, isFile }: PathMount): boolean {
   return !isReadOnly && !isFile;
 }
 
+/** Images, fonts and key stores. Any other binary file without `:ro` may be a database. */
+const assetExtension = /\.(ico|png|jpe?g|gif|webp|woff2?|ttf|der|cer|p12|pfx|jks|keytab|gpg)$/i;
+
 /** Returns the bind mounts whose path depends on where the file is read, or by whom. */
 export function pathMountsOf(context: ServiceContext): readonly PathMount[] {
   const { project, composeHost: host } = context;
@@ -85,10 +91,14 @@ export function pathMountsOf(context: ServiceContext): readonly PathMount[] {
       const seen = parts.brought === undefined ? host : withFile(host, path, parts.brought);
       const isFile = seen.stat(path)?.isFile === true;
       const mayEmbed = isEnabled && (parts.isReadOnly || isFile);
-      const texts = mayEmbed ? filesToEmbed(parts, from, bytesLeft, context) : undefined;
+      const texts = mayEmbed ? filesToEmbed(parts, from, { bytesMax: bytesLeft }, context) : undefined;
       for (const text of parts.isReadOnly ? (texts ?? []) : []) bytesLeft -= bytesOf(text);
       // A service that gets an empty file without `:ro` is meant to fill it.
       const isEmbeddable = texts !== undefined && (parts.isReadOnly || texts[0]?.content !== "");
+      const isAsset = isFile && texts === undefined && (parts.isReadOnly || assetExtension.test(path));
+      const isSealable =
+        (isFile && isEmbeddable) ||
+        (isAsset && filesToEmbed(parts, from, { allowsBinary: true }, context) !== undefined);
       const name = labelOf(service);
       mounts.push({
         ...parts,
@@ -102,6 +112,7 @@ export function pathMountsOf(context: ServiceContext): readonly PathMount[] {
         otherSources,
         isFile,
         isEmbeddable,
+        isSealable,
       });
     }
   }
