@@ -32,6 +32,7 @@ import { warnOfUnnamedData } from "./unnamed-data-warning.ts";
 import { discardOption } from "../terminal/discard-option.ts";
 import type { DiscardOption } from "../../model/storage/volume-move.ts";
 import { showReleases, undoApplication } from "./releases/application.ts";
+import { switchedDataNotes } from "./releases/switched-data.ts";
 import { rolloutTarget } from "./releases/target.ts";
 import { ok } from "../../model/outcome.ts";
 import { usageFailure } from "../terminal/failure.ts";
@@ -182,13 +183,19 @@ async function changeRollout(
       select: (view) => removedByRollback(view, change.to),
     });
   const noteGitops = await prepareGitopsNotes(context, flags, client, change.kind === "undo" ? [key] : []);
+  const inspect = (): Promise<DeploymentView | undefined> => client.inspect(key).catch(() => undefined);
+  const before = change.kind === "undo" ? await inspect() : undefined;
   const response = await client.steer(key, change);
   await noteGitops([{ key, response }]);
   const write = (response: WriteResponse): Promise<void> =>
     showWrites(context, client, [{ kind: "deployment", key, response }], flags);
   if (change.kind !== "undo" || !response.changed) return write(response);
-  const inspect = (): Promise<DeploymentView | undefined> => client.inspect(key).catch(() => undefined);
-  const notes = [...response.notes, ...returnedValueNotes(await inspect())];
+  const after = await inspect();
+  const notes = [
+    ...response.notes,
+    ...returnedValueNotes(after),
+    ...switchedDataNotes(before?.spec, after?.spec),
+  ];
   await write({ ...response, notes }).catch(async (error: unknown) => {
     const isOvertaken = error instanceof CommandFailure && error.problem.code === "conflict";
     const view = isOvertaken ? await inspect() : undefined;

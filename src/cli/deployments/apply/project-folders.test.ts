@@ -103,6 +103,18 @@ test.each([
   expect(await deployed()).toBe("/first/data");
 });
 
+test.each(["shop/web", "--application shop -n shop"])(
+  "rollout undo %s warns that the service returns to its earlier data",
+  async (target) => {
+    const file = put("node/compose.yaml", `name: shop\n${web("./data:/data")}`);
+    expect((await node.muster(`apply -f ${file} --wait`)).code).toBe(0);
+    await createVolume("data");
+    expect((await node.muster(`apply -f ${file} --switch-data --wait`)).code).toBe(0);
+    const { errors } = await node.muster(`rollout undo ${target}`);
+    expect(errors).toContain("shop/web no longer sees the data in the volume data");
+  },
+);
+
 test("checkouts may share a folder through a symlink, or bring their own read-only files", async () => {
   const file = web("./data:/data", "./public:/www:ro");
   for (const checkout of ["first", "second"]) put(`${checkout}/public/logo`, new Uint8Array([0, 255, 0]));
