@@ -29,7 +29,7 @@ interface Source {
   readonly bytes: number;
   /** The only node that the caller accepts. */
   readonly wanted?: NodeId | undefined;
-  /** The node that has the snapshot. */
+  /** The node that has the snapshot, or receives the archive. */
   readonly preferred?: NodeId;
   /** The snapshot becomes the data, so its node needs no space for a copy. */
   readonly isConsumed?: boolean;

@@ -128,7 +128,10 @@ export class SnapshotRequests implements SnapshotsApi {
     const data = await findData(this.#ports, request.of, { ...request, isImport: true });
     mappingOf(request, data);
     if (request.archive !== undefined) checkTarget(this.#ports.view, data, request.archive);
-    const node = data.node ?? (await chooseNode(this.#ports, data, { bytes: request.bytes, wanted }));
+    // The upload then needs no second hop, and volumes that are imported one by one can have a common user.
+    const preferred = request.archive && this.#ports.peers.self;
+    const source = { bytes: request.bytes, wanted, ...omitUndefined({ preferred }) };
+    const node = data.node ?? (await chooseNode(this.#ports, data, source));
     if ((request.inPlace ?? request.perReplica) !== undefined)
       this.#refuseEarlierRelease(node, liveFilesSince);
     if (request.archive !== undefined) this.#refuseEarlierRelease(node, volumeArchivesSince);

@@ -83,7 +83,9 @@ test("a folder that is imported before the first apply becomes the service's vol
 
 test("a deployment's own volume can be imported before the first apply", async () => {
   const { run, apply, rowsOf } = commandsIn("own");
-  expect(await run("volume import own/db/data -", tarOf("old"))).toContain("must mount its own volume data");
+  expect(await run("volume import own/db/data -", tarOf("old"))).toMatch(
+    /data on n1: [^]*must mount its own volume data/,
+  );
   await apply("{name: db, image: web, mounts: [data:/data]}");
   expect(await rowsOf("db")).toBe("old");
 });
