@@ -227,7 +227,7 @@ function deploymentsOf(context: ServiceContext): {
     if (spec.ok) specs.set(service, { ...spec.value, application: labelOf(project.name) });
     else draft.reportErrors(spec.error, report);
   }
-  noteSecretVariables(project.secretVariables, namespace, [...specs.values()], report);
+  noteSecretVariables(project.secretVariables, [...specs.values()], context);
   checkOrder(specs, needs, report);
   checkPublished(specs, project, report);
   const complete = withDerivedUpdates(specs, context);

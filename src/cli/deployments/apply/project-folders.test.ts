@@ -274,6 +274,27 @@ test("two projects in one namespace do not share a folder's volume", async () =>
   expect((await read("blog", file, blog)).composed?.missing).toHaveLength(1);
 });
 
+test("the notes about .env and a sealed file are not repeated by an apply that changes nothing", async () => {
+  const editor = userAt(node, { name: "ann", role: "editor", namespaces: ["shop"] });
+  try {
+    const service = web("./.env:/.env").replace("image", "environment: [PW], image");
+    const file = put("node/compose.yaml", `name: shop\nx-muster-secrets: [PW]\n${service}`);
+    const env = put("node/.env", "PW=marker-4711");
+    expect(await editor.muster(`apply -f ${file}`)).toMatchObject({
+      code: 1,
+      errors: expect.stringContaining("--env-file"),
+    });
+    await editor.muster(`secret set -n shop --env-file ${env}`);
+    expect((await editor.muster(`apply -f ${file} --wait`)).errors).toContain("as a secret file");
+    expect(await editor.muster(`apply -f ${file}`)).toMatchObject({
+      code: 0,
+      errors: expect.not.stringContaining("compose.yaml"),
+    });
+  } finally {
+    await editor.close();
+  }
+});
+
 test("an editor on a node gets a volume, and the commands that apply nothing accept a blocked service", async () => {
   const editor = userAt(node, { name: "ann", role: "editor", namespaces: ["shop"] });
   try {

@@ -100,12 +100,17 @@ export function hasSecretValue(content: string, listed: ListedVariables, { local
   );
 }
 
+interface NoteContext {
+  readonly namespace: string;
+  readonly report: Report;
+  readonly isDeployed: (spec: DeploymentSpec) => boolean;
+}
+
 /** Warns about unused variables, and about local values, which Compose would use. No message has a value. */
 export function noteSecretVariables(
   listed: ListedVariables,
-  namespace: string,
   specs: readonly DeploymentSpec[],
-  report: Report,
+  { namespace, report, isDeployed }: NoteContext,
 ): void {
   const local = report.localSecrets.filter(({ value }) => value !== "");
   for (const [source, values] of Map.groupBy(local, (one) => one.source)) {
@@ -114,7 +119,8 @@ export function noteSecretVariables(
     if (at === undefined) continue;
     const message = `the services get ${variables.join(", ")} from the secrets of ${namespace}, not from ${source}; to store the values of a file, run muster secret set -n ${namespace} --env-file FILE`;
     // A file keeps its values for Docker, whereas a variable of the shell is meant for this command.
-    if (source === shellSource) report.noteEach(at, message);
+    // Before the first apply, the note must precede the error about a missing secret.
+    if (source === shellSource || !specs.some(isDeployed)) report.noteEach(at, message);
     else report.remark(at, message, /^env/);
   }
   const used = new Set(specs.flatMap(({ template }) => configNamesOf(template)));

@@ -44,7 +44,8 @@ export function mountsOf(
       report.remark(
         from.at,
         `${describe(parts.source)} is embedded in the spec as a secret file, which the service cannot change; add :ro if it is not secret`,
-        /^files/,
+        // The stored content is encrypted, and therefore always differs.
+        /^files.*\.secret$/,
       );
     let isFile = false;
     for (const text of texts ?? []) {
