@@ -52,8 +52,6 @@ test.each(views)("removed previews are freed, and their quota stays (%j)", async
     const to = { world: fleet.world, agent: agentOf(node) };
     for (const words of ["secret set key -", "delete --all --volumes --yes"])
       expect(await musterIn(to, `${words} -n pr-${at}`, "a")).toMatchObject({ code: 0 });
-    // With partial views, the fleet limits its queries per second.
-    await fleet.world.run(2_000);
   }
   await fleet.free();
   expect(fleet.existing()).toEqual([""]);

@@ -8,20 +8,35 @@ import { idempotencyOf, withFailover } from "../connection/failover.ts";
 import { Interrupted } from "../failures.ts";
 import { throwTruncated } from "./responses.ts";
 import { send, type CallOptions } from "./send.ts";
-import type { Connector } from "../connection/connector.ts";
+import type { AgentConnection, Connector } from "../connection/connector.ts";
+import { isQueryLimit } from "../../model/fleet/listing.ts";
+import { sleep } from "../sleep.ts";
 
-export function bufferedRequest<const R extends Route>(
+const queryAttemptsMax = 10;
+const queryPauseMs = 500;
+
+/** Repeats a read that the limit of fleet-wide queries has refused. */
+export async function bufferedRequest<const R extends Route>(
   connector: Connector,
   route: R,
   sent: RequestOf<R>,
   options: CallOptions,
 ): Promise<{ readonly headers: Headers; readonly bytes: Uint8Array }> {
-  return withFailover(connector, idempotencyOf(route, options.headers), async (connection) => {
+  const idempotency = idempotencyOf(route, options.headers);
+  const request = async (connection: AgentConnection) => {
     const response = await send({ connection, connector }, route, sent, options);
     const bytes = await response.bytes().catch((error: unknown) => {
       if (options.signal?.aborted !== true) throwTruncated(error);
       throw new Interrupted("interrupted before the agent responded", { cause: error });
     });
     return { headers: response.headers, bytes };
-  });
+  };
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await withFailover(connector, idempotency, request);
+    } catch (error) {
+      if (idempotency !== "read" || !isQueryLimit(error) || attempt === queryAttemptsMax) throw error;
+    }
+    await sleep(queryPauseMs, options.signal);
+  }
 }

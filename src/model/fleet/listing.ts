@@ -22,6 +22,17 @@ export interface Page {
   readonly coverage?: number;
 }
 
+/** The advice of the refusal at the limit of fleet-wide queries, which a client follows by itself. */
+export const queryLimitAdvice = "try again in a second";
+
+export function isQueryLimit(error: unknown): boolean {
+  return (
+    error instanceof ProblemError &&
+    error.problem.code === "too-many-requests" &&
+    error.problem.next === queryLimitAdvice
+  );
+}
+
 export function formatUnreached(coverage: number): string {
   return `about ${Math.ceil(100 - 100 * coverage)} % of the fleet`;
 }

@@ -6,6 +6,7 @@ import { sleep } from "../../../client/sleep.ts";
 import type { SnapshotsClient } from "../../../client/snapshots-client.ts";
 import { waitForOperation } from "../../../client/waiting/snapshot-operation.ts";
 import { poll } from "../../../client/waiting/wait.ts";
+import { isQueryLimit } from "../../../model/fleet/listing.ts";
 import { hasCode } from "../../../model/problems/problem.ts";
 import {
   formatData,
@@ -105,7 +106,7 @@ export async function whenIdle<T>(
       const { operations } = await client.snapshots.list({ namespace });
       const state = JSON.stringify(operations);
       if (state !== seen) [seen, progressedAt, idleListings] = [state, performance.now(), 0];
-      if (operations.every(isFinished)) idleListings++;
+      if (operations.every(isFinished) && !isQueryLimit(error)) idleListings++;
       if (idleListings === idleListingsMax || performance.now() - progressedAt > timeoutMs) throw error;
     }
     await sleep(busyPauseMs, signal);

@@ -5,6 +5,7 @@ import { queriesPerSecondMax } from "../../../core/routing/queries.ts";
 import { emptyResult, mergeResults, resultBytesMax } from "../../../core/routing/results.ts";
 import { fleetSizeOf } from "../../../core/routing/table.ts";
 import { censusOf, type Census } from "../../../model/fleet/census.ts";
+import { queryLimitAdvice } from "../../../model/fleet/listing.ts";
 import { matchesFilter } from "../../../model/fleet/member-filter.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import { idAt, positionOf, ringSize, wholeRing, type IdRange } from "../../../model/fleet/ring.ts";
@@ -137,7 +138,7 @@ export class PartialDiscovery implements Discovery {
     const { result } = await this.routing.request({ kind: "query", ...order });
     if (result !== undefined) return result;
     const message = `the fleet is at its limit of ${queriesPerSecondMax} fleet-wide queries a second`;
-    throw new ProblemError({ code: "too-many-requests", message, next: "try again in a second" });
+    throw new ProblemError({ code: "too-many-requests", message, next: queryLimitAdvice });
   }
 
   #rowsOf(result: QueryResult, range: IdRange): Rows<v.InferOutput<typeof queryRowSchema>> {
