@@ -1,4 +1,5 @@
 /** The `VolumeMounter` that makes a replica wait while the recorded data of a plain volume is missing. */
+import { machineAccessOf } from "../../model/permissions/machine-access.ts";
 import { formatMissingData } from "../../format/missing-data.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -42,7 +43,10 @@ export class MissingData implements VolumeMounter {
 
   async mount(terms: PromiseTerms): Promise<void> {
     for (const mount of plainMountsOf(terms)) {
-      await this.#ports.identities.declare(placeOfVolume(terms, mount), { isCache: mount.cache === true });
+      await this.#ports.identities.declare(placeOfVolume(terms, mount), {
+        isCache: mount.cache === true,
+        isOperatorOnly: machineAccessOf(terms.template).length > 0,
+      });
       await this.directory(terms, mount);
     }
   }

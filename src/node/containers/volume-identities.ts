@@ -41,7 +41,7 @@ const entrySchema = v.object({
   /** The identity of the data that a restore may put in place. */
   next: v.exactOptional(v.string()),
   isCache: v.exactOptional(v.literal(true)),
-  /** The data comes from a snapshot that editors may read, and no replica has mounted it since. */
+  /** The data comes from a snapshot that editors may read, and no operator-only replica has mounted it since. */
   isForEditors: v.exactOptional(v.literal(true)),
 });
 type Entry = v.InferOutput<typeof entrySchema>;
@@ -173,9 +173,12 @@ export class VolumeIdentities {
   }
 
   /** Called before a mount. A directory does not show whether it is a cache, which may go missing. */
-  async declare({ owner, volume }: OwnedVolume, { isCache }: { readonly isCache: boolean }): Promise<void> {
+  async declare(
+    { owner, volume }: OwnedVolume,
+    { isCache, isOperatorOnly }: { readonly isCache: boolean; readonly isOperatorOnly?: boolean },
+  ): Promise<void> {
     const key = volumeKey({ owner, volume });
-    await this.markForEditors(this.resolve({ owner, volume }), false);
+    if (isOperatorOnly === true) await this.markForEditors(this.resolve({ owner, volume }), false);
     return this.#locks.run(key, async () => {
       if (isCache !== (this.#entries.get(key)?.isCache ?? false))
         await this.#save(key, isCache ? { owner, volume, isCache } : undefined);

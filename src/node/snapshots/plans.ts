@@ -244,7 +244,7 @@ export class Plans {
             },
             work,
           );
-        await this.#markForEditors(data, snapshot.isOperatorOnly !== true && !isDeclared(data));
+        await this.#markForEditors(data, snapshot.isOperatorOnly !== true);
         if (consume && !isLocal) await requests.remove(request.snapshot, requester).catch(ignoreRefusal);
         return name !== undefined;
       },
@@ -302,7 +302,7 @@ export class Plans {
         message: "an import with archive has one volume, and neither inPlace nor identities",
       });
     const data = await findData(this.#ports, of, { of, volumes });
-    this.#authorize(data, request);
+    const { isOperatorOnly } = this.#authorize(data, request);
     if (data.node !== undefined) await steps.checkReplace(data, bytes);
     const record: Omit<SnapshotRecord, "id"> = {
       of,
@@ -313,7 +313,7 @@ export class Plans {
       ...byField(by),
       // Like a clone, the files continue no earlier data.
       identities: Object.fromEntries(volumes.map((one) => [one, newIdentity(entropy, { isAdopted: false })])),
-      ...(isConfined !== true && { isOperatorOnly: true }),
+      ...(isOperatorOnly && { isOperatorOnly }),
     };
     const isKept = request.archive?.dryRun !== true;
     return {
@@ -361,12 +361,17 @@ export class Plans {
     return { ...(isOperatorOnly && { isOperatorOnly }) };
   }
 
-  /** A deployment that was declared during the restore may have mounted the data already. */
+  /** An operator-only deployment that was declared during the restore may have mounted the data already. */
   async #markForEditors(data: Data, isForEditors: boolean): Promise<void> {
     const { identities, activePromises } = this.#ports;
-    const mounted = () => activePromises().flatMap((terms) => placesOf(terms).map(({ key }) => key));
+    const isRestricted = (key: string): boolean =>
+      data.users.some((view) => viewProblem(view) !== undefined) ||
+      activePromises().some(
+        (terms) =>
+          machineAccessOf(terms.template).length > 0 && placesOf(terms).some((one) => one.key === key),
+      );
     for (const place of data.volumes.values())
-      await identities.markForEditors(place, isForEditors && !mounted().includes(place.key));
+      await identities.markForEditors(place, isForEditors && !isRestricted(place.key));
   }
 
   /** Checks the caller's access to the data, and describes a snapshot of it. */
