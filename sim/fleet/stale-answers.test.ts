@@ -94,6 +94,7 @@ const reads = [
   ...["placement", "network", "network/copy-links", "names?name=web&namespace=default", "images/loaded"],
   ...[
     "volumes/all",
+    "volumes/locations?namespace=default&name=web",
     "volumes/moves",
     "volumes/snapshots",
     "stores",

@@ -62,7 +62,7 @@ import type {
 import type { ImageEvent } from "./images.ts";
 import type { TraceRequest } from "./network.ts";
 import type { StoreReadOptions } from "./stores.ts";
-import type { KeepCopyRequest, KeptCopyView, VerifyResponse, VolumeKey } from "./volumes.ts";
+import type { KeepCopyRequest, KeptCopyView, VerifyResponse, VolumeKey, VolumeNodes } from "./volumes.ts";
 import type { WriteResponse } from "./writes.ts";
 import type { Document, DocumentView, DocumentWritten } from "../model/storage/document.ts";
 import type { VersionDocument } from "../model/deployment/template-document.ts";
@@ -199,6 +199,7 @@ interface ImageRoutes {
 interface VolumeRoutes {
   "GET /v1/volumes": Bare<readonly VolumeView[]>;
   "GET /v1/volumes/all": WithQuery<NodeSelection, VolumesView>;
+  "GET /v1/volumes/locations": WithQuery<VolumeKey & { volume?: string }, VolumeNodes>;
   "DELETE /v1/volumes": WithQuery<VolumeKey & { volume: string; node?: string; force?: boolean }, Empty>;
   "DELETE /v1/volumes/replicated": WithQuery<{ namespace: string; volume: string }, Empty>;
   "DELETE /v1/volumes/old": WithQuery<VolumeKey & { volume: string; node?: string }, Empty>;

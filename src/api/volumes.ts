@@ -1,6 +1,7 @@
 /** The API for volumes, and for moving them between nodes. */
 import type { NodeId } from "../model/ids.ts";
 import type { MoveRequest, MovesView, MoveView } from "../model/storage/volume-move.ts";
+import type { DataRef } from "../model/storage/snapshot.ts";
 import type { Outcome } from "../model/outcome.ts";
 import type { Problem } from "../model/problems/problem.ts";
 import type { Confinement } from "../model/permissions/confinement.ts";
@@ -14,6 +15,8 @@ export interface VolumesApi {
   list(): Promise<readonly VolumeView[]>;
   /** Lists the volumes of every node that responds. */
   listAll(selection?: NodeSelection): Promise<VolumesView>;
+  /** Returns the nodes that the directory records for a deployment's volumes or a shared volume, also dead nodes. */
+  locate(data: Omit<DataRef, "replica">): Promise<VolumeNodes>;
   /**
    * Deletes a volume on `node`, by default this one. Fails with `conflict` if a replica uses it or may mount it again.
    * `force` drops the record of a CSI volume whose creation keeps failing.
@@ -26,6 +29,10 @@ export interface VolumesApi {
   removeOld(key: VolumeKey, volume: string, node?: NodeId): Promise<void>;
   /** Deletes a shared replicated volume with its copies on all nodes. Fails with `conflict` if it has a user. */
   removeReplicated(namespace: string, volume: string, options: WriteOptions): Promise<void>;
+}
+
+export interface VolumeNodes {
+  readonly nodes: readonly { readonly node: NodeId; readonly nodeName: string }[];
 }
 
 /** Identifies the volumes of a deployment or, without `name`, the shared volumes of a namespace. */

@@ -1,6 +1,7 @@
 /** Reading of the listings that an agent returns in pages. */
 import { requireComplete, type NodeSelection, type Page } from "../model/fleet/listing.ts";
 import { ProblemError } from "../model/problems/problem.ts";
+import type { DataRef } from "../model/storage/snapshot.ts";
 import type { NodesPage, NodesQuery } from "../api/fleet.ts";
 import type { Route } from "../api/routes.ts";
 import type { RequestOf, ResponseOf } from "./http/calls.ts";
@@ -29,6 +30,7 @@ export function listingsOf(
       readPages(selection, (page) => json("GET /v1/usage", { query: { scope, ...page } })),
     allVolumes: (selection: NodeSelection = {}) =>
       readPages(selection, (query) => json("GET /v1/volumes/all", { query })),
+    locateVolumes: ({ replica: _replica, ...query }: DataRef) => json("GET /v1/volumes/locations", { query }),
   };
 }
 

@@ -72,6 +72,7 @@ export class MusterClient {
   readonly placement = this.#listings.placement;
   readonly usage = this.#listings.usage;
   readonly allVolumes = this.#listings.allVolumes;
+  readonly locateVolumes = this.#listings.locateVolumes;
   /** Called for each response that may be stale. */
   onStale: CallOptions["onStale"];
   readonly #connector: Connector;

@@ -81,8 +81,10 @@ describe.skipIf(!canRun("volume restores", [...missingTools(), "restic", rclone]
     expect(await fleet.text("n1", ...staged, "cat", "/data/table")).toBe("first\n");
     await muster("delete --all --volumes --yes -n restored");
     const restic = ["restic", "--no-cache", "--no-lock", "--repo", repository, "--password-file", password];
-    const { code, errors } = await fleet.on("n1", "delete", "--all", "--volumes", "--yes", "-n", "restore");
-    expect([code, errors]).toEqual([0, expect.stringMatching(/off-site backups remain.*repository=rest:/)]);
+    const deletion = ["delete", "--all", "--volumes", "-n", "restore"];
+    const errors = expect.stringMatching(/warning: the off-site backups remain.*password.*repository=rest:/);
+    expect(await fleet.on("n1", ...deletion)).toMatchObject({ code: 2, errors });
+    expect(await fleet.on("n1", ...deletion, "--yes")).toMatchObject({ code: 0, errors });
     expect(await mustRun([...restic, "dump", id, "/data/data/table"])).toBe("first\n");
   });
 });

@@ -15,8 +15,7 @@ import { colocationNotes } from "./notes/colocation.ts";
 import { specsForFleet } from "./legacy-jobs.ts";
 import { withImagePort } from "./image-ports.ts";
 import { findOrphans } from "./orphans.ts";
-import { hasKeptVolumes } from "../../model/storage/volumes.ts";
-import { refuseUnfinishedDeletions } from "../volumes/unfinished.ts";
+import { dataOf, refuseUnfinishedDeletions } from "../volumes/unfinished.ts";
 import { refuseOutdatedDependencies } from "./outdated-jobs.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import { changesTemplate, tagsOfSpecs, type MovedTags } from "./moved-tags.ts";
@@ -98,7 +97,7 @@ export async function survey(
   const tagsOf = await tagsOfSpecs(client, specs, views, options);
   await refuseUnfinishedDeletions(
     client,
-    specs.filter((spec) => !views.has(deploymentName(spec)) && hasKeptVolumes(spec)),
+    specs.filter((spec) => !views.has(deploymentName(spec))).flatMap(dataOf),
   );
   await refuseOutdatedDependencies(client, specs, async (spec) => {
     const view = views.get(deploymentName(spec));

@@ -1,10 +1,24 @@
 /** The documents that mark a namespace whose data is incomplete, because a clone or a deletion has not finished. */
+import * as v from "valibot";
 import type { MusterClient } from "../../client/muster-client.ts";
+import { joined } from "../../format/counting.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { shortId } from "../../model/ids.ts";
 import { hasCode, ProblemError } from "../../model/problems/problem.ts";
+import { formatData, type DataRef } from "../../model/storage/snapshot.ts";
+import { keptVolumesOf } from "../../model/storage/volumes.ts";
 
 /** The content is the source's namespace. */
 export const unfinishedCloneName = "muster-unfinished-clone";
 export const unfinishedDeletionName = "muster-unfinished-deletion";
+
+const deletionSchema = v.object({
+  /** The data that the namespace is known to have had. */
+  data: v.array(v.union([v.object({ name: v.string() }), v.object({ volume: v.string() })])),
+  /** The short IDs of the machines that were left with nothing. Absent until all that responded are in that state. */
+  cleared: v.exactOptional(v.array(v.string())),
+});
+export type UnfinishedDeletion = v.InferOutput<typeof deletionSchema>;
 
 /** Returns the marker's content. A viewer reads no documents, and a minority of the machines cannot rule one out. */
 export async function readMarker(
@@ -18,16 +32,52 @@ export async function readMarker(
   return document?.content;
 }
 
-/** Throws ProblemError if new data in one of these namespaces could be mixed with data that was to be deleted. */
+export async function readDeletion(
+  client: MusterClient,
+  namespace: string,
+): Promise<UnfinishedDeletion | undefined> {
+  const content = await readMarker(client, namespace, unfinishedDeletionName);
+  if (content === undefined) return undefined;
+  const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), deletionSchema), content);
+  return parsed.success ? parsed.output : { data: [] };
+}
+
+/** Returns the names under which the directory records the volumes of the deployment. */
+export function dataOf(spec: DeploymentSpec): readonly DataRef[] {
+  const { namespace, name } = spec;
+  return keptVolumesOf(spec).flatMap((use) => [
+    { namespace, name },
+    ...(use.name === undefined ? [{ namespace, volume: use.volume }] : []),
+  ]);
+}
+
+/** Describes each part of `data` that the directory records on a machine that a deletion has not cleared. */
+export async function findRemains(
+  client: MusterClient,
+  data: readonly DataRef[],
+  cleared: readonly string[],
+): Promise<readonly string[]> {
+  const remains: string[] = [];
+  for (const [name, one] of new Map(data.map((ref) => [formatData(ref), ref])))
+    for (const { node, nodeName } of (await client.locateVolumes(one)).nodes)
+      if (!cleared.includes(shortId(node))) remains.push(`${name} on ${nodeName}`);
+  return remains;
+}
+
+/** Throws ProblemError if this data could be data that a deletion of its namespace has not reached. */
 export async function refuseUnfinishedDeletions(
   client: MusterClient,
-  keys: readonly { readonly namespace: string }[],
+  data: readonly DataRef[],
 ): Promise<void> {
-  for (const namespace of new Set(keys.map((key) => key.namespace)))
-    if ((await readMarker(client, namespace, unfinishedDeletionName)) !== undefined)
-      throw new ProblemError({
-        code: "conflict",
-        message: `the deletion of the namespace ${namespace} has not finished, so a machine may still have its old volumes; nothing was changed`,
-        next: `repeat the command that deletes the namespace with its volumes; to use the remaining data instead, run muster document rm ${namespace}/${unfinishedDeletionName}`,
-      });
+  for (const [namespace, own] of Map.groupBy(data, (one) => one.namespace)) {
+    const deletion = await readDeletion(client, namespace);
+    if (deletion === undefined) continue;
+    const remains = deletion.cleared && (await findRemains(client, own, deletion.cleared));
+    if (remains?.length === 0) continue;
+    throw new ProblemError({
+      code: "conflict",
+      message: `the deletion of the namespace ${namespace} has not finished, and ${remains === undefined ? "may have left old volumes" : `has left ${joined(remains)}`}; nothing was changed`,
+      next: `repeat the command that deletes the namespace with its volumes; to use the remaining data instead, run muster document rm ${namespace}/${unfinishedDeletionName}`,
+    });
+  }
 }

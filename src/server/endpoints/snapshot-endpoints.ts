@@ -13,6 +13,10 @@ import { dataIdentityPattern } from "../../model/storage/data-identity.ts";
 /** The latest time that a `Date` can represent. */
 const timeMaxMs = 8.64e15;
 
+const hasOneName = ({ name, volume }: { readonly name?: string; readonly volume?: string }): boolean =>
+  (name === undefined) !== (volume === undefined);
+const oneNameHint = "expected either name or volume";
+
 const data = v.pipe(
   closedObject({
     namespace: nameSchema,
@@ -20,10 +24,7 @@ const data = v.pipe(
     replica: v.exactOptional(integerInRange(0, 2 * replicasMax)),
     volume: v.exactOptional(nameSchema),
   }),
-  v.check(
-    ({ name, volume }) => (name === undefined) !== (volume === undefined),
-    "expected either name or volume",
-  ),
+  v.check((given) => hasOneName(given), oneNameHint),
   v.check(
     ({ name, replica }) => name !== undefined || replica === undefined,
     "expected replica only together with name",
@@ -58,6 +59,24 @@ const identities = v.pipe(
 );
 
 export const snapshotEndpoints = [
+  endpoint({
+    method: "GET",
+    path: "/v1/volumes/locations",
+    needs: "look",
+    summary: "List the nodes that have a deployment's volumes or a shared volume, also nodes that are down",
+    takes: query(
+      v.pipe(
+        closedObject({
+          namespace: nameSchema,
+          name: v.exactOptional(nameSchema),
+          volume: v.exactOptional(nameSchema),
+        }),
+        v.check((given) => hasOneName(given), oneNameHint),
+      ),
+    ),
+    response: json("volumeNodes"),
+    handle: ({ api, given }) => api.volumes.locate(given),
+  }),
   endpoint({
     method: "GET",
     path: "/v1/volumes/snapshots",

@@ -126,6 +126,7 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
     "POST /v1/images/save": { body: { references: ["absent"] } },
     "POST /v1/images/push": { body: { reference: "absent" } },
     "POST /v1/images/prune": { body: {} },
+    "GET /v1/volumes/locations": { query: `namespace=${namespace}&name=web` },
     "DELETE /v1/volumes": { query: `namespace=${namespace}&name=web&volume=data` },
     "DELETE /v1/volumes/replicated": { query: `namespace=${namespace}&volume=data` },
     "DELETE /v1/volumes/old": { query: `namespace=${namespace}&name=web&volume=data` },

@@ -485,6 +485,10 @@ function volumesFor(
       });
       return { ...rest, nodes: filtered, ...(csi.length === 0 ? {} : { csi }) };
     },
+    async locate(data) {
+      requirePermission(caller, "look", data.namespace);
+      return api.locate(data);
+    },
     remove: removal("remove"),
     removeOld: removal("removeOld"),
     async removeReplicated(namespace, volume, options) {

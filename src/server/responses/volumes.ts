@@ -5,7 +5,7 @@ import { moveViewOf, oldCopyViewOf } from "../../wire/rpc/volume-moves.ts";
 import type { Checked } from "../../wire/schemas/template.ts";
 import { volumeViewOf } from "../../wire/views/deployments.ts";
 import { pageEntries } from "../../wire/views/page.ts";
-import type { KeptCopyView, VerifyResponse } from "../../api/volumes.ts";
+import type { KeptCopyView, VerifyResponse, VolumeNodes } from "../../api/volumes.ts";
 import type { ViewRules } from "../../wire/views/view-rules.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { SnapshotsView } from "../../model/storage/snapshot.ts";
@@ -37,6 +37,9 @@ export function volumeResponsesOf(rules: ViewRules, problem: Checked<Problem>) {
     unreachable,
     ...pageEntries,
   });
+  const volumeNodes: Checked<VolumeNodes> = strictObject({
+    nodes: array(strictObject({ node: string(), nodeName: string() })),
+  });
   const verifyStarted: Checked<VerifyResponse> = strictObject({
     replicas: array(rules.count),
     index: rules.count,
@@ -56,5 +59,15 @@ export function volumeResponsesOf(rules: ViewRules, problem: Checked<Problem>) {
     unreachable,
     roomBytes: exactOptional(number()),
   });
-  return { volumes, move, moves, snapshots, snapshotOperation, allVolumes, verifyStarted, keptCopy };
+  return {
+    volumes,
+    move,
+    moves,
+    snapshots,
+    snapshotOperation,
+    allVolumes,
+    volumeNodes,
+    verifyStarted,
+    keptCopy,
+  };
 }

@@ -18,8 +18,7 @@ import { runOneOff } from "../one-off/runner.ts";
 import { oneOffOf } from "../one-off/spec.ts";
 import { errorCode } from "../../../model/error-message.ts";
 import { ownVolumeNotes } from "../../../applying/volumes/messages.ts";
-import { refuseUnfinishedDeletions } from "../../../applying/volumes/unfinished.ts";
-import { hasKeptVolumes } from "../../../model/storage/volumes.ts";
+import { dataOf, refuseUnfinishedDeletions } from "../../../applying/volumes/unfinished.ts";
 import { sleepNotes } from "../../../applying/deployments/notes/sleep.ts";
 
 export function registerRun(program: Program, context: CliContext): void {
@@ -61,7 +60,7 @@ export function registerRun(program: Program, context: CliContext): void {
         if (options.manifest === true) await show(context, flags, shortManifest(run.spec), manifestText);
         else {
           const client = connect(flags, context);
-          await refuseUnfinishedDeletions(client, [run.spec].filter(hasKeptVolumes));
+          await refuseUnfinishedDeletions(client, dataOf(run.spec));
           for (const text of await ownVolumeNotes(client, run.spec)) await note(text);
           context.exitCode = await runOneOff(client, context, { ...run, timeoutMs });
         }
@@ -85,7 +84,7 @@ export function registerRun(program: Program, context: CliContext): void {
     }
     const client = connect(flags, context);
     const { spec } = await withImagePort(client, written);
-    await refuseUnfinishedDeletions(client, [spec].filter(hasKeptVolumes));
+    await refuseUnfinishedDeletions(client, dataOf(spec));
     for (const text of await ownVolumeNotes(client, spec)) await note(text);
     const response = await client.declare(spec, { createOnly: true });
     const notes = [

@@ -4,11 +4,12 @@ import { joined } from "../../../format/counting.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
-import { hasCode, ProblemError } from "../../../model/problems/problem.ts";
+import { hasCode, ignoreRefusal, ProblemError } from "../../../model/problems/problem.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import type { DataRef, RestoreRequest, SnapshotOperation } from "../../../model/storage/snapshot.ts";
 import { show } from "../../root.ts";
 import { withSteps } from "../../terminal/progress-line.ts";
+import { updateVolumeList } from "../namespaces/volume-list.ts";
 import { formatCopied, resultOf, runOperation, type Invocation } from "../snapshots/progress.ts";
 import { awaitUsers, formatUndo, restoreData } from "../snapshots/run-restore.ts";
 import { findImportTarget, formatTarget, type ArchiveTarget } from "./archive-target.ts";
@@ -74,6 +75,7 @@ export async function importArchives(
       );
     throw error;
   }
+  for (const namespace of namespaces) await updateVolumeList(client, namespace).catch(ignoreRefusal);
   await show(context, flags, results, () => "");
   await awaitUsers(invocation, results, before);
 }

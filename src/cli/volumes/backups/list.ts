@@ -16,7 +16,7 @@ import { errorMessage } from "../../../model/error-message.ts";
 import { ignoreRefusal } from "../../../model/problems/problem.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import { dataArgument, formatData } from "../../../model/storage/snapshot.ts";
-import type { DeploymentView } from "../../../model/views.ts";
+import type { DeploymentView, VolumesView } from "../../../model/views.ts";
 import { defaultsOf } from "../../addons/container-main.ts";
 import { parseLaunchCommand } from "../../addons/launch-command.ts";
 import { formatSize } from "../../images/image-format.ts";
@@ -115,13 +115,14 @@ export async function readState(
   client: MusterClient,
   namespace: string,
   views?: readonly DeploymentView[],
+  volumes?: VolumesView,
 ): Promise<NamespaceState> {
   const known = views ?? (await client.deployments(namespace)).filter(isKnown);
   const live = (await client.nodes()).filter(({ status }) => status === "alive" || status === "suspect");
   return {
     views: known.filter(({ status, spec }) => status === "active" && spec.template.oneOff === undefined),
     liveNodes: live.map(({ id }) => id),
-    listed: (await client.allVolumes({})).nodes,
+    listed: (volumes ?? (await client.allVolumes({}))).nodes,
   };
 }
 

@@ -101,6 +101,29 @@ test("an editor cannot clone undeclared data that an operator-only deployment ha
   expect(await root.run("document ls -n pr-bank --json")).toBe("[]\n");
 });
 
+test("an editor clones a seed that an operator has imported, and that a job has cleaned", async () => {
+  const archive = await root.run("volume export shop/volume:uploads -");
+  for (const volume of ["db", "uploads"]) await root.run(`volume import seed-in/volume:${volume} -`, archive);
+  const clone = async (target: string): Promise<void> => {
+    await ci.run(`volume clone --all seed-in ${target}`);
+    expect([...(await filesIn(node, target)).keys()].toSorted()).toEqual(["shared/db", "shared/uploads"]);
+  };
+  await clone("pr-imported");
+  await root.apply("seed-in", [
+    "{name: clean, image: web, mounts: [{volume: db, target: /db, shared: true}]}",
+  ]);
+  await root.run("stop --all --wait -n seed-in");
+  await clone("pr-stopped");
+  await root.run("delete --all --yes --wait -n seed-in");
+  await clone("pr-deleted");
+});
+
+test("a clone that the quota refuses leaves nothing in its target", async () => {
+  await root.run("namespace quota full --storage 0");
+  expect(await root.exitsWith(1, "volume clone --all shop full")).not.toContain("has not finished");
+  expect(await root.run("document ls -n full --json")).toBe("[]\n");
+});
+
 test("an interrupted clone names what it has written, and the same command finishes it", async () => {
   const stop = new AbortController();
   const words = "volume clone --all shop halfway";

@@ -11,7 +11,7 @@ import { defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { viewProblem } from "../../../model/permissions/confinement.ts";
-import { ProblemError } from "../../../model/problems/problem.ts";
+import { hasUnknownOutcome, ProblemError } from "../../../model/problems/problem.ts";
 import {
   formatData,
   type RestoreRequest,
@@ -40,6 +40,7 @@ import {
 } from "./sources.ts";
 import { nodeFor, planSteps, refuseSplitUsers, type Placed, type Step } from "./steps.ts";
 import { awaitFilled, TemporarySnapshots, whenIdle } from "./temporary-snapshots.ts";
+import { updateVolumeList } from "./volume-list.ts";
 
 interface Options {
   readonly fromBackups: boolean;
@@ -79,17 +80,18 @@ export async function cloneNamespace(
   try {
     await using temporary = new TemporarySnapshots(invocation);
     const snapshots = clone.catalog === undefined ? await snapshotsOf(clone, temporary) : undefined;
-    hasBegun = true;
     for (const step of clone.steps) {
       const snapshot = snapshots?.get(step.source);
       // A snapshot lacks the volumes that no replica has created yet.
       if (snapshot?.volumes.some((volume) => step.volumes.includes(volume)) === false) continue;
       const candidates = [...(snapshot === undefined ? [] : [snapshot.node]), ...clone.into.liveNodes];
-      const cloned = await runStep(clone, step, snapshot, nodeFor(step, { ...clone, placed }, candidates));
+      const node = nodeFor(step, { ...clone, placed }, candidates);
+      const cloned = await runStep(clone, step, { snapshot, node }, () => (hasBegun = true));
       placed.push({ step, node: cloned.node });
       done.push(cloned);
       if (flags.json !== true) await show(context, flags, cloned, formatCloned);
     }
+    await updateVolumeList(client, target);
   } catch (error) {
     if (hasBegun) throw new SeveralFailures([error, unfinished(clone, placed, error)]);
     await documents.delete(marker).catch(() => undefined);
@@ -135,13 +137,11 @@ async function prepare(
       message: `a clone requires the editor role in both namespaces, and ${caller} has the role viewer`,
       next: "ask an operator",
     });
-  await refuseUnfinishedDeletions(client, [{ namespace: source }, { namespace: target }]);
   if (!options.fromBackups) await awaitFilled(invocation, source);
   const [from, into] = await Promise.all([readNamespace(client, source), readNamespace(client, target)]);
   const catalog = options.fromBackups
     ? await readCatalog(client, context, await findAddOns(client, source))
     : undefined;
-  if (catalog === undefined && !declaresData(from)) await refuseSilentNodes(invocation, source);
   const sources = catalog === undefined ? liveSources(from) : backupSources(from, catalog);
   const { steps, notes } = planSteps(sources, into);
   if (steps.length === 0)
@@ -150,6 +150,9 @@ async function prepare(
       message: `the namespace ${source} has no ${catalog === undefined ? "data" : "backups"} that ${target} can use`,
       next: `muster volume ls${catalog === undefined ? "" : " --backups"} -n ${source} lists them`,
     });
+  // A backup does not depend on the present volumes of its namespace.
+  const used = steps.flatMap((step) => (catalog === undefined ? [step.source.of, step.into] : step.into));
+  await refuseUnfinishedDeletions(client, used);
   for (const step of steps) {
     const sides = [
       { state: from, data: step.source.of },
@@ -161,7 +164,8 @@ async function prepare(
     if (role === "operator" && (declaresData(from) || catalog !== undefined))
       await checkEditors(invocation, ...sides);
   }
-  if (!declaresData(from)) refuseSplitUsers(steps, into);
+  if (!declaresData(from) || (catalog === undefined && from.undeclared.length > 0))
+    refuseSplitUsers(steps, into);
   const isRepeat = (await readMarker(client, target, unfinishedCloneName)) === source;
   const occupied = steps.filter(({ hasData }) => hasData).map((step) => formatData(step.into));
   if (occupied.length > 0 && !options.replace && !isRepeat)
@@ -178,18 +182,21 @@ async function prepare(
       : [
           `no deployment uses ${undeclared.length === steps.length ? "this data" : joined(undeclared)} yet; muster apply -n ${target} starts on it`,
         ];
-  return { invocation, from, into, catalog, steps, isRepeat, notes: [...notes, ...omissions, ...unused] };
-}
-
-/** Without specs, only the nodes know which volumes the source has. */
-async function refuseSilentNodes({ client }: Invocation, source: string): Promise<void> {
-  const { unreachable } = await client.allVolumes({});
-  if (unreachable.length > 0)
-    throw new CommandFailure({
-      code: "unreachable",
-      message: `no response from ${joined(unreachable)}, which may have volumes of ${source}; nothing was changed`,
-      next: "start that machine again; or, if it is lost for good, run muster node forget",
-    });
+  const unchecked =
+    catalog !== undefined || declaresData(from) || from.silent.length === 0
+      ? []
+      : [
+          `no response from ${joined(from.silent)}, which has none of the volumes that were cloned or imported into ${source}`,
+        ];
+  return {
+    invocation,
+    from,
+    into,
+    catalog,
+    steps,
+    isRepeat,
+    notes: [...notes, ...omissions, ...unchecked, ...unused],
+  };
 }
 
 async function snapshotsOf(
@@ -207,8 +214,8 @@ async function snapshotsOf(
 async function runStep(
   { invocation, from, into: target, catalog, steps }: Clone,
   { source, into, volumes, hasData, isDeclared }: Step,
-  snapshot: SnapshotView | undefined,
-  node: NodeId | undefined,
+  { snapshot, node }: { readonly snapshot: SnapshotView | undefined; readonly node: NodeId | undefined },
+  onBegun: () => void,
 ): Promise<Cloned> {
   const { client, context, flags } = invocation;
   // An earlier step may have written a shared volume of this one.
@@ -227,6 +234,15 @@ async function runStep(
           target.name,
           { signal: context.console.interrupted, timeoutMs: flags.timeout },
           begin,
+        ).then(
+          (operation) => {
+            onBegun();
+            return operation;
+          },
+          (error: unknown) => {
+            if (!(error instanceof ProblemError) || hasUnknownOutcome(error)) onBegun();
+            throw error;
+          },
         ),
     );
   const described = async (done: SnapshotOperation, origin: string): Promise<Cloned> => ({

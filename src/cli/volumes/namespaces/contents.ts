@@ -15,6 +15,8 @@ import type { WriteResponse } from "../../../api/writes.ts";
 import type { Key } from "../../../applying/declared.ts";
 import { formatSubject } from "../../../format/volume-names.ts";
 import { formatSize } from "../../images/image-format.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { silentMachines, volumeListName } from "./volume-list.ts";
 
 export interface Item {
   readonly kind: string;
@@ -32,6 +34,8 @@ export interface Item {
 export interface Listing {
   readonly items: readonly Item[];
   readonly unreachable?: readonly string[];
+  /** The machines that have listed their volumes. */
+  readonly responded?: readonly NodeId[];
 }
 
 type Lister = (client: MusterClient, namespace: string) => Promise<Listing>;
@@ -71,7 +75,8 @@ const operations: Lister = async ({ snapshots }, namespace) => ({
 });
 
 const volumes: Lister = async (client, namespace) => {
-  const { nodes, csi = [], unreachable } = await client.allVolumes({});
+  const all = await client.allVolumes({});
+  const { nodes, csi = [] } = all;
   const itemOf = (
     kind: string,
     row: Pick<VolumeView, "name" | "volume" | "bytes">,
@@ -80,7 +85,7 @@ const volumes: Lister = async (client, namespace) => {
     const { name, volume, bytes } = row;
     return {
       kind,
-      name: isSharedVolume(row) ? formatData({ namespace, volume }) : `${namespace}/${name}/${volume}`,
+      name: formatVolume({ ...row, namespace }),
       ...(bytes !== undefined && { size: formatSize(bytes) }),
       remove: () =>
         client
@@ -100,7 +105,11 @@ const volumes: Lister = async (client, namespace) => {
   const external = csi
     .filter(isOwn)
     .map((row) => itemOf("CSI volume", { ...row, volume: `${row.volume}@${row.driver}` }, {}));
-  return { items: [...local, ...external], unreachable };
+  return {
+    items: [...local, ...external],
+    unreachable: await silentMachines(client, all),
+    responded: nodes.map(({ node }) => node),
+  };
 };
 
 const snapshots: Lister = async (client, namespace) => {
@@ -138,6 +147,7 @@ const documents: Lister = async (client, namespace) => ({
     .map(({ name }) => ({
       kind: "document",
       name: `${namespace}/${name}`,
+      isInternal: name === volumeListName,
       remove: () => client.documents.delete({ namespace, name }).then(nothing),
     })),
 });
@@ -170,7 +180,13 @@ export async function listContents(client: MusterClient, namespace: string): Pro
   return {
     items: listings.flatMap(({ items }) => items),
     unreachable: [...new Set(listings.flatMap(({ unreachable = [] }) => unreachable))],
+    responded: listings.flatMap(({ responded = [] }) => responded),
   };
+}
+
+export function formatVolume(row: Pick<VolumeView, "namespace" | "name" | "volume">): string {
+  const { namespace, name, volume } = row;
+  return isSharedVolume(row) ? formatData({ namespace, volume }) : `${namespace}/${name}/${volume}`;
 }
 
 export function formatItem({ kind, name, node, size }: Item): string {

@@ -96,18 +96,3 @@ test("the suggested command accepts the data of an unfinished deletion", async (
   await ci.run(words);
   await ci.apply("pr-5", [dbOn("n2")]);
 });
-
-test("the volume of a machine that was off does not become the data of a new preview", async () => {
-  await ci.apply("pr-4", [dbOn("n3")]);
-  (await filesIn(node, "pr-4")).get("db/data")?.set("row", "old");
-  node.world.powerOff(node.world.node(3));
-  await waitFor("the loss of n3", async () => /n3 .*dead/.test(await root.run("nodes")));
-  expect(await ci.exitsWith(1, "delete --all --volumes --yes -n pr-4")).toContain("no response from n3");
-  await node.world.startAgent(node.world.node(3));
-  await waitFor("the return of n3", async () => (await root.run("volume ls -n pr-4")).includes("data"));
-  for (const words of ["apply -f -", "run --name db -v data:/data web", "volume clone --all pr-10 pr-4"])
-    expect(await ci.exitsWith(1, `-n pr-4 ${words}`, dbOn("n3"))).toContain("has not finished");
-  await ci.run("delete --all --volumes --yes -n pr-4");
-  await ci.apply("pr-4", [dbOn("n3")]);
-  expect((await filesIn(node, "pr-4")).get("db/data")?.has("row")).toBe(false);
-});

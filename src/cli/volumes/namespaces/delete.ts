@@ -1,5 +1,11 @@
 /** `muster delete --all --volumes`: removes a namespace's deployments with all their data. */
-import { unfinishedDeletionName } from "../../../applying/volumes/unfinished.ts";
+import {
+  dataOf,
+  findRemains,
+  readDeletion,
+  unfinishedDeletionName,
+  type UnfinishedDeletion,
+} from "../../../applying/volumes/unfinished.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { isBackupAddOn } from "../../../client/queries/backup-status.ts";
@@ -9,10 +15,12 @@ import { sleep } from "../../../client/sleep.ts";
 import { waitUntilGone } from "../../../client/waiting/wait.ts";
 import { addBackupCommand } from "../../../format/backup-advice.ts";
 import { joined } from "../../../format/counting.ts";
-import { isKnown } from "../../../model/deployment/listed-deployment.ts";
+import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
 import { mainContainer } from "../../../model/deployment/template.ts";
+import { shortId } from "../../../model/ids.ts";
+import type { DataRef } from "../../../model/storage/snapshot.ts";
 import { systemNamespace } from "../../../model/permissions/caller.ts";
-import { hasCode, ProblemError } from "../../../model/problems/problem.ts";
+import { hasCode, ignoreRefusal, ProblemError } from "../../../model/problems/problem.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import { volumesOf } from "../../../model/storage/volumes.ts";
 import { waitWithProgress } from "../../deployments/wait-with-progress.ts";
@@ -21,8 +29,10 @@ import { confirm } from "../../terminal/confirm.ts";
 import { SeveralFailures, usageFailure } from "../../terminal/failure.ts";
 import { printNotes, type Invocation } from "../snapshots/progress.ts";
 import { formatItem, listContents, listers, type Item } from "./contents.ts";
+import { readVolumeList } from "./volume-list.ts";
 
 const retryMs = 250;
+const whenBack = "when that machine is back; if it is lost for good, first run muster node forget";
 
 export async function deleteNamespace(
   invocation: Invocation,
@@ -36,39 +46,99 @@ export async function deleteNamespace(
     );
   const { items, unreachable } = await listContents(client, namespace);
   await refuseForbidden(client, namespace, items);
-  await refuseDrivers(client, namespace);
-  const notes = await keptNotes(client, namespace);
-  const listed = items
-    .filter(({ isInternal }) => isInternal !== true)
-    .map((item) => `\n  ${sanitize(formatItem(item))}`);
-  await printNotes(context, flags, notes);
-  if (yes !== true && items.length + unreachable.length > 0) {
-    const unknown = unreachable.map((node) => `\n  any data on ${node}, which does not respond`);
-    const warning = `this would permanently delete the namespace ${namespace}:${[...listed, ...unknown].join("")}`;
-    if (context.console.terminal === undefined) throw usageFailure(warning, "add --yes to confirm");
-    await confirm(context.console, warning);
-  }
-  const marker = { namespace, name: unfinishedDeletionName };
+  const deployments = await client.deployments(namespace);
+  refuseDrivers(namespace, deployments);
+  const kept = keptNotes(deployments);
+  const warnings = await backupWarnings(client, namespace, deployments);
+  await printNotes(context, flags, kept);
+  const hasWork = items.length + unreachable.length > 0;
+  const isAsked = yes !== true && hasWork;
+  const warningLines = warnings.map((warning) => `warning: ${sanitize(warning)}`);
+  if (isAsked) {
+    const list = [
+      ...items.flatMap((item) => (item.isInternal === true ? [] : sanitize(formatItem(item)))),
+      ...unreachable.map((node) => `any data on ${node}, which does not respond`),
+    ].map((line) => `  ${line}`);
+    const question = [`this would permanently delete the namespace ${namespace}:`, ...list, ...warningLines];
+    if (context.console.terminal === undefined)
+      throw usageFailure(question.join("\n"), "add --yes to confirm");
+    await confirm(context.console, question.join("\n"));
+  } else if (flags.json !== true)
+    for (const line of warningLines) await context.console.writeError(`${line}\n`);
   const removed: Item[] = [];
-  if (items.length + unreachable.length > 0) {
-    await client.documents.put({ ...marker, content: "muster delete --all --volumes has not finished" });
-    const failures = await removeAll(invocation, namespace, unreachable.length === 0, async (item) => {
-      if (item.isInternal === true) return;
-      removed.push(item);
-      if (flags.json !== true)
-        await show(context, flags, item, () => `${sanitize(formatItem(item))}: deleted\n`);
-    });
-    const left = await listContents(client, namespace);
-    if (left.items.length + left.unreachable.length > 0)
-      throw new SeveralFailures([...failures, unfinished(namespace, left.items, left.unreachable)]);
-  }
-  await client.documents.delete(marker);
+  const onRemoved = async (item: Item): Promise<void> => {
+    if (item.isInternal === true) return;
+    removed.push(item);
+    if (flags.json !== true)
+      await show(context, flags, item, () => `${sanitize(formatItem(item))}: deleted\n`);
+  };
+  const silent = hasWork
+    ? await removeMarked(invocation, namespace, deployments, () =>
+        removeAll(invocation, namespace, unreachable.length === 0, onRemoved),
+      )
+    : [];
+  const unchecked =
+    silent.length === 0
+      ? []
+      : [
+          `no response from ${joined(silent)}, which may still have old volumes or snapshots of ${namespace}; to remove them, run the command again ${whenBack}`,
+        ];
+  if (silent.length === 0) await client.documents.delete({ namespace, name: unfinishedDeletionName });
+  await printNotes(context, flags, unchecked);
   const deleted = removed.map(({ kind, name, node }) => ({ kind, name, node }));
-  await show(context, flags, { namespace, deleted, notes }, () =>
-    removed.length === 0
-      ? `the namespace ${namespace} has nothing to delete\n`
-      : `the namespace ${namespace} is deleted\n`,
+  const notes = [...kept, ...warnings, ...unchecked];
+  const outcome = removed.length === 0 ? "has nothing to delete" : "is deleted";
+  await show(
+    context,
+    flags,
+    { namespace, deleted, unreachable: silent, notes },
+    () =>
+      `the namespace ${namespace} ${outcome}${silent.length === 0 ? "" : " on the machines that respond"}\n`,
   );
+}
+
+/**
+ * Runs `remove`, which returns its errors, while a document marks the namespace. Returns the machines that did not
+ * respond. Throws if anything is known to be left.
+ */
+async function removeMarked(
+  { client }: Invocation,
+  namespace: string,
+  deployments: readonly ListedDeployment[],
+  remove: () => Promise<readonly unknown[]>,
+): Promise<readonly string[]> {
+  const known = [
+    ...((await readDeletion(client, namespace))?.data ?? []),
+    ...(await readVolumeList(client, namespace)),
+    ...deployments.filter(isKnown).flatMap(({ spec }) => dataOf(spec)),
+  ].map(({ name, volume = "" }: Partial<DataRef>) => (name === undefined ? { volume } : { name }));
+  const data = [...new Map(known.map((one) => [JSON.stringify(one), one])).values()];
+  const mark = (deletion: UnfinishedDeletion): Promise<unknown> =>
+    client.documents.put({ namespace, name: unfinishedDeletionName, content: JSON.stringify(deletion) });
+  await mark({ data });
+  const failures = await remove();
+  const { items, unreachable, responded } = await listContents(client, namespace);
+  if (items.length + unreachable.length === 0) return [];
+  const cleared = responded.map(shortId);
+  const refs = data.map((one) => ({ namespace, ...one }));
+  // An agent of 0.4.0 cannot look the data up.
+  const remains =
+    items.length > 0 ? undefined : await findRemains(client, refs, cleared).catch(ignoreRefusal);
+  if (remains !== undefined) await mark({ data, cleared });
+  if (remains?.length === 0) return unreachable;
+  const left = remains?.map((one) => `the data of ${one}`) ?? items.map((item) => `the ${formatItem(item)}`);
+  const facts = [
+    ...(unreachable.length === 0 ? [] : [`no response from ${joined(unreachable)}`]),
+    ...(left.length === 0 ? [] : [`it still has ${joined(left)}`]),
+  ];
+  throw new SeveralFailures([
+    ...failures,
+    new CommandFailure({
+      code: "failed",
+      message: `the namespace ${namespace} is not completely deleted: ${facts.join("; ")}`,
+      next: `run the command again${unreachable.length === 0 ? "" : ` ${whenBack}`}`,
+    }),
+  ]);
 }
 
 /** The agent would refuse too, but only after a part of the namespace is gone. */
@@ -92,8 +162,8 @@ async function refuseForbidden(
 }
 
 /** Without its driver, no CSI volume of any namespace can be removed. */
-async function refuseDrivers(client: MusterClient, namespace: string): Promise<void> {
-  const driver = (await client.deployments(namespace))
+function refuseDrivers(namespace: string, listed: readonly ListedDeployment[]): void {
+  const driver = listed
     .filter(isKnown)
     .find(({ status, spec }) => status === "active" && spec.template.csi !== undefined);
   if (driver !== undefined)
@@ -105,32 +175,41 @@ async function refuseDrivers(client: MusterClient, namespace: string): Promise<v
 }
 
 /** Names the data that stays. */
-async function keptNotes(client: MusterClient, namespace: string): Promise<readonly string[]> {
-  const listed = await client.deployments(namespace);
-  const views = listed.filter(isKnown);
-  const places = views.flatMap(({ spec }) =>
-    omittedPlacesOf(spec).filter(
-      (place) =>
-        place.kind !== "external" ||
-        volumesOf(spec).some(({ volume, storage }) => volume === place.volume && storage === "network"),
-    ),
-  );
+function keptNotes(listed: readonly ListedDeployment[]): readonly string[] {
+  const places = listed
+    .filter(isKnown)
+    .flatMap(({ spec }) =>
+      omittedPlacesOf(spec).filter(
+        (place) =>
+          place.kind !== "external" ||
+          volumesOf(spec).some(({ volume, storage }) => volume === place.volume && storage === "network"),
+      ),
+    );
+  return places.map((place) => `not deleted: ${formatPlace(place)}`);
+}
+
+/** The password of a backup repository is a secret of the namespace. */
+async function backupWarnings(
+  client: MusterClient,
+  namespace: string,
+  listed: readonly ListedDeployment[],
+): Promise<readonly string[]> {
   const ended = await findEndedBackups(client, await client.stores.list(namespace), listed);
   const addOns = [
-    ...views
+    ...listed
+      .filter(isKnown)
       .filter(isBackupAddOn)
       .map((view) => ({ addOn: view, words: mainContainer(view.spec.template).command })),
     ...ended.flatMap(({ addOn, hasRepository, arguments: words = ["repository=ADDRESS"] }) =>
       hasRepository ? { addOn, words } : [],
     ),
   ];
-  const backups = addOns.flatMap(({ addOn, words = [] }) => {
+  return addOns.flatMap(({ addOn, words = [] }) => {
     const repository = words.find((word) => word.startsWith("repository="));
     if (repository === undefined) return [];
     const command = addBackupCommand(addOn, [repository, "password=@FILE"]);
-    return `the off-site backups remain, but the secret with their password is deleted, so keep a copy of it; ${command} and then muster volume ls --backups -n ${namespace} find them again`;
+    return `the off-site backups remain, but their password is deleted with the namespace, and nobody can read them without your own copy of it; to use them again, run ${command}`;
   });
-  return [...places.map((place) => `not deleted: ${formatPlace(place)}`), ...backups];
 }
 
 /** Returns the errors. A deployment that cannot be deleted keeps all data, and a volume keeps the secrets. */
@@ -178,31 +257,10 @@ async function removeEach(
       });
     if (refused.size < left.length) progressedAt = performance.now();
     const errors = [...refused.values()];
-    const isFinal = errors.length === 0 || errors.some((error) => !hasCode(error, "conflict"));
+    const isFinal =
+      errors.length === 0 || errors.some((error) => !hasCode(error, "conflict", "too-many-requests"));
     if (isFinal || performance.now() - progressedAt > flags.timeout) return errors;
     left = [...refused.keys()];
     await sleep(retryMs, context.console.interrupted);
   }
-}
-
-function unfinished(
-  namespace: string,
-  items: readonly Item[],
-  unreachable: readonly string[],
-): CommandFailure {
-  const facts = [
-    ...(unreachable.length === 0
-      ? []
-      : [`no response from ${joined(unreachable)}, which may have volumes or snapshots of it`]),
-    ...(items.length === 0 ? [] : [`it still has the ${joined(items.map(formatItem))}`]),
-  ];
-  const when =
-    unreachable.length === 0
-      ? ""
-      : ` when ${joined(unreachable)} is back, or after muster node forget if it is lost for good`;
-  return new CommandFailure({
-    code: "failed",
-    message: `the namespace ${namespace} is not completely deleted: ${facts.join("; ")}`,
-    next: `run the command again${when}; until then, muster apply creates no deployment with volumes in ${namespace}`,
-  });
 }

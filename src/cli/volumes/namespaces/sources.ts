@@ -2,6 +2,7 @@
 import {
   allData,
   conditionOf,
+  placesOf,
   targetOf,
   type NamespaceState,
 } from "../../../addons/backup/namespace-state.ts";
@@ -26,6 +27,8 @@ import {
 import type { VolumeView } from "../../../model/views.ts";
 import { latestFailure } from "../backups/choose.ts";
 import { readState, type FoundBackup, type FoundCatalog } from "../backups/list.ts";
+import { formatVolume } from "./contents.ts";
+import { isSameVolume, readVolumeList, silentMachines, type ListedVolume } from "./volume-list.ts";
 
 /** The volumes of one snapshot or backup. */
 export interface Source {
@@ -43,11 +46,16 @@ export interface Namespace extends NamespaceState {
   /** The names of the add-ons, which `views` omits. */
   readonly addOns: readonly string[];
   readonly rows: readonly (VolumeView & { readonly node: string })[];
+  /** The machines whose volumes `rows` may lack. */
+  readonly silent: readonly string[];
+  /** The volumes from clones and imports that no deployment declares. */
+  readonly undeclared: readonly ListedVolume[];
 }
 
 export async function readNamespace(client: MusterClient, name: string): Promise<Namespace> {
   const all = await readConfirmed(() => client.deployments(name), "its volumes are unknown");
-  const state = await readState(client, name, all);
+  const listing = await client.allVolumes();
+  const state = await readState(client, name, all, listing);
   const views = selectedUsersOf(state.views, {});
   const addOns = state.views.filter((view) => !views.includes(view)).map((view) => view.name);
   const rows = state.listed.flatMap(({ node, volumes }) =>
@@ -55,7 +63,13 @@ export async function readNamespace(client: MusterClient, name: string): Promise
       one.namespace === name && !addOns.includes(one.name ?? "") ? { ...one, node } : [],
     ),
   );
-  return { ...state, name, views, addOns, rows };
+  const uses = views.flatMap(({ spec }) => keptVolumesOf(spec));
+  // A first start may have converted a shared volume into a deployment's own, or the reverse.
+  const isDeclared = (one: ListedVolume): boolean =>
+    views.some((view) => view.name === one.name) ||
+    uses.some((use) => use.volume === mountNameOf(one) && (use.name === undefined || one.name === undefined));
+  const undeclared = (await readVolumeList(client, name)).filter((one) => !isDeclared(one));
+  return { ...state, name, views, addOns, rows, undeclared, silent: await silentMachines(client, listing) };
 }
 
 /** A namespace that declares no volumes, such as a seed for previews, is cloned with all the data that it has. */
@@ -63,9 +77,36 @@ export function declaresData({ views }: Namespace): boolean {
   return views.some(({ spec }) => hasKeptVolumes(spec));
 }
 
+/** Throws if a machine that does not respond may have a part of the data. */
 export function liveSources(from: Namespace): readonly Source[] {
-  if (declaresData(from)) return coverageOf(from.views, {}).data.map(({ of }) => declaredSource(from, of));
-  const { name: namespace, rows } = from;
+  refuseMissingVolumes(from);
+  if (!declaresData(from)) return undeclaredSources(from.name, from.rows);
+  const rows = from.rows.filter(
+    (row) => row.copy === undefined && from.undeclared.some((one) => isSameVolume(one, row)),
+  );
+  const declared = coverageOf(from.views, {}).data.map(({ of }) => {
+    const source = declaredSource(from, of);
+    const nodes = rows.length === 0 ? [] : placesOf(from, of).map(({ node }) => node);
+    return { ...source, ties: [...source.ties, ...nodes] };
+  });
+  return [...declared, ...undeclaredSources(from.name, rows)];
+}
+
+/** The snapshot of a declared volume fails by itself if its machine is off. */
+function refuseMissingVolumes(from: Namespace): void {
+  const { name: namespace, rows, silent, undeclared } = from;
+  const missing = undeclared.filter((one) => !rows.some((row) => isSameVolume(one, row)));
+  const isKnown = declaresData(from) || undeclared.length > 0;
+  if (silent.length === 0 || (isKnown && missing.length === 0)) return;
+  const names = missing.map((one) => formatVolume({ namespace, ...one }));
+  throw new CommandFailure({
+    code: "unreachable",
+    message: `no response from ${joined(silent)}, which may have ${isKnown ? joined(names) : `volumes of ${namespace}`}; nothing was changed`,
+    next: "start that machine again; or, if it is lost for good, run muster node forget",
+  });
+}
+
+function undeclaredSources(namespace: string, rows: Namespace["rows"]): readonly Source[] {
   if (rows.some(({ copy }) => copy !== undefined))
     throw new CommandFailure({
       code: "conflict",
@@ -97,7 +138,7 @@ export function liveSources(from: Namespace): readonly Source[] {
 const nodesOf = (rows: Namespace["rows"]): readonly string[] => [...new Set(rows.map(({ node }) => node))];
 
 /** Returns `data` for the volume `data.1` of a replica. */
-export const mountNameOf = ({ volume }: VolumeView): string => volume.replace(/\.\d+$/, "");
+const mountNameOf = ({ volume }: ListedVolume): string => volume.replace(/\.\d+$/, "");
 
 function declaredSource(from: Namespace, of: DataRef): Source {
   const { volumes = [], sharedVolumes: shared } = targetOf(from, of);

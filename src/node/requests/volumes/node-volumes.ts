@@ -1,6 +1,6 @@
 /** API requests and RPCs for this node's volumes. */
 import { volumeKey } from "../../../core/moving/move-records.ts";
-import type { RemovalKey, VolumesApi, VolumeKey } from "../../../api/volumes.ts";
+import type { RemovalKey, VolumesApi, VolumeKey, VolumeNodes } from "../../../api/volumes.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import { behindProblem, remoteOldCopiesSince } from "../../../model/fleet/protocol.ts";
@@ -32,8 +32,12 @@ import { HeldRemoval, type HeldRemovalPorts } from "./held-removal.ts";
 import type { WriteOptions, WaitingClient } from "../../../api/writes.ts";
 import { holderNameOf } from "../../../model/storage/guest-volume.ts";
 import { checkClient, failedChange } from "../../peers/deadlines.ts";
+import type { DataRef } from "../../../model/storage/snapshot.ts";
+import { sharedNodes, type FindDataPorts } from "../../snapshots/find-data.ts";
 
-export interface NodeVolumesPorts extends NodeCopiesPorts, ListingPorts {
+export interface NodeVolumesPorts
+  extends NodeCopiesPorts, ListingPorts, Pick<FindDataPorts, "volumeLocations"> {
+  readonly dataPlaces: NodeCopiesPorts["dataPlaces"] & FindDataPorts["dataPlaces"];
   readonly deployments: ListingPorts["deployments"] & HeldRemovalPorts["deployments"];
   readonly volumes: VolumeStore;
   readonly copier: Pick<VolumeCopier, "oldCopies" | "sizeOfOld" | "removeOld">;
@@ -120,6 +124,16 @@ export class NodeVolumes implements VolumesApi {
       return oldCopies === undefined ? [] : { ...row, ...(oldCopies.length > 0 && { oldCopies }) };
     });
     return { nodes: nodes.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)), ...page, unreachable };
+  }
+
+  async locate({ namespace, name, volume = "" }: DataRef): Promise<VolumeNodes> {
+    const { dataPlaces, discovery } = this.#ports;
+    const places = await dataPlaces.of(deploymentIdOf(namespace, name ?? holderNameOf(volume)));
+    const shared = name === undefined ? await sharedNodes(this.#ports, [`${namespace}/${volume}`]) : [];
+    const nodes = new Set([...places.map(({ node }) => node), ...shared]);
+    return {
+      nodes: [...nodes].map((node) => ({ node, nodeName: discovery.known(node)?.name ?? shortId(node) })),
+    };
   }
 
   async list(): Promise<readonly VolumeView[]> {

@@ -34,6 +34,7 @@ export function withCsiVolumes(
 ): VolumesApi {
   return {
     list: () => local.list(),
+    locate: (data) => local.locate(data),
     removeOld: (...args) => local.removeOld(...args),
     removeReplicated: (...args) => local.removeReplicated(...args),
     async listAll(selection) {
