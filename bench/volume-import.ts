@@ -34,15 +34,15 @@ async function secondsOf(work: () => Promise<unknown>): Promise<number> {
 try {
   const laptop = await Laptop.beside(fleet);
   const host = `ssh://root@n1${join(fleet.dataDirectory("n1"), "muster.sock")}`;
-  const [source, target] = [join(laptop.home, "source"), join(fleet.dataDirectory("n1"), "baseline")];
+  const [source, target] = [join(laptop.home, "source"), join(fleet.directory, "baseline")];
 
-  async function baseline(after: string): Promise<number> {
-    const script = `tar -C "$1" -c . | "$2" root@n1 "mkdir $3 && tar -C $3 -x ${after}"`;
+  async function baseline(destination: string, after = ""): Promise<number> {
+    const script = `tar -C "$1" -c . | "$2" ${destination} "mkdir $3 && tar -C $3 -x ${after}"`;
     const ssh = join(laptop.home, "bin/ssh");
     const seconds = await secondsOf(() =>
       fleet.inSwitch("bash", "-o", "pipefail", "-c", script, "bash", source, ssh, target),
     );
-    await fleet.lab("exec", "n1", "--", "rm", "-r", target);
+    rmSync(target, { recursive: true });
     return seconds;
   }
 
@@ -73,19 +73,21 @@ try {
     }
     const rounds = [];
     for (let round = 0; round < Number(values.rounds); round++) {
-      const [tar, syncedTar] = [await baseline(""), await baseline(`&& sync -f ${target}`)];
-      rounds.push({ tar, syncedTar, ...(await importTo("n1")) });
+      const [tar, syncedTar] = [await baseline("root@n1"), await baseline("root@n1", `&& sync -f ${target}`)];
+      const direct = await importTo("n1");
+      const jump = await baseline("-J root@n1 root@n2");
+      rounds.push({ tar, syncedTar, jump, forwarded: (await importTo("n2")).seconds, ...direct });
     }
-    const result = {
+    results.push({
       name,
       tar: median(rounds.map(({ tar }) => tar)),
       syncedTar: median(rounds.map(({ syncedTar }) => syncedTar)),
       import: median(rounds.map(({ seconds }) => seconds)),
       cliMiB: median(rounds.map(({ cliMiB }) => cliMiB)),
       agentMiB: median(rounds.map(({ agentMiB }) => agentMiB)),
-    };
-    const forwarded = await importTo("n2");
-    results.push({ ...result, toOtherNode: forwarded.seconds, otherAgentMiB: forwarded.agentMiB });
+      tarToOtherNode: median(rounds.map(({ jump }) => jump)),
+      importToOtherNode: median(rounds.map(({ forwarded }) => forwarded)),
+    });
   }
   console.table(
     results.map((row) =>
