@@ -185,6 +185,7 @@ function notImported({ label }: ImportSource, cause: unknown): Error {
   return new CommandFailure({
     code: known?.code ?? "failed",
     message: `cannot import ${label}, and nothing was changed: ${known?.message ?? errorMessage(cause)}`,
-    ...omitUndefined({ next: known?.next }),
+    // An upload changes no data, even if the agent has received all of it.
+    ...omitUndefined({ next: hasUnknownOutcome(cause) ? "run the command again" : known?.next }),
   });
 }
