@@ -4,7 +4,7 @@ import { joined } from "../../../format/counting.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
-import { hasCode, ignoreRefusal, ProblemError } from "../../../model/problems/problem.ts";
+import { hasCode, hasUnknownOutcome, ignoreRefusal, ProblemError } from "../../../model/problems/problem.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import type { DataRef, RestoreRequest, SnapshotOperation } from "../../../model/storage/snapshot.ts";
 import { show } from "../../root.ts";
