@@ -182,11 +182,12 @@ export class LocalVolumes implements VolumeStore {
   #recordUse(parent: string, { namespace, name }: VolumeOwner, user: VolumeUser): Promise<number> {
     return this.#ownerFileLock.run(parent, async () => {
       const before = await readOwnerRecord(parent);
-      const { replica, promise, atMs } = user;
+      const { replica, ...use } = user;
+      const { promise, atMs } = use;
       const known = before?.users[replica];
       if (known?.promise === promise) return known.atMs;
       try {
-        const users = { ...before?.users, [replica]: { promise, atMs } };
+        const users = { ...before?.users, [replica]: use };
         await writeOwnerRecord(parent, {
           ...before,
           namespace,

@@ -12,9 +12,21 @@ import { keptVolumesOf } from "../../model/storage/volumes.ts";
 export const unfinishedCloneName = "muster-unfinished-clone";
 export const unfinishedDeletionName = "muster-unfinished-deletion";
 
+/** Deployments with volumes, and shared volumes, of one namespace. */
+export const dataNamesSchema = v.array(
+  v.union([v.object({ name: v.string() }), v.object({ volume: v.string() })]),
+);
+export type DataNames = v.InferOutput<typeof dataNamesSchema>;
+
+/** Drops namespaces, replicas and duplicates. */
+export function namesOf(data: readonly Partial<DataRef>[]): DataNames {
+  const names = data.map(({ name, volume = "" }) => (name === undefined ? { volume } : { name }));
+  return [...new Map(names.map((one) => [JSON.stringify(one), one])).values()];
+}
+
 const deletionSchema = v.object({
   /** The data that the namespace is known to have had. */
-  data: v.array(v.union([v.object({ name: v.string() }), v.object({ volume: v.string() })])),
+  data: dataNamesSchema,
   /** The short IDs of the machines that were left with nothing. Absent until all that responded are in that state. */
   cleared: v.exactOptional(v.array(v.string())),
 });
@@ -51,17 +63,17 @@ export function dataOf(spec: DeploymentSpec): readonly DataRef[] {
   ]);
 }
 
-/** Describes each part of `data` that the directory records on a machine that a deletion has not cleared. */
-export async function findRemains(
+/** Describes each part of `data` that the directory records on a machine other than these, given by short ID. */
+export async function findElsewhere(
   client: MusterClient,
   data: readonly DataRef[],
-  cleared: readonly string[],
+  machines: readonly string[],
 ): Promise<readonly string[]> {
-  const remains: string[] = [];
+  const found: string[] = [];
   for (const [name, one] of new Map(data.map((ref) => [formatData(ref), ref])))
     for (const { node, nodeName } of (await client.locateVolumes(one)).nodes)
-      if (!cleared.includes(shortId(node))) remains.push(`${name} on ${nodeName}`);
-  return remains;
+      if (!machines.includes(shortId(node))) found.push(`${name} on ${nodeName}`);
+  return found;
 }
 
 /** Throws ProblemError if this data could be data that a deletion of its namespace has not reached. */
@@ -72,7 +84,7 @@ export async function refuseUnfinishedDeletions(
   for (const [namespace, own] of Map.groupBy(data, (one) => one.namespace)) {
     const deletion = await readDeletion(client, namespace);
     if (deletion === undefined) continue;
-    const remains = deletion.cleared && (await findRemains(client, own, deletion.cleared));
+    const remains = deletion.cleared && (await findElsewhere(client, own, deletion.cleared));
     if (remains?.length === 0) continue;
     throw new ProblemError({
       code: "conflict",

@@ -1,15 +1,17 @@
 /** Imports tar archives into volumes: each becomes a temporary snapshot, which a restore then uses up. */
 import { CommandFailure } from "../../../client/failures.ts";
 import { joined } from "../../../format/counting.ts";
+import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { hasCode, hasUnknownOutcome, ignoreRefusal, ProblemError } from "../../../model/problems/problem.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import type { DataRef, RestoreRequest, SnapshotOperation } from "../../../model/storage/snapshot.ts";
+import { deploymentsOf } from "../../../model/storage/volumes.ts";
 import { show } from "../../root.ts";
 import { withSteps } from "../../terminal/progress-line.ts";
-import { updateVolumeList } from "../namespaces/volume-list.ts";
+import { addToVolumeList } from "../namespaces/volume-list.ts";
 import { formatCopied, resultOf, runOperation, type Invocation } from "../snapshots/progress.ts";
 import { awaitUsers, formatUndo, restoreData } from "../snapshots/run-restore.ts";
 import { findImportTarget, formatTarget, type ArchiveTarget } from "./archive-target.ts";
@@ -75,7 +77,9 @@ export async function importArchives(
       );
     throw error;
   }
-  for (const namespace of namespaces) await updateVolumeList(client, namespace).catch(ignoreRefusal);
+  const active = before.filter(isKnown).filter(({ status }) => status === "active");
+  const undeclared = results.flatMap(({ of }) => (deploymentsOf(of, active).length === 0 ? of : []));
+  await addToVolumeList(client, undeclared).catch(ignoreRefusal);
   await show(context, flags, results, () => "");
   await awaitUsers(invocation, results, before);
 }

@@ -60,6 +60,7 @@ test("editors clone concurrently from a namespace that has only data", async () 
   await root.run("volume clone --all shop seed");
   await write("seed", "outdated");
   await root.run("volume clone --all shop seed --replace");
+  expect(await root.run("volume ls -n seed")).not.toContain("left over");
   const previews = ["pr-1", "pr-2", "pr-3"];
   await Promise.all(previews.map((name) => ci.run(`volume clone --all seed ${name}`)));
   await ci.run("volume clone --all seed pr-1 --replace");

@@ -35,12 +35,14 @@ import {
   liveSources,
   omissionNotes,
   readNamespace,
+  refuseUnreachableData,
+  undeclaredRowsOf,
   type Namespace,
   type Source,
 } from "./sources.ts";
 import { nodeFor, planSteps, refuseSplitUsers, type Placed, type Step } from "./steps.ts";
 import { awaitFilled, TemporarySnapshots, whenIdle } from "./temporary-snapshots.ts";
-import { updateVolumeList } from "./volume-list.ts";
+import { addToVolumeList } from "./volume-list.ts";
 
 interface Options {
   readonly fromBackups: boolean;
@@ -91,7 +93,10 @@ export async function cloneNamespace(
       done.push(cloned);
       if (flags.json !== true) await show(context, flags, cloned, formatCloned);
     }
-    await updateVolumeList(client, target);
+    await addToVolumeList(
+      client,
+      placed.flatMap(({ step }) => (step.isDeclared ? [] : step.into)),
+    );
   } catch (error) {
     if (hasBegun) throw new SeveralFailures([error, unfinished(clone, placed, error)]);
     await documents.delete(marker).catch(() => undefined);
@@ -142,6 +147,7 @@ async function prepare(
   const catalog = options.fromBackups
     ? await readCatalog(client, context, await findAddOns(client, source))
     : undefined;
+  if (catalog === undefined) await refuseUnreachableData(client, from);
   const sources = catalog === undefined ? liveSources(from) : backupSources(from, catalog);
   const { steps, notes } = planSteps(sources, into);
   if (steps.length === 0)
@@ -164,7 +170,7 @@ async function prepare(
     if (role === "operator" && (declaresData(from) || catalog !== undefined))
       await checkEditors(invocation, ...sides);
   }
-  if (!declaresData(from) || (catalog === undefined && from.undeclared.length > 0))
+  if (!declaresData(from) || (catalog === undefined && undeclaredRowsOf(from).length > 0))
     refuseSplitUsers(steps, into);
   const isRepeat = (await readMarker(client, target, unfinishedCloneName)) === source;
   const occupied = steps.filter(({ hasData }) => hasData).map((step) => formatData(step.into));

@@ -16,7 +16,7 @@ import type { Key } from "../../../applying/declared.ts";
 import { formatSubject } from "../../../format/volume-names.ts";
 import { formatSize } from "../../images/image-format.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { silentMachines, volumeListName } from "./volume-list.ts";
+import { volumeListName } from "./volume-list.ts";
 
 export interface Item {
   readonly kind: string;
@@ -75,8 +75,7 @@ const operations: Lister = async ({ snapshots }, namespace) => ({
 });
 
 const volumes: Lister = async (client, namespace) => {
-  const all = await client.allVolumes({});
-  const { nodes, csi = [] } = all;
+  const { nodes, csi = [], unreachable } = await client.allVolumes({});
   const itemOf = (
     kind: string,
     row: Pick<VolumeView, "name" | "volume" | "bytes">,
@@ -85,7 +84,7 @@ const volumes: Lister = async (client, namespace) => {
     const { name, volume, bytes } = row;
     return {
       kind,
-      name: formatVolume({ ...row, namespace }),
+      name: isSharedVolume(row) ? formatData({ namespace, volume }) : `${namespace}/${name}/${volume}`,
       ...(bytes !== undefined && { size: formatSize(bytes) }),
       remove: () =>
         client
@@ -107,7 +106,7 @@ const volumes: Lister = async (client, namespace) => {
     .map((row) => itemOf("CSI volume", { ...row, volume: `${row.volume}@${row.driver}` }, {}));
   return {
     items: [...local, ...external],
-    unreachable: await silentMachines(client, all),
+    unreachable,
     responded: nodes.map(({ node }) => node),
   };
 };
@@ -182,11 +181,6 @@ export async function listContents(client: MusterClient, namespace: string): Pro
     unreachable: [...new Set(listings.flatMap(({ unreachable = [] }) => unreachable))],
     responded: listings.flatMap(({ responded = [] }) => responded),
   };
-}
-
-export function formatVolume(row: Pick<VolumeView, "namespace" | "name" | "volume">): string {
-  const { namespace, name, volume } = row;
-  return isSharedVolume(row) ? formatData({ namespace, volume }) : `${namespace}/${name}/${volume}`;
 }
 
 export function formatItem({ kind, name, node, size }: Item): string {

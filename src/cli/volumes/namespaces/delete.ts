@@ -1,7 +1,9 @@
 /** `muster delete --all --volumes`: removes a namespace's deployments with all their data. */
 import {
   dataOf,
-  findRemains,
+  findElsewhere,
+  namesOf,
+  type DataNames,
   readDeletion,
   unfinishedDeletionName,
   type UnfinishedDeletion,
@@ -18,7 +20,6 @@ import { joined } from "../../../format/counting.ts";
 import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
 import { mainContainer } from "../../../model/deployment/template.ts";
 import { shortId } from "../../../model/ids.ts";
-import type { DataRef } from "../../../model/storage/snapshot.ts";
 import { systemNamespace } from "../../../model/permissions/caller.ts";
 import { hasCode, ignoreRefusal, ProblemError } from "../../../model/problems/problem.ts";
 import { sanitize } from "../../../model/sanitize.ts";
@@ -51,10 +52,10 @@ export async function deleteNamespace(
   const kept = keptNotes(deployments);
   const warnings = await backupWarnings(client, namespace, deployments);
   await printNotes(context, flags, kept);
-  const hasWork = items.length + unreachable.length > 0;
-  const isAsked = yes !== true && hasWork;
+  const earlier = await readDeletion(client, namespace);
+  const hasWork = items.length + unreachable.length > 0 || earlier !== undefined;
   const warningLines = warnings.map((warning) => `warning: ${sanitize(warning)}`);
-  if (isAsked) {
+  if (yes !== true && hasWork) {
     const list = [
       ...items.flatMap((item) => (item.isInternal === true ? [] : sanitize(formatItem(item)))),
       ...unreachable.map((node) => `any data on ${node}, which does not respond`),
@@ -72,8 +73,13 @@ export async function deleteNamespace(
     if (flags.json !== true)
       await show(context, flags, item, () => `${sanitize(formatItem(item))}: deleted\n`);
   };
+  const data = namesOf([
+    ...(earlier?.data ?? []),
+    ...(await readVolumeList(client, namespace)),
+    ...deployments.filter(isKnown).flatMap(({ spec }) => dataOf(spec)),
+  ]);
   const silent = hasWork
-    ? await removeMarked(invocation, namespace, deployments, () =>
+    ? await removeMarked(invocation, namespace, data, () =>
         removeAll(invocation, namespace, unreachable.length === 0, onRemoved),
       )
     : [];
@@ -104,29 +110,23 @@ export async function deleteNamespace(
 async function removeMarked(
   { client }: Invocation,
   namespace: string,
-  deployments: readonly ListedDeployment[],
+  data: DataNames,
   remove: () => Promise<readonly unknown[]>,
 ): Promise<readonly string[]> {
-  const known = [
-    ...((await readDeletion(client, namespace))?.data ?? []),
-    ...(await readVolumeList(client, namespace)),
-    ...deployments.filter(isKnown).flatMap(({ spec }) => dataOf(spec)),
-  ].map(({ name, volume = "" }: Partial<DataRef>) => (name === undefined ? { volume } : { name }));
-  const data = [...new Map(known.map((one) => [JSON.stringify(one), one])).values()];
   const mark = (deletion: UnfinishedDeletion): Promise<unknown> =>
     client.documents.put({ namespace, name: unfinishedDeletionName, content: JSON.stringify(deletion) });
   await mark({ data });
   const failures = await remove();
   const { items, unreachable, responded } = await listContents(client, namespace);
-  if (items.length + unreachable.length === 0) return [];
   const cleared = responded.map(shortId);
   const refs = data.map((one) => ({ namespace, ...one }));
-  // An agent of 0.4.0 cannot look the data up.
+  // Only the directory knows a machine that has been dead for over an hour. An agent of 0.4.0 offers no lookup.
   const remains =
-    items.length > 0 ? undefined : await findRemains(client, refs, cleared).catch(ignoreRefusal);
+    items.length > 0 ? undefined : await findElsewhere(client, refs, cleared).catch(ignoreRefusal);
+  const left = remains?.map((one) => `the data of ${one}`) ?? items.map((item) => `the ${formatItem(item)}`);
+  if (left.length + unreachable.length === 0) return [];
   if (remains !== undefined) await mark({ data, cleared });
   if (remains?.length === 0) return unreachable;
-  const left = remains?.map((one) => `the data of ${one}`) ?? items.map((item) => `the ${formatItem(item)}`);
   const facts = [
     ...(unreachable.length === 0 ? [] : [`no response from ${joined(unreachable)}`]),
     ...(left.length === 0 ? [] : [`it still has ${joined(left)}`]),
@@ -136,7 +136,7 @@ async function removeMarked(
     new CommandFailure({
       code: "failed",
       message: `the namespace ${namespace} is not completely deleted: ${facts.join("; ")}`,
-      next: `run the command again${unreachable.length === 0 ? "" : ` ${whenBack}`}`,
+      next: `run the command again${unreachable.length === 0 && remains === undefined ? "" : ` ${whenBack}`}`,
     }),
   ]);
 }

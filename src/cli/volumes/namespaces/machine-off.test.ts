@@ -19,7 +19,10 @@ const deletion = (namespace: string): string => `delete --all --volumes --yes -n
 beforeAll(async () => {
   await root.apply("near", [service("db", "n2")]);
   await root.apply("split", [service("db", "n2"), service("files", "n3")]);
-  for (const name of ["near", "split"]) await root.run(`volume clone --all ${name} seed-${name}`);
+  await root.apply("pair", [
+    "{name: db, image: web, replicas: 3, mounts: [data:/data], place: {on: [runs!=db]}}",
+  ]);
+  for (const name of ["near", "split", "pair"]) await root.run(`volume clone --all ${name} seed-${name}`);
   await ci.apply("pr-near", [service("db", "n2")]);
   await ci.apply("pr-far", [service("db", "n3")]);
   (await filesIn(node, "pr-far")).get("db/data")?.set("row", "old");
@@ -44,7 +47,8 @@ test.each(["pr-new", "pr-near"])(
 );
 
 test("a seed with a volume on the machine is not cloned in part", async () => {
-  expect(await ci.exitsWith(1, "volume clone --all seed-split pr-split")).toMatch(/n3.*seed-split\/files/);
+  expect(await ci.exitsWith(1, "volume clone --all seed-split pr-split")).toContain("seed-split/files on n3");
+  expect(await ci.exitsWith(1, "volume clone --all seed-pair pr-split")).toContain("seed-pair/db on n3");
   expect(await root.run("document ls -n pr-split --json")).toBe("[]\n");
 });
 

@@ -27,8 +27,10 @@ import {
 import type { VolumeView } from "../../../model/views.ts";
 import { latestFailure } from "../backups/choose.ts";
 import { readState, type FoundBackup, type FoundCatalog } from "../backups/list.ts";
-import { formatVolume } from "./contents.ts";
-import { isSameVolume, readVolumeList, silentMachines, type ListedVolume } from "./volume-list.ts";
+import { findElsewhere } from "../../../applying/volumes/unfinished.ts";
+import { shortId } from "../../../model/ids.ts";
+import { ignoreRefusal } from "../../../model/problems/problem.ts";
+import { readVolumeList } from "./volume-list.ts";
 
 /** The volumes of one snapshot or backup. */
 export interface Source {
@@ -48,8 +50,8 @@ export interface Namespace extends NamespaceState {
   readonly rows: readonly (VolumeView & { readonly node: string })[];
   /** The machines whose volumes `rows` may lack. */
   readonly silent: readonly string[];
-  /** The volumes from clones and imports that no deployment declares. */
-  readonly undeclared: readonly ListedVolume[];
+  /** The data from clones and imports that no deployment declares. */
+  readonly undeclared: readonly DataRef[];
 }
 
 export async function readNamespace(client: MusterClient, name: string): Promise<Namespace> {
@@ -64,12 +66,10 @@ export async function readNamespace(client: MusterClient, name: string): Promise
     ),
   );
   const uses = views.flatMap(({ spec }) => keptVolumesOf(spec));
-  // A first start may have converted a shared volume into a deployment's own, or the reverse.
-  const isDeclared = (one: ListedVolume): boolean =>
-    views.some((view) => view.name === one.name) ||
-    uses.some((use) => use.volume === mountNameOf(one) && (use.name === undefined || one.name === undefined));
-  const undeclared = (await readVolumeList(client, name)).filter((one) => !isDeclared(one));
-  return { ...state, name, views, addOns, rows, undeclared, silent: await silentMachines(client, listing) };
+  const undeclared = (await readVolumeList(client, name)).filter(
+    (one) => !views.some((view) => view.name === one.name) && !uses.some((use) => use.volume === one.volume),
+  );
+  return { ...state, name, views, addOns, rows, undeclared, silent: listing.unreachable };
 }
 
 /** A namespace that declares no volumes, such as a seed for previews, is cloned with all the data that it has. */
@@ -77,13 +77,17 @@ export function declaresData({ views }: Namespace): boolean {
   return views.some(({ spec }) => hasKeptVolumes(spec));
 }
 
-/** Throws if a machine that does not respond may have a part of the data. */
-export function liveSources(from: Namespace): readonly Source[] {
-  refuseMissingVolumes(from);
-  if (!declaresData(from)) return undeclaredSources(from.name, from.rows);
-  const rows = from.rows.filter(
-    (row) => row.copy === undefined && from.undeclared.some((one) => isSameVolume(one, row)),
+export function undeclaredRowsOf({ rows, undeclared }: Namespace): Namespace["rows"] {
+  return rows.filter(
+    (row) =>
+      row.copy === undefined &&
+      undeclared.some(({ name, volume = row.volume }) => name === row.name && volume === row.volume),
   );
+}
+
+export function liveSources(from: Namespace): readonly Source[] {
+  if (!declaresData(from)) return undeclaredSources(from.name, from.rows);
+  const rows = undeclaredRowsOf(from);
   const declared = coverageOf(from.views, {}).data.map(({ of }) => {
     const source = declaredSource(from, of);
     const nodes = rows.length === 0 ? [] : placesOf(from, of).map(({ node }) => node);
@@ -92,16 +96,21 @@ export function liveSources(from: Namespace): readonly Source[] {
   return [...declared, ...undeclaredSources(from.name, rows)];
 }
 
-/** The snapshot of a declared volume fails by itself if its machine is off. */
-function refuseMissingVolumes(from: Namespace): void {
-  const { name: namespace, rows, silent, undeclared } = from;
-  const missing = undeclared.filter((one) => !rows.some((row) => isSameVolume(one, row)));
-  const isKnown = declaresData(from) || undeclared.length > 0;
-  if (silent.length === 0 || (isKnown && missing.length === 0)) return;
-  const names = missing.map((one) => formatVolume({ namespace, ...one }));
+/** Throws if a machine that does not respond may have undeclared data. The snapshot of declared data fails by itself. */
+export async function refuseUnreachableData(client: MusterClient, from: Namespace): Promise<void> {
+  const { name, listed, silent, undeclared } = from;
+  const responded = listed.map(({ node }) => shortId(node));
+  const isListed = declaresData(from) || undeclared.length > 0;
+  const missing = isListed
+    ? await findElsewhere(client, undeclared, responded).catch(ignoreRefusal)
+    : undefined;
+  if ((missing ?? silent).length === 0) return;
   throw new CommandFailure({
     code: "unreachable",
-    message: `no response from ${joined(silent)}, which may have ${isKnown ? joined(names) : `volumes of ${namespace}`}; nothing was changed`,
+    message:
+      missing === undefined
+        ? `no response from ${joined(silent)}, which may have volumes of ${name}; nothing was changed`
+        : `cannot clone ${joined(missing)}, because that machine does not respond; nothing was changed`,
     next: "start that machine again; or, if it is lost for good, run muster node forget",
   });
 }
@@ -138,7 +147,7 @@ function undeclaredSources(namespace: string, rows: Namespace["rows"]): readonly
 const nodesOf = (rows: Namespace["rows"]): readonly string[] => [...new Set(rows.map(({ node }) => node))];
 
 /** Returns `data` for the volume `data.1` of a replica. */
-const mountNameOf = ({ volume }: ListedVolume): string => volume.replace(/\.\d+$/, "");
+const mountNameOf = ({ volume }: VolumeView): string => volume.replace(/\.\d+$/, "");
 
 function declaredSource(from: Namespace, of: DataRef): Source {
   const { volumes = [], sharedVolumes: shared } = targetOf(from, of);

@@ -1,54 +1,41 @@
 /**
- * The document that lists the volumes that clones and imports have created in a namespace. Without a spec, nothing else
- * shows that a machine that is off has one of them.
+ * The document that lists the undeclared data that clones and imports have created in a namespace. The directory finds
+ * data only by name, so nothing else shows that a machine that is off has some.
  */
 import * as v from "valibot";
-import { readMarker } from "../../../applying/volumes/unfinished.ts";
+import {
+  dataNamesSchema,
+  namesOf,
+  readMarker,
+  type DataNames,
+} from "../../../applying/volumes/unfinished.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { formatUnreached } from "../../../model/fleet/listing.ts";
-import { omitUndefined } from "../../../model/omit-undefined.ts";
-import type { VolumesView } from "../../../model/views.ts";
+import { hasCode } from "../../../model/problems/problem.ts";
+import type { DataRef } from "../../../model/storage/snapshot.ts";
 
 export const volumeListName = "muster-volume-list";
+const attemptsMax = 5;
 
-const entrySchema = v.object({ name: v.exactOptional(v.string()), volume: v.string() });
-export type ListedVolume = v.InferOutput<typeof entrySchema>;
-
-export const isSameVolume = (a: ListedVolume, b: ListedVolume): boolean =>
-  a.name === b.name && a.volume === b.volume;
-
-export async function readVolumeList(
-  client: MusterClient,
-  namespace: string,
-): Promise<readonly ListedVolume[]> {
-  const content = await readMarker(client, namespace, volumeListName);
-  const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), v.array(entrySchema)), content);
+function parse(content: string | undefined): DataNames {
+  const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), dataNamesSchema), content);
   return parsed.success ? parsed.output : [];
 }
 
-/** Adds the volumes that no replica has used yet, and drops those that are known to be gone. */
-export async function updateVolumeList(client: MusterClient, namespace: string): Promise<void> {
-  const [before, all] = await Promise.all([readVolumeList(client, namespace), client.allVolumes()]);
-  const rows = all.nodes.flatMap(({ volumes }) => volumes).filter((row) => row.namespace === namespace);
-  const isComplete = (await silentMachines(client, all)).length === 0;
-  const list = before.filter((one) => !isComplete || rows.some((row) => isSameVolume(row, one)));
-  for (const { name, volume, isNeverUsed } of rows) {
-    const entry = { ...omitUndefined({ name }), volume };
-    if (isNeverUsed && !list.some((one) => isSameVolume(one, entry))) list.push(entry);
-  }
-  if (!Bun.deepEquals(list, before))
-    await client.documents.put({ namespace, name: volumeListName, content: JSON.stringify(list) });
+export async function readVolumeList(client: MusterClient, namespace: string): Promise<readonly DataRef[]> {
+  return parse(await readMarker(client, namespace, volumeListName)).map((one) => ({ namespace, ...one }));
 }
 
-/** Describes the machines that a listing has missed. After an hour, no listing names a dead machine. */
-export async function silentMachines(
-  client: MusterClient,
-  { unreachable, coverage = 1 }: Pick<VolumesView, "unreachable" | "coverage">,
-): Promise<readonly string[]> {
-  const { lost = 0 } = (await client.status()).members;
-  const machines = lost === 1 ? "a machine that has" : `${lost} machines that have`;
-  return [
-    ...new Set([...unreachable, ...(coverage < 1 ? [formatUnreached(coverage)] : [])]),
-    ...(lost > 0 ? [`${machines} been dead for over an hour`] : []),
-  ];
+export async function addToVolumeList({ documents }: MusterClient, data: readonly DataRef[]): Promise<void> {
+  for (const [namespace, added] of Map.groupBy(data, (one) => one.namespace))
+    for (let attempt = 1; ; attempt++) {
+      const key = { namespace, name: volumeListName };
+      const before = await documents.get(key);
+      const content = JSON.stringify(namesOf([...parse(before?.content), ...added]));
+      try {
+        await documents.put({ ...key, content }, { ifMatch: before?.etag, createOnly: before === undefined });
+        break;
+      } catch (error) {
+        if (attempt === attemptsMax || !hasCode(error, "changed", "already-exists")) throw error;
+      }
+    }
 }

@@ -25,7 +25,12 @@ export async function plainTargets(
   data: Data,
   { id, atMs }: SnapshotRecord,
 ): Promise<Targets> {
-  const user = { replica: data.ref.replica ?? 0, promise: `restore-${id}`, atMs: Math.round(atMs) };
+  const user = {
+    replica: data.ref.replica ?? 0,
+    promise: `restore-${id}`,
+    atMs: Math.round(atMs),
+    ...(data.users.length === 0 && { isExpected: true as const }),
+  };
   const directories = new Map<string, string>();
   for (const [name, place] of data.volumes) {
     const found = await snapshots.findVolume(place);
