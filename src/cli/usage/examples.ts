@@ -175,7 +175,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   stop: ["muster stop web --wait", "muster stop --all -n shop"],
   secret: [
     "muster secret set db-password < password.txt",
-    "sops -d prod.env | muster secret set -n shop --env-file -",
+    "muster secret set -n shop --env-file <(sops -d prod.env)",
     "muster secret ls",
     "muster secret undo db-password --wait",
   ],

@@ -149,7 +149,7 @@ export const unsupportedCommands: ReadonlyMap<string, string> = new Map([
 
 const upIsTheAgent = "muster apply -f FILE runs a Compose file; muster up starts this machine's agent";
 const downIsTheMachine =
-  "muster delete --all -n PROJECT --yes deletes an application, and muster volume rm its data; muster down stops this machine's agent";
+  "muster delete --all -n PROJECT --yes deletes an application, and with --volumes its data too; muster down stops this machine's agent";
 const oneOrAll = (command: string): string =>
   `muster ${command} NAME accepts one name; --all selects the whole namespace`;
 
@@ -204,8 +204,10 @@ export const otherOptions: ReadonlyMap<string, string> = new Map([
   ["events --format", jsonHint("events")],
   ["exec -d", "muster exec NAME -- sh -c 'COMMAND >/dev/null 2>&1 &'"],
   ["delete --force", "omit the flag: muster delete NAME does not prompt"],
-  ["delete -v", "muster volume rm NAME/VOLUME, once the deployment is gone"],
-  ["delete --volumes", "muster volume rm NAME/VOLUME, once the deployment is gone"],
+  [
+    "delete -v",
+    "--all --volumes for a whole namespace, or muster volume rm NAME/VOLUME once the deployment is gone",
+  ],
   ["down -v", downIsTheMachine],
   ["down --volumes", downIsTheMachine],
   ["down --remove-orphans", downIsTheMachine],

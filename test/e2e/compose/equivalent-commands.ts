@@ -3,10 +3,8 @@ import { parseArgs } from "node:util";
 
 interface Setting {
   readonly project: string;
-  readonly node: string;
   /** Adds `--wait`, because the commands of Docker Compose return after their effect. */
   readonly waits: boolean;
-  readonly volumesOf: (project: string) => Promise<readonly string[]>;
 }
 
 const options = {
@@ -24,11 +22,11 @@ const options = {
   rm: { type: "boolean" },
 } as const;
 
-/** Yields the Muster commands for the arguments of `docker compose`. Run each before you ask for the next. */
-export async function* musterCommands(
+/** Yields the Muster commands for the arguments of `docker compose`. */
+export function* musterCommands(
   args: readonly string[],
-  { project, node, waits, volumesOf }: Setting,
-): AsyncGenerator<readonly string[]> {
+  { project, waits }: Setting,
+): Generator<readonly string[]> {
   const { values, positionals } = parseArgs({ args: [...args], options, allowPositionals: true });
   const [command, ...rest] = positionals;
   const [service = "--all", ...program] = rest;
@@ -58,11 +56,9 @@ export async function* musterCommands(
     case "run":
       return yield ["run", "--from", service, ...inProject, ...repeated("env"), "--", ...program];
     case "down":
-      yield values.volumes === true || values["remove-orphans"] === true
-        ? ["delete", "--all", ...inProject, "--yes", ...wait]
-        : ["delete", "-f", "compose.yaml", ...inProject, ...wait];
-      for (const volume of values.volumes === true ? await volumesOf(namespace) : [])
-        yield ["volume", "rm", volume, ...inProject, "--node", node];
+      if (values.volumes === true) yield ["delete", "--all", "--volumes", ...inProject, "--yes"];
+      else if (values["remove-orphans"] === true) yield ["delete", "--all", ...inProject, "--yes", ...wait];
+      else yield ["delete", "-f", "compose.yaml", ...inProject, ...wait];
       return;
     default:
       throw new Error(`the manual has no equivalent of docker compose ${command}`);

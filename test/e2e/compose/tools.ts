@@ -99,18 +99,12 @@ export async function startCompose(fleet: Fleet, machine: string): Promise<Tool>
 
 export function musterOn(fleet: Fleet, machine: string): Tool {
   const client = fleet.client(machine);
-  const volumesOf = async (project: string): Promise<readonly string[]> =>
-    (await client.allVolumes()).nodes
-      .flatMap(({ volumes }) => volumes)
-      .filter(({ namespace }) => namespace === project)
-      .map(({ name, volume }) => (name === undefined ? volume : `${name}/${volume}`));
   return {
     name: "muster",
     address: addressOf(machine),
     async run({ name, directory }, words, waits) {
       let result: Ran = { code: 0, out: "", errors: "" };
-      const commands = musterCommands(words, { project: name, node: machine, waits, volumesOf });
-      for await (const command of commands) {
+      for (const command of musterCommands(words, { project: name, waits })) {
         const { code, out, errors } = await run(
           ["env", "-C", directory, binaryPath, ...command],
           fleet.environment(machine),

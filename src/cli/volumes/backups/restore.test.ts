@@ -179,10 +179,10 @@ test("a damaged backup restores only with consent, and the command names the fil
   expect(await run("volume restore db --backup latest", 1)).toMatch(
     new RegExp(`data/photo.*\\n.*--skip-damaged.*${earlier.slice(0, 8)}`),
   );
-  expect([await contentOf("db"), disk.snapshots.values().some(({ record }) => !record)]).toEqual([
-    undefined,
-    false,
-  ]);
+  expect(await contentOf("db")).toBeUndefined();
+  await waitFor("the cancelled download is removed", async () =>
+    disk.snapshots.values().every(({ record }) => record !== undefined),
+  );
   expect(await run("volume restore db --backup latest --skip-damaged")).toContain('"data/photo" is damaged');
   expect(await contentOf("db")).toBe(last);
   expect(JSON.parse(await run("volume clone db copy --backup latest --skip-damaged --json"))).toMatchObject({
