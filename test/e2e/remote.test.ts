@@ -84,7 +84,7 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
   });
 
   test("a folder on the laptop becomes a volume of another machine before the first apply, and comes back", async () => {
-    const [sent, back] = [join(laptop.home, "sent"), join(laptop.home, "back")];
+    const [sent, back] = [join(laptop.home, "sent"), join(laptop.home, "exported")];
     const bytes = randomBytes(3_000_000);
     await Bun.write(join(sent, "rows"), bytes);
     await Bun.$`chown -R 999:999 ${sent} && chmod 700 ${sent}`;
