@@ -13,7 +13,7 @@ export interface WithinQuota {
   readonly first: readonly DeploymentSpec[];
   /** The specs that fit only after pruning. */
   readonly afterDeletions: readonly DeploymentSpec[];
-  /** One error for each quota that would be exceeded. */
+  /** The errors of the quotas that the apply would exceed. */
   readonly refusals: readonly ProblemError[];
 }
 

@@ -15,7 +15,7 @@ import {
 import type { DeploymentView } from "../../../model/views.ts";
 import type { Namespace, Source } from "./sources.ts";
 
-/** One restore. */
+/** The restore of a source into its target, as part of a clone. */
 export interface Step {
   readonly source: Source;
   readonly into: DataRef;
