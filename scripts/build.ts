@@ -1,17 +1,21 @@
 /**
- * Builds the self-contained binary: `bun run scripts/build.ts [--target x64|arm64]`. The last step checks
- * that it runs without node_modules. For a benchmark, `--variant FILE` applies the bundler plugin that FILE
- * exports as `plugin`, and adds the plugin's name to the name of the binary.
+ * Builds the self-contained binary: `bun run scripts/build.ts [--target x64|arm64|darwin-arm64]`. The result is
+ * dist/muster, or dist/muster-TARGET for another system than this one. The last step checks that a Linux binary
+ * runs without node_modules, and that the macOS client has a valid code signature.
+ *
+ * For a benchmark, `--variant FILE` applies the bundler plugin that FILE exports as `plugin`, and adds the
+ * plugin's name to the name of the binary. release.ts passes `--downloads JSON`, the binaries that this one may download.
  *
  * Bun compiles ahead of time to machine code only for the host's architecture. A cross-built binary contains
  * bytecode that is compiled at run time, so a command needs twice the CPU time to start. Without the bytecode
  * it would need five times as much.
  */
-import { mkdir, rename, rm } from "node:fs/promises";
+import { mkdir, readFile, rename, rm } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import manifest from "../package.json" with { type: "json" };
 import { pageFiles } from "../src/addons/ui/server/page-files.ts";
+import { checkCodeSignature } from "./code-signature.ts";
 import { buildWasmRunner } from "./wasm-runner.ts";
 
 declare module "bun" {
@@ -35,6 +39,7 @@ const { values } = parseArgs({
     target: { type: "string", default: process.arch },
     "record-order": { type: "boolean", default: false },
     variant: { type: "string" },
+    downloads: { type: "string", default: "undefined" },
   },
 });
 
@@ -63,12 +68,15 @@ const unused = [
 const locales = ["en-GB", "en-US"];
 
 const { target } = values;
-if (target !== "x64" && target !== "arm64") throw new Error(`--target is x64 or arm64, not ${target}`);
+if (target !== "x64" && target !== "arm64" && target !== "darwin-arm64")
+  throw new Error(`--target is x64, arm64 or darwin-arm64, not ${target}`);
+// macOS runs only the client, which needs no WebAssembly runner.
+const isMac = target === "darwin-arm64";
 const isNative = target === process.arch;
 const variant: { readonly plugin: Bun.BunPlugin } | undefined =
   values.variant === undefined ? undefined : await import(resolve(values.variant));
 const plugins = variant === undefined ? [] : [variant.plugin];
-const nameParts = [target === "x64" ? "muster" : "muster-arm64", ...plugins.map(({ name }) => name)];
+const nameParts = [isNative ? "muster" : `muster-${target}`, ...plugins.map(({ name }) => name)];
 const outfile = join(root, "dist", nameParts.join("-"));
 // The binary is built in a temporary directory and then renamed, so running processes keep the old file and
 // new ones never see a partial file.
@@ -83,17 +91,18 @@ try {
     ...(isNative ? {} : { bytecode: true, format: "esm" }),
     entrypoints: [join(root, "src", "main.ts")],
     root,
-    plugins: [await buildWasmRunner(tempDirectory, target, unused), ...plugins],
+    plugins: [...(isMac ? [] : [await buildWasmRunner(tempDirectory, target, unused)]), ...plugins],
     define: {
       "process.env.NODE_ENV": '"production"',
       MUSTER_COMMIT: JSON.stringify(commit),
+      MUSTER_DOWNLOADS: values.downloads,
       MUSTER_PAGE: JSON.stringify(await pageFiles()),
     },
     compile: {
       aot: isNative,
       ...(isNative ? await layout() : {}),
       trim: { remove: isNative ? [...unused, "interpreter"] : unused, locales },
-      target: `bun-linux-${target}`,
+      target: isMac ? "bun-darwin-arm64" : `bun-linux-${target}`,
       outfile: built,
       // The pages that `muster manual` prints.
       assets: [join(root, "docs")],
@@ -104,7 +113,8 @@ try {
     },
   });
 
-  versionOutput = await check(built, target);
+  if (isMac) checkCodeSignature(await readFile(built));
+  else versionOutput = await check(built, target);
   if (versionOutput !== undefined && versionOutput !== `${manifest.version} (${commit})`)
     throw new Error(`${outfile} reports the wrong version: ${versionOutput}`);
   await rename(built, outfile);
