@@ -20,6 +20,7 @@ const healthy: MachineFacts = {
   hasAppArmor: false,
   userNamespacesMax: 15_000,
   cgroups: { version: "v2", controllers: ["cpu", "io", "memory", "pids"] },
+  missingCgroupFeatures: [],
   programs: new Map([
     ["runc", "runc version 1.1.5"],
     ["conmon", "conmon version 2.1.6"],
@@ -148,9 +149,17 @@ describe("hints for a machine that lacks something", () => {
     [
       "a Raspberry Pi without the memory cgroup",
       "cgroups",
-      { cgroups: { version: "v2", controllers: ["cpu", "pids"] } },
-      "failed",
+      { missingCgroupFeatures: ["memory"] },
+      "warning",
       "cgroup_enable=memory",
+    ],
+    ["no CPU quota", "cgroups", { missingCgroupFeatures: ["cpu-quota"] }, "warning", "CONFIG_CFS_BANDWIDTH"],
+    [
+      "cgroup v1 without the devices controller",
+      "cgroups",
+      { cgroups: { version: "v1", controllers: ["cpu", "memory", "pids"] } },
+      "failed",
+      "CONFIG_CGROUP_DEVICE",
     ],
     ["no cgroups", "cgroups", { cgroups: undefined }, "failed", "/etc/fstab"],
     ["no runc", "runtime", { programs: without("runc") }, "failed", "apt-get install --no-remove runc"],

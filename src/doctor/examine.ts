@@ -4,6 +4,7 @@
  */
 import { initPrograms } from "../linux/init-programs.ts";
 import { formatBytes } from "../format/bytes.ts";
+import { formatMissingCgroup } from "../format/resource-warnings.ts";
 import { versionBelow } from "../model/program-version.ts";
 import { appendCommand, loadModulesCommand, sysctlCommands, withCommands } from "./advice.ts";
 import { causeOf, failed, install, ok, warning, type Finding } from "./finding.ts";
@@ -25,7 +26,6 @@ const versionsMin = { conmon: "2.0.23", runc: "1.0", nft: "0.9.8" } as const;
 const capSysAdmin = 21n;
 const capNetAdmin = 12n;
 const namespacesNeeded = ["net", "mnt", "pid", "ipc", "uts"] as const;
-const controllersNeeded = ["cpu", "memory", "pids"] as const;
 const freeFailedBytes = 512 * 1024 ** 2;
 const freeWarningBytes = 5 * 1024 ** 3;
 const freeFilesWarning = 20_000;
@@ -156,7 +156,7 @@ function overlay(facts: MachineFacts): Finding {
   );
 }
 
-function controlGroups({ cgroups }: MachineFacts): Finding {
+function controlGroups({ cgroups, missingCgroupFeatures }: MachineFacts): Finding {
   if (cgroups === undefined)
     return failed(
       "cgroups",
@@ -165,14 +165,20 @@ function controlGroups({ cgroups }: MachineFacts): Finding {
         `mount -t cgroup2 none /sys/fs/cgroup && ${appendCommand("/etc/fstab", ["", "none /sys/fs/cgroup cgroup2 nofail 0 0"])}`,
       ]),
     );
-  const missing = controllersNeeded.filter((name) => !cgroups.controllers.includes(name));
-  if (missing.length === 0) return ok("cgroups", `${cgroups.version}: ${cgroups.controllers.join(", ")}`);
-  return failed(
+  const { version, controllers } = cgroups;
+  // Without this controller, a container could open any device, so runc refuses to start one.
+  if (version !== "v2" && !controllers.includes("devices"))
+    return failed(
+      "cgroups",
+      `${version}, without the devices controller`,
+      "boot a kernel with CONFIG_CGROUP_DEVICE, or with systemd.unified_cgroup_hierarchy=1",
+    );
+  const missing = missingCgroupFeatures.map((feature) => formatMissingCgroup("this machine", feature));
+  if (missing.length === 0) return ok("cgroups", `${version}: ${controllers.join(", ")}`);
+  return warning(
     "cgroups",
-    `${cgroups.version}, without: ${missing.join(", ")}`,
-    missing.includes("memory")
-      ? "add cgroup_enable=memory to the kernel's command line (Raspberry Pi: /boot/firmware/cmdline.txt), and reboot"
-      : "use a kernel with these controllers",
+    `${version}: ${missing.map(({ what }) => what).join("; ")}`,
+    missing.map(({ next }) => next).join("; "),
   );
 }
 

@@ -13,6 +13,7 @@ import { cannotRunCode, tryProgram } from "./try-program.ts";
 
 export interface GatherOptions extends NetworkOptions {
   readonly port: number;
+  readonly missingCgroupFeatures: MachineFacts["missingCgroupFeatures"];
 }
 
 const versioned = [
@@ -43,6 +44,7 @@ export async function gatherFacts(options: GatherOptions): Promise<MachineFacts>
       ? Number(text("/proc/sys/user/max_user_namespaces").trim() || "0")
       : undefined,
     cgroups: controlGroups(text("/proc/self/mounts"), text("/sys/fs/cgroup/cgroup.controllers")),
+    missingCgroupFeatures: options.missingCgroupFeatures,
     ...programs,
     ...network,
     ...options.agent,

@@ -1,5 +1,6 @@
 /** The facts that `doctor` checks, as plain data. gather.ts collects them, and examine.ts evaluates them. */
 import type { CopyLinkView, NodeNetworkView } from "../model/network/network-views.ts";
+import type { CgroupFeature } from "../model/usage/cgroup-features.ts";
 import type { NodeView } from "../model/views.ts";
 import type { Arrival } from "./firewall/inbound-firewall.ts";
 
@@ -80,6 +81,7 @@ export interface MachineFacts extends AgentFacts {
   /** The cgroup version and controllers (`memory`, `cpu`, ...), or undefined if no cgroup is mounted. */
   readonly cgroups:
     { readonly version: "v1" | "v2" | "hybrid"; readonly controllers: readonly string[] } | undefined;
+  readonly missingCgroupFeatures: readonly CgroupFeature[];
   /** The first line of each installed program's version output, by program name. */
   readonly programs: ReadonlyMap<string, string>;
   /** The error of each installed program that does not run, by program name. */

@@ -1,7 +1,9 @@
 /** The texts of resource warnings. */
 import { manualCommand } from "../model/problems/advice-text.ts";
 import type { ResourceSymptom } from "../model/problems/deployment-problem.ts";
+import type { CgroupFeature } from "../model/usage/cgroup-features.ts";
 import type { ResourceWarning } from "../model/usage/warnings.ts";
+import { sanitize } from "../model/sanitize.ts";
 import { formatReplicaOn } from "./volume-names.ts";
 
 export interface NodeWarningText {
@@ -60,10 +62,46 @@ export function formatNodeWarning(nodeName: string, { kind, subject }: ResourceW
             : `the link from ${nodeName} to ${subject} loses packets`,
         next: `muster net shows the loss; check the network interface, cable and switch port of ${subject === undefined ? nodeName : "both machines"}`,
       };
+    case "missing-cgroup":
+      return formatMissingCgroup(nodeName, subject ?? "");
     default:
       return { brief: kind, what: `${nodeName} has the warning "${kind}"`, next: "" };
   }
 }
+
+/** Returns a line for each warning of the node, with its remedy. */
+export function formatNodeWarningLines(node: {
+  readonly name: string;
+  readonly warnings?: readonly ResourceWarning[];
+}): readonly string[] {
+  return (node.warnings ?? [])
+    .map((one) => formatNodeWarning(node.name, one))
+    .map(({ what, next }) => `warning: ${sanitize(next === "" ? what : `${what}; ${next}`)}\n`);
+}
+
+export function formatMissingCgroup(nodeName: string, feature: string): NodeWarningText {
+  const brief = feature === "cpu-quota" ? "no CPU bandwidth control" : `no ${feature} controller`;
+  const { effect, next } = cgroupTexts.get(feature) ?? { effect: "its limits are not enforced", next: "" };
+  return { brief, what: `the kernel of ${nodeName} has ${brief}, so ${effect}`, next };
+}
+
+const cgroupTexts: ReadonlyMap<string, { readonly effect: string; readonly next: string }> = new Map(
+  Object.entries({
+    memory: {
+      effect: "memory limits are not enforced and memory use is unknown",
+      next: "add cgroup_enable=memory to the kernel's command line (Raspberry Pi OS: /boot/firmware/cmdline.txt), and reboot",
+    },
+    cpu: {
+      effect: "CPU limits and shares are not enforced",
+      next: "boot a kernel with CONFIG_FAIR_GROUP_SCHED, and without cgroup_disable=cpu",
+    },
+    "cpu-quota": { effect: "CPU limits are not enforced", next: "boot a kernel with CONFIG_CFS_BANDWIDTH" },
+    pids: {
+      effect: "process limits are not enforced",
+      next: "boot a kernel with CONFIG_CGROUP_PIDS, and without cgroup_disable=pids",
+    },
+  } satisfies Record<CgroupFeature, object>),
+);
 
 export function formatFreeDisk(nodeName: string): string {
   return `delete files from that disk of ${nodeName}, or enlarge it`;

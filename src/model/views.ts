@@ -119,6 +119,7 @@ export interface StatusView {
   readonly relays?: readonly string[];
   /** Never set. The field remains because the API has published it. */
   readonly relayProblem?: string;
+  readonly warnings?: readonly ResourceWarning[];
   readonly promises: number;
   readonly groups: number;
   readonly rssBytes: number;

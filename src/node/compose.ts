@@ -16,6 +16,7 @@ import {
   type OciImageStorePorts,
 } from "../adapters/images/oci/oci-image-store.ts";
 import { openCgroupParent } from "../adapters/runtimes/monitored/cgroups/cgroup-parent.ts";
+import { missingCgroupFeatures, readCgroupTree } from "../adapters/runtimes/monitored/cgroups/cgroups.ts";
 import { openHelperScope, type HelperScope } from "../adapters/runtimes/monitored/cgroups/helper-scope.ts";
 import { systemdDefaults } from "../adapters/runtimes/monitored/cgroups/systemd-scope.ts";
 import { ProcessGuard } from "../adapters/runtimes/guard/process-guard.ts";
@@ -84,6 +85,7 @@ import { KernelRemoteVolumes } from "../adapters/remote-volumes/kernel-remote-vo
 import { localCsiHost } from "../adapters/csi/local-csi-host.ts";
 
 export { missingForCopies, unusableForCopies } from "../adapters/replicated-disks/qemu/requirements.ts";
+export { missingCgroupFeatures, readCgroupTree };
 export { hasWorkloads } from "../adapters/runtimes/monitored/cgroups/helper-processes.ts";
 export { virtiofsdWarning } from "../adapters/runtimes/vm/host/virtiofsd-program.ts";
 export { missingByRuntime } from "../adapters/runtimes/detect-runtimes.ts";
@@ -440,6 +442,7 @@ function usageReaders(clock: SystemClock, dataDirectory: string) {
   const ignoresLoad = process.env["TEST_MUSTER_IGNORE_LOAD"] === "1";
   return {
     machineUsage: readMachineUsage,
+    missingCgroupFeatures: missingCgroupFeatures(readCgroupTree()),
     machineLoad: ignoresLoad ? () => undefined : machineLoadReader(() => clock.now()),
     filesystemUsage: (path: string) => readFilesystemUsage(resolve(dataDirectory, path)),
   };

@@ -116,7 +116,7 @@ export function findingsOf(
       machine.id,
       nodeFinding(machine, [...new Set(newDeaths.map(({ deployment }) => deployment))], nowMs),
     );
-    for (const topic of ["disk", "load", "clock", "copies", "network"] as const)
+    for (const topic of ["disk", "load", "clock", "copies", "network", "limits"] as const)
       found.set(`${topic} ${machine.id}`, warningFinding(machine, topic));
   }
   for (const store of state.stores ?? [])
@@ -153,12 +153,13 @@ export function rateFleet(state: FleetState, nowMs: number): readonly RatedDeplo
   return [...rated.values()].filter(({ name }) => state.deployments.has(name) || state.unsure?.has(name));
 }
 
-type Topic = "disk" | "load" | "clock" | "copies" | "network";
+type Topic = "disk" | "load" | "clock" | "copies" | "network" | "limits";
 
 function topicOf(warning: ResourceWarning): Topic {
   if (isClockWarning(warning)) return "clock";
   if (isPacketLoss(warning)) return "network";
   if (warning.kind === "diverged-copy") return "copies";
+  if (warning.kind === "missing-cgroup") return "limits";
   return ["space", "inodes"].includes(warning.kind) ? "disk" : "load";
 }
 
@@ -173,6 +174,7 @@ function warningFinding({ name, status, warnings = [] }: NodeView, topic: Topic)
     clock: `the clock of ${name} no longer has a warning`,
     copies: `${name} no longer has a diverged copy`,
     network: `${name} no longer reports packet loss`,
+    limits: `the kernel of ${name} enforces all limits`,
   }[topic];
   if (status !== "alive") return { ...plain, state: "unsettled", headline };
   if (first === undefined) return { ...plain, state: "well", headline };

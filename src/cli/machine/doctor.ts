@@ -58,14 +58,15 @@ async function examineHere(
   const { listen } = flags;
   const { config } = await settingsOf(flags, listen === undefined ? {} : { listen }, context);
   const options = nodeOptions(config, dataDirectoryOf(flags, context));
+  const { missingByRuntime, missingForCopies, unusableForCopies, virtiofsdWarning, ...node } =
+    await import("../../node/compose.ts");
   const facts = await gatherFacts({
+    missingCgroupFeatures: node.missingCgroupFeatures(node.readCgroupTree()),
     dataDirectory: options.dataDirectory,
     port: Number(/:(\d+)$/.exec(options.listen)?.[1] ?? defaultPort),
     listeners: options,
     agent: await queryAgent(socketOf(flags, context)),
   });
-  const { missingByRuntime, missingForCopies, unusableForCopies, virtiofsdWarning } =
-    await import("../../node/compose.ts");
   const findings = [
     ...examine(facts),
     await checkTaskLimits(),

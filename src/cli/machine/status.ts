@@ -1,4 +1,5 @@
 import { formatRelays } from "../../format/relays.ts";
+import { formatNodeWarningLines } from "../../format/resource-warnings.ts";
 import { formatBytes } from "../../format/bytes.ts";
 import { counted } from "../../format/counting.ts";
 import type { StatusView } from "../../model/views.ts";
@@ -10,23 +11,27 @@ import { formatAge } from "../../format/duration.ts";
 export function registerStatus(program: Program, context: CliContext): void {
   program.command("status").action(async (_options, command) => {
     const flags = command.optsWithGlobals();
-    await show(context, flags, await connect(flags, context).status(), (status) =>
-      formatFacts([
-        ["node", `${status.name} (${status.id})`],
-        ["fleet", status.fleet],
-        ["version", `${status.version} (${status.commit})`],
-        ["up for", `${formatAge(status.uptimeMs)} (pid ${status.pid})`],
-        [
-          "members",
-          `${status.members.alive} alive, ${status.members.suspect} suspect, ${status.members.dead} dead${status.view === undefined ? "" : " (at the last census; muster nodes is current)"}`,
-        ],
-        ...(status.view === undefined ? [] : [["view", formatView(status.view)] as const]),
-        ...(status.refusal === undefined ? [] : [["not admitted", status.refusal] as const]),
-        ...(status.relays === undefined ? [] : [["network", formatRelays(status)] as const]),
-        ["promises", `${status.promises}`],
-        ["cohorts", `${status.groups}`],
-        ["memory", formatBytes(status.rssBytes)],
-      ]),
+    await show(
+      context,
+      flags,
+      await connect(flags, context).status(),
+      (status) =>
+        formatFacts([
+          ["node", `${status.name} (${status.id})`],
+          ["fleet", status.fleet],
+          ["version", `${status.version} (${status.commit})`],
+          ["up for", `${formatAge(status.uptimeMs)} (pid ${status.pid})`],
+          [
+            "members",
+            `${status.members.alive} alive, ${status.members.suspect} suspect, ${status.members.dead} dead${status.view === undefined ? "" : " (at the last census; muster nodes is current)"}`,
+          ],
+          ...(status.view === undefined ? [] : [["view", formatView(status.view)] as const]),
+          ...(status.refusal === undefined ? [] : [["not admitted", status.refusal] as const]),
+          ...(status.relays === undefined ? [] : [["network", formatRelays(status)] as const]),
+          ["promises", `${status.promises}`],
+          ["cohorts", `${status.groups}`],
+          ["memory", formatBytes(status.rssBytes)],
+        ]) + formatNodeWarningLines(status).join(""),
     );
   });
 }
@@ -35,11 +40,16 @@ function formatView({ size, members, censusCoverage }: NonNullable<StatusView["v
   return `size ${size}, ${counted(members, "member")} in view; the last census reached ${Math.floor(100 * censusCoverage)} % of the fleet`;
 }
 
+/** Returns the lines that `up` and `install` print after the agent is ready. */
+export function startupLines(status: StatusView): string {
+  return joinedLine(status) + formatNodeWarningLines(status).join("");
+}
+
 /**
  * Returns an output line that names the fleet that the node has just joined, because the invite token does
  * not show the user the fleet's name. Returns an empty string if the node has not just joined.
  */
-export function joinedLine({ fleet, admittedBy, relays }: StatusView): string {
+function joinedLine({ fleet, admittedBy, relays }: StatusView): string {
   if (admittedBy === undefined) return "";
   const { name = "the member", address } = admittedBy;
   const note = relays === undefined ? "" : "it is outbound-only: other machines reach it through relays\n";

@@ -78,7 +78,7 @@ function formatStats({ containers, unreachable }: Rates): string {
       one.container,
       one.node,
       one.sleep ?? formatShare(one.cpuMillis),
-      formatBytes(one.memoryBytes),
+      formatMemoryUse(one),
       one.memoryLimitBytes === 0 ? "" : formatBytes(one.memoryLimitBytes),
       `${one.pids}`,
       formatBytes(one.receivedBytes),
@@ -96,6 +96,10 @@ function formatStats({ containers, unreachable }: Rates): string {
 /** Formats CPU usage as a percentage of one core. */
 export function formatShare(cpuMillis: number): string {
   return `${(cpuMillis / 10).toFixed(1)}%`;
+}
+
+export function formatMemoryUse({ memoryBytes, isMemoryUnknown }: ContainerRate): string {
+  return isMemoryUnknown ? "unknown" : formatBytes(memoryBytes);
 }
 
 export function formatMissing(unreachable: readonly string[]): string {

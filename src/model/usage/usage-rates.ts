@@ -130,6 +130,7 @@ export function byReplica(containers: readonly ContainerRate[]): readonly Contai
           ...sum,
           cpuMillis: sum.cpuMillis + one.cpuMillis,
           ...omitUndefined({
+            isMemoryUnknown: sum.isMemoryUnknown ?? one.isMemoryUnknown,
             cpuWaitPercent: larger(sum.cpuWaitPercent, one.cpuWaitPercent),
             throttledPercent: larger(sum.throttledPercent, one.throttledPercent),
           }),

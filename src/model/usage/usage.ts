@@ -26,6 +26,8 @@ export interface ContainerCounters {
   readonly throttledPeriods?: number;
   /** Excludes page cache that the kernel can reclaim immediately. */
   readonly memoryBytes: number;
+  /** The kernel has no memory controller. `memoryBytes` is then 0, because the field is required. */
+  readonly isMemoryUnknown?: true;
   /** 0 if there is no limit. */
   readonly memoryLimitBytes: number;
   readonly pids: number;
@@ -35,6 +37,14 @@ export interface ContainerCounters {
   /** Network traffic since the network was created, excluding loopback. 0 on the host's network. */
   readonly receivedBytes: number;
   readonly sentBytes: number;
+}
+
+/** Returns the total memory use of the containers, or undefined if that of any container is unknown. */
+export function knownMemoryBytes(
+  ...containers: readonly Pick<ContainerCounters, "memoryBytes" | "isMemoryUnknown">[]
+): number | undefined {
+  if (containers.some(({ isMemoryUnknown }) => isMemoryUnknown)) return undefined;
+  return containers.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
 }
 
 export interface ContainerUsageView extends ContainerCounters {

@@ -7,6 +7,7 @@ import type { OpenEnum } from "../open-enum.ts";
  * `clock-mismatch`: either a machine's clock is wrong, or that of another.
  * `diverged-copy`: a machine has a copy of a replicated volume with writes that the replica lacks.
  * `packet-loss`: packets are lost on most links of a machine, or on its link to the machine in `subject`.
+ * `missing-cgroup`: a machine's kernel lacks the `CgroupFeature` in `subject`.
  */
 export const warningKinds = [
   "space",
@@ -19,6 +20,7 @@ export const warningKinds = [
   "clock-mismatch",
   "diverged-copy",
   "packet-loss",
+  "missing-cgroup",
 ] as const;
 export type WarningKind = (typeof warningKinds)[number];
 

@@ -6,6 +6,7 @@ import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { allVolumeMountsOf, isLocalVolume, needsMounter } from "../../model/deployment/template.ts";
 import { resourceWarningsSince } from "../../model/fleet/protocol.ts";
+import type { CgroupFeature } from "../../model/usage/cgroup-features.ts";
 import {
   levels,
   measureFilesystem,
@@ -34,6 +35,7 @@ import { ClockMonitor, type ClockMonitorPorts } from "./clock-monitor.ts";
 import type { Reading } from "./usage-rings.ts";
 
 export interface ResourceReaders {
+  readonly missingCgroupFeatures?: readonly CgroupFeature[];
   /** Returns the load since the previous call. */
   readonly machineLoad: () => MachineLoad | undefined;
   /** A relative path is in the data directory. Resolves to undefined if the path is missing. May never settle. */
@@ -81,7 +83,13 @@ export class ResourceMonitor {
   }
 
   get warnings(): readonly ResourceWarning[] {
-    return [...this.#machine.active, ...this.#packetLossWarnings()];
+    return [...this.#machine.active, ...this.#packetLossWarnings(), ...this.#cgroupWarnings()];
+  }
+
+  /** The kernel's features are known from the agent's start, so these warnings are not stored either. */
+  #cgroupWarnings(): readonly ResourceWarning[] {
+    const { missingCgroupFeatures = [] } = this.#ports;
+    return missingCgroupFeatures.map((subject) => ({ kind: "missing-cgroup", subject }));
   }
 
   /** The membership protocol measures packet loss, so these warnings wait for no sample and are not stored. */

@@ -10,7 +10,7 @@ import {
   type PastFigures,
   type PastUsageRequest,
 } from "../../model/usage/past-usage.ts";
-import type { ContainerUsageView, NodeUsageView } from "../../model/usage/usage.ts";
+import { knownMemoryBytes, type ContainerUsageView, type NodeUsageView } from "../../model/usage/usage.ts";
 import { anySelects } from "../../model/permissions/namespace-pattern.ts";
 
 /** Maximum number of ring buffers. Each takes up to 2.8 KiB. */
@@ -97,7 +97,7 @@ export class UsageRings {
       const rates = runs
         .map((run) => rate(run.cpuMicros, counted.get(run.id)))
         .filter((one) => !Number.isNaN(one));
-      const memory = sum(runs.map((run) => run.memoryBytes));
+      const memory = knownMemoryBytes(...runs) ?? NaN;
       this.#rings.get(key)?.ring.put(step, rates.length === 0 ? NaN : sum(rates), memory);
     }
   }

@@ -6,7 +6,12 @@ import { endpointIdOf } from "../../core/supervisor/containers/container-ids.ts"
 import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
 import { single, type MetricFamily, type MetricLabels } from "../../model/usage/metric.ts";
 import type { ContainerReport } from "../../model/cohort/promise.ts";
-import type { ContainerCounters, ContainerUsageView, MachineUsage } from "../../model/usage/usage.ts";
+import {
+  knownMemoryBytes,
+  type ContainerCounters,
+  type ContainerUsageView,
+  type MachineUsage,
+} from "../../model/usage/usage.ts";
 import { isHolderTemplate } from "../../model/deployment/template.ts";
 import type { ResourceWarning } from "../../model/usage/warnings.ts";
 
@@ -84,7 +89,7 @@ export function containerMetrics(
     family(
       "muster_container_memory_bytes",
       "Memory used by a container, excluding page cache that the kernel can reclaim immediately.",
-      ({ usage }) => usage?.memoryBytes,
+      ({ usage }) => usage && knownMemoryBytes(usage),
     ),
     family(
       "muster_container_memory_limit_bytes",

@@ -186,6 +186,7 @@ export class FleetRequests implements FleetApi {
       },
       ...(size && { view: { size, members: discovery.sample().length, censusCoverage: coverage, protocol } }),
       ...omitUndefined({ refusal, admittedBy, relays: this.#relayNames(membership.record(id)) }),
+      ...omitUndefined({ warnings: membership.record(id)?.meta.warnings }),
       promises: promiseTable.held().length,
       groups: cohortMembers.all().length,
       rssBytes: residentBytes(),

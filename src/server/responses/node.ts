@@ -97,7 +97,7 @@ export function nodeViewOf(count: Checked<number>, resources: Checked<Resources>
     warnings: exactOptional(
       pipe(
         array(strictObject(warningFields)),
-        description("Nearly full disks, saturated resources and a wrong clock."),
+        description("Nearly full disks, saturated resources, a wrong clock and missing cgroup controllers."),
       ),
     ),
     self: pipe(boolean(), description("True for the responding node.")),

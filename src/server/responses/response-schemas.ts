@@ -19,6 +19,7 @@ import {
 import type { ReplicaLogLine } from "../../api/containers.ts";
 import type { FleetApi, MarkedNode, ForgottenView, NodeAvailability } from "../../api/fleet.ts";
 import type { WriteResponse } from "../../api/writes.ts";
+import { warningFields } from "../../wire/schemas/warnings.ts";
 import { runsViewOf } from "../../wire/schemas/job.ts";
 import { roles, type SelfView, apiScopes } from "../../model/permissions/caller.ts";
 import { historyKinds, type HistoryEvent } from "../../model/cohort/event.ts";
@@ -215,6 +216,7 @@ export const responses = {
       relayProblem: exactOptional(
         described(string(), "Only 0.3.0 sets this field: why members cannot reach this node through relays."),
       ),
+      warnings: exactOptional(described(array(strictObject(warningFields)), "The warnings of this node.")),
       admittedBy: exactOptional(
         described(
           strictObject({ address: string(), name: exactOptional(string()) }),

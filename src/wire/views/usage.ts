@@ -42,6 +42,7 @@ export function nodeUsageViewOf(is: ViewRules): Checked<NodeUsageView> {
         cpuWaitMicros: v.exactOptional(number),
         throttledPeriods: v.exactOptional(is.count),
         memoryBytes: is.count,
+        isMemoryUnknown: v.exactOptional(v.literal(true)),
         memoryLimitBytes: is.count,
         pids: is.count,
         readBytes: is.count,

@@ -1,8 +1,9 @@
 /** Detects the host's features once: OCI runtimes, cgroups, limits and capabilities. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
+import type { CgroupFeature } from "../../../model/usage/cgroup-features.ts";
 import type { RuntimeError } from "../../../ports/container-runtime.ts";
 import { ownCapabilities } from "../monitored/process-config/capabilities.ts";
-import { hasSwapLimit, type CgroupTree } from "../monitored/cgroups/cgroups.ts";
+import { hasSwapLimit, missingCgroupFeatures, type CgroupTree } from "../monitored/cgroups/cgroups.ts";
 import { openFiles } from "../monitored/process-config/open-files.ts";
 import { unavailable } from "../monitored/runtime-failure.ts";
 import { KernelMounts } from "./mounts/kernel-mounts.ts";
@@ -14,6 +15,7 @@ export interface Machine {
   /** Whether the kernel supports recursive read-only mounts (Linux 5.12). */
   readonly hasRecursiveReadOnly: boolean;
   readonly hasSwapLimit: boolean;
+  readonly missingCgroupFeatures: readonly CgroupFeature[];
   /** The hard limit on open files for containers. */
   readonly filesMax: number;
   /** The CPUs' thermal_throttle directories, which are a side channel like /proc/interrupts. */
@@ -41,6 +43,7 @@ export function openMachine(tree: CgroupTree): Machine {
     mounts,
     hasRecursiveReadOnly: mounts.canSetAttributes(),
     hasSwapLimit: hasSwapLimit(tree),
+    missingCgroupFeatures: missingCgroupFeatures(tree),
     filesMax: Math.min(openFiles.hard, ownFilesMax()),
     thermalCounters: findThermalCounters(),
     oomScoreAdj: Number(readFileSync("/proc/self/oom_score_adj", "utf8")),

@@ -216,6 +216,7 @@ export async function assembleBundle(assembly: BundleAssembly, kernel: KernelMou
     filesMax: machine.filesMax,
     oomScoreAdj: Math.max(0, machine.oomScoreAdj),
     hasSwapLimit: machine.hasSwapLimit,
+    missingCgroupFeatures: machine.missingCgroupFeatures,
     sandbox,
     idRange: range,
     thermalCounters: machine.thermalCounters,

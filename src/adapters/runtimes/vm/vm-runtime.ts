@@ -138,7 +138,10 @@ export class VmRuntime extends MonitoredContainers {
       const counters = this.#guest(host.id)?.counters;
       if (counters === undefined) return host;
       await counters.refresh();
-      const usage = { ...host, ...counters.sample?.usage, cpuMicros: counters.cpuMicros };
+      const { isMemoryUnknown, ...measured } = host;
+      const usage = { ...measured, ...counters.sample?.usage, cpuMicros: counters.cpuMicros };
+      // The guest's kernel has a memory controller, even if the host's has none.
+      if (isMemoryUnknown) return counters.sample === undefined ? { ...usage, isMemoryUnknown } : usage;
       return { ...usage, memoryBytes: Math.min(usage.memoryBytes, host.memoryBytes) };
     };
     return Promise.all((await super.usage(ids)).map(withGuest));

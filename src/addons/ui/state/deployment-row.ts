@@ -38,6 +38,7 @@ import { needs, type Need, type DeploymentProblem } from "../../../model/problem
 import { availableCopies } from "../../../model/problems/copies-diagnosis.ts";
 import { countedWithVolumes, formatName } from "../../../format/volume-names.ts";
 import { volumeOfHolderName } from "../../../model/storage/guest-volume.ts";
+import { knownMemoryBytes } from "../../../model/usage/usage.ts";
 import type { BackupSummary } from "../../../format/backup-summary.ts";
 
 /** Resource usage. Undefined means unknown. */
@@ -442,7 +443,7 @@ function usageOf(rates: readonly ContainerRate[], { measured }: DashboardState):
   const isMeasured = rates.every(({ node }) => measured.has(node));
   return {
     cpuMillis: isMeasured ? rates.reduce((sum, one) => sum + one.cpuMillis, 0) : undefined,
-    memoryBytes: rates.reduce((sum, one) => sum + one.memoryBytes, 0),
+    memoryBytes: knownMemoryBytes(...rates),
     ...(rates.every((one) => one.memoryLimitBytes > 0) && {
       memoryLimitBytes: rates.reduce((sum, one) => sum + one.memoryLimitBytes, 0),
     }),

@@ -34,12 +34,11 @@ import {
   formatCause,
   formatSeverity,
 } from "../../../format/health.ts";
-import { formatNodeWarning } from "../../../format/resource-warnings.ts";
+import { formatNodeWarningLines } from "../../../format/resource-warnings.ts";
 import { defined } from "../../../model/assert.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { groupByApplication, groupByCause } from "../../../model/problems/health-groups.ts";
 import { needsAttention, type Health, type RatedDeployment } from "../../../model/problems/health.ts";
-import { sanitize } from "../../../model/sanitize.ts";
 import { allPortsOf } from "../../../model/network/published-aliases.ts";
 import { findEndedBackups } from "../../../client/queries/ended-backups.ts";
 import { asWarnings, missingBackupLines } from "../../volumes/backups/warnings.ts";
@@ -157,9 +156,7 @@ function formatHealth(rated: readonly RatedDeployment[]): string {
 }
 
 function formatWarnings(nodes: readonly NodeView[] = []): string {
-  const lines = nodes
-    .flatMap(({ name, warnings = [] }) => warnings.map((one) => formatNodeWarning(name, one)))
-    .map(({ what, next }) => `warning: ${sanitize(next === "" ? what : `${what}; ${next}`)}\n`);
+  const lines = nodes.flatMap(formatNodeWarningLines);
   const more = lines.length - namedMax;
   return lines.slice(0, namedMax).join("") + (more > 0 ? `and ${more} more, which muster nodes lists\n` : "");
 }

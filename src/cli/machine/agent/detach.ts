@@ -8,7 +8,7 @@ import { AgentUnreachable, CommandFailure } from "../../../client/failures.ts";
 import { agentEnvironment } from "./environment.ts";
 import { dataDirectoryOf, show, type AgentFlags } from "../../root.ts";
 import { selfCommand } from "../self-command.ts";
-import { joinedLine } from "../status.ts";
+import { startupLines } from "../status.ts";
 
 const readyTimeoutMs = 30_000;
 /**
@@ -50,7 +50,7 @@ export async function startDetached(
         flags,
         status,
         () =>
-          `${status.name} (${shortId(status.id)}) is ready (pid ${status.pid}); its log is ${logPath}\n${joinedLine(status)}`,
+          `${status.name} (${shortId(status.id)}) is ready (pid ${status.pid}); its log is ${logPath}\n${startupLines(status)}`,
       );
       return;
     } catch (error) {

@@ -21,7 +21,7 @@ import { dataDirectoryOf, show, socketOf, type AgentFlags, type Program } from "
 import { startDetached } from "./detach.ts";
 import { registerHaltUnit } from "../systemd/halt-unit.ts";
 import { restorable } from "../backup/restore.ts";
-import { joinedLine } from "../status.ts";
+import { startupLines } from "../status.ts";
 import {
   environmentConfig,
   flagsConfig,
@@ -261,7 +261,7 @@ async function serve(
       globalFlags,
       node.api.fleet.status(),
       (status) =>
-        `${status.name} (${shortId(status.id)}) is ready; the API is on ${socketPath}\n${joinedLine(status)}`,
+        `${status.name} (${shortId(status.id)}) is ready; the API is on ${socketPath}\n${startupLines(status)}`,
     );
     await registerHaltUnit(node, { config: started, dataDirectory, socketPath: resolve(socketPath) }).catch(
       (error: unknown) =>

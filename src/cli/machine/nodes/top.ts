@@ -4,7 +4,7 @@ import type { CliContext } from "../../terminal/console.ts";
 import { flag } from "../../terminal/flags.ts";
 import { readRates, redraw } from "../../replicas/usage-samples.ts";
 import { connect, type Program } from "../../root.ts";
-import { formatMissing, formatShare, intervalMsDefault } from "../../replicas/stats.ts";
+import { formatMemoryUse, formatMissing, formatShare, intervalMsDefault } from "../../replicas/stats.ts";
 import { formatTable } from "../../terminal/table.ts";
 import { byReplica, type Rates } from "../../../model/usage/usage-rates.ts";
 import { afterOption, limitOption, pageFrom } from "../../terminal/page-flags.ts";
@@ -67,7 +67,7 @@ function formatTop({ nodes, containers, unreachable }: Rates, linesMax: number):
         `${one.name}/${one.replica}`,
         one.node,
         one.sleep ?? formatShare(one.cpuMillis),
-        formatBytes(one.memoryBytes),
+        formatMemoryUse(one),
         `${one.pids}`,
         formatBytes(one.receivedBytes),
         formatBytes(one.sentBytes),

@@ -22,16 +22,23 @@ export function readUsage(tree: CgroupTree, group: string, pid: number | undefin
     ...omitUndefined({ cpuWaitMicros: readCpuWaitMicros(tree, group) }),
     ...(fieldIn(cpu, "nr_periods") > 0 && { throttledPeriods: fieldIn(cpu, "nr_throttled") }),
     ...(tree.isV2 ? readUnified(read) : readSeparate(read)),
-    pids: numberIn(read("pids", "pids.current")),
+    ...(!tree.controllers.has("memory") && { isMemoryUnknown: true }),
+    pids: tree.controllers.has("pids") ? numberIn(read("pids", "pids.current")) : countThreads(tree, group),
     ...network,
   };
 }
 
 /** Returns the cgroup's cumulative CPU time, or 0 if the cgroup does not exist. */
 export function readCpuMicros(tree: CgroupTree, group: string): number {
-  const read = readerOf(tree, group);
-  if (tree.isV2) return fieldIn(read("cpu", "cpu.stat"), "usage_usec");
-  return Math.floor(numberIn(read("cpuacct", "cpuacct.usage")) / 1_000);
+  // Every v2 cgroup has `cpu.stat`, even without the cpu controller.
+  if (tree.unified !== undefined && !tree.controllers.has("cpuacct"))
+    return fieldIn(readIfExists(`${tree.unified}/${group}/cpu.stat`) ?? "", "usage_usec");
+  return Math.floor(numberIn(readerOf(tree, group)("cpuacct", "cpuacct.usage")) / 1_000);
+}
+
+function countThreads({ mounts, unified }: CgroupTree, group: string): number {
+  const lists = mounts.map((mount) => `${mount}/${group}/${mount === unified ? "cgroup.threads" : "tasks"}`);
+  return new Set(lists.flatMap((path) => readIfExists(path)?.match(/\d+/g) ?? [])).size;
 }
 
 /** Without PSI, adds up the threads' time on a run queue, which is the second field of `schedstat`, in nanoseconds. */

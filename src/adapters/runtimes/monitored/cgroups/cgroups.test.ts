@@ -2,7 +2,15 @@ import { afterEach, beforeEach, expect, test } from "bun:test";
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { cgroupProcesses, hasSwapLimit, oomKills, readCgroupTree, removeNodeCgroup } from "./cgroups.ts";
+import {
+  cgroupProcesses,
+  hasSwapLimit,
+  missingCgroupFeatures,
+  oomKills,
+  readCgroupTree,
+  removeNodeCgroup,
+} from "./cgroups.ts";
+import { createCgroup } from "./create-cgroup.ts";
 import { MigrationLock } from "./migration-lock.ts";
 
 let root: string;
@@ -27,6 +35,24 @@ test("on cgroup v2, OOM kills, swap support and processes are read from the v2 f
   expect(oomKills(tree, "/m/gone")).toBe(0);
   file("m/a/cgroup.procs", "12\n7\n");
   expect(cgroupProcesses(tree, "/m/a")).toEqual([7, 12]);
+});
+
+test("on cgroup v2, a missing controller and missing CPU bandwidth control are detected", () => {
+  file("cgroup.controllers", "cpuset cpu io pids\n");
+  const tree = readCgroupTree(`cgroup2 ${root} cgroup2 rw 0 0\n`);
+  expect(missingCgroupFeatures(tree)).toEqual(["memory"]);
+  file("system.slice/cpu.weight", "100\n");
+  expect(missingCgroupFeatures(tree)).toEqual(["memory", "cpu-quota"]);
+  file("system.slice/cpu.max", "max 100000\n");
+  expect(missingCgroupFeatures(tree)).toEqual(["memory"]);
+});
+
+test("on cgroup v1, a new cgroup gets no limit that the kernel lacks", () => {
+  file("cpu/cpu.shares", "1024\n");
+  const tree = readCgroupTree(`cgroup ${root}/cpu cgroup rw,cpu 0 0\n`);
+  expect(missingCgroupFeatures(tree)).toEqual(["memory", "pids", "cpu-quota"]);
+  createCgroup(tree, "/a", { cpuMillis: 100, memoryBytes: 1_000_000, pids: 7 });
+  expect(readdirSync(join(root, "cpu/a"))).toEqual([]);
 });
 
 test("the /muster cgroup is removed with its last node, but a custom parent is kept", () => {

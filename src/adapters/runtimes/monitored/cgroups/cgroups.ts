@@ -12,6 +12,7 @@ import {
 import { dirname } from "node:path";
 import { isErrno, readIfExists } from "../../../../linux/files.ts";
 import { sendSignal, SIGKILL } from "../../../../linux/processes.ts";
+import type { CgroupFeature } from "../../../../model/usage/cgroup-features.ts";
 
 /** The mounted cgroup hierarchies: one per controller in v1, and a single one in v2. */
 export interface CgroupTree {
@@ -97,6 +98,26 @@ export function hasSwapLimit(tree: CgroupTree): boolean {
   // The v2 root has no limit files, so check its child cgroups.
   return readdirSync(root, { withFileTypes: true }).some(
     (entry) => entry.isDirectory() && existsSync(`${root}/${entry.name}/memory.swap.max`),
+  );
+}
+
+/** Returns the features that the kernel lacks or has disabled. */
+export function missingCgroupFeatures(tree: CgroupTree): readonly CgroupFeature[] {
+  const missing = (["memory", "cpu", "pids"] as const).filter((name) => !tree.controllers.has(name));
+  return lacksCpuQuota(tree) ? [...missing, "cpu-quota"] : missing;
+}
+
+/** Returns whether the cpu controller exists, but was built without CONFIG_CFS_BANDWIDTH. */
+function lacksCpuQuota({ controllers, isV2 }: CgroupTree): boolean {
+  const root = controllers.get("cpu");
+  if (root === undefined) return false;
+  if (!isV2) return !existsSync(`${root}/cpu.cfs_quota_us`);
+  // The v2 root has no limit files, so check its child cgroups. A child may be removed between two checks.
+  return readdirSync(root).some(
+    (child) =>
+      existsSync(`${root}/${child}/cpu.weight`) &&
+      !existsSync(`${root}/${child}/cpu.max`) &&
+      existsSync(`${root}/${child}/cpu.weight`),
   );
 }
 

@@ -2,7 +2,7 @@
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { readIfExists } from "../../../../linux/files.ts";
-import type { CgroupTree } from "./cgroups.ts";
+import { type CgroupTree, missingCgroupFeatures } from "./cgroups.ts";
 import { cpuPeriodMicros } from "../../../../model/usage/usage.ts";
 
 /**
@@ -39,8 +39,9 @@ export function createCgroup(tree: CgroupTree, group: string, limits: GroupLimit
     if (mount !== undefined) writeFileSync(join(mount, group, file), value);
   };
   const quotaUs = Math.max(quotaUsMin, Math.round((limits.cpuMillis * cpuPeriodMicros) / 1_000));
-  if (limits.cpuMillis > 0 && isV2) set("cpu", "cpu.max", `${quotaUs} ${cpuPeriodMicros}`);
-  if (limits.cpuMillis > 0 && !isV2) {
+  const hasQuota = limits.cpuMillis > 0 && !missingCgroupFeatures(tree).includes("cpu-quota");
+  if (hasQuota && isV2) set("cpu", "cpu.max", `${quotaUs} ${cpuPeriodMicros}`);
+  if (hasQuota && !isV2) {
     set("cpu", "cpu.cfs_period_us", String(cpuPeriodMicros));
     set("cpu", "cpu.cfs_quota_us", String(quotaUs));
   }
@@ -73,7 +74,7 @@ function enableControllers(mount: string, group: string): void {
       try {
         writeFileSync(control, `+${controller}`);
       } catch {
-        // If a controller is unavailable, its limit is not enforced. An OCI runtime behaves the same way.
+        // If a controller is unavailable, its limit is not enforced, and the node has a warning.
       }
   }
 }

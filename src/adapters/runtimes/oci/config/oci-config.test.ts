@@ -32,6 +32,7 @@ function config(changes: Partial<ContainerSpec>, others: Partial<ConfigInput> = 
     filesMax: 4_096,
     oomScoreAdj: 0,
     hasSwapLimit: true,
+    missingCgroupFeatures: [],
     thermalCounters: ["/sys/devices/system/cpu/cpu0/thermal_throttle"],
     files: [],
     sandbox: undefined,
@@ -55,6 +56,18 @@ test("limits set the CPU quota and shares, memory, pids, and swap if the kernel 
     },
   });
   expect(JSON.stringify(config(limits, { hasSwapLimit: false }))).not.toContain('"swap"');
+});
+
+test.each([
+  ["memory", ["swap", "memory"]],
+  ["cpu", ["shares", "quota", "period"]],
+  ["cpu-quota", ["quota", "period"]],
+  ["pids", ["pids"]],
+] as const)("without the cgroup feature %s, only its limits are left out", (feature, absent) => {
+  const limits = { cpuMillis: 250, memoryBytes: 1_000_000, pids: 7 };
+  const text = JSON.stringify(config(limits, { missingCgroupFeatures: [feature] }));
+  const keys = ["swap", "memory", "shares", "quota", "period", "pids"];
+  expect(keys.filter((key) => !text.includes(`"${key}":`))).toEqual([...absent]);
 });
 
 test("CPU shares follow the reservation, and the quota follows the limit", () => {

@@ -21,6 +21,7 @@ import type { OciDevice } from "./devices.ts";
 import { initPathOf } from "./init-program.ts";
 import type { Sandbox } from "../sandbox.ts";
 import { seccompFilter } from "../security/seccomp.ts";
+import type { CgroupFeature } from "../../../../model/usage/cgroup-features.ts";
 import { cpuPeriodMicros } from "../../../../model/usage/usage.ts";
 
 export interface ConfigInput {
@@ -44,6 +45,8 @@ export interface ConfigInput {
   readonly filesMax: number;
   readonly oomScoreAdj: number;
   readonly hasSwapLimit: boolean;
+  /** The limits that need these features are left out, because an OCI runtime would fail on them. */
+  readonly missingCgroupFeatures: readonly CgroupFeature[];
   readonly thermalCounters: readonly string[];
   readonly files: readonly ContainerFile[];
   readonly sandbox: Sandbox | undefined;
@@ -216,13 +219,14 @@ function namespaces({ spec, sandbox, idRange }: ConfigInput): object[] {
 
 function resources(input: ConfigInput): object {
   const { cpuMillis, memoryBytes, reservedCpuMillis = cpuMillis, pids = 0 } = input.spec;
+  const has = (feature: CgroupFeature): boolean => !input.missingCgroupFeatures.includes(feature);
   const cpu = {
     // 1024 shares is one core's weight; the kernel refuses less than 2 and more than 262144.
     ...(reservedCpuMillis > 0
       ? { shares: Math.min(262_144, Math.max(2, Math.round(reservedCpuMillis * 1.024))) }
       : {}),
     // The kernel refuses quotas under one millisecond.
-    ...(cpuMillis > 0
+    ...(cpuMillis > 0 && has("cpu-quota")
       ? { quota: Math.max(1_000, (cpuMillis * cpuPeriodMicros) / 1_000), period: cpuPeriodMicros }
       : {}),
   };
@@ -236,8 +240,8 @@ function resources(input: ConfigInput): object {
       ...(input.spec.privileged === true ? [{ allow: true, access: "rwm" }] : []),
       ...input.devices.map(({ type, major, minor, access }) => ({ allow: true, type, major, minor, access })),
     ],
-    pids: { limit: pids > 0 ? pids : input.pidsMax },
-    ...(cpuMillis + reservedCpuMillis > 0 ? { cpu } : {}),
-    ...(memoryBytes > 0 ? { memory } : {}),
+    ...(has("pids") ? { pids: { limit: pids > 0 ? pids : input.pidsMax } } : {}),
+    ...(cpuMillis + reservedCpuMillis > 0 && has("cpu") ? { cpu } : {}),
+    ...(memoryBytes > 0 && has("memory") ? { memory } : {}),
   };
 }

@@ -81,7 +81,13 @@ async function fillGuestBundle(container: NewContainer, context: PlanContext): P
   if (!capabilities.ok) throw badSpec(spec.id, capabilities.detail);
   const ulimits = rlimitsOf(spec.ulimits, allCapabilities, () => guestFilesMax);
   if (!ulimits.ok) throw badSpec(spec.id, ulimits.detail);
-  const features = { hasSwapLimit: false, thermalCounters: [], oomScoreAdj: 0, filesMax: openFiles.hard };
+  const features = {
+    hasSwapLimit: false,
+    missingCgroupFeatures: [],
+    thermalCounters: [],
+    oomScoreAdj: 0,
+    filesMax: openFiles.hard,
+  };
   const { machine, sandboxes, metas, fills, appArmor, bundleCommand } = context.bundles;
   await fillBundle(
     {

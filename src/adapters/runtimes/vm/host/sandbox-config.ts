@@ -103,6 +103,7 @@ export function sandboxConfig(
     filesMax: host.filesMax,
     oomScoreAdj: Math.max(0, host.oomScoreAdj),
     hasSwapLimit: host.hasSwapLimit,
+    missingCgroupFeatures: host.missingCgroupFeatures,
     thermalCounters: host.thermalCounters,
     capabilities: [],
     imageVolumes: [],

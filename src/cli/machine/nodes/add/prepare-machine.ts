@@ -28,7 +28,16 @@ export interface Machine extends MachineState {
 
 const packagesTimeoutMs = 1_800_000;
 /** The checks whose warnings affect the whole fleet. Most other warnings concern optional features. */
-const reportedChecks = ["encryption", "firewall", "arrivals", "tunnel", "time", "file-system", "disk"];
+const reportedChecks = [
+  "cgroups",
+  "encryption",
+  "firewall",
+  "arrivals",
+  "tunnel",
+  "time",
+  "file-system",
+  "disk",
+];
 
 export async function withMachine<T>(
   host: Host,
