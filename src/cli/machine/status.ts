@@ -40,7 +40,7 @@ function formatView({ size, members, censusCoverage }: NonNullable<StatusView["v
   return `size ${size}, ${counted(members, "member")} in view; the last census reached ${Math.floor(100 * censusCoverage)} % of the fleet`;
 }
 
-/** Returns the lines that `up` and `install` print after the agent is ready. */
+/** Returns the lines that `up` prints after the agent is ready. */
 export function startupLines(status: StatusView): string {
   return joinedLine(status) + formatNodeWarningLines(status).join("");
 }

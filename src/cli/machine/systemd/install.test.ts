@@ -5,7 +5,7 @@ import { join, relative } from "node:path";
 import { hasPrograms } from "../../../../test/integration/machine-needs.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { runCli } from "../../run-cli.ts";
-import { systemdUnit, unitMark } from "./service-unit.ts";
+import { systemdUnit, unitMark, upArgumentsOf } from "./service-unit.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "muster-install-"));
 afterAll(() => rmSync(directory, { recursive: true }));
@@ -136,4 +136,53 @@ test("a service with the WebSocket transport gets the proxy in a file that only 
   await muster(...install, "--transport", "websocket");
   expect(readFileSync(unit, "utf8")).toContain(`\nEnvironmentFile=-${file}\n`);
   expect(readFileSync(file, "utf8")).toBe('HTTPS_PROXY="http://ann:hunter\\$2@proxy:3128"\n');
+});
+
+/** Runs `install` on the unit, and returns the flags in effect. */
+async function installed(unit: string, ...args: readonly string[]): Promise<string> {
+  const { code, out, errors } = await muster("install", "--no-start", "--json", "--unit", unit, ...args);
+  expect([code, errors]).toEqual([0, ""]);
+  const { flags } = JSON.parse(out);
+  expect(upArgumentsOf(readFileSync(unit, "utf8"))).toEqual(flags);
+  return flags.join(" ");
+}
+
+test("a repeated install keeps the earlier flags, replaces the given ones, and drops the named ones", async () => {
+  const unit = join(directory, "repeated.service");
+  const places = "--data-dir /srv/m --socket /run/m.sock";
+  const first = `${places} -- --zone=a --label x=1 --label y=2 --outbound-only`;
+  const all = first.replace("-- ", "");
+  expect(await installed(unit, ...first.split(" "))).toBe(all);
+  expect((await muster("install", "--no-start", "--unit", unit)).out).toContain(`unchanged\nflags: ${all}\n`);
+  expect(await installed(unit, "--", "--name", "n1", "--label", "z=3", "--zone", "b")).toBe(
+    `${places} --zone b --label z=3 --outbound-only --name n1`,
+  );
+  const drops = ["--drop", "label", "--drop=--outbound-only", "--drop", "socket", "--drop", "cpu"];
+  expect(await installed(unit, ...drops)).toBe("--data-dir /srv/m --zone b --name n1");
+  expect(await installed(unit, "--data-dir", "/srv/n")).toBe("--data-dir /srv/n --zone b --name n1");
+  expect(await installed(unit, "--drop", "data-dir")).toBe("--data-dir /var/lib/muster --zone b --name n1");
+});
+
+test("the flags of a unit that node add 0.4.0 wrote are kept, except for the invite", async () => {
+  const unit = join(directory, "old.service");
+  const start = `"/opt/my bin/muster" up --data-dir /srv/m --join 10.0.0.1:7440 --invite-file /run/muster-invite --data-dir "/srv/a \\"b\\" 5%% $$x"`;
+  writeFileSync(unit, `${unitMark}\n[Service]\nExecStart=${start}\n`);
+  expect((await muster("install", "--dry-run", "--unit", unit)).errors).toContain(
+    "--invite-file is not kept",
+  );
+  expect(await installed(unit)).toBe('--data-dir /srv/a "b" 5% $x --join 10.0.0.1:7440');
+});
+
+test.each([
+  ["--zone a", ["--drop", "zome"], "--zome is not a flag"],
+  ["--zone a", ["--", "--cpu", "much"], "muster up would refuse"],
+  ["--invite-file /etc/invite", [], "has not joined a fleet yet"],
+  ["--zone $ZONE", [], "has been edited"],
+  ["--zone 'a b'", [], "has been edited"],
+])("a unit with %s stays as it is after a refused install %j", async (flags, args, error) => {
+  const unit = join(directory, "refused.service");
+  const text = `${unitMark}\n[Service]\nExecStart=/usr/bin/muster up --data-dir /srv/m ${flags}\n`;
+  writeFileSync(unit, text);
+  expect((await muster("install", "--no-start", "--unit", unit, ...args)).errors).toContain(error);
+  expect(readFileSync(unit, "utf8")).toBe(text);
 });

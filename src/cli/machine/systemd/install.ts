@@ -8,14 +8,29 @@ import { ProblemError } from "../../../model/problems/problem.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { CommandFailure } from "../../../client/failures.ts";
-import { createRoot, dataDirectoryOf, show, socketOf, type Program } from "../../root.ts";
+import { createRoot, dataDirectoryOf, show, socketOf, type AgentFlags, type Program } from "../../root.ts";
 import { selfCommand } from "../self-command.ts";
+import { hasIdentity } from "../../../node/data-directory.ts";
+import {
+  combineFlags,
+  flagUsesOf,
+  lastValueOf,
+  oneTimeFlags,
+  withoutDropped,
+  type FlagUse,
+} from "./kept-flags.ts";
 import { proxyFileOf, proxyFileText } from "./proxy-file.ts";
-import { dockerDropIn, systemdUnit, unitMark } from "./service-unit.ts";
+import {
+  dockerDropIn,
+  quoted,
+  systemdUnit,
+  unitMark,
+  unitPathDefault,
+  upArgumentsOf,
+} from "./service-unit.ts";
 import { registerUp, settingsOf } from "../agent/up.ts";
 import { shownSettings, type ShownSetting } from "../agent/up-settings.ts";
 
-const unitPathDefault = "/etc/systemd/system/muster.service";
 const systemctlTimeoutMs = 60_000;
 /** Options of `muster up` that name files. */
 const pathFlags: ReadonlySet<string> = new Set(["config", "inviteFile", "cniNetwork"]);
@@ -32,36 +47,44 @@ export function registerInstall(program: Program, context: CliContext): void {
   program
     .command("install")
     .argument("[flags...]", "flags to pass to `muster up` in the service; put -- before them")
+    .option(
+      "--drop <flag>",
+      "remove a flag of an earlier install, such as zone; the others are kept (repeatable)",
+      (name: string, names: readonly string[] | undefined) => [...(names ?? []), name],
+    )
     .option("--dry-run", "print the unit and change nothing")
     .option("--no-start", "write the unit, but do not enable or start it")
     .option("--unit <path>", "path of the unit file", unitPathDefault)
     .action(async (flags, options, command) => {
       const parsedFlags = command.optsWithGlobals();
-      const dataDirectory = dataDirectoryOf(parsedFlags, context);
-      const socket = resolve(socketOf(parsedFlags, context));
-      const isElsewhere = socket !== join(dataDirectory, "muster.sock");
-      const args = isElsewhere ? ["--socket", socket, ...flags] : flags;
+      const request = { ...parsedFlags, flags, dropped: options.drop ?? [] };
+      const { dataDirectory, args, notes } = await serviceFlags(options.unit, request, context);
       const control = [...args, dataDirectory].find((word) => /\p{Cc}/u.test(word));
       if (control !== undefined)
         throw usageFailure(
           `${JSON.stringify(control)} contains a control character, which is not allowed in a systemd unit`,
         );
-      const proxy = await proxyVariables(await checkFlags(flags, context), context);
+      const proxy = await proxyVariables(await checkFlags(args, context), context);
       const proxyPath = proxyFileOf(options.unit);
       const proxyFile = proxy !== "" || existsSync(proxyPath) ? proxyPath : undefined;
       const unit = `${unitMark}\n${systemdUnit({ command: selfCommand(), dataDirectory, flags: args, proxyFile })}`;
+      if (parsedFlags.json !== true)
+        for (const note of notes) await context.console.writeError(`note: ${note}\n`);
       if (options.dryRun === true) {
         await context.console.write(parsedFlags.json === true ? `${JSON.stringify({ unit })}\n` : unit);
         return;
       }
       const result = await install(unit, proxy, options.unit, options.start);
-      await show(context, parsedFlags, result, ({ started, note, changed }) =>
+      const inEffect = ["--data-dir", dataDirectory, ...args];
+      await show(context, parsedFlags, { ...result, flags: inEffect }, ({ started, note, changed }) =>
         [
           `${options.unit}: ${changed ? "written" : "unchanged"}`,
+          `flags: ${inEffect.map(quoted).join(" ")}`,
           ...(proxy === ""
             ? []
             : [`${proxyPath}: has this shell's proxy variables, which apply from the agent's next start`]),
-          started ? "the agent is enabled and started; check it with muster status" : (note ?? "not started"),
+          ...(started ? ["the agent is enabled and started; check it with muster status"] : []),
+          ...(note === undefined ? [] : [note]),
           "",
         ].join("\n"),
       );
@@ -81,6 +104,56 @@ export function registerUninstall(program: Program, context: CliContext): void {
           : `${note ?? ""}\n`,
       );
     });
+}
+
+interface FlagRequest extends AgentFlags {
+  readonly flags: readonly string[];
+  readonly dropped: readonly string[];
+}
+
+/** Returns the service's data directory and other flags, which include those of the unit at `path`. */
+async function serviceFlags(
+  path: string,
+  request: FlagRequest,
+  context: CliContext,
+): Promise<{ dataDirectory: string; args: readonly string[]; notes: readonly string[] }> {
+  const program = createRoot(context.env);
+  registerUp(program, context);
+  const options = [program, ...program.commands].flatMap((command) => command.options);
+  const earlier = withoutDropped(flagUsesOf(await earlierArguments(path), options), request.dropped, options);
+  const given = flagUsesOf(request.flags, options);
+  const isChosen = request.dataDir !== undefined || Boolean(context.env["MUSTER_DATA_DIR"]);
+  const dataDirectory =
+    (isChosen ? undefined : lastValueOf(earlier, "--data-dir")) ?? dataDirectoryOf(request, context);
+  const ownSocket = join(dataDirectory, "muster.sock");
+  const hasSocket =
+    request.socket !== undefined || (!request.dataDir && Boolean(context.env["MUSTER_SOCKET"]));
+  const socket = hasSocket ? resolve(socketOf(request, context)) : ownSocket;
+  const args = combineFlags(
+    earlier.filter(({ name }) => name !== "--data-dir" && !(hasSocket && name === "--socket")),
+    [...(socket === ownSocket ? [] : [{ name: "--socket", words: ["--socket", socket] }]), ...given],
+  );
+  const has = (uses: readonly FlagUse[], flag: string): boolean => uses.some(({ name }) => name === flag);
+  const lost = oneTimeFlags.filter((flag) => has(earlier, flag) && !has(given, flag));
+  // With neither an invite nor --join, the agent would create a fleet of its own.
+  if (lost.includes("--invite-file") && !has([...earlier, ...given], "--join") && !hasIdentity(dataDirectory))
+    throw usageFailure(
+      "this machine has not joined a fleet yet, and the service's --invite-file is not kept",
+      "pass --invite-file again, or add --drop invite-file to create a new fleet",
+    );
+  const notes = lost.map((flag) => `${flag} is not kept; pass it again if the machine has not joined yet`);
+  return { dataDirectory, args, notes };
+}
+
+async function earlierArguments(path: string): Promise<readonly string[]> {
+  const text = existsSync(path) ? await readFile(path, "utf8") : "";
+  const words = text.startsWith(unitMark) ? upArgumentsOf(text) : [];
+  if (words !== undefined) return words;
+  throw new ProblemError({
+    code: "conflict",
+    message: `the ExecStart line of ${path} has been edited, and its flags cannot be read`,
+    next: "move that file away, and run muster install with all flags",
+  });
 }
 
 /**
@@ -202,7 +275,8 @@ async function install(
   // `--now` starts the service only if it is not running. An agent that was started manually must be stopped
   // first; its containers keep running in the meantime.
   await systemctl("enable", "--now", nameOf(path));
-  return { unit: path, changed, started: true };
+  const note = `an agent that was already running keeps its old flags until systemctl restart ${nameOf(path)}`;
+  return { unit: path, changed, started: true, ...(changed && before !== undefined && { note }) };
 }
 
 async function uninstall(path: string): Promise<ServiceResult> {

@@ -11,6 +11,8 @@ export interface UnitOptions {
   readonly proxyFile?: string | undefined;
 }
 
+export const unitPathDefault = "/etc/systemd/system/muster.service";
+
 /** The first line of every unit that `muster install` writes. A unit without this line is never modified. */
 export const unitMark = "# Written by muster install; muster uninstall removes it.";
 
@@ -62,6 +64,20 @@ ConfigurationDirectoryMode=0700
 [Install]
 WantedBy=multi-user.target
 `;
+}
+
+/**
+ * Returns the arguments after `up` in a unit of `systemdUnit`. Returns undefined if an edit has added syntax
+ * that `quoted` never writes, such as a variable.
+ */
+export function upArgumentsOf(unit: string): readonly string[] | undefined {
+  const line = [...unit.replaceAll("\\\n", " ").matchAll(/^ExecStart=(.*)$/gm)].at(-1)?.[1] ?? "";
+  const word = /(?<=^|\s)(?:"(?:[^"\\%$]|\\["\\]|%%|\$\$)*"|(?:[^\s"'\\%$]|%%|\$\$)+)(?=\s|$)/g;
+  if (line.replace(word, "").trim() !== "") return undefined;
+  const words = (line.match(word) ?? []).map((text) =>
+    text.replace(/^"(.*)"$/, "$1").replace(/\\["\\]|%%|\$\$/g, (pair) => pair.slice(1)),
+  );
+  return words.includes("up") ? words.slice(words.indexOf("up") + 1) : undefined;
 }
 
 /**

@@ -8,6 +8,7 @@ import { shellQuote } from "../../../../format/shell-quote.ts";
 import { formatProblem } from "../../../terminal/failure.ts";
 import { examinationSchema } from "../../doctor.ts";
 import type { UpFlags } from "../../agent/remote-up-flags.ts";
+import { unitMark, unitPathDefault } from "../../systemd/service-unit.ts";
 import { lockPath, type MachineState } from "./machine-state.ts";
 
 export interface StartOptions {
@@ -77,7 +78,7 @@ export class RemoteAgent {
     const keepsService = machine.hasService && machine.member !== undefined && this.#up.words.length === 0;
     const service = keepsService
       ? serviceScript("systemctl enable --now muster.service", "systemctl stop muster.service")
-      : serviceScript(`muster install -- ${args}`, "muster uninstall");
+      : installScript(args, machine.member !== undefined);
     const { ok, errors } = await this.#shell.run(`${this.#prologue}
       trap : HUP PIPE
       (umask 077; : >>${lockPath}); exec 9<${lockPath}; flock 9
@@ -127,6 +128,17 @@ function tokenScript(token: string): string {
   return `trap 'rm -f ${invitePath}' EXIT; trap 'exit 1' TERM
     rm -f ${invitePath}; (umask 077; echo ${shellQuote(token)} >${invitePath}) || exit 1
     (trap '' HUP PIPE; while [ -e ${invitePath} ] && echo; do sleep 0.2; done; rm -f ${invitePath}) &`;
+}
+
+/**
+ * Returns the commands that install the service. A member keeps its earlier flags, also after a failure. Any
+ * other machine loses them, because they may lead to another fleet.
+ */
+function installScript(args: string, isMember: boolean): string {
+  const unit = unitPathDefault;
+  const restore = `systemctl stop muster.service; printf '%s\\n' "$earlier" >${unit}; systemctl daemon-reload`;
+  return `earlier=; if grep -qsxF ${shellQuote(unitMark)} ${unit}; then ${isMember ? `earlier=$(cat ${unit})` : `rm ${unit}`}; fi
+    ${serviceScript(`muster install -- ${args}`, `if [ -z "$earlier" ]; then muster uninstall; else ${restore}; fi`)}`;
 }
 
 /** Returns the commands that start the service. `undo` keeps systemd from restarting a failing agent forever. */
