@@ -66,10 +66,10 @@ export class LocalSwaps implements VolumeSwaps {
       if (!(await hasEntry(site, dirname(top))) || !(await hasEntry(site, top))) return;
       // A marker beside half-deleted data would yield an incomplete snapshot.
       await run(site, "rm", "-f", marker);
-      await run(site, "sync", top);
+      await run(site, "sync", "--data", top);
       if (site.image === undefined) return;
       await run(site, "rm", "-rf", "--one-file-system", top);
-      await run(site, "sync", dirname(top));
+      await run(site, "sync", "--data", dirname(top));
     });
   }
 

@@ -52,7 +52,7 @@ export async function exportVolumes(copy: string, into: VolumeDirectories): Prom
           target,
           `volume ${volume} does not fit on the disk of ${target}; free some space`,
         );
-      else await runTool("sync", target);
+      else await runTool("sync", "--file-system", target);
     }
   });
 }

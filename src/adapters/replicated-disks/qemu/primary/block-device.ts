@@ -103,7 +103,7 @@ export class BlockDevice {
 
   /** Flushes both copies. */
   async flush(): Promise<void> {
-    await runTool("sync", this.#run.at(this.#file));
+    await runTool("sync", "--data", this.#run.at(this.#file));
   }
 }
 

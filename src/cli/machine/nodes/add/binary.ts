@@ -108,7 +108,7 @@ export async function uploadFile(
     `mkdir -p ${directory}; rm -f ${directory}/.muster-*.part; cat >${part}`,
     `sha256sum ${part} | grep -q ^${digest} || { echo "the copy has a different SHA-256" >&2; exit 1; }`,
     ...check(part),
-    `sync --data ${part}; mv -fT ${part} ${target}`,
+    `sync -f ${part}; mv -fT ${part} ${target}`,
   ];
   const { ok, errors } = await shell.pipe(Bun.file(path), script.join("; "), copyTimeoutMs);
   if (!ok)

@@ -1,6 +1,7 @@
 /**
  * The shell scripts that `node upgrade` runs on a machine. Each script can be repeated, and finishes even if
  * the connection breaks. docs/reference/node-upgrade.md lists the files that they keep.
+ * `sync` always has a flag, because uutils' version ignores its files otherwise.
  */
 import { shellQuote } from "../../../../format/shell-quote.ts";
 import { checkProgram } from "../add/binary.ts";
@@ -37,7 +38,7 @@ const functions = String.raw`
       *) cat "$file" ;;
     esac >"$part" && chmod 755 "$part"
   }
-  replace_program() { sync "$part" && mv -fT "$part" "$program" && sync "$(dirname "$program")"; }
+  replace_program() { sync -f "$part" && mv -fT "$part" "$program" && sync --data "$(dirname "$program")"; }
   restarts() { systemctl show --property=NRestarts --value muster.service; }
   start_service() {
     # The package's scripts have usually restarted the service already.
@@ -110,7 +111,7 @@ const savePackage = String.raw`
     dpkg-query --status muster | grep -Ev '^(Status|Config-Version):' >"$tree/DEBIAN/control" &&
     echo "$(digest "$tree$program") $(package_version)" >"$state/previous-build" &&
     dpkg-deb -Znone --build "$tree" "$state/part.deb" >/dev/null &&
-    rm -r "$tree" && sync "$state/part.deb" && mv "$state/part.deb" "$state/previous.deb" || exit 1`;
+    rm -r "$tree" && sync --data "$state/part.deb" && mv "$state/part.deb" "$state/previous.deb" || exit 1`;
 
 /** Writes a script that repeats a detached agent's start. The environment may hold secrets, so it is on no command line. */
 const saveStart = String.raw`
@@ -158,7 +159,7 @@ export const steps = {
     [ -e "$file" ] && { echo present=yes; return; }
     rm -f "$state"/new-* "$state"/.muster-*.part
     for directory in "$(dirname "$state")" "$(dirname "$program")"; do
-      free=$(($(df --output=avail -m "$directory" | tail -n 1)))
+      free=$(($(df --output=avail --block-size=1M "$directory" | tail -n 1)))
       [ $free -ge ${freeMiB} ] || fail "$directory has $free MiB free, and the upgrade needs ${freeMiB} MiB"
     done
     mkdir -p -m 700 "$state"`,
@@ -181,7 +182,7 @@ export const steps = {
   claim: String.raw`
     mkdir -p -m 700 "$state" && cd "$state" || exit 1
     [ -e record ] || rm -f "$previous" previous.deb started
-    printf '%s\n' "$record" >part && sync part && echo "$run" >owner && mv part record && sync owner .`,
+    printf '%s\n' "$record" >part && sync --data part && echo "$run" >owner && mv part record && sync --data owner .`,
 
   install: `${asOwner}
     pid=$(agent_pid)
@@ -189,7 +190,7 @@ export const steps = {
     fi
     if [ -e "$state/previous.deb" ] || [ -e "$previous" ]; then :
     elif [ "$isPackaged" = true ]; then ${savePackage}
-    else cp "/proc/$pid/exe" "$part" && sync "$part" && mv "$part" "$previous" || exit 1; fi
+    else cp "/proc/$pid/exe" "$part" && sync -f "$part" && mv "$part" "$previous" || exit 1; fi
     rm -f "$state/rebooted-from"
     if [ "$isPackaged" = true ]; then apt_install "$file"; else unpack && replace_program; fi &&
       start_agent && touch "$state/started" && return
@@ -202,7 +203,7 @@ export const steps = {
 
   reboot: `${asOwner}
     grep -q "$boot" /proc/sys/kernel/random/boot_id || return 0
-    echo "$boot" >"$state/rebooted-from" && sync "$state/rebooted-from" "$state" || exit 1
+    echo "$boot" >"$state/rebooted-from" && sync --data "$state/rebooted-from" "$state" || exit 1
     systemctl reboot || [ "$(systemctl is-system-running)" = stopping ]`,
 
   release: `if [ -e "$state/record" ]; then ${asOwner}; rm "$state/record" || exit 1; fi; ${removeFiles}`,
