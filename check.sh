@@ -6,6 +6,7 @@
 #   ./check.sh all            the full test run, which a merge must pass; as root
 #   ./check.sh [NAME...]      only the named checks; ./check.sh --list prints the names
 #   ./check.sh package        builds the Debian and npm packages into dist
+#   ./check.sh release        builds everything to publish into dist/release; see docs/internals/releasing.md
 #   ./check.sh site           builds the manual as a searchable site into dist/site
 #   ./check.sh long [NAME...] many rounds, production timers under load, and a random seed; see docs/internals/testing.md
 #   ./check.sh long servers   installs, reboots and upgrades Debian systems with systemd; runs only when named
@@ -18,7 +19,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/scripts/setup.sh"
 
 quick_checks=(types format lint sample house unit)
 default_checks=(types format lint sample smoke build house unit)
-all_checks=(types format lint simulation fleets years build cross house unit contract integration e2e)
+all_checks=(types format lint simulation fleets years build house unit contract integration e2e)
 # The simulation tests in the `sample` check.
 sample_files=(./sim/{cohorts/voters,deployments/rollout,fleet/join,network/dns,scheduling/draining}.test.ts)
 # Parts group the contract, integration and e2e files by subject. A file belongs to the first part that matches its path.
@@ -36,7 +37,7 @@ declare -A part_pattern=(
   [compose]='/compose-(comparison|move)\.'
   [commands]='.'
 )
-names=(quick all sample smoke package site servers "${all_checks[@]}" "${parts[@]}")
+names=(quick all sample smoke package release cross site servers "${all_checks[@]}" "${parts[@]}")
 case ${1:-} in
   --list) printf '%s\n' "${names[@]}" && exit 0 ;;
   -h | --help) sed -n '1d; /^#/!q; s/^# \?//p' check.sh && exit 0 ;;
@@ -76,9 +77,14 @@ for name in "$@"; do
       require_writable dist
       if is_root; then tool_sets+=(agents); else say "without root, the programs that an agent needs are not installed; muster doctor lists them"; fi
       ;;
-    package)
+    package | release)
       require_writable dist
       if is_root; then tool_sets+=(agents packages); fi
+      if [ "$name" = release ]; then
+        [ -n "${MUSTER_RELEASE_URL:-${GITHUB_SERVER_URL:+${GITHUB_REPOSITORY:-}}}" ] ||
+          fail "a release needs its download address; set MUSTER_RELEASE_URL to the URL at which you will publish the folder"
+        if is_root; then tool_sets+=(emulator); fi
+      fi
       ;;
     cross)
       is_root || fail "cannot run cross: installing the emulator needs root; use sudo"
@@ -95,7 +101,7 @@ needs_tools() { [[ " ${tool_sets[*]} " == *" $1 "* ]]; }
 # The long variants of the smoke tests use further runtimes.
 if [ "${LONG:-0}" != 0 ] && { needs_tools all || needs_tools smoke; }; then tool_sets+=(all long); fi
 source scripts/system-tools.sh
-for name in agents packages unit smoke site all long; do
+for name in agents packages emulator unit smoke site all long; do
   if needs_tools "$name"; then "install_tools_for_$name"; fi
 done
 install_bun_and_packages
@@ -106,7 +112,7 @@ setup_seconds=$SECONDS
 unset FORCE_COLOR
 
 # Compressing the Debian package, and decompressing it for each installation, costs about a minute of CPU time.
-[ "${LONG:-0}" != 0 ] || [[ " $* " == *" package "* ]] || export DEB_COMPRESSION=none
+[ "${LONG:-0}" != 0 ] || [[ " $* " =~ \ (package|release)\  ]] || export DEB_COMPRESSION=none
 
 passed=0
 failed=0
@@ -246,7 +252,7 @@ describe_rest() {
   echo "left to ./check.sh all:"
   echo "    $((${#simulations[@]} - ${#sample_files[@]} - $(smoke_files sim | wc -l))) of ${#simulations[@]} simulation files, and the compiled storms"
   echo "    $((${#others[@]} - $(smoke_files test | wc -l))) of ${#others[@]} contract, integration and e2e files, among them upgrades, VMs, Helm and the dashboards"
-  echo "    the packages, and the build for $other"
+  echo "    the packages, the install script, and the builds for $other and macOS"
 }
 
 # Runs the checks of the quick or the default run.
@@ -282,9 +288,10 @@ run() {
     types) step types bun run --silent typecheck ;;
     format) step format bun fmt --no-script --check ;;
     lint) step lint bun run --silent lint ;;
-    # Tests install the packages, so build those too. Packaging also builds the binary.
-    build) step build bun run --silent "$(needs_tools all && echo package || echo build)" ;;
+    # Tests install a release. Its build also leaves the binary and the packages in dist.
+    build) if needs_tools all; then step build bun scripts/release.ts --for-tests; else step build bun run --silent build; fi ;;
     package) step package bun run --silent package ;;
+    release) step release bun scripts/release.ts ;;
     site) step site bun scripts/site.ts ;;
     # Builds the binary for the other CPU architecture, and runs it in an emulator.
     cross) step cross bun run scripts/build.ts --target "$other" ;;

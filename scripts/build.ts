@@ -15,6 +15,7 @@ import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import manifest from "../package.json" with { type: "json" };
 import { pageFiles } from "../src/addons/ui/server/page-files.ts";
+import { binaryName } from "./binary-name.ts";
 import { checkCodeSignature } from "./code-signature.ts";
 import { buildWasmRunner } from "./wasm-runner.ts";
 
@@ -76,7 +77,7 @@ const isNative = target === process.arch;
 const variant: { readonly plugin: Bun.BunPlugin } | undefined =
   values.variant === undefined ? undefined : await import(resolve(values.variant));
 const plugins = variant === undefined ? [] : [variant.plugin];
-const nameParts = [isNative ? "muster" : `muster-${target}`, ...plugins.map(({ name }) => name)];
+const nameParts = [binaryName(target), ...plugins.map(({ name }) => name)];
 const outfile = join(root, "dist", nameParts.join("-"));
 // The binary is built in a temporary directory and then renamed, so running processes keep the old file and
 // new ones never see a partial file.

@@ -269,6 +269,18 @@ install_tools_for_packages() {
   install_missing
 }
 
+# Installs an emulator and a C library for the other CPU architecture, with which the build runs that binary.
+install_tools_for_emulator() {
+  if [ "$(uname -m)" = x86_64 ]; then
+    need qemu-aarch64 qemu-user
+    [ -e /usr/aarch64-linux-gnu/lib ] || missing+=(libc6-arm64-cross)
+  else
+    need qemu-x86_64 qemu-user
+    [ -e /usr/x86_64-linux-gnu/lib ] || missing+=(libc6-amd64-cross)
+  fi
+  install_missing
+}
+
 # Installs the programs that check generated files or serve as peers in a few unit tests.
 install_tools_for_unit() {
   need git git
@@ -340,14 +352,10 @@ install_tools_for_all() {
   # The load generator for bench/ingress.ts.
   need wrk wrk
   [ -x /usr/lib/cni/ptp ] || missing+=(containernetworking-plugins)
-  # An emulator and a C library for the other CPU architecture.
-  if [ "$(uname -m)" = x86_64 ]; then
-    need qemu-aarch64 qemu-user
-    [ -e /usr/aarch64-linux-gnu/lib ] || missing+=(libc6-arm64-cross)
-  else
-    need qemu-x86_64 qemu-user
-    [ -e /usr/x86_64-linux-gnu/lib ] || missing+=(libc6-amd64-cross)
-  fi
+  # The checker of the install script. The script is also tested with wget and shasum.
+  need shellcheck shellcheck
+  need wget wget
+  need shasum perl
   # gVisor is not packaged for every architecture or Debian release. Its tests report when it is missing.
   if ! has runsc && has apt-cache; then
     [ "${#missing[@]}" -eq 0 ] || refresh_apt
@@ -355,6 +363,7 @@ install_tools_for_all() {
   fi
   install_missing
   install_tools_for_packages
+  install_tools_for_emulator
   install_tools_for_unit
   install_tools_for_smoke
   install_docker
@@ -370,6 +379,7 @@ install_tools_for_all() {
     "kubernetes-server=$kubernetes_version" kubernetes-helm=4.2.0 k9s=0.50.18 etcd=3.4.16
   # An S3 server. Debian's rclone 1.60 has no `serve s3`.
   install_from_conda rclone rclone rclone=1.73.3
+  install_from_conda actionlint actionlint actionlint=1.7.12
   install_tools_for_site
 }
 

@@ -3,7 +3,7 @@
  * row's text. `./check.sh all` checks that each of these files has run (scripts/check-features.ts).
  */
 export const featureTests: Readonly<Record<string, readonly string[]>> = {
-  Joining: ["e2e/node-add", "e2e/upgrade", "e2e/forget", "e2e/backup"],
+  Joining: ["e2e/node-add", "e2e/downloads", "e2e/upgrade", "e2e/forget", "e2e/backup"],
   Deployments: ["e2e/releases", "e2e/undo", "e2e/jobs", "e2e/sleep", "e2e/death"],
   Placement: ["e2e/placement"],
   Containers: ["e2e/spec", "e2e/wasm", "integration/process-runtime", "integration/daemon-runtimes"],

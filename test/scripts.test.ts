@@ -110,6 +110,31 @@ test("the default run builds only the native binary, counts its files, and says 
   expect(out).toMatch(/left to \.\/check\.sh all:\n( {4}.*\n)+\n16 passed, 0 failed\n$/);
 });
 
+test("all builds one release, and nothing else", () => {
+  expect(run(".ci/run").calls.match(/^bun .*(build|package|release\.ts).*/gm)).toEqual([
+    "bun scripts/release.ts --for-tests",
+  ]);
+});
+
+test("a release without a download address is refused before anything is installed", () => {
+  for (const env of [{}, { GITHUB_SERVER_URL: "http://git.test" }, { GITHUB_REPOSITORY: "a/b" }] as Strings[])
+    expect(run("check.sh release", {}, env)).toMatchObject({
+      code: 1,
+      errors: expect.stringContaining("set MUSTER_RELEASE_URL"),
+      calls: "",
+    });
+});
+
+test.each<Strings>([
+  { MUSTER_RELEASE_URL: "http://files.test" },
+  { GITHUB_SERVER_URL: "http://git.test", GITHUB_REPOSITORY: "a/b" },
+])("a release with %j is built with compressed packages", (env) => {
+  const bun = `[ "$1" != scripts/release.ts ] || echo "compression=$DEB_COMPRESSION" >>calls\n${fakeBun}`;
+  expect(run("check.sh release", { bun }, env).calls).toMatch(
+    /emulator\n[^]*compression=\nbun scripts\/release.ts\n$/,
+  );
+});
+
 test.each(["--files-from", "check-features"])("a failure of %s fails .ci/run", (words) => {
   const { code, out } = run(".ci/run", { bun: `${fakeBun}\ncase "$*" in *${words}*) exit 1 ;; esac` });
   expect(code).toBe(1);

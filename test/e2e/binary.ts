@@ -1,9 +1,11 @@
 /** The compiled binary as users run it, rebuilt if it is older than its sources. */
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
+import { testRelease } from "../../scripts/release-address.ts";
 
 const root = join(import.meta.dir, "../..");
 export const binaryPath = join(root, "dist/muster");
+const packagedSources = ["packaging", "docs", "examples"];
 
 /**
  * Returns a lab name of at most eight characters. A new lab first removes any lab of its name, so the name stays the same
@@ -34,13 +36,23 @@ export async function buildIfOld(): Promise<void> {
 
 /** Builds all packages if the package at `path` is older than its sources. */
 export async function packIfOld(path: string): Promise<void> {
-  await makeIfOld(path, "package.ts", ["packaging", "docs", "examples"]);
+  await makeIfOld(path, "package.ts", packagedSources);
 }
 
-async function makeIfOld(path: string, script: string, further: readonly string[]): Promise<void> {
+/** Builds the binaries, the packages and `testRelease`, if that folder is older than its sources. */
+export async function releaseIfOld(): Promise<void> {
+  await makeIfOld(join(testRelease.directory, "SHA256SUMS"), "release.ts", packagedSources, "--for-tests");
+}
+
+async function makeIfOld(
+  path: string,
+  script: string,
+  further: readonly string[],
+  ...args: readonly string[]
+): Promise<void> {
   const sources = ["src", "scripts", "package.json", ...further].map((name) => newest(join(root, name)));
   if (existsSync(path) && statSync(path).mtimeMs > Math.max(...sources)) return;
-  const made = await run([process.execPath, "run", join(root, "scripts", script)]);
+  const made = await run([process.execPath, "run", join(root, "scripts", script), ...args]);
   if (made.code !== 0) throw new Error(`${script}: ${made.out}${made.errors}`);
 }
 

@@ -106,7 +106,9 @@ describe.skipIf(isSkipped)("node add", () => {
   test.if(isLong)("a machine needs --binary if the client has no binary for it", async () => {
     expect((await laptop.runFromSource("node", "add", "root@n2")).errors).toContain("has no binary to copy");
     await fake("n2", "uname", `echo Linux ${process.arch === "x64" ? "aarch64" : "x86_64"}`);
-    expect(await refusal("root@n2")).toMatch(/but the binary is for Linux.*\nnext: pass --binary/);
+    expect(await refusal("root@n2", "--binary", binaryPath)).toMatch(
+      /but the binary is for Linux.*\nnext: pass --binary/,
+    );
     await sh("n2", "rm /run/bin/uname");
     expect(await refusal("root@n2", "--binary", "/bin/true")).toContain("the file is not Muster");
     expect(await installed("n2")).toBe("");

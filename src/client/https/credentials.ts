@@ -38,18 +38,20 @@ function faultOf(text: string): string {
     : `contains no token: a token is ${tokenPrefix} followed by ${digits} hex digits`;
 }
 
+export function trustIn(env: Env): SecureContext {
+  return createSecureContext({ ca: trustedAuthorities(env) });
+}
+
 /**
  * Returns the trusted CAs. As in OpenSSL and Node.js, `SSL_CERT_FILE` replaces the default CAs and
  * `NODE_EXTRA_CA_CERTS` adds to them.
  */
-export function trustIn(env: Env): SecureContext {
+export function trustedAuthorities(env: Env): string[] {
   const usual = authoritiesIn(env, "SSL_CERT_FILE") ?? [
     ...getCACertificates("bundled"),
     ...getCACertificates("system"),
   ];
-  return createSecureContext({
-    ca: [...new Set([...usual, ...(authoritiesIn(env, "NODE_EXTRA_CA_CERTS") ?? [])])],
-  });
+  return [...new Set([...usual, ...(authoritiesIn(env, "NODE_EXTRA_CA_CERTS") ?? [])])];
 }
 
 function authoritiesIn(env: Env, variable: string): readonly string[] | undefined {

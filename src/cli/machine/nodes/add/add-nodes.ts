@@ -36,10 +36,11 @@ export async function addNodes(
 ): Promise<void> {
   const { hosts, up } = parseArguments(words, context);
   checkNewFleetFlags(flags, up);
+  await using binaries = await findBinaries(flags.binary, context);
   const options: AddOptions = {
     context,
     up,
-    binaries: await findBinaries(flags.binary),
+    binaries,
     installsPackages: flags.installPackages === true,
     isQuiet: flags.json === true,
   };

@@ -7,14 +7,20 @@ import type { RootShell } from "../../../../client/ssh/root-shell.ts";
 import { formatBytes } from "../../../../format/bytes.ts";
 import { shellQuote } from "../../../../format/shell-quote.ts";
 import { errorMessage } from "../../../../model/error-message.ts";
+import type { CliContext } from "../../../terminal/console.ts";
 import { usageFailure } from "../../../terminal/failure.ts";
 import { childCommand } from "../../self-command.ts";
+import type { Reporter } from "../root-login.ts";
 import type { MachineState } from "./machine-state.ts";
+import { builtInDownloads, Release, releaseFileName, type Binary } from "./release.ts";
 
-export interface Binaries {
-  /** Local paths, by the output of `uname -sm`. Empty if the CLI runs from source and has no `--binary`. */
-  readonly paths: ReadonlyMap<string, string>;
+/** Disposal removes the downloaded files. */
+export interface Binaries extends AsyncDisposable {
+  /** By the output of `uname -sm`. Empty if the CLI runs from source and has no `--binary`. */
+  readonly byPlatform: ReadonlyMap<string, Binary>;
   readonly areExplicit: boolean;
+  /** The address of this build's release folder, if it has one. */
+  readonly releaseUrl: string | undefined;
 }
 
 /** `elfMachine` is `e_machine` of elf(5), and `target` is the flag of scripts/build.ts. */
@@ -22,20 +28,45 @@ const platforms = [
   { name: "Linux x86_64", elfMachine: 62, target: "x64" },
   { name: "Linux aarch64", elfMachine: 183, target: "arm64" },
 ];
+export const noBinaryReason =
+  process.platform === "linux" ? "it runs from source or from npm" : "it is not the binary of a release";
 const binDirectory = "/usr/local/bin";
 const copyTimeoutMs = 3_600_000;
 
-/** Checks the files of `--binary`. Without any, returns the running binary. */
-export async function findBinaries(given: readonly string[]): Promise<Binaries> {
-  const own = childCommand();
+/** Checks the files of `--binary`. Without any, returns the running binary and the others of its release. */
+export async function findBinaries(
+  given: readonly string[],
+  { env, console }: CliContext,
+  downloads = builtInDownloads,
+): Promise<Binaries> {
   const areExplicit = given.length > 0;
-  const paths = new Map<string, string>();
-  for (const path of areExplicit || own.length > 1 ? given : own) {
+  const byPlatform = new Map<string, Binary>();
+  for (const path of areExplicit ? given : ownLinuxBinary()) {
     const platform = await platformOf(path);
-    if (paths.has(platform)) throw usageFailure(`--binary names two files for ${platform}`);
-    paths.set(platform, path);
+    if (byPlatform.has(platform)) throw usageFailure(`--binary names two files for ${platform}`);
+    byPlatform.set(platform, await localBinary(path));
   }
-  return { paths, areExplicit };
+  const release =
+    areExplicit || downloads === undefined ? undefined : new Release(downloads, env, console.interrupted);
+  for (const { name, target } of platforms) {
+    const binary = byPlatform.get(name) ?? release?.binary(target);
+    if (binary !== undefined) byPlatform.set(name, binary);
+  }
+  return {
+    byPlatform,
+    areExplicit,
+    releaseUrl: release?.url,
+    [Symbol.asyncDispose]: async () => release?.removeFiles(),
+  };
+}
+
+function ownLinuxBinary(): readonly string[] {
+  const own = process.platform === "linux" ? childCommand() : [];
+  return own.length === 1 ? own : [];
+}
+
+export async function localBinary(path: string): Promise<Binary> {
+  return { digest: await digestOf(path), open: async () => path };
 }
 
 async function platformOf(path: string): Promise<string> {
@@ -57,19 +88,20 @@ async function platformOf(path: string): Promise<string> {
 export async function provideBinary(
   shell: RootShell,
   { platform, program, member }: MachineState,
-  { paths, areExplicit }: Binaries,
-  report: (line: string) => Promise<void>,
+  binaries: Binaries,
+  report: Reporter,
 ): Promise<string> {
-  const path = paths.get(platform);
+  const binary = binaries.byPlatform.get(platform);
   // A member keeps its release, because an older one may be unable to open the member's data.
-  if (program !== undefined && !areExplicit && (member !== undefined || path === undefined)) {
+  if (program !== undefined && !binaries.areExplicit && (member !== undefined || binary === undefined)) {
     await report(`using the machine's own ${program}`);
     return program;
   }
-  if (path === undefined) throw noBinary(shell.host.url, platform, [...paths.keys()]);
-  const digest = await digestOf(path);
+  if (binary === undefined) throw noBinary(shell.host.url, platform, binaries);
+  const { digest } = binary;
   if (program !== undefined && (await shell.run(`sha256sum <${shellQuote(program)}`)).out.startsWith(digest))
     return program;
+  const path = await binary.open(report);
   const target = `${binDirectory}/muster`;
   await report(`copying ${formatBytes(Bun.file(path).size)} to ${target}`);
   await uploadFile(shell, { path, digest }, target, checkProgram);
@@ -79,7 +111,7 @@ export async function provideBinary(
 }
 
 /** Returns a local file's SHA-256. */
-export async function digestOf(path: string): Promise<string> {
+async function digestOf(path: string): Promise<string> {
   const hasher = new Bun.CryptoHasher("sha256");
   for await (const chunk of Bun.file(path).stream()) hasher.update(chunk);
   return hasher.digest("hex");
@@ -119,7 +151,11 @@ export async function uploadFile(
     });
 }
 
-export function noBinary(url: string, platform: string, available: readonly string[]): CommandFailure {
+export function noBinary(
+  url: string,
+  platform: string,
+  { byPlatform, releaseUrl }: Binaries,
+): CommandFailure {
   const target = platforms.find(({ name }) => name === platform)?.target;
   if (target === undefined)
     return new CommandFailure({
@@ -127,12 +163,16 @@ export function noBinary(url: string, platform: string, available: readonly stri
       message: `${url} runs ${platform}, but Muster needs Linux on x86-64 or arm64`,
       next: "install a 64-bit Linux system on that machine",
     });
+  const available = [...byPlatform.keys()];
   return new CommandFailure({
     code: "unsupported",
     message:
       available.length === 0
-        ? `${url} has no Muster, and this client runs from source or from npm, so it has no binary to copy`
+        ? `${url} has no Muster, and this client has no binary to copy, because ${noBinaryReason}`
         : `${url} runs ${platform}, but the binary is for ${available.join(" and ")}`,
-    next: `pass --binary FILE, which bun scripts/build.ts --target ${target} builds in a clone of the repository; or install Muster on that machine first`,
+    next:
+      releaseUrl === undefined
+        ? `pass --binary FILE, which bun scripts/build.ts --target ${target} builds in a clone of the repository; or install Muster on that machine first`
+        : `download ${releaseUrl}/${releaseFileName(target)}, check it against the release's SHA256SUMS, and pass it with --binary FILE`,
   });
 }

@@ -1,26 +1,32 @@
-/** The local files from which `node upgrade` installs the new version. */
+/** The files from which `node upgrade` installs the new version. */
 import { statSync } from "node:fs";
 import { errorMessage } from "../../../../model/error-message.ts";
+import type { CliContext } from "../../../terminal/console.ts";
 import { usageFailure } from "../../../terminal/failure.ts";
-import { digestOf, findBinaries, noBinary } from "../add/binary.ts";
+import { findBinaries, localBinary, noBinary, noBinaryReason, type Binaries } from "../add/binary.ts";
+import type { Binary } from "../add/release.ts";
 import type { Build } from "./machine.ts";
 
-interface SourceFile {
-  readonly path: string;
-  readonly digest: string;
+interface SourceFile extends Binary {
   readonly isPackage: boolean;
   /** Known once a machine has run the program, which the client may be unable to do. */
   build?: Build;
 }
 
-/** Returns the file for a machine, or throws. `platform` is the output of `uname -sm`. */
-export type Source = (url: string, platform: string) => SourceFile;
+export interface Source extends AsyncDisposable {
+  /** Returns the file for a machine, or throws. `platform` is the output of `uname -sm`. */
+  fileFor(url: string, platform: string): SourceFile;
+}
 
 const packageMagic = "!<arch>\ndebian-binary";
 
-export async function openSource(binaries: readonly string[], packages: readonly string[]): Promise<Source> {
+export async function openSource(
+  binaries: readonly string[],
+  packages: readonly string[],
+  context: CliContext,
+): Promise<Source> {
   const [path] = packages;
-  if (path === undefined) return binarySource(binaries);
+  if (path === undefined) return binarySource(await findBinaries(binaries, context));
   if (binaries.length + packages.length > 1)
     throw usageFailure(
       "--package cannot be repeated or used with --binary",
@@ -34,22 +40,24 @@ export async function openSource(binaries: readonly string[], packages: readonly
   }
   if (magic !== packageMagic)
     throw usageFailure(`${path} is not a Debian package`, "pass a .deb file, or use --binary");
-  const file = { path, digest: await digestOf(path), isPackage: true };
-  return () => file;
+  const file = { ...(await localBinary(path)), isPackage: true };
+  return { fileFor: () => file, [Symbol.asyncDispose]: async () => {} };
 }
 
-async function binarySource(given: readonly string[]): Promise<Source> {
+function binarySource(binaries: Binaries): Source {
   const files = new Map<string, SourceFile>();
-  for (const [platform, path] of (await findBinaries(given)).paths)
-    files.set(platform, { path, digest: await digestOf(path), isPackage: false });
+  for (const [platform, binary] of binaries.byPlatform) files.set(platform, { ...binary, isPackage: false });
   if (files.size === 0)
     throw usageFailure(
-      "this client runs from source or from npm, so it has no binary to install",
+      `this client has no binary to install, because ${noBinaryReason}`,
       "pass --binary FILE or --package FILE.deb",
     );
-  return (url, platform) => {
-    const file = files.get(platform);
-    if (file === undefined) throw noBinary(url, platform, [...files.keys()]);
-    return file;
+  return {
+    fileFor(url, platform) {
+      const file = files.get(platform);
+      if (file === undefined) throw noBinary(url, platform, binaries);
+      return file;
+    },
+    [Symbol.asyncDispose]: () => binaries[Symbol.asyncDispose](),
   };
 }

@@ -84,7 +84,7 @@ export class SshMachine implements Machine {
 
   async stage(): Promise<Build> {
     const found = await this.inspect();
-    const file = this.#options.source(this.url, this.#platform);
+    const file = this.#options.source.fileFor(this.url, this.#platform);
     const known = file.digest === found.agent?.build.digest ? found.agent.build : file.build;
     if (known !== undefined && runsBuild(found, known)) return known;
     if (this.#variables.isPackaged === "true" && !file.isPackage)
@@ -96,8 +96,9 @@ export class SshMachine implements Machine {
     const wasChecked = this.#variables.file === target;
     this.#variables.file = target;
     if (!(await this.#run(steps.prepareUpload, "cannot copy the new version to")).has("present")) {
-      await this.report(`copying ${formatBytes(Bun.file(file.path).size)}`);
-      await this.#withShell((shell) => uploadFile(shell, file, target));
+      const path = await file.open(this.report);
+      await this.report(`copying ${formatBytes(Bun.file(path).size)}`);
+      await this.#withShell((shell) => uploadFile(shell, { path, digest: file.digest }, target));
     } else if (wasChecked && file.build !== undefined) return file.build;
     const fields = await this.#run(steps.checkUpload, "the new version cannot be installed on");
     file.build = buildIn(fields, fields.get("version") ?? "");

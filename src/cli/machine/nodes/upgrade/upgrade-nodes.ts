@@ -30,7 +30,7 @@ export async function upgradeNodes(
   context: CliContext,
 ): Promise<void> {
   const hosts = words.map(parseDestination);
-  const source = await openSource(flags.binary, flags.package);
+  await using source = await openSource(flags.binary, flags.package, context);
   const client = connect(flags, context);
   const { caller, role } = await client.self();
   if (role !== "operator")

@@ -1,0 +1,10 @@
+name: Install Muster
+description: Installs the muster command of the release that this action belongs to, and adds it to PATH
+runs:
+  using: composite
+  steps:
+    - shell: bash
+      run: sh "$GITHUB_ACTION_PATH/packaging/release/action.sh"
+      env:
+        # A composite action can read its repository only in env.
+        ACTION_REPOSITORY: ${{ github.action_repository }}
