@@ -11,7 +11,10 @@ test("cgroup v1, v2 and hybrid mounts are detected", () => {
     controllers: ["cpuset", "cpu", "io", "memory", "pids"],
   });
   expect(controlGroups(v1, "")).toEqual({ version: "v1", controllers: ["cpu", "pids"] });
-  expect(controlGroups(v1 + v2, "")).toEqual({ version: "hybrid", controllers: ["cpu", "pids"] });
+  const unified = "cgroup2 /sys/fs/cgroup/unified cgroup2 rw,nosuid 0 0\n";
+  expect(controlGroups(v1 + unified, "")).toEqual({ version: "hybrid", controllers: ["cpu", "pids"] });
+  const vpn = "net_cls /sys/fs/cgroup/net_cls cgroup rw,net_cls 0 0\n";
+  expect(controlGroups(v2 + vpn, "memory\n")).toEqual({ version: "v2", controllers: ["memory"] });
   expect(controlGroups("proc /proc proc rw 0 0\n", "")).toBeUndefined();
 });
 

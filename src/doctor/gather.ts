@@ -4,6 +4,7 @@
  */
 import { existsSync, readFileSync, readdirSync } from "node:fs";
 import { release } from "node:os";
+import { hasUnifiedRoot } from "../linux/cgroup-root.ts";
 import { initPrograms } from "../linux/init-programs.ts";
 import { inspectDisk } from "./disk.ts";
 import { causeOf } from "./finding.ts";
@@ -65,7 +66,8 @@ export function controlGroups(mounts: string, rootControllers: string): MachineF
   const fields = mounts.split("\n").map((line) => line.split(" "));
   const v1 = fields.flatMap(([, , type, options = ""]) => (type === "cgroup" ? options.split(",") : []));
   const hasV2 = fields.some(([, , type]) => type === "cgroup2");
-  if (v1.length > 0) return { version: hasV2 ? "hybrid" : "v1", controllers: v1.filter(isController) };
+  if (v1.length > 0 && !hasUnifiedRoot(mounts))
+    return { version: hasV2 ? "hybrid" : "v1", controllers: v1.filter(isController) };
   if (!hasV2) return undefined;
   return { version: "v2", controllers: rootControllers.trim().split(/\s+/).filter(isController) };
 }

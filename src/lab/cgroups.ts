@@ -1,9 +1,24 @@
-/** Finds, thaws and removes the cgroups of a lab's containers, with cgroup v1, hybrid or v2. */
+/** Prepares, finds, thaws and removes the cgroups of a lab's containers, with cgroup v1, hybrid or v2. */
 import { existsSync, readFileSync, readdirSync, rmdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { cgroupRoot as top, vacateCgroupRoot } from "../linux/cgroup-root.ts";
+import { errorMessage } from "../model/error-message.ts";
+import { LabError } from "./errors.ts";
 
-const top = "/sys/fs/cgroup";
 const goneWaitMs = 2_000;
+
+/** Makes limits work in a lab inside a container. The agents cannot, because each has its own PID namespace. */
+export function prepareCgroups(): void {
+  try {
+    vacateCgroupRoot();
+  } catch (cause) {
+    throw new LabError(
+      `cannot move this container's processes out of its root cgroup: ${errorMessage(cause)}`,
+      { code: "unsuitable", what: top },
+      { next: "run the lab in a new privileged container, or in a virtual machine", cause },
+    );
+  }
+}
 
 /**
  * Removes the cgroups of a lab or one of its machines. Waits up to 2 s for the processes in the cgroups to

@@ -6,7 +6,7 @@
 import { existsSync, mkdirSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { nodeOptions } from "../cli/machine/agent/up-settings.ts";
-import { processesByContainer, removeCgroups, thawCgroups } from "./cgroups.ts";
+import { prepareCgroups, processesByContainer, removeCgroups, thawCgroups } from "./cgroups.ts";
 import { command } from "./command.ts";
 import { createSystemDirectories, installedProgram, mountSystemDirectories } from "./empty-machine.ts";
 import { LabError } from "./errors.ts";
@@ -121,6 +121,7 @@ export class Lab {
     const lab = new Lab(place.directory, file);
     for (const name of [...(up.behindNat ?? []), ...(up.empty ?? [])]) lab.machine(name);
     const members = initialMembers(file);
+    prepareCgroups();
     writeLabFile(place.directory, file);
     try {
       for (const [name, program] of up.programs ?? [])

@@ -8,6 +8,7 @@ import {
   type OciRuntimeOptions,
 } from "../../src/adapters/runtimes/oci/oci-runtime.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
+import { vacateCgroupRoot } from "../../src/linux/cgroup-root.ts";
 import type { ContainerRuntime, ContainerSpec } from "../../src/ports/container-runtime.ts";
 import type { LogFields, Logger } from "../../src/ports/logger.ts";
 import { makeBusyboxLayer } from "./machine-needs.ts";
@@ -25,6 +26,7 @@ export interface OciRig {
 }
 
 export function makeOciRig(changes: Partial<OciRuntimeOptions> = {}, adapter = ociRuntime): OciRig {
+  vacateCgroupRoot();
   const directory = mkdtempSync(join(tmpdir(), "muster-oci-"));
   const layer = makeBusyboxLayer(join(directory, "layer"));
   const options: OciRuntimeOptions = {

@@ -8,6 +8,7 @@ import {
   type ProcessRuntimeOptions,
 } from "../../src/adapters/runtimes/process/process-runtime.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
+import { vacateCgroupRoot } from "../../src/linux/cgroup-root.ts";
 import type { ContainerRuntime, ContainerSpec } from "../../src/ports/container-runtime.ts";
 import { silentLogger } from "./oci-rig.ts";
 import { musterCommand } from "./muster-command.ts";
@@ -23,6 +24,7 @@ export interface ProcessRig {
 }
 
 export function makeProcessRig(): ProcessRig {
+  vacateCgroupRoot();
   const directory = mkdtempSync(join(tmpdir(), "muster-process-"));
   const options: ProcessRuntimeOptions = {
     ...processRuntimeDefaults,

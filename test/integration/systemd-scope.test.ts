@@ -6,6 +6,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
+import { readIfExists } from "../../src/linux/files.ts";
 import { defined } from "../../src/model/assert.ts";
 import {
   openCgroupParent,
@@ -85,7 +86,8 @@ exec "$@"`,
 
     test("no process stays in the parent of the container cgroups", async () => {
       await open();
-      expect(cgroupProcesses(tree, `${slice}/muster-abc.scope`)).toEqual([]);
+      for (const mount of tree.mounts)
+        expect(readIfExists(`${mount}${slice}/muster-abc.scope/cgroup.procs`) ?? "").toBe("");
     });
 
     test("another parent is used if configured, if systemd is absent, or if systemd fails", async () => {

@@ -7,6 +7,7 @@
  * (`status=219/CGROUP`, seen with systemd 252).
  */
 import { existsSync } from "node:fs";
+import { vacateCgroupRoot } from "../../../../linux/cgroup-root.ts";
 import { errorMessage } from "../../../../model/error-message.ts";
 import type { Logger } from "../../../../ports/logger.ts";
 import { readCgroupTree, removeNodeCgroup } from "./cgroups.ts";
@@ -29,6 +30,16 @@ export async function openCgroupParent(
   { log }: { readonly log: Logger },
   options: CgroupParentOptions,
 ): Promise<CgroupParent> {
+  try {
+    vacateCgroupRoot();
+  } catch (error) {
+    log.warn(
+      "cannot empty this container's root cgroup, so replicas may fail; use a new privileged container",
+      {
+        reason: errorMessage(error),
+      },
+    );
+  }
   // The path is appended to each hierarchy's mount point, so it must be absolute.
   const group = options.chosen?.replace(/^\/?/, "/") ?? defaultParent(options);
   const place = { group, close: () => undefined };

@@ -93,6 +93,26 @@ test("a pure cgroup v2 mount is parsed", () => {
   });
 });
 
+test("other cgroup mounts are ignored if /sys/fs/cgroup is cgroup v2", () => {
+  const mounts = [
+    "cgroup2 /sys/fs/cgroup cgroup2 rw 0 0",
+    "net_cls /sys/fs/cgroup/net_cls cgroup rw,net_cls 0 0",
+    "none /run/cilium/cgroupv2 cgroup2 rw 0 0",
+  ].join("\n");
+  expect(readCgroupTree(mounts)).toMatchObject({
+    mounts: ["/sys/fs/cgroup"],
+    unified: "/sys/fs/cgroup",
+    isV2: true,
+  });
+});
+
+test("a cgroup's processes include those of its descendants, but none of another PID namespace", () => {
+  file("m/a/cgroup.procs", "0\n");
+  file("m/a/init/cgroup.procs", "10\n");
+  file("m/a/docker/b/cgroup.procs", "9\n");
+  expect(cgroupProcesses(readCgroupTree(`cgroup2 ${root} cgroup2 rw 0 0\n`), "/m/a")).toEqual([9, 10]);
+});
+
 test("hybrid cgroup v1 and v2 mounts are parsed", () => {
   const mounts = [
     "tmpfs /sys/fs/cgroup tmpfs rw 0 0",

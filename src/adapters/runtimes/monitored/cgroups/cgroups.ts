@@ -10,6 +10,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname } from "node:path";
+import { cgroupRoot, hasUnifiedRoot } from "../../../../linux/cgroup-root.ts";
 import { isErrno, readIfExists } from "../../../../linux/files.ts";
 import { sendSignal, SIGKILL } from "../../../../linux/processes.ts";
 import type { CgroupFeature } from "../../../../model/usage/cgroup-features.ts";
@@ -45,9 +46,10 @@ export function readCgroupTree(mounts = readFileSync("/proc/self/mounts", "utf8"
   };
   let unified: string | undefined;
   let isV2 = true;
+  const isRootOnly = hasUnifiedRoot(mounts);
   for (const line of mounts.split("\n")) {
     const [, path, type, options] = line.split(" ");
-    if (path === undefined || options === undefined) continue;
+    if (path === undefined || options === undefined || (isRootOnly && path !== cgroupRoot)) continue;
     if (type === "cgroup2") unified = path;
     else if (type !== "cgroup") continue;
     found.push(path);
@@ -57,7 +59,7 @@ export function readCgroupTree(mounts = readFileSync("/proc/self/mounts", "utf8"
   }
   if (isV2 && unified !== undefined)
     add((readIfExists(`${unified}/cgroup.controllers`) ?? "").trim().split(" "), unified);
-  return { mounts: found, controllers, unified, isV2 };
+  return { mounts: [...new Set(found)], controllers, unified, isV2 };
 }
 
 /** Writes a cgroup's control file. Does nothing if the file is missing or the cgroup is being removed. */
@@ -121,12 +123,26 @@ function lacksCpuQuota({ controllers, isV2 }: CgroupTree): boolean {
   );
 }
 
+/**
+ * Returns the pids in the cgroup and its descendants. With cgroup v2, a container that runs systemd or Docker keeps
+ * all its processes in descendants.
+ */
 export function cgroupProcesses(tree: CgroupTree, group: string): number[] {
-  const pids = new Set<number>();
-  for (const mount of tree.mounts)
-    for (const line of (readIfExists(`${mount}${group}/cgroup.procs`) ?? "").split("\n"))
-      if (line !== "") pids.add(Number(line));
+  const pids = new Set(tree.mounts.flatMap((mount) => processesBelow(`${mount}${group}`)));
   return [...pids].toSorted((a, b) => a - b);
+}
+
+/** Returns the pids in a cgroup's directory and its subdirectories. Omits processes of other PID namespaces. */
+export function processesBelow(directory: string): readonly number[] {
+  try {
+    const own = readIfExists(`${directory}/cgroup.procs`)?.match(/^[1-9]\d*$/gm) ?? [];
+    const children = readdirSync(directory, { withFileTypes: true }).filter((entry) => entry.isDirectory());
+    return [...own.map(Number), ...children.flatMap(({ name }) => processesBelow(`${directory}/${name}`))];
+  } catch (error) {
+    // The processes of a threaded cgroup, which gives EOPNOTSUPP, are listed by an ancestor.
+    if (isErrno(error, "ENOENT", "ENODEV", "ENOTSUP", "EOPNOTSUPP")) return [];
+    throw error;
+  }
 }
 
 /**

@@ -50,17 +50,17 @@ export async function openHelperScope(
   ];
   const scope = await SystemdScope.open(units.helpers, properties, options).catch(warn);
   if (scope === undefined) return undefined;
+  const tree = readCgroupTree();
   const collect = async (candidates: () => readonly number[]): Promise<void> => {
     for (const pid of candidates())
-      if (isHelper(pid, options) && systemdGroupOf(pid) !== `${scope.group}/${helpersGroup}`)
+      if (isHelper(pid, options) && systemdGroupOf(tree, pid) !== `${scope.group}/${helpersGroup}`)
         await scope.move(pid, helpersGroup).catch(warn);
   };
-  const ownGroup = systemdGroupOf(process.pid) ?? "/";
+  const ownGroup = systemdGroupOf(tree, process.pid) ?? "/";
   // An agent leaves a login session, and its children follow. A service must remain able to stop its agent.
   const isInSession = ownGroup.endsWith(".scope");
   if (isInSession) await scope.move(process.pid, helpersGroup).catch(warn);
   await collect(allProcesses).catch(warn);
-  const tree = readCgroupTree();
   const collectNew = () => collect(() => cgroupProcesses(tree, ownGroup)).catch(warn);
   const timer = isInSession ? undefined : setInterval(() => void collectNew(), collectEveryMs).unref();
   return {

@@ -9,7 +9,7 @@
 import { closeSync } from "node:fs";
 import { isErrno, readIfExists } from "../../../../linux/files.ts";
 import { openLibc } from "../../../../linux/libc.ts";
-import { writeCgroupFile } from "./cgroups.ts";
+import { processesBelow, writeCgroupFile } from "./cgroups.ts";
 
 /** From the kernel's headers, the same on x86-64 and arm64. */
 const pidfdOpen = 434;
@@ -18,7 +18,7 @@ const advicePageOut = 21;
 
 /** Entry point. Returns the exit status. */
 export function reclaimMain([directory = ""]: readonly string[]): number {
-  pageOutFiles((readIfExists(`${directory}/cgroup.procs`)?.match(/\d+/g) ?? []).map(Number));
+  pageOutFiles(processesBelow(directory));
   const bytesInV2 = readIfExists(`${directory}/memory.current`);
   try {
     if (bytesInV2 === undefined) writeCgroupFile(`${directory}/memory.force_empty`, "0");

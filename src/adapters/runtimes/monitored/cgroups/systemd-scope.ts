@@ -7,7 +7,7 @@ import { writeFile } from "node:fs/promises";
 import { isErrno, readIfExists } from "../../../../linux/files.ts";
 import { sendSignal, SIGKILL } from "../../../../linux/processes.ts";
 import { runProgram } from "../../../../linux/run-program.ts";
-import { cgroupProcesses, readCgroupTree } from "./cgroups.ts";
+import { cgroupProcesses, type CgroupTree, readCgroupTree } from "./cgroups.ts";
 
 export interface SystemdOptions {
   /** A path that exists if the machine runs systemd; see sd_booted(3). */
@@ -103,10 +103,14 @@ export class SystemdScope {
   }
 }
 
-/** Returns the cgroup in which systemd sees a process: that of the `name=systemd` hierarchy, or else the v2 one. */
-export function systemdGroupOf(pid: number): string | undefined {
+/**
+ * Returns the cgroup in which systemd sees a process. A machine with cgroup v2 can have an unused `name=systemd`
+ * hierarchy too, for containers with an old systemd.
+ */
+export function systemdGroupOf({ isV2 }: CgroupTree, pid: number): string | undefined {
   const groups = readIfExists(`/proc/${pid}/cgroup`) ?? "";
-  return (/^\d+:name=systemd:(\/.*)$/m.exec(groups) ?? /^0::(\/.*)$/m.exec(groups))?.[1];
+  const named = isV2 ? null : /^\d+:name=systemd:(\/.*)$/m.exec(groups);
+  return (named ?? /^0::(\/.*)$/m.exec(groups))?.[1];
 }
 
 async function groupOfUnit(unit: string, { controlProgram }: SystemdOptions): Promise<string | undefined> {
@@ -130,7 +134,7 @@ async function startScope(
   );
   child.unref();
   const detail = await child.stderr.text();
-  const group = systemdGroupOf(child.pid);
+  const group = systemdGroupOf(readCgroupTree(), child.pid);
   if (group?.endsWith(`/${unit}`) !== true)
     throw new Error(`${options.runProgram}: ${detail.trim() || "no scope was created"}`);
   return { group, pid: child.pid };
