@@ -285,6 +285,7 @@ install_tools_for_emulator() {
 install_tools_for_unit() {
   need git git
   need openssl openssl
+  need bsdtar libarchive-tools
   need xz xz-utils
   need zstd zstd
   need bzip2 bzip2

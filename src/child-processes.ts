@@ -15,7 +15,7 @@ import { unpackMain } from "./adapters/images/oci/layers/unpack.ts";
 
 type ChildMain = (args: readonly string[]) => number | Promise<number>;
 
-export const childProcesses = new Map<string | undefined, ChildMain>([
+export const childProcesses: ReadonlyMap<string, ChildMain> = new Map<`internal-${string}`, ChildMain>([
   // Prepares a container whose volumes can block their callers.
   ["internal-bundle", async (args) => (await import("./adapters/runtimes/bundle-child.ts")).bundleMain(args)],
   // Copies files into or out of a container.

@@ -115,6 +115,7 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
     to: "src/linux/tar-",
     why: "an export is checked before it is unpacked",
   },
+  { from: "src/cli/archives/", to: "src/linux/tar-", why: "an archive is adapted to the system's tar" },
   { from: "src/cli/images/partial-archive.ts", to: "src/linux/tar-", why: "an upload repacks an archive" },
   ...["cli", "doctor", "backup", "server/users", "lab"].map((folder) => ({
     from: `src/${folder}/`,
@@ -154,7 +155,7 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
   })),
   { from: "src/lab/lossy-disk.ts", to: "src/linux/", why: "it attaches loop devices, and calls ioctl" },
   { from: "src/cli/version.ts", to: "package.json", why: "the version is written there, once" },
-  { from: "src/cli/program.ts", to: "src/lab/", why: "the command table includes the lab's commands" },
+  { from: "src/cli/linux-commands.ts", to: "src/lab/", why: "the command table includes the lab's commands" },
 ];
 
 const wildcard = (layer: string): string => layer.replace(/^(core|adapters)\/.*/, "$1/*");

@@ -2,7 +2,7 @@
 import type { MemoryContainer } from "../../src/adapters/runtimes/memory-machine.ts";
 import type { MemoryFiles } from "../../src/adapters/volumes/memory-volumes.ts";
 import { backup } from "../../src/addons/backup/backup.ts";
-import { defaultsOf } from "../../src/cli/addons/container-main.ts";
+import { defaultsOf } from "../../src/cli/addons/launch-command.ts";
 import { launchSubcommand, parseLaunchCommand, secretsFolder } from "../../src/cli/addons/launch-command.ts";
 import { runAgainst, type CliResult } from "../../src/cli/testing/cli-harness.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";

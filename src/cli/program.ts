@@ -2,12 +2,11 @@
  * The table of top-level commands. The CLI uses Commander because `parseArgs` of `node:util` supports neither
  * subcommands nor help output.
  */
+import { isLinux, linuxCommands, type LinuxCommandEntry } from "./linux-commands.ts";
 import { createRoot, type Program, type CommandEntry } from "./root.ts";
 import type { CliContext } from "./terminal/console.ts";
 import { formatExamples, rootHelp } from "./usage/examples.ts";
 import { groups } from "./usage/groups.ts";
-import { registerChaos } from "../lab/chaos-cli.ts";
-import { registerLab } from "../lab/cli.ts";
 import { registerApply } from "./deployments/apply/apply.ts";
 import { registerCohort } from "./deployments/status/cohort.ts";
 import { registerCompose } from "./deployments/apply/compose.ts";
@@ -29,19 +28,13 @@ import { registerStop } from "./deployments/stop.ts";
 import { ingressCommand } from "./ingress/ingress.ts";
 import { registerImage } from "./images/image.ts";
 import { registerVolume } from "./volumes/volume.ts";
-import { registerLock } from "./locks/lock.ts";
 import { registerAccess } from "./machine/access.ts";
 import { registerBackup } from "./machine/backup/backup.ts";
-import { registerDoctor } from "./machine/doctor.ts";
-import { vmCommand } from "./machine/vm.ts";
-import { registerDown } from "./machine/agent/down.ts";
-import { registerInstall, registerUninstall } from "./machine/systemd/install.ts";
 import { registerInvite } from "./machine/invite.ts";
 import { registerNode } from "./machine/nodes/node.ts";
 import { registerNodes } from "./machine/nodes/nodes.ts";
 import { registerStatus } from "./machine/status.ts";
 import { registerTop } from "./machine/nodes/top.ts";
-import { registerUp } from "./machine/agent/up.ts";
 import { registerWhoami } from "./machine/whoami.ts";
 import { registerNamespace } from "./network/namespace.ts";
 import { registerNet } from "./network/net.ts";
@@ -65,12 +58,11 @@ import { configCommands } from "./configs/config.ts";
 import { documentCommand } from "./stores/document.ts";
 
 /** The commands in the order of the help. Each group is printed at the position of its first command. */
-export const commands: readonly CommandEntry[] = [
+export const commands: readonly (CommandEntry | LinuxCommandEntry)[] = [
   {
     name: "up",
     group: groups.everyday,
     description: "start the agent on this machine, and create or join a fleet",
-    register: registerUp,
   },
   {
     name: "run",
@@ -178,7 +170,6 @@ export const commands: readonly CommandEntry[] = [
     name: "lock",
     group: groups.changing,
     description: "run a local command while holding a fleet-wide lock",
-    register: registerLock,
   },
   {
     name: "gitops",
@@ -326,7 +317,6 @@ export const commands: readonly CommandEntry[] = [
     name: "down",
     group: groups.machines,
     description: "leave the fleet, and stop this machine's replicas and agent",
-    register: registerDown,
   },
   {
     name: "backup",
@@ -338,19 +328,16 @@ export const commands: readonly CommandEntry[] = [
     name: "doctor",
     group: groups.machines,
     description: "check whether this machine can run an agent, and suggest fixes",
-    register: registerDoctor,
   },
   {
     name: "install",
     group: groups.machines,
     description: "install the agent as a systemd service",
-    register: registerInstall,
   },
   {
     name: "uninstall",
     group: groups.machines,
     description: "remove the systemd service",
-    register: registerUninstall,
   },
   {
     name: "context",
@@ -359,18 +346,16 @@ export const commands: readonly CommandEntry[] = [
     register: registerContext,
   },
   kubectlCommand,
-  vmCommand,
+  { name: "vm", group: groups.others, description: "prepare this machine to run microVMs" },
   {
     name: "lab",
     group: groups.others,
     description: "run a test fleet of several simulated machines on this machine",
-    register: registerLab,
   },
   {
     name: "chaos",
     group: groups.others,
     description: "inject failures into a lab deployment and measure the recovery time",
-    register: registerChaos,
   },
   {
     name: "completion",
@@ -386,15 +371,22 @@ export const commands: readonly CommandEntry[] = [
   },
 ];
 
-/** Builds the command tree. Commander writes its help and error text to `output`. */
-export function createProgram(
+/**
+ * Builds the command tree. Commander writes its help and error text to `output`. Without Linux, a command that needs
+ * Linux is loaded only if `argv` names it, and otherwise has only its line in the help.
+ */
+export async function createProgram(
   context: CliContext,
   output: { readonly out: (text: string) => void; readonly error: (text: string) => void },
-): Program {
+  argv: readonly string[] = [],
+): Promise<Program> {
   const program = createRoot(context.env);
   program.exitOverride().configureOutput({ writeOut: output.out, writeErr: output.error });
-  for (const { name, group, description, register } of commands) {
-    register(program, context);
+  for (const entry of commands) {
+    const { name, group, description } = entry;
+    if ("register" in entry) entry.register(program, context);
+    else if (isLinux(context) || argv.includes(name)) (await linuxCommands[entry.name]())(program, context);
+    else program.command(name);
     program.commands
       .at(-1)
       ?.description(description)

@@ -5,7 +5,7 @@ import { withoutTokens } from "../model/permissions/token.ts";
 import type { CliContext } from "./terminal/console.ts";
 import { withOwnSocket } from "../client/connection/user-socket.ts";
 import { withEscapes } from "../manifest/yaml/decoding.ts";
-import type { ReportedProblem } from "../client/failures.ts";
+import { startAgentHint, type ReportedProblem } from "../client/failures.ts";
 import { errorCode } from "../model/error-message.ts";
 import { exitCodeOf, exitCodes, formatProblem, reportsOf, usageFailure } from "./terminal/failure.ts";
 import {
@@ -17,6 +17,7 @@ import {
 } from "./usage/migration-hints.ts";
 import { withNamespaceHint } from "./usage/namespace-hint.ts";
 import { insertCommandSeparator } from "./usage/command-separator.ts";
+import { isLinux, withoutLocalAgent } from "./linux-commands.ts";
 import { commands, createProgram } from "./program.ts";
 import { withVersionMismatchHint } from "./machine/version-mismatch.ts";
 import { prepareRemote, withHostFlagInHints } from "./remote/remote-hook.ts";
@@ -41,10 +42,11 @@ async function runCommand(argv: readonly string[], context: CliContext): Promise
   let errorOutput = "";
   let program: Program | undefined;
   try {
-    program = createProgram(context, {
-      out: (text) => (out += text),
-      error: (text) => (errorOutput += text),
-    });
+    program = await createProgram(
+      context,
+      { out: (text) => (out += text), error: (text) => (errorOutput += text) },
+      argv,
+    );
     prepareRemote(program, context);
     prepareStaleNote(program, context);
     program.hook("preAction", (root, command) => {
@@ -101,6 +103,7 @@ async function withSpecificHint(
     return withVersionMismatchHint(problem, client);
   const line = { args: program.args, namespace: program.opts().namespace };
   if (context.remote !== undefined) return withNamespaceHint(problem, client, line);
+  if (problem.next === startAgentHint && !isLinux(context)) return withoutLocalAgent(problem);
   return withNamespaceHint(
     withOwnSocket(problem, callersSocket(program.opts(), context), context.env),
     client,

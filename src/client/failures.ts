@@ -29,6 +29,9 @@ export class AgentUnreachable extends Error {
 /** The agent accepted the request, and then exited or hung. */
 export class AgentUnresponsive extends ProblemError {}
 
+export const startAgentHint =
+  "start one with muster up, or select a running agent with --socket, --data-dir or MUSTER_SOCKET";
+
 function socketProblem(socketPath: string, isDenied: boolean): Problem {
   return isDenied
     ? {
@@ -39,7 +42,7 @@ function socketProblem(socketPath: string, isDenied: boolean): Problem {
     : {
         code: "unreachable",
         message: `no agent is listening on ${socketPath}`,
-        next: "start one with muster up, or select a running agent with --socket, --data-dir or MUSTER_SOCKET",
+        next: startAgentHint,
       };
 }
 

@@ -23,6 +23,8 @@ export interface TarHeader {
   readonly attributes?: ReadonlyMap<string, Uint8Array>;
   /** See `TarEntry`. */
   readonly sparseBytes?: number;
+  /** Declares that a pax header's names are bytes. bsdtar otherwise converts them, and GNU tar warns about the record. */
+  readonly marksBinaryNames?: boolean;
 }
 
 const defaults = { linkPath: "", mode: 0o644, uid: 0, gid: 0, mtimeMs: 0, deviceMajor: 0, deviceMinor: 0 };
@@ -48,7 +50,13 @@ export function tarPadding(sizeBytes: number): Uint8Array {
   return new Uint8Array((blockBytes - (sizeBytes % blockBytes)) % blockBytes);
 }
 
-export function tarHeader({ mtimeNs, attributes, sparseBytes, ...entry }: TarHeader): Uint8Array {
+export function tarHeader({
+  mtimeNs,
+  attributes,
+  sparseBytes,
+  marksBinaryNames,
+  ...entry
+}: TarHeader): Uint8Array {
   const header = { ...defaults, ...entry };
   if (mtimeNs !== undefined) header.mtimeMs = Number(mtimeNs / 1_000_000n);
   const records: (readonly [string, string])[] = [];
@@ -77,6 +85,7 @@ export function tarHeader({ mtimeNs, attributes, sparseBytes, ...entry }: TarHea
     records.push(["mtime", (header.mtimeMs / 1_000).toFixed(3)]);
   const main = block(header, types[header.kind], header.sizeBytes);
   if (records.length === 0) return main;
+  if (marksBinaryNames === true) records.unshift(["hdrcharset", "BINARY"]);
   const body = Buffer.concat(records.map(([key, value]) => record(key, value)));
   const pax = { ...header, path: "././@PaxHeader", linkPath: "", mode: 0o644, uid: 0, gid: 0 };
   return Buffer.concat([block(pax, paxType, body.length), body, tarPadding(body.length), main]);

@@ -7,7 +7,7 @@ import { MusterClient } from "../../client/muster-client.ts";
 import { socketOf } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { exitCodeOf, formatProblem, reportsOf, usageFailure } from "../terminal/failure.ts";
-import { parseLaunchCommand, launchSubcommand, secretsFolder } from "./launch-command.ts";
+import { defaultsOf, parseLaunchCommand, launchSubcommand, secretsFolder } from "./launch-command.ts";
 
 /** Runs the add-on and returns the exit code of the process. */
 export async function programMain(args: readonly string[], context: CliContext): Promise<number> {
@@ -46,12 +46,6 @@ export async function programMain(args: readonly string[], context: CliContext):
   } finally {
     await pendingWrite;
   }
-}
-
-export function defaultsOf({ parameters }: Addon): Values {
-  return Object.fromEntries(
-    parameters.flatMap((one) => (one.default === undefined ? [] : [[one.name, one.default]])),
-  );
 }
 
 async function secretsOf({ parameters }: Addon): Promise<Values> {

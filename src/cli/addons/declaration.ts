@@ -14,9 +14,8 @@ import { nearest } from "../../manifest/validation/nearest.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { withLimits } from "./add-on-limits.ts";
 import { addOnNames, displayName, findAddOn } from "./add-on-names.ts";
-import { launchCommand, parseLaunchCommand, secretsFolder } from "./launch-command.ts";
+import { defaultsOf, launchCommand, parseLaunchCommand, secretsFolder } from "./launch-command.ts";
 import { helpHintOf } from "./parameters.ts";
-import { defaultsOf } from "./container-main.ts";
 
 /**
  * The label that holds the add-on's name. The name is also in the container command, but users with the

@@ -2,7 +2,7 @@
  * Builds and parses the container command of an add-on. The command carries the parameters of `muster add` to
  * the replica. A later `muster add` parses it from the stored spec to recover those parameters.
  */
-import type { Instance, Values } from "../../addons/addon.ts";
+import type { Addon, Instance, Values } from "../../addons/addon.ts";
 
 /** First argument of the command. Stored specs of every release contain it, so it must not change. */
 export const launchSubcommand = "internal-program";
@@ -36,4 +36,10 @@ export function parseLaunchCommand(command: readonly string[]): Launch | undefin
 export function parseKeyValue(argument: string): readonly [name: string, value: string] | undefined {
   const at = argument.indexOf("=");
   return at < 1 ? undefined : [argument.slice(0, at), argument.slice(at + 1)];
+}
+
+export function defaultsOf({ parameters }: Addon): Values {
+  return Object.fromEntries(
+    parameters.flatMap((one) => (one.default === undefined ? [] : [[one.name, one.default]])),
+  );
 }

@@ -6,16 +6,6 @@ import { ignoreSignals, readInheritance } from "../../linux/inheritance.ts";
 import { runCli } from "../run-cli.ts";
 import { processConsole } from "../terminal/process-console.ts";
 
-/**
- * Returns whether `lock` is the first argument after the global options. Every global option except `--json`
- * takes a value.
- */
-export function isLockCommand([word = "", ...rest]: readonly string[]): boolean {
-  if (!word.startsWith("-")) return word === "lock";
-  const takesNext = word !== "--json" && /^(--[^=]+|-.)$/.test(word);
-  return isLockCommand(rest.slice(takesNext ? 1 : 0));
-}
-
 export function lockMain(argv: readonly string[]): Promise<number> {
   const inherited = readInheritance();
   const console = processConsole();

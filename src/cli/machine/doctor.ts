@@ -11,6 +11,7 @@ import { exitCodes } from "../terminal/failure.ts";
 import { defaultPort, flag, parseAddress } from "../terminal/flags.ts";
 import { dataDirectoryOf, show, socketOf, type AgentFlags, type Program } from "../root.ts";
 import { formatTable } from "../terminal/table.ts";
+import { examinationSchema } from "./examination-schema.ts";
 import { settingsOf } from "./agent/up.ts";
 import { nodeOptions } from "./agent/up-settings.ts";
 import { runtimeFindings } from "../../doctor/runtime-findings.ts";
@@ -77,22 +78,6 @@ async function examineHere(
   const ok = findings.every(({ status }) => status !== "failed");
   return { examination: { ok, findings }, isAgentRunning: facts.agentPid !== undefined };
 }
-
-export const examinationSchema = v.pipe(
-  v.string(),
-  v.parseJson(),
-  v.object({
-    ok: v.boolean(),
-    findings: v.array(
-      v.object({
-        check: v.string(),
-        status: v.picklist(["ok", "warning", "failed"]),
-        detail: v.string(),
-        advice: v.exactOptional(v.string()),
-      }),
-    ),
-  }),
-);
 
 /** Builds the remote `doctor` command. The `--config` path names a file on the remote machine. */
 function remoteDoctor({ config, listen }: DoctorFlags): RemoteCommand<Examination> {

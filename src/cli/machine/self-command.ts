@@ -1,3 +1,5 @@
+import { existsSync } from "node:fs";
+
 /**
  * Returns the command that starts Muster. A compiled binary embeds its sources, while a run from source needs
  * the entry file. Bun's own flags are included, because they stop Bun from loading settings and code from the
@@ -11,9 +13,10 @@ export function selfCommand(): readonly string[] {
 
 /**
  * Like `selfCommand`, for child processes. Uses the executable that this process is running, even if the file
- * has since been replaced, so that parent and child run the same build.
+ * has since been replaced, so that parent and child run the same build. Without /proc, the result equals `selfCommand`.
  */
 export function childCommand(): readonly string[] {
-  const [, ...args] = selfCommand();
-  return [`/proc/${process.pid}/exe`, ...args];
+  const [path = "", ...args] = selfCommand();
+  const running = `/proc/${process.pid}/exe`;
+  return [existsSync(running) ? running : path, ...args];
 }

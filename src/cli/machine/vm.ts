@@ -4,20 +4,12 @@ import { join, resolve } from "node:path";
 import { CommandFailure } from "../../client/failures.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { claimDataDirectory } from "../../node/data-directory.ts";
-import { groups } from "../usage/groups.ts";
-import { dataDirectoryOf, show, type Program, type CommandEntry } from "../root.ts";
+import { dataDirectoryOf, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { settingsOf } from "./agent/up.ts";
 
-export const vmCommand: CommandEntry = {
-  name: "vm",
-  group: groups.others,
-  description: "prepare this machine to run microVMs",
-  register: registerVm,
-};
-
-function registerVm(program: Program, context: CliContext): void {
+export function registerVm(program: Program, context: CliContext): void {
   program
     .command("vm")
     .command("prepare")

@@ -1,6 +1,7 @@
 /** A Commander hook that applies `--host` and contexts, so that individual commands need not handle them. */
 import type { CommandUnknownOpts } from "@commander-js/extra-typings";
 import { useGrantedNamespace } from "../granted-namespace.ts";
+import { refuseWithoutLinux } from "../linux-commands.ts";
 import type { Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { withHostFlag, mapHintLines } from "../../client/connection/host-flag-hints.ts";
@@ -17,6 +18,7 @@ const commandsThatPrintUserText: ReadonlySet<string> = new Set(["inspect", "plan
 export function prepareRemote(program: Program, context: CliContext): void {
   program.hook("preAction", (_program, command) => {
     const commandPath = commandPathOf(command);
+    refuseWithoutLinux(commandPath, program.opts(), context);
     const { remote, typed } = remoteFor(commandPath, program.opts(), context);
     if (remote !== undefined) context.remote = remote;
     if (typed === undefined) return;

@@ -149,11 +149,11 @@ test.each(["up --show-config", "install --dry-run", "down --forget", "lab status
   },
 );
 
-test("no command defines a flag that a global flag would shadow", () => {
+test("no command defines a flag that a global flag would shadow", async () => {
   const flagsBelow = (command: CommandUnknownOpts): readonly (string | undefined)[] =>
     command.commands.flatMap((one) => [...one.options.map(({ long }) => long), ...flagsBelow(one)]);
   const context = { console: consoleOf(() => {}), env: {}, exitCode: 0 };
-  const flags = flagsBelow(createProgram(context, { out() {}, error() {} }));
+  const flags = flagsBelow(await createProgram(context, { out() {}, error() {} }));
   expect(flags.filter((flag) => flag === "--host" || flag === "--context")).toEqual([]);
 });
 

@@ -1,5 +1,5 @@
 /** Tests attach, cp, stats and top against an in-memory fleet. */
-import { afterAll, afterEach, beforeAll, describe, expect, mock, spyOn, test } from "bun:test";
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, mock, spyOn, test } from "bun:test";
 import {
   chmodSync,
   existsSync,
@@ -15,6 +15,7 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { gnuTar, systemTars, useTar } from "../../../test/system-tars.ts";
 import { defined } from "../../model/assert.ts";
 import { ok } from "../../model/outcome.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
@@ -182,7 +183,8 @@ test("the detach keys are detected across chunks, and partial matches are passed
   expect(await pass([1], [16])).toEqual([[1, 16], false]);
 });
 
-describe("cp", () => {
+describe.each(systemTars)("cp with %s", (tar) => {
+  useTar(tar);
   /** The archives copied into the container, by path. */
   const archives = (): Map<string, Uint8Array> =>
     defined(
@@ -198,6 +200,7 @@ describe("cp", () => {
     mkdirSync(path);
     return path;
   };
+  beforeEach(() => archives().clear());
   const shelve = async (path: string, files: Record<string, string>): Promise<void> => {
     archives().set(path, await new Bun.Archive(files).bytes());
   };
@@ -208,7 +211,9 @@ describe("cp", () => {
     symlinkSync("page", join(source, "link"));
     const { code, out } = await muster(["cp", source, "web/0:/srv"]);
     expect({ code, out }).toEqual({ code: 0, out: "" });
-    const listed = await Bun.$`tar --list --verbose --file=- < ${new Response(from("/srv"))}`.quiet().text();
+    const listed = await Bun.$`${gnuTar} --list --verbose --file=- < ${new Response(from("/srv"))}`
+      .quiet()
+      .text();
     expect(listed).toMatch(/-rw-r----- .* site-[\w-]+\/page$/m);
     expect(listed).toMatch(/link -> page$/m);
   });
@@ -280,15 +285,15 @@ describe("cp", () => {
     const evil = place("evil");
     writeFileSync(join(evil, "x"), "planted");
     const up =
-      await Bun.$`tar --create --absolute-names --file=- --directory=${evil} --transform=s,^,../, x`.quiet();
+      await Bun.$`${gnuTar} --create --absolute-names --file=- --directory=${evil} --transform=s,^,../, x`.quiet();
     archives().set("/evil", new Uint8Array(up.stdout));
     expect((await muster(["cp", "web:/evil", target])).code).toBe(1);
     symlinkSync(directory, join(evil, "way"));
     mkdirSync(join(evil, "real"));
     writeFileSync(join(evil, "real/planted"), "planted");
     const archive = join(evil, "archive.tar");
-    await Bun.$`tar --create --file=${archive} --directory=${evil} way`.quiet();
-    await Bun.$`tar --append --file=${archive} --directory=${evil} --transform=s,^real,way, real/planted`.quiet();
+    await Bun.$`${gnuTar} --create --file=${archive} --directory=${evil} way`.quiet();
+    await Bun.$`${gnuTar} --append --file=${archive} --directory=${evil} --transform=s,^real,way, real/planted`.quiet();
     archives().set("/evil", new Uint8Array(readFileSync(archive)));
     expect((await muster(["cp", "web:/evil", target])).code).toBe(1);
     expect(existsSync(join(directory, "planted"))).toBe(false);
@@ -304,7 +309,7 @@ describe("cp", () => {
       const parent = place("made");
       mkdirSync(join(parent, "d"));
       make(join(parent, "d"));
-      const packed = await Bun.$`tar --create --file=- --directory=${parent} d`.quiet();
+      const packed = await Bun.$`${gnuTar} --create --file=- --directory=${parent} d`.quiet();
       archives().set("/tmp/d", new Uint8Array(packed.stdout));
     };
     await made((tree) => {
@@ -370,7 +375,7 @@ describe("cp", () => {
     const open = place("open");
     mkdirSync(join(open, "d"));
     chmodSync(join(open, "d"), 0o777);
-    const packed = await Bun.$`tar --create --file=- --directory=${open} d`.quiet();
+    const packed = await Bun.$`${gnuTar} --create --file=- --directory=${open} d`.quiet();
     archives().set("/d", new Uint8Array(packed.stdout));
     const target = place("private");
     mkdirSync(join(target, "d"), { mode: 0o700 });
@@ -384,7 +389,8 @@ describe("cp", () => {
     chmodSync(join(source, "program"), 0o6755);
     await Bun.$`mkfifo ${join(source, "pipe")}`;
     await Bun.$`ln ${join(source, "pipe")} ${join(source, "same-pipe")}`;
-    const packed = await Bun.$`tar --create --file=- --directory=${source} --transform=s,^[.],d, .`.quiet();
+    const packed =
+      await Bun.$`${gnuTar} --create --file=- --directory=${source} --transform=s,^[.],d, .`.quiet();
     archives().set("/d", new Uint8Array(packed.stdout));
     const target = place("harmless");
     const { code, errors } = await muster(["cp", "web:/d", target]);
@@ -394,7 +400,7 @@ describe("cp", () => {
     expect(readdirSync(join(target, "d"))).toEqual(["program"]);
     expect(statSync(join(target, "d/program")).mode & 0o7777).toBe(0o755);
     await Bun.$`rm -r ${join(target, "d")}`;
-    const alone = await Bun.$`tar --create --file=- --directory=${source} pipe`.quiet();
+    const alone = await Bun.$`${gnuTar} --create --file=- --directory=${source} pipe`.quiet();
     archives().set("/d/pipe", new Uint8Array(alone.stdout));
     expect((await muster(["cp", "web:/d/pipe", target])).errors).toContain("not copied: pipe");
     expect(readdirSync(target)).toEqual([]);

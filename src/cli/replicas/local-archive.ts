@@ -10,11 +10,22 @@ import {
   unlinkSync,
 } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
-import { runProgram } from "../../linux/run-program.ts";
+import { streamOf } from "../../client/bounded-input.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { errorCode } from "../../model/error-message.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import { packWithTar, TarFailure, unpackWithTar } from "../archives/system-tar.ts";
 import { sanitize, type SanitizeReport } from "./sanitize-archive.ts";
-import { inDirectory, resolveParentLinks } from "./safe-path.ts";
+import {
+  enter,
+  inDirectory,
+  pinDirectory,
+  resolveParentLinks,
+  resolveTarget,
+  type Directory,
+} from "./safe-path.ts";
+
+const stagingPrefix = ".muster-cp-";
 
 /**
  * Packs a local file or directory into an archive with one top-level entry. `DIR/.` packs only the
@@ -25,23 +36,16 @@ export function packLocal(path: string): ReadableStream<Uint8Array> {
   if (!existsSync(path)) throw failure(`${path} does not exist`);
   const absolute = resolve(resolveParentLinks(path));
   const [directory, name] = isContents ? [absolute, "."] : [dirname(absolute), basename(absolute)];
-  const child = Bun.spawn(
-    ["tar", "--create", "--file=-", "--numeric-owner", `--directory=${directory}`, "--", name],
-    { stdio: ["ignore", "pipe", "pipe"] },
-  );
-  const errorOutput = new Response(child.stderr).text();
-  const reader = child.stdout.getReader();
-  return new ReadableStream<Uint8Array>({
-    async pull(controller) {
-      const { done, value } = await reader.read();
-      if (!done) controller.enqueue(value);
-      else if ((await child.exited) === 0) controller.close();
-      else controller.error(failure(`tar could not read all of ${path}: ${(await errorOutput).trim()}`));
-    },
-    cancel() {
-      child.kill("SIGKILL");
-    },
-  });
+  async function* pack(): AsyncGenerator<Uint8Array> {
+    try {
+      yield* packWithTar(directory, name, "files");
+    } catch (error) {
+      throw error instanceof TarFailure
+        ? failure(`tar could not read all of ${path}: ${error.message}`)
+        : error;
+    }
+  }
+  return streamOf(pack());
 }
 
 export interface Unpacked extends SanitizeReport {
@@ -61,7 +65,7 @@ export async function unpackLocal(
   path: string,
   { isContents }: { readonly isContents: boolean },
 ): Promise<Unpacked> {
-  const place = resolveParentLinks(path);
+  const place = resolveTarget(path);
   const isDirectory = isDirectoryAt(place);
   if (!isDirectory && path.endsWith("/")) throw failure(`there is no directory ${path}`);
   // With a trailing slash, lstat reports the directory instead of the symlink.
@@ -75,25 +79,33 @@ export async function unpackLocal(
   if (!isDirectoryAt(parent)) throw failure(`there is no directory ${parent}`);
   const report: SanitizeReport = { skipped: [], setIdCleared: [] };
   const counted = { bytes: 0 };
-  await inDirectory(
+  const directory = pinDirectory(parent);
+  const staging = join(
     parent,
-    async (directory) => {
-      const staging = mkdtempSync(join(directory, ".muster-cp-"));
-      try {
-        await unpackInto(sanitize(count(archive, counted), report), staging);
-        const [name, ...others] = readdirSync(staging, { encoding: "buffer" });
-        if (others.length > 0) throw failure("the archive has more than one top-level entry");
-        if (name === undefined && report.skipped.length === 0) throw failure("the archive is empty");
-        if (name === undefined) return;
-        const from = childPath(staging, name);
-        if (isDirectory && isContents) await merge(from, directory, path);
-        else await moveIntoPlace(from, directory, isDirectory ? name : Buffer.from(basename(place)));
-      } finally {
-        rmSync(staging, { recursive: true, force: true });
-      }
-    },
-    isDirectory,
+    inDirectory(directory, () => mkdtempSync(stagingPrefix)),
   );
+  try {
+    await unpackWithTar(sanitize(count(archive, counted), report), staging, "files").catch(
+      (error: unknown) => {
+        if (!(error instanceof TarFailure)) throw error;
+        throw failure(
+          `cannot write ${path}: ${error.message}`,
+          "to get a tar archive instead, use - as the target",
+        );
+      },
+    );
+    const [name, ...others] = readdirSync(staging, { encoding: "buffer" });
+    if (others.length > 0) throw failure("the archive has more than one top-level entry");
+    if (name === undefined && report.skipped.length === 0) throw failure("the archive is empty");
+    if (name !== undefined)
+      inDirectory(directory, () => {
+        const from = childPath(staging, name);
+        if (isDirectory && isContents) merge(from, path, directory);
+        else moveIntoPlace(from, isDirectory ? name : Buffer.from(basename(place)), directory);
+      });
+  } finally {
+    rmSync(staging, { recursive: true, force: true });
+  }
   return { ...report, ...counted };
 }
 
@@ -107,50 +119,46 @@ async function* count(
   }
 }
 
-async function unpackInto(archive: AsyncIterable<Uint8Array>, directory: string): Promise<void> {
-  const child = Bun.spawn(["tar", "--extract", "--file=-", "--numeric-owner", `--directory=${directory}`], {
-    stdio: ["pipe", "ignore", "pipe"],
-  });
-  const errorOutput = new Response(child.stderr).text();
-  for await (const chunk of archive) {
-    child.stdin.write(chunk);
-    await child.stdin.flush();
-  }
-  await child.stdin.end();
-  if ((await child.exited) !== 0) throw failure(`tar could not unpack: ${(await errorOutput).trim()}`);
-}
-
 /**
- * Moves one entry into a directory under `name`. An existing directory keeps its owner and mode, and the new
+ * Moves one entry into `here`, which is the working directory, under `name`. An existing directory keeps its owner and mode, and the new
  * contents are merged into it. Any other existing entry, especially a symlink, is replaced. Names are bytes
  * and need not be UTF-8.
  */
-async function moveIntoPlace(from: Buffer, directory: string, name: Buffer): Promise<void> {
-  const to = childPath(directory, name);
-  const existing = lstatSync(to, { throwIfNoEntry: false });
-  if (existing?.isDirectory() === true)
-    return inDirectory(to, (inner) => merge(from, inner, name.toString()));
-  if (existing !== undefined && lstatSync(from).isDirectory()) unlinkSync(to);
+function moveIntoPlace(from: Buffer, name: Buffer, here: Directory): void {
+  const existing = lstatSync(name, { bigint: true, throwIfNoEntry: false });
+  if (existing?.isDirectory() === true) {
+    const inner = { path: childPath(here.path, name), dev: existing.dev, ino: existing.ino };
+    enter(inner);
+    merge(from, name.toString(), inner);
+    return enter(here);
+  }
+  if (existing !== undefined && lstatSync(from).isDirectory()) unlinkSync(name);
   try {
-    renameSync(from, to);
+    renameSync(from, name);
   } catch (error) {
     // EXDEV means that the target is on another file system, so copy instead of renaming.
     if (errorCode(error) !== "EXDEV") throw error;
-    rmSync(to, { force: true });
-    await copyRecursively(from.toString(), to.toString());
+    copyIntoPlace(from, name);
   }
 }
 
-/** `shown` is the directory's name in error messages. */
-async function merge(from: Buffer, directory: string, shown: string): Promise<void> {
+/** `shown` is the working directory's name in error messages. */
+function merge(from: Buffer, shown: string, here: Directory): void {
   if (!lstatSync(from).isDirectory()) throw failure(`${shown} is a directory, but the source is not`);
   for (const name of readdirSync(from, { encoding: "buffer" }))
-    await moveIntoPlace(childPath(from, name), directory, name);
+    moveIntoPlace(childPath(from, name), name, here);
 }
 
-async function copyRecursively(from: string, to: string): Promise<void> {
-  const { exitCode, stderr } = await runProgram(["cp", "--archive", "--no-target-directory", "--", from, to]);
-  if (exitCode !== 0) throw failure(stderr.trim());
+function copyIntoPlace(from: Buffer, name: Buffer): void {
+  const near = mkdtempSync(stagingPrefix);
+  try {
+    // With `.`, the child inherits the working directory itself instead of resolving its path again.
+    const { success, stderr } = Bun.spawnSync(["cp", "-a", from.toString(), `${near}/copy`], { cwd: "." });
+    if (!success) throw failure(stderr.toString().trim());
+    renameSync(`${near}/copy`, name);
+  } finally {
+    rmSync(near, { recursive: true, force: true });
+  }
 }
 
 function childPath(directory: Buffer | string, name: Buffer): Buffer {
@@ -161,6 +169,6 @@ function isDirectoryAt(path: string): boolean {
   return statSync(path, { throwIfNoEntry: false })?.isDirectory() ?? false;
 }
 
-function failure(message: string): CommandFailure {
-  return new CommandFailure({ code: "invalid-request", message });
+function failure(message: string, next?: string): CommandFailure {
+  return new CommandFailure({ code: "invalid-request", message, ...omitUndefined({ next }) });
 }

@@ -6,9 +6,12 @@
  * could write to the target anyway. A symlink that points outside could let a container overwrite or read
  * other files of this computer, so it is rejected.
  */
-import { closeSync, constants, lstatSync, openSync, realpathSync } from "node:fs";
+import { isUtf8 } from "node:buffer";
+import { lstatSync, mkdtempSync, realpathSync, rmSync, statSync, symlinkSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { CommandFailure } from "../../client/failures.ts";
+import { sanitize } from "../../model/sanitize.ts";
 
 /**
  * Resolves the symlinks in all but the last path component. The last component and any trailing slash are
@@ -17,17 +20,29 @@ import { CommandFailure } from "../../client/failures.ts";
 export function resolveParentLinks(typed: string): string {
   const parts = typed.split("/").filter((part) => part !== "" && part !== ".");
   const last = parts.at(-1) === ".." ? undefined : parts.pop();
-  let here = typed.startsWith("/") ? "/" : realpathSync(".");
+  let here = typed.startsWith("/") ? "/" : process.cwd();
   for (const part of parts) here = part === ".." ? dirname(here) : followSafeLink(typed, here, part);
   if (last === undefined) return here;
   return join(here, last, typed.endsWith("/") ? "/" : "");
+}
+
+/** Like `resolveParentLinks`, but a last component in `/` gets a trailing slash if it is a link, as /tmp is on macOS. */
+export function resolveTarget(typed: string): string {
+  const path = resolveParentLinks(typed);
+  const isSystemLink =
+    dirname(path) === "/" && lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === true;
+  return isSystemLink && statSync(path, { throwIfNoEntry: false })?.isDirectory() === true
+    ? `${path}/`
+    : path;
 }
 
 function followSafeLink(typed: string, directory: string, name: string): string {
   const path = join(directory, name);
   if (lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() !== true) return path;
   const end = linkTarget(path);
-  if (end === undefined || directory === "/" || end.startsWith(`${directory}/`)) return end ?? path;
+  // Only root creates links in `/`. The typed directory may differ from the real one in case.
+  if (end === undefined || directory === "/" || end.startsWith(`${realpathSync(directory)}/`))
+    return end ?? path;
   throw new CommandFailure({
     code: "conflict",
     message: `${typed}: ${path} is a link to ${end}, outside the link's directory; an earlier muster cp may have created the link`,
@@ -44,24 +59,57 @@ function linkTarget(link: string): string | undefined {
   }
 }
 
-/** `O_PATH` of open(2): opens a directory as a handle, without read permission. */
-const pathOnly = 0o10000000;
+/** A path, and the identity of the directory that the path led to. */
+export interface Directory {
+  readonly path: Buffer;
+  readonly dev: bigint;
+  readonly ino: bigint;
+}
+
+/** Follows a symlink only if the path ends with a slash. */
+export function pinDirectory(path: string): Directory {
+  const { dev, ino } = lstatSync(path, { bigint: true });
+  return { path: Buffer.from(path), dev, ino };
+}
 
 /**
- * Runs `work` with a path that stays bound to `directory`, even if a container that has the directory mounted
- * replaces it with a symlink meanwhile. `followLink` allows `directory` itself to be a symlink.
+ * Runs the synchronous `work` in `directory`. Relative paths stay bound to the working directory, even if a container
+ * that has the directory mounted replaces it with a symlink meanwhile. Bun has neither openat(2) nor fchdir(2).
  */
-export async function inDirectory<T>(
-  directory: string | Buffer,
-  work: (path: string) => Promise<T>,
-  followLink = false,
-): Promise<T> {
-  const noLink = followLink ? 0 : constants.O_NOFOLLOW;
-  const fd = openSync(directory, pathOnly | constants.O_DIRECTORY | noLink);
+export function inDirectory<T>(directory: Directory, work: () => T): T {
+  const before = process.cwd();
   try {
-    // Unlike /proc/self, this path also works in child processes.
-    return await work(`/proc/${process.pid}/fd/${fd}`);
+    enter(directory);
+    return work();
   } finally {
-    closeSync(fd);
+    try {
+      process.chdir(before);
+    } catch {
+      // After `sudo -u`, the user may be unable to enter the directory in which the command started.
+    }
+  }
+}
+
+/** Changes the working directory within `inDirectory`. Throws CommandFailure if the path now leads elsewhere. */
+export function enter({ path, dev, ino }: Directory): void {
+  if (isUtf8(path)) process.chdir(path.toString());
+  else enterThroughLink(path);
+  const found = lstatSync(".", { bigint: true });
+  if (found.dev !== dev || found.ino !== ino)
+    throw new CommandFailure({
+      code: "conflict",
+      message: `${sanitize(path.toString())} was replaced during the copy`,
+      next: "stop the program that changes the directory, and copy again",
+    });
+}
+
+/** `process.chdir` accepts only text. */
+function enterThroughLink(path: Buffer): void {
+  const directory = mkdtempSync(join(tmpdir(), "muster-cp-"));
+  try {
+    symlinkSync(path, join(directory, "link"));
+    process.chdir(join(directory, "link"));
+  } finally {
+    rmSync(directory, { recursive: true });
   }
 }

@@ -38,6 +38,8 @@ export interface ConsoleTerminal {
 export interface CliContext {
   readonly console: Console;
   readonly env: Readonly<Record<string, string | undefined>>;
+  /** The operating system of this computer. Defaults to `process.platform`. */
+  readonly platform?: NodeJS.Platform;
   /** The exit code of the process. A thrown failure overrides it. */
   exitCode: number;
   /**

@@ -10,12 +10,15 @@ const retryMs = 10;
  * terminal blocks the whole process, including its signal handlers.
  *
  * The terminal is reopened, because setting O_NONBLOCK on standard output would also affect the shell.
+ * The path comes from tty(1): on macOS, opening /dev/stdout only duplicates the descriptor (fd(4)).
  * Returns undefined if reopening is not permitted, for example after `su`.
  */
 export function nonBlockingWriter(): Console["write"] | undefined {
   let descriptor: number;
   try {
-    descriptor = openSync("/dev/stdout", constants.O_WRONLY | constants.O_NONBLOCK | constants.O_NOCTTY);
+    const device = Bun.spawnSync(["tty"], { stdin: 1 }).stdout.toString().trim();
+    if (!device.startsWith("/dev/")) return undefined;
+    descriptor = openSync(device, constants.O_WRONLY | constants.O_NONBLOCK | constants.O_NOCTTY);
   } catch {
     return undefined;
   }

@@ -24,7 +24,9 @@ export async function runAgainst(
     wroteError,
     env = {},
     terminal,
+    platform = process.platform,
   }: {
+    readonly platform?: NodeJS.Platform;
     readonly env?: CliContext["env"];
     readonly terminal?: ConsoleTerminal;
     readonly interrupted?: AbortSignal;
@@ -38,6 +40,7 @@ export async function runAgainst(
     typeof data === "string" ? data : Buffer.from(data).toString();
   const context: CliContext = {
     env: { ...env, MUSTER_SOCKET: socketPath },
+    platform,
     exitCode: 0,
     console: {
       write: async (data) => {

@@ -15,13 +15,13 @@ import { createProgram } from "../program.ts";
 import { insertCommandSeparator } from "./command-separator.ts";
 
 /** Returns the real command tree, with actions that do nothing. */
-function inertProgram() {
+async function inertProgram() {
   const ignore = async (): Promise<void> => {};
   const console = {
     ...{ write: ignore, writeError: ignore, input: async function* () {} },
     ...{ interrupted: new AbortController().signal, terminal: undefined },
   };
-  const program = createProgram({ env: {}, exitCode: 0, console }, { out: ignore, error: ignore });
+  const program = await createProgram({ env: {}, exitCode: 0, console }, { out: ignore, error: ignore });
   const disarm = (command: CommandUnknownOpts): void => {
     command.action(ignore);
     for (const one of command.commands) disarm(one);
@@ -32,7 +32,7 @@ function inertProgram() {
 
 /** Returns the parser's error for a command line that begins with `muster`. */
 async function parseError(line: string): Promise<string | undefined> {
-  const program = inertProgram();
+  const program = await inertProgram();
   try {
     await program.parseAsync(insertCommandSeparator(line.split(" ").slice(1), program), { from: "user" });
     return undefined;
@@ -91,7 +91,7 @@ test("the command of every hint parses", async () => {
   expect((await Promise.all(lines.map(parseError))).filter((error) => error !== undefined)).toEqual([]);
 });
 
-test("the command of every hint names its object", () => {
+test("the command of every hint names its object", async () => {
   // These two need no object: a manifest contains the deployment's name, and a search covers all namespaces.
   const named = samples.filter(({ kind }) => kind !== "apply" && kind !== "find-deployment");
   const missing = named.flatMap(({ kind, ...object }) => {
@@ -176,12 +176,12 @@ test.each([
   ["volume rm X --all", "no flag --all"],
   ["volume rm -n X", "names no object"],
   ["volume rm X -n X removes it", undefined],
-])("the check of `muster %s` finds: %s", (text, fault) => {
-  expect(faultOf(inertProgram(), text.split(" "))).toBe(fault);
+])("the check of `muster %s` finds: %s", async (text, fault) => {
+  expect(faultOf(await inertProgram(), text.split(" "))).toBe(fault);
 });
 
 test("every command quoted in a message exists, has valid flags, and names its object", () => {
-  const program = inertProgram();
+  const program = await inertProgram();
   const written = writtenCommands();
   expect(written.length).toBeGreaterThan(100);
   const faults = written.flatMap(({ place, names: args }) => {

@@ -2,7 +2,7 @@
  * Opens a connection with the system's ssh, so that the user's configuration, keys, prompts and known hosts
  * apply.
  */
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
 import { textLines } from "../streams/text-lines.ts";
@@ -58,6 +58,7 @@ const connectSeconds = { direct: 4, byProxy: 20 } as const;
 const silenceSeconds = { withOthers: 6, alone: 16 } as const;
 const aliveSeconds = 2;
 const pollIntervalMs = 5;
+const proxyPollIntervalMs = 100;
 const stderrLinesMax = 50;
 
 /**
@@ -84,7 +85,7 @@ export async function logIn(
       { env: options.env, stdio: ["ignore", "ignore", "pipe"] },
     );
     directory.hold(ssh);
-    await loggedIn(ssh, { host, control }, options);
+    await loggedIn(ssh, { host, control, byProxy: usesProxy(settings) }, options);
     return {
       user,
       ends,
@@ -145,17 +146,24 @@ async function settingsOf(
   return new Map([...out.matchAll(/^(\S+) (.*)$/gm)].map(([, key = "", value = ""]) => [key, value]));
 }
 
+function isSet(settings: ReadonlyMap<string, string>, key: string): boolean {
+  return !/^(none|no|false|0)$/.test(settings.get(key) ?? "none");
+}
+
+function usesProxy(settings: ReadonlyMap<string, string>): boolean {
+  return isSet(settings, "proxyjump") || isSet(settings, "proxycommand");
+}
+
 /** Returns the ssh options that override the user's configuration. */
 function overrides(settings: ReadonlyMap<string, string>, options: LoginOptions): readonly string[] {
-  const isSet = (key: string): boolean => !/^(none|no|false|0)$/.test(settings.get(key) ?? "none");
-  const byProxy = isSet("proxyjump") || isSet("proxycommand");
+  const byProxy = usesProxy(settings);
   const silence = options.hasOthers ? silenceSeconds.withOthers : silenceSeconds.alone;
   return [
     // Use a dedicated ssh connection. A shared connection would keep the forwarding after the command exits.
     "ControlMaster=yes",
     "ControlPersist=no",
     // Older ssh releases reject this option, so pass it only if the user has set it.
-    ...(isSet("forkafterauthentication") ? ["ForkAfterAuthentication=no"] : []),
+    ...(isSet(settings, "forkafterauthentication") ? ["ForkAfterAuthentication=no"] : []),
     // Do not exit if a forwarding fails: another ssh process may already use the ports that the user's
     // configuration forwards.
     "ExitOnForwardFailure=no",
@@ -163,7 +171,9 @@ function overrides(settings: ReadonlyMap<string, string>, options: LoginOptions)
     "StreamLocalBindMask=0177",
     `ServerAliveInterval=${aliveSeconds}`,
     `ServerAliveCountMax=${silence / aliveSeconds - 1}`,
-    ...(isSet("connecttimeout") ? [] : [`ConnectTimeout=${connectSeconds[byProxy ? "byProxy" : "direct"]}`]),
+    ...(isSet(settings, "connecttimeout")
+      ? []
+      : [`ConnectTimeout=${connectSeconds[byProxy ? "byProxy" : "direct"]}`]),
     ...(/^(SILENT|QUIET|FATAL)$/.test(settings.get("loglevel") ?? "") ? ["LogLevel=ERROR"] : []),
     ...(options.mayPrompt ? [] : ["BatchMode=yes"]),
   ].flatMap((setting) => ["-o", setting]);
@@ -175,7 +185,7 @@ function overrides(settings: ReadonlyMap<string, string>, options: LoginOptions)
  */
 async function loggedIn(
   ssh: Bun.Subprocess<"ignore", "ignore", "pipe">,
-  { host, control }: { readonly host: Host; readonly control: string },
+  { host, control, byProxy }: { readonly host: Host; readonly control: string; readonly byProxy: boolean },
   { signal, report }: LoginOptions,
 ): Promise<void> {
   const stderrLines: string[] = [];
@@ -189,33 +199,32 @@ async function loggedIn(
     }
   };
   const listening = listen().catch(() => {});
-  let proxies: readonly number[] = [];
+  // The newest listing may be from after the exit of ssh, and the pids of older listings may have been reused.
+  let listings: readonly (readonly number[])[] = [];
+  let listedAt = -Infinity;
   while (!existsSync(control)) {
     refuseInterrupted(signal);
     if (ssh.exitCode !== null || ssh.signalCode !== null) {
       // A failed ssh leaves its proxy process behind, still trying to connect.
-      for (const pid of proxies) end(pid);
+      for (const pid of new Set(listings.flat())) end(pid);
       await Promise.race([listening, Bun.sleep(200)]);
       refuseInterrupted(signal);
       throw new AgentUnreachable(notLoggedIn(host, stderrLines));
     }
-    proxies = childrenOf(ssh.pid) ?? proxies;
+    if (byProxy && performance.now() - listedAt >= proxyPollIntervalMs) {
+      listings = [...listings.slice(-1), await childrenOf(ssh.pid)];
+      listedAt = performance.now();
+    }
     await Bun.sleep(pollIntervalMs);
   }
   isLoggingIn = false;
 }
 
-/** Returns the child pids, or undefined if the process has just exited. */
-function childrenOf(pid: number): readonly number[] | undefined {
-  try {
-    const text = readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").trim();
-    if (text !== "") return text.split(" ").map(Number);
-    // A live process without children yields an empty list, because its earlier children have exited and
-    // their pids may be reused. A zombie counts as exited.
-    return /\) Z /.test(readFileSync(`/proc/${pid}/stat`, "utf8")) ? undefined : [];
-  } catch {
-    return undefined;
-  }
+/** Returns the child pids, or none on a computer without pgrep. */
+async function childrenOf(pid: number): Promise<readonly number[]> {
+  if (Bun.which("pgrep") === null) return [];
+  const pgrep = Bun.spawn(["pgrep", "-P", String(pid)], { stdio: ["ignore", "pipe", "ignore"] });
+  return ((await pgrep.stdout.text()).match(/\d+/g) ?? []).map(Number);
 }
 
 function end(pid: number): void {

@@ -15,14 +15,14 @@ import { isPlainPath } from "./host.ts";
 const sweep = `
 trap '' HUP INT TERM
 while read -r line; do pid=$line; done
-[ -z "$pid" ] || kill $pid $(cat /proc/$pid/task/$pid/children)
+[ -z "$pid" ] || kill $pid $(pgrep -P $pid)
 rm -rf -- "$1"`;
 
 /**
- * Maximum length of the parent directory. Socket paths are limited to 107 bytes, and ssh first creates its
+ * Maximum length of the parent directory. Socket paths are limited to 103 bytes on macOS, and ssh first creates its
  * control socket under a name that is 17 characters longer.
  */
-const parentLengthMax = 60;
+const parentLengthMax = 54;
 /** How long `remove` waits after the sweeper's SIGTERM before it sends SIGKILL. */
 const graceMs = 1_000;
 

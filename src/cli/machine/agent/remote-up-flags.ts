@@ -4,7 +4,7 @@ import { errorMessage } from "../../../model/error-message.ts";
 import { createRoot, dataDirectoryOf, socketOf } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
-import { registerUp } from "./up.ts";
+import { declareUp } from "./up-flags.ts";
 
 /** The user's flags for `muster up`. All paths are on the remote machine. */
 export interface UpFlags {
@@ -37,9 +37,7 @@ export function parseUpFlags(words: readonly string[], context: CliContext, comm
     );
   const program = createRoot(context.env).helpOption(false).exitOverride();
   program.configureOutput({ writeOut: () => {}, writeErr: () => {} });
-  registerUp(program, context);
-  // Only parse the flags. The real action would read the settings of this computer.
-  program.commands[0]?.action(() => {});
+  declareUp(program).command.action(() => {});
   try {
     program.parse(["up", ...words], { from: "user" });
   } catch (error) {

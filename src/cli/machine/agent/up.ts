@@ -1,4 +1,3 @@
-import { InvalidArgumentError, Option } from "commander";
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
@@ -22,15 +21,8 @@ import { startDetached } from "./detach.ts";
 import { registerHaltUnit } from "../systemd/halt-unit.ts";
 import { restorable } from "../backup/restore.ts";
 import { startupLines } from "../status.ts";
-import {
-  environmentConfig,
-  flagsConfig,
-  settingNames,
-  definitionOf,
-  type FlagTexts,
-  type SettingName,
-  type UpConfig,
-} from "./up-config.ts";
+import { environmentConfig, flagsConfig, type FlagTexts, type UpConfig } from "./up-config.ts";
+import { declareUp, defaultConfigPath } from "./up-flags.ts";
 import { parseUpConfig } from "./up-file.ts";
 import {
   defaultLayer,
@@ -49,8 +41,6 @@ const apiGraceMs = 1000;
  * traverse directories that OCI runtimes create.
  */
 const fileMask = 0o022;
-/** The settings file that is read if it exists and no other file is specified. */
-const defaultConfigPath = "/etc/muster/muster.yaml";
 
 interface UpFlags extends AgentFlags {
   readonly json?: true;
@@ -60,21 +50,7 @@ interface UpFlags extends AgentFlags {
 }
 
 export function registerUp(program: Program, context: CliContext): void {
-  const command = program
-    .command("up")
-    .option(
-      "--config <file>",
-      `read settings from a YAML file (default: $MUSTER_CONFIG, or ${defaultConfigPath} if it exists)`,
-    )
-    .option("--restore <file>", "restore a fleet and all its deployments from a backup")
-    .option("--passphrase-file <path>", "file whose first line is the passphrase of an encrypted backup")
-    .option("--show-config", "print every setting and its origin without starting the agent")
-    .option("--detach", "run in the background, and return when the agent is ready");
-  const texts = new Map<string, string | readonly string[]>();
-  for (const name of settingNames) {
-    const option = optionOf(name, texts);
-    if (option !== undefined) command.addOption(option);
-  }
+  const { command, texts } = declareUp(program);
   command.action(async (options, command) => {
     const globalFlags = command.optsWithGlobals();
     const settings = await settingsOf(globalFlags, Object.fromEntries(texts), context);
@@ -83,29 +59,6 @@ export function registerUp(program: Program, context: CliContext): void {
       return;
     }
     await start(globalFlags, settings, options.detach === true, context);
-  });
-}
-
-/**
- * Creates the option for a setting. The option stores its raw value in `texts`, in the same form as a file or
- * environment value.
- */
-function optionOf(name: SettingName, texts: Map<string, string | readonly string[]>): Option | undefined {
-  const { flag, help, choices, conflicts, isList, validate } = definitionOf(name);
-  if (flag === undefined) return undefined;
-  const option = new Option(flag, help);
-  if (choices !== undefined) option.choices(choices);
-  if (conflicts !== undefined) option.conflicts(conflicts);
-  return option.argParser((value: string | undefined) => {
-    // A flag without a value is a switch.
-    const text = value ?? "true";
-    const items = isList ? text.split(",").map((item) => item.trim()) : [text];
-    for (const item of items) {
-      const fault = validate(item);
-      if (fault !== undefined) throw new InvalidArgumentError(`It ${fault}.`);
-    }
-    texts.set(name, isList ? [...(texts.get(name) ?? []), ...items] : text);
-    return text;
   });
 }
 

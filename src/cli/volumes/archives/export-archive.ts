@@ -7,13 +7,13 @@ import { programOutput, runProgram } from "../../../linux/run-program.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import { shortList } from "../../../model/short-list.ts";
 import { defaultPauseLimitMs, type DataRef, type SnapshotView } from "../../../model/storage/snapshot.ts";
+import { TarFailure, unpackWithTar } from "../../archives/system-tar.ts";
 import { formatSize } from "../../images/image-format.ts";
 import { withSteps } from "../../terminal/progress-line.ts";
 import { printNotes, runOperation, type Invocation } from "../snapshots/progress.ts";
 import { findTarget, formatTarget, type ArchiveTarget } from "./archive-target.ts";
 import { CheckedArchive } from "./checked-archive.ts";
 import { explainOldAgent, OperationWatch } from "./operation-watch.ts";
-import { tarEnvironment, tarOptions } from "./sources.ts";
 
 export interface ExportSource extends ArchiveTarget {
   /** Without this, the export takes a temporary snapshot. */
@@ -50,13 +50,14 @@ export async function exportToFolder(
     const exported = await download(invocation, source, isRoot, (archive) =>
       unpackInto(archive, staging, path),
     );
+    // Only Linux can sync a single file system.
     await programOutput(["sync", "-f", dirname(folder)]).catch(() => programOutput(["sync"]));
     renameSync(staging, folder);
     const note = `the files in ${path} belong to you, because only root can keep their owners; a tar archive keeps them, with - as the path`;
     await printNotes(invocation.context, invocation.flags, isRoot ? [] : [note]);
     return exported;
   } catch (error) {
-    await runProgram(["chmod", "-R", "u+rwX", "--", staging]);
+    await runProgram(["chmod", "-R", "u+rwX", staging]);
     await runProgram(["rm", "-rf", "--", staging]);
     throw error;
   }
@@ -147,34 +148,12 @@ export async function unpackInto(
   directory: string,
   label: string,
 ): Promise<void> {
-  const options = ["--preserve-permissions", "--delay-directory-restore", "--warning=no-timestamp"];
-  const child = Bun.spawn(["tar", "--extract", ...tarOptions, ...options], {
-    cwd: directory,
-    stdio: ["pipe", "ignore", "pipe"],
-    env: tarEnvironment(),
+  await unpackWithTar(archive, directory, "volume").catch((error: unknown) => {
+    if (!(error instanceof TarFailure)) throw error;
+    throw new CommandFailure({
+      code: "failed",
+      message: `cannot write ${label}: ${error.message}`,
+      next: "choose a folder on another disk, or write a tar archive with - as the path",
+    });
   });
-  const errors = child.stderr.text();
-  const isWritten = (chunk: Uint8Array): Promise<boolean> =>
-    Promise.try(() => child.stdin.write(chunk))
-      .then(() => child.stdin.flush())
-      .then(
-        () => true,
-        () => false,
-      );
-  try {
-    // A failed write means that tar has exited, and its output gives the reason.
-    for await (const chunk of archive) if (!(await isWritten(chunk))) break;
-    await Promise.try(() => child.stdin.end()).catch(() => {});
-    // tar only warns about an attribute that it cannot set.
-    const [reason = ""] = (await errors).trim().split("\n");
-    if ((await child.exited) !== 0 || reason !== "")
-      throw new CommandFailure({
-        code: "failed",
-        message: `cannot write ${label}: ${reason || "tar was killed"}`,
-        next: "choose a folder on another disk, or write a tar archive with - as the path",
-      });
-  } finally {
-    child.kill("SIGKILL");
-    await child.exited;
-  }
 }

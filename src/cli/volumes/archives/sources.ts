@@ -1,13 +1,14 @@
 /** The local sources of an import: a folder, a tar file, or standard input. None is ever written to. */
-import { createReadStream, statSync } from "node:fs";
+import { accessSync, constants, createReadStream, lstatSync, statSync } from "node:fs";
+import { readdir } from "node:fs/promises";
 import { resolve } from "node:path";
 import { pipeline, Readable } from "node:stream";
 import { createGunzip, createZstdDecompress } from "node:zlib";
 import { streamOf, untilInterrupted } from "../../../client/bounded-input.ts";
 import { CommandFailure } from "../../../client/failures.ts";
-import { runProgram } from "../../../linux/run-program.ts";
-import { errorMessage } from "../../../model/error-message.ts";
+import { errorCode, errorMessage } from "../../../model/error-message.ts";
 import { compressionOf, magicByteCount } from "../../../model/images/compression.ts";
+import { packWithTar, TarFailure } from "../../archives/system-tar.ts";
 import type { Console } from "../../terminal/console.ts";
 
 export interface Source {
@@ -18,10 +19,6 @@ export interface Source {
 }
 
 const chunkBytes = 256 * 1024;
-
-/** The locale and TAR_OPTIONS would change how tar treats names and files. */
-export const tarEnvironment = () => ({ PATH: process.env["PATH"], LC_ALL: "C" });
-export const tarOptions = ["--file=-", "--numeric-owner", "--xattrs", "--xattrs-include=*"] as const;
 
 export async function sourceAt(path: string, console: Console): Promise<Source> {
   if (path === "-") return { open: () => streamOf(untilInterrupted(console.input(), console.interrupted)) };
@@ -36,44 +33,48 @@ export async function sourceAt(path: string, console: Console): Promise<Source> 
 
 /** Rejects if the user cannot read everything in the folder. */
 export async function folderSource(path: string): Promise<Required<Source>> {
-  const top = `${resolve(path)}/.`;
-  const isUnreadable = ["(", "-type", "f", "-o", "-type", "d", ")", "!", "-readable"];
-  const found = await runProgram(["find", top, ...isUnreadable, "-printf", "%P: Permission denied", "-quit"]);
-  if (found.exitCode !== 0 || found.stdout !== "")
+  const top = resolve(path);
+  const bytes = await diskUsageOf(top).catch((error: unknown) => {
     throw unreadable(
-      `cannot read all of ${path}: ${found.stdout.replace(/^: /, "") || found.stderr.trim().split("\n")[0]}`,
+      `cannot read all of ${path}: ${errorMessage(error)}`,
       "run the command as root, or pack the folder as root: sudo tar -C FOLDER -c . | muster volume import DATA -",
     );
-  const usage = await runProgram(["du", "--summarize", "--block-size=1", top]);
-  return {
-    bytes: Number.parseInt(usage.stdout) || 0,
-    open: () => streamOf(packFolder(top, path)),
-  };
+  });
+  return { bytes, open: () => streamOf(packFolder(top, path)) };
+}
+
+/** Returns the allocated bytes, as du(1) does. Rejects if a file or a directory cannot be read. */
+async function diskUsageOf(top: string): Promise<number> {
+  const linked = new Set<string>();
+  const directories = [Buffer.from(`${top}/`)];
+  let blocks = statSync(top).blocks;
+  for (let directory; (directory = directories.pop()) !== undefined;)
+    for (const name of await readdir(directory, { encoding: "buffer" })) {
+      const path = Buffer.concat([directory, name]);
+      try {
+        const stats = lstatSync(path);
+        if (stats.isDirectory()) directories.push(Buffer.concat([path, Buffer.from("/")]));
+        if (stats.isFile()) accessSync(path, constants.R_OK);
+        const id = `${stats.dev} ${stats.ino}`;
+        if (!linked.has(id)) blocks += stats.blocks;
+        if (stats.isFile() && stats.nlink > 1) linked.add(id);
+      } catch (error) {
+        // tar can read a path that is too long for one system call.
+        if (errorCode(error) !== "ENAMETOOLONG") throw error;
+      }
+    }
+  return blocks * 512;
 }
 
 async function* packFolder(top: string, label: string): AsyncGenerator<Uint8Array> {
-  const format = [
-    "--format=pax",
-    "--pax-option=delete=atime,delete=ctime",
-    "--sparse",
-    "--blocking-factor=256",
-  ];
-  const child = Bun.spawn(["tar", "--create", ...tarOptions, ...format, "--warning=no-file-ignored", "."], {
-    cwd: top,
-    stdio: ["ignore", "pipe", "pipe"],
-    env: tarEnvironment(),
-  });
-  const errors = child.stderr.text();
   try {
-    yield* child.stdout;
-    if ((await child.exited) === 0) return;
-    const [reason] = (await errors).trim().split("\n");
+    yield* packWithTar(top, ".", "volume");
+  } catch (error) {
+    if (!(error instanceof TarFailure)) throw error;
     throw unreadable(
-      `cannot read all of ${label}: ${reason || "tar was killed"}`,
+      `cannot read all of ${label}: ${error.message}`,
       "stop every program that writes to the folder, and try again",
     );
-  } finally {
-    child.kill("SIGKILL");
   }
 }
 

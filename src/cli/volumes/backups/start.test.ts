@@ -7,7 +7,7 @@ import { backup } from "../../../addons/backup/backup.ts";
 import { runKey } from "../../../addons/backup/requests.ts";
 import { backupStatusKey, readBackupStatus } from "../../../client/queries/backup-status.ts";
 import { programCaller } from "../../../model/permissions/program.ts";
-import { defaultsOf } from "../../addons/container-main.ts";
+import { defaultsOf } from "../../addons/launch-command.ts";
 
 const node = await createMemoryNode();
 const self = { namespace: "default", name: "backup" };

@@ -17,7 +17,7 @@ import { watchFleet } from "../../../client/streams/watch-fleet.ts";
 import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 import { backupArgumentsKey } from "../../../model/storage/ended-backups.ts";
 import { lineageKey, type StoresLine } from "../../../model/storage/store.ts";
-import { defaultsOf } from "../../addons/container-main.ts";
+import { defaultsOf } from "../../addons/launch-command.ts";
 
 const node = await createMemoryNode();
 const client = new MusterClient(node.socketPath);

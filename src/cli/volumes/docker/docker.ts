@@ -4,6 +4,7 @@ import * as v from "valibot";
 import { CommandFailure } from "../../../client/failures.ts";
 import { programOutput } from "../../../linux/run-program.ts";
 import { errorMessage } from "../../../model/error-message.ts";
+import { isLinux } from "../../linux-commands.ts";
 import type { CliContext } from "../../terminal/console.ts";
 
 const labels = v.nullish(v.record(v.string(), v.string()), {});
@@ -83,10 +84,10 @@ export class Docker {
   async checkOwners(): Promise<void> {
     const info = await this.#run("info", "--format={{.OperatingSystem}} {{json .SecurityOptions}}");
     const [kind] = /Docker Desktop|OrbStack|rootless|userns/.exec(info) ?? [];
-    if (kind !== undefined)
+    if (kind !== undefined || !isLinux(this.#context))
       throw new CommandFailure({
         code: "conflict",
-        message: `with ${kind === "rootless" || kind === "userns" ? `${kind} Docker` : kind}, this computer does not show a volume's files as its containers see them`,
+        message: `with ${kind === "rootless" || kind === "userns" ? `${kind} Docker` : (kind ?? "Docker in a virtual machine")}, this computer does not show a volume's files as its containers see them`,
         next: copyAdvice,
       });
   }

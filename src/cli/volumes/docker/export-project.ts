@@ -1,5 +1,6 @@
 /** `muster volume export -f`: writes a project's volumes to the places where Docker Compose expects them. */
 import { mkdirSync, renameSync } from "node:fs";
+import { open } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { CommandFailure } from "../../../client/failures.ts";
 import { joined } from "../../../format/counting.ts";
@@ -75,7 +76,10 @@ export async function exportProject(
     throw error;
   }
   for (const { staging, folder } of downloads) renameSync(staging, folder);
-  await programOutput(["sync", "--", ...downloads.map(({ folder }) => dirname(folder))]);
+  for (const { folder } of downloads) {
+    await using parent = await open(dirname(folder));
+    await parent.sync();
+  }
   await show(context, flags, results, () =>
     results
       .map((one) => `${one.volume} on ${one.nodeName}: exported to ${sanitize(one.destination)}\n`)

@@ -5,6 +5,7 @@ import { refuseOutdatedFleet } from "../../../../client/queries/outdated-fleet.t
 import { errorMessage } from "../../../../model/error-message.ts";
 import { remoteFor } from "../../../remote/remote.ts";
 import { callersSocket, type AgentFlags } from "../../../root.ts";
+import { isLinux } from "../../../linux-commands.ts";
 import type { CliContext, Remote } from "../../../terminal/console.ts";
 import { SeveralFailures } from "../../../terminal/failure.ts";
 
@@ -35,7 +36,7 @@ export class FleetConnection {
       if (!(error instanceof AgentUnreachable) || !error.isAbsent) throw error;
       throw new AgentUnreachable({
         ...error.problem,
-        next: "select your fleet with --host or --context, or start this machine's agent; if you have no fleet yet, add --new-fleet",
+        next: `select your fleet with --host or --context${isLinux(this.#context) ? ", or start this machine's agent" : ""}; if you have no fleet yet, add --new-fleet`,
       });
     });
     if (role !== "operator")

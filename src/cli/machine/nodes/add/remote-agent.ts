@@ -6,7 +6,7 @@ import type { RootShell } from "../../../../client/ssh/root-shell.ts";
 import type { Finding } from "../../../../doctor/finding.ts";
 import { shellQuote } from "../../../../format/shell-quote.ts";
 import { formatProblem } from "../../../terminal/failure.ts";
-import { examinationSchema } from "../../doctor.ts";
+import { examinationSchema } from "../../examination-schema.ts";
 import type { UpFlags } from "../../agent/remote-up-flags.ts";
 import { unitMark, unitPathDefault } from "../../systemd/service-unit.ts";
 import { lockPath, type MachineState } from "./machine-state.ts";

@@ -82,7 +82,13 @@ async function* upgradeAll(
     if (flags.json !== true) await console.writeError(withoutControlChars(`${withVolumeNames(line)}\n`));
   };
   const settings = { reboots: flags.reboot === true, isForced: flags.force === true };
-  const ownBootId = (await Bun.file("/proc/sys/kernel/random/boot_id").text()).trim();
+  // A computer without a boot ID is no machine of the fleet.
+  const ownBootId = await Bun.file("/proc/sys/kernel/random/boot_id")
+    .text()
+    .then(
+      (id) => id.trim(),
+      () => "none",
+    );
   await print("checking the machines and the fleet");
   const checked = await checkMachines(machines, await fleet.read(), { ...settings, ownBootId });
   const measured = await fleet.measure();

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { createRoot } from "../root.ts";
-import { isLockCommand } from "./lock-main.ts";
+import { isLockCommand } from "./lock-command.ts";
 
 test("lock is recognized after any global option, but not as an option value or argument", () => {
   for (const { long = "", required } of createRoot({}).options.filter(

@@ -1,0 +1,9 @@
+/**
+ * Returns whether `lock` is the first argument after the global options. Every global option except `--json`
+ * takes a value.
+ */
+export function isLockCommand([word = "", ...rest]: readonly string[]): boolean {
+  if (!word.startsWith("-")) return word === "lock";
+  const takesNext = word !== "--json" && /^(--[^=]+|-.)$/.test(word);
+  return isLockCommand(rest.slice(takesNext ? 1 : 0));
+}
