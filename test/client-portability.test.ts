@@ -77,7 +77,7 @@ test("no client command can load code that depends on Linux", () => {
 });
 
 test.each([
-  ['import { dlopen } from "bun:ffi"; dlopen();', ": bun:ffi"],
+  ['import "bun:ffi";', ": bun:ffi"],
   ["Bun.file(`/proc/${process.pid}/stat`);", ": /proc/${process.pid}/stat"],
   ['Bun.file("/sys/class/net");', ": /sys/class/net"],
   ['Bun.spawn(["setsid", "ssh"]);', ": setsid"],

@@ -22,6 +22,7 @@ export const featureTests: Readonly<Record<string, readonly string[]>> = {
   Manifests: ["e2e/examples", "e2e/application"],
   "Kubernetes manifests": ["e2e/kubectl", "e2e/kubernetes"],
   "The CLI": ["e2e/fleet", "e2e/remote", "e2e/page", "e2e/terminal-view", "e2e/examples"],
+  "The macOS client": ["e2e/portable-client", "contract/volume-archives.local"],
   Programs: ["e2e/programs", "e2e/stores", "e2e/gitops", "e2e/notifications", "e2e/add"],
   Roles: ["e2e/users", "e2e/token-proxy"],
 };

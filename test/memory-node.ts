@@ -21,6 +21,8 @@ export interface MemoryNodeOptions {
   readonly nodes?: number;
   /** Images in the registry, in addition to `web`, `job` and `deaf`. */
   readonly images?: readonly string[];
+  /** The CPU architecture of all machines. The default is amd64. */
+  readonly architecture?: string;
   readonly viewSize?: number;
   readonly doubles?: Doubles;
   readonly capacity?: WorldOptions["capacity"];
@@ -65,6 +67,8 @@ export async function createMemoryNode(options: MemoryNodeOptions = {}): Promise
       workingDirectory: "/",
       user: "",
     });
+  if (options.architecture !== undefined)
+    for (const one of world.nodes) one.architecture = options.architecture;
   await world.boot();
   const end = new AbortController();
   const passing = (async () => {

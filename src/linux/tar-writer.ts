@@ -23,8 +23,8 @@ export interface TarHeader {
   readonly attributes?: ReadonlyMap<string, Uint8Array>;
   /** See `TarEntry`. */
   readonly sparseBytes?: number;
-  /** Declares that a pax header's names are bytes. bsdtar otherwise converts them, and GNU tar warns about the record. */
-  readonly marksBinaryNames?: boolean;
+  /** Writes names so that bsdtar keeps their bytes. GNU tar would warn about these records. */
+  readonly isForBsdtar?: boolean;
 }
 
 const defaults = { linkPath: "", mode: 0o644, uid: 0, gid: 0, mtimeMs: 0, deviceMajor: 0, deviceMinor: 0 };
@@ -54,7 +54,7 @@ export function tarHeader({
   mtimeNs,
   attributes,
   sparseBytes,
-  marksBinaryNames,
+  isForBsdtar,
   ...entry
 }: TarHeader): Uint8Array {
   const header = { ...defaults, ...entry };
@@ -67,10 +67,16 @@ export function tarHeader({
     header.path = entry.path.replace(/[^/]*$/, "GNUSparseFile.0/$&");
   }
   for (const [name, value] of attributes ?? [])
-    records.push([
-      `SCHILY.xattr.${name.replaceAll(/[%=]/g, encodeURIComponent)}`,
-      Buffer.from(value).toString("latin1"),
-    ]);
+    if (isForBsdtar === true)
+      records.push([
+        `LIBARCHIVE.xattr.${Buffer.from(name, "latin1").toHex().replaceAll(/../g, "%$&").toUpperCase()}`,
+        value.toBase64(),
+      ]);
+    else
+      records.push([
+        `SCHILY.xattr.${name.replaceAll(/[%=]/g, encodeURIComponent)}`,
+        Buffer.from(value).toString("latin1"),
+      ]);
   if (header.path.length > nameBytesMax) records.push(["path", header.path]);
   if (header.linkPath.length > nameBytesMax) records.push(["linkpath", header.linkPath]);
   for (const [key, value, digits] of [
@@ -85,7 +91,7 @@ export function tarHeader({
     records.push(["mtime", (header.mtimeMs / 1_000).toFixed(3)]);
   const main = block(header, types[header.kind], header.sizeBytes);
   if (records.length === 0) return main;
-  if (marksBinaryNames === true) records.unshift(["hdrcharset", "BINARY"]);
+  if (isForBsdtar === true) records.unshift(["hdrcharset", "BINARY"]);
   const body = Buffer.concat(records.map(([key, value]) => record(key, value)));
   const pax = { ...header, path: "././@PaxHeader", linkPath: "", mode: 0o644, uid: 0, gid: 0 };
   return Buffer.concat([block(pax, paxType, body.length), body, tarPadding(body.length), main]);

@@ -88,7 +88,8 @@ describe.skipIf(!canRun("archives of volumes", [])).each(systemTars)(
     test("an import and an export keep every property of a folder's files", async () => {
       const [source, target] = [join(top, "source"), join(top, "target")];
       for (const path of [source, target]) mkdirSync(path);
-      await shell(source, tree);
+      // bsdtar encodes the fraction of a time before 1970 with the wrong sign, and the top's time is set in ms.
+      await shell(source, tar === "bsdtar" ? `${tree.replace("1969", "1971")}; touch -d @1000 .` : tree);
       for (const [name, key, value] of attributes) {
         // The next test covers ACLs with bsdtar.
         if (tar === "bsdtar" && key.includes("acl")) continue;

@@ -20,6 +20,8 @@ export function versionSettingsOf(sshd: string): readonly string[] {
 export class Laptop {
   /** The laptop's home directory, which also contains its forwarded sockets. */
   readonly home: string;
+  /** A command that runs the program, which follows as its arguments. */
+  wrapper: readonly string[] = [];
   readonly #fleet: Fleet;
 
   private constructor(fleet: Fleet) {
@@ -120,7 +122,13 @@ export class Laptop {
   }
 
   #words(args: readonly string[], program = [binaryPath]): readonly string[] {
-    return ["nsenter", `--net=/run/netns/muster-${this.#fleet.name}-sw`, ...program, ...args];
+    return [
+      "nsenter",
+      `--net=/run/netns/muster-${this.#fleet.name}-sw`,
+      ...this.wrapper,
+      ...program,
+      ...args,
+    ];
   }
 
   /** Returns the variables that give a command the laptop's keys and contexts. */

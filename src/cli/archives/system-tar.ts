@@ -1,4 +1,5 @@
 /** Packs and unpacks local files with the system's tar: GNU tar on Linux, and bsdtar on macOS. */
+import { utimesSync } from "node:fs";
 import { CommandFailure } from "../../client/failures.ts";
 import { runProgram } from "../../linux/run-program.ts";
 import { ArchiveError, formatArchiveError, TarReader, type TarEntry } from "../../linux/tar-reader.ts";
@@ -111,13 +112,15 @@ export async function unpackWithTar(
   const { env, isBsd, command } = await findTar();
   const fold = foldingIn(directory);
   const names = fold === undefined ? undefined : new EntryNames(fold);
+  let topTime: Date | undefined;
   const check = (entry: TarEntry): TarHeader => {
     names?.add(entry.path);
     // On Linux, bsdtar would drop these attributes silently.
     const hasAcl = entry.attributes.keys().some((name) => name.startsWith("system.posix_acl_"));
     if (isBsd && hasAcl && process.platform === "linux")
       throw new ArchiveError(entry.path, "an ACL needs GNU tar");
-    return { ...entry, marksBinaryNames: isBsd };
+    if (entry.path === "./") topTime = new Date(Number(entry.mtimeNs / 1_000_000n));
+    return { ...entry, isForBsdtar: isBsd };
   };
   const child = Bun.spawn(command("extract", content), {
     cwd: directory,
@@ -141,6 +144,8 @@ export async function unpackWithTar(
     // tar only warns about an attribute that it cannot set.
     if ((await child.exited) !== 0 || (content === "volume" && reason !== ""))
       throw new TarFailure(reason || "tar was killed");
+    // bsdtar sets the time of an existing directory before it fills the directory.
+    if (isBsd && topTime !== undefined) utimesSync(directory, topTime, topTime);
   } finally {
     child.kill("SIGKILL");
     await child.exited;

@@ -3,6 +3,7 @@ import { mkdirSync, mkdtempSync, readFileSync, realpathSync, writeFileSync } fro
 import { homedir, tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { CommandFailure } from "../../client/failures.ts";
+import { isLinux } from "../linux-commands.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { withSteps } from "../terminal/progress-line.ts";
 import type { ImageBuild } from "../../manifest/compose/services/service-context.ts";
@@ -21,8 +22,9 @@ const daemonTimeoutMs = 20_000;
 /** Returns the wanted builder. By default, that is docker if its daemon responds, and otherwise buildah. */
 export async function findBuilder(
   wanted: BuilderName | undefined,
-  { env }: Pick<CliContext, "env">,
+  context: Pick<CliContext, "env" | "platform">,
 ): Promise<Builder> {
+  const { env } = context;
   const reasons: string[] = [];
   for (const name of wanted === undefined ? (["docker", "buildah"] as const) : [wanted]) {
     const path = Bun.which(name, { PATH: env["PATH"] ?? "" });
@@ -47,7 +49,9 @@ export async function findBuilder(
   throw new CommandFailure({
     code: "unsupported",
     message: `cannot build images on this computer: ${reasons.join(", and ")}`,
-    next: "start Docker, or install buildah",
+    next: isLinux(context)
+      ? "start Docker, or install buildah"
+      : "start Docker; or build the images yourself, load them with muster image load, and apply without --build",
   });
 }
 
@@ -134,6 +138,7 @@ export async function buildImage(
   ];
   // An image of the other architecture would replace that architecture's build in the fleet.
   const other = architecture === "amd64" ? "arm64" : "amd64";
+  // Docker's containerd image store may report no architecture for an image that is not native.
   const field = builder.name === "docker" ? ".Architecture" : ".OCIv1.Architecture";
   const isOther = async (id: string): Promise<boolean> =>
     (await run("inspect", "--type=image", `--format={{${field}}}`, id)) === other;

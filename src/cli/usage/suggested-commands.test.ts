@@ -180,7 +180,7 @@ test.each([
   expect(faultOf(await inertProgram(), text.split(" "))).toBe(fault);
 });
 
-test("every command quoted in a message exists, has valid flags, and names its object", () => {
+test("every command quoted in a message exists, has valid flags, and names its object", async () => {
   const program = await inertProgram();
   const written = writtenCommands();
   expect(written.length).toBeGreaterThan(100);

@@ -2,11 +2,12 @@
 import { Option } from "@commander-js/extra-typings";
 import { asApplication, type Declared } from "../../../applying/declared.ts";
 import { readDeclarations, defaultComposeFiles } from "../../../applying/files.ts";
-import type { MusterClient } from "../../../client/muster-client.ts";
+import { AgentUnreachable } from "../../../client/failures.ts";
 import type { ComposeNote } from "../../../manifest/compose/files/report.ts";
 import { parseName } from "../../../manifest/values/fields.ts";
 import { formatPlace } from "../../../manifest/manifest.ts";
 import { withoutControlChars } from "../../../model/sanitize.ts";
+import { isLinux } from "../../linux-commands.ts";
 import { connect, type AgentFlags } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
@@ -117,7 +118,9 @@ export async function readFiles(
     switchesData: flags.switchData,
     foldersAsVolumes: flags.foldersAsVolumes,
     fleet: () => connect(flags, context),
-    ...(remote === undefined ? {} : { farArchitecture: () => architectureOf(remote.client) }),
+    ...(remote === undefined && isLinux(context)
+      ? {}
+      : { farArchitecture: () => architectureOf(flags, context) }),
   };
   const paths = flags.file.length === 0 ? defaultComposeFiles(options) : flags.file;
   if (paths.length === 0)
@@ -173,8 +176,15 @@ export async function readChosen(
 
 /**
  * Returns the CPU architecture of the remote machine, so that the files are interpreted for that machine and
- * not for this computer.
+ * not for this computer. The result is empty if a command that works offline has no fleet.
  */
-async function architectureOf(client: MusterClient): Promise<string> {
-  return (await client.nodes({ scope: "view" })).find(({ self }) => self)?.architecture ?? "";
+async function architectureOf(flags: FileFlags, context: CliContext): Promise<string> {
+  try {
+    return (
+      (await connect(flags, context).nodes({ scope: "view" })).find(({ self }) => self)?.architecture ?? ""
+    );
+  } catch (error) {
+    if (flags.mayBeOffline === true && error instanceof AgentUnreachable && error.isAbsent) return "";
+    throw error;
+  }
 }

@@ -6,7 +6,7 @@ export interface ComposeHost {
   readonly env: Readonly<Record<string, string | undefined>>;
   /** The working directory. */
   readonly folder: string;
-  /** The machine's CPU architecture in OCI notation, such as `amd64` or `arm64`. */
+  /** The machine's CPU architecture in OCI notation, such as `amd64` or `arm64`. Empty if it is unknown. */
   readonly architecture: string;
   /**
    * True if the CLI is connected to a remote fleet. Services then cannot use the client's directories, and

@@ -23,8 +23,8 @@ export function architectureOf(platform: string): string {
 export function checkPlatform(tree: Tree | undefined, { composeHost, report }: ServiceContext): void {
   const platform = expectText(tree, "a platform such as linux/amd64", report);
   if (platform === undefined || platform.value === "" || platform.value === "linux") return;
-  const { architecture } = composeHost;
-  if (architectureOf(platform.value) === architecture)
+  const { architecture, isOutside } = composeHost;
+  if (architecture === "" || architectureOf(platform.value) === architecture)
     report.remark(
       platform.at,
       "platform does not affect placement: each node runs the image for its own architecture",
@@ -32,6 +32,6 @@ export function checkPlatform(tree: Tree | undefined, { composeHost, report }: S
   else
     report.refuse(
       platform.at,
-      `${describe(writtenText(platform))} does not match this machine (linux/${architecture}), and each node runs the image for its own architecture: remove platform if the image has such a variant`,
+      `${describe(writtenText(platform))} does not match ${isOutside === true ? "the connected" : "this"} machine (linux/${architecture}), and each node runs the image for its own architecture: remove platform if the image has such a variant`,
     );
 }
