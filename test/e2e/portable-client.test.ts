@@ -64,7 +64,7 @@ describe.skipIf(!isReady)("a client without /proc and GNU tools", () => {
   });
 
   test("ps, logs and exec show the applied project", async () => {
-    expect(await muster("ps")).toMatch(/^web +1\/1 /m);
+    expect(await muster("ps")).toMatch(/ web +1\/1 /);
     expect(await muster("logs", "web")).toContain("hello");
     expect(await muster("exec", "web", "--", "cat", "/settings")).toBe("embedded\n");
   });
@@ -84,7 +84,7 @@ describe.skipIf(!isReady)("a client without /proc and GNU tools", () => {
   test("doctor checks the remote machine, and the commands that need Linux print their help", async () => {
     expect((await laptop.run("--host", "ssh://root@n1", "doctor")).out).toContain("CHECK");
     for (const name of Object.keys(linuxCommands))
-      expect(await laptop.text(name, "--help")).toContain(`muster ${name}`);
+      expect(await laptop.text("help", name)).toContain(`muster ${name}`);
   });
 
   test.each(["ssh times out", "muster is killed"])("a hanging ProxyCommand ends when %s", async (event) => {
