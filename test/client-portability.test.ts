@@ -32,6 +32,7 @@ const linuxText = new RegExp(
 const allowed: Readonly<Record<string, RegExp>> = {
   // Scripts that run on a machine of the fleet.
   "src/cli/machine/nodes/upgrade/scripts.ts": /^\//,
+  "src/cli/machine/systemd/service-unit.ts": /^\//,
   "src/client/ssh/forwarding.ts": /^\/proc\/net\/unix$/,
   // Paths in containers, or on machines of the fleet.
   "src/kubernetes/translate/pod/volumes.ts": /^\//,
