@@ -118,7 +118,7 @@ _muster() {
     @free) ;;
     @path) COMPREPLY=($(compgen -f -- "\${COMP_WORDS[COMP_CWORD]}")); return ;;
     @deployment) COMPREPLY=($(compgen -W "$("\${COMP_WORDS[0]}" completion names 2>/dev/null)" -- "$current")) ;;
-    @snapshot) compopt +o filenames; COMPREPLY=($(compgen -W "$("\${COMP_WORDS[0]}" completion snapshots 2>/dev/null)" -- "$current")) ;;
+    @snapshot) compopt +o filenames 2>/dev/null; COMPREPLY=($(compgen -W "$("\${COMP_WORDS[0]}" completion snapshots 2>/dev/null)" -- "$current")) ;;
     *) COMPREPLY=($(compgen -W "$words" -- "$current")) ;;
   esac
   ((at == COMP_CWORD)) || COMPREPLY=("\${COMPREPLY[@]#"\${current%"$2"}"}")

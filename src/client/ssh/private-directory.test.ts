@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
-import { existsSync } from "node:fs";
+import { existsSync, mkdtempSync, rmdirSync } from "node:fs";
+import { dirname } from "node:path";
 import { PrivateDirectory } from "./private-directory.ts";
 
 test("remove resolves only after the process has exited, even if it ignores SIGTERM", async () => {
@@ -14,3 +15,15 @@ test("remove resolves only after the process has exited, even if it ignores SIGT
     child.kill("SIGKILL");
   }
 });
+
+test.each([54, 55])(
+  "ssh's longest socket path fits macOS's 103 bytes, with a TMPDIR of %d",
+  async (length) => {
+    const parent = mkdtempSync("/tmp/muster-".padEnd(length - 6, "x"));
+    const directory = new PrivateDirectory({ TMPDIR: parent });
+    await directory.remove();
+    rmdirSync(parent);
+    expect(dirname(directory.path)).toBe(length === 54 ? parent : "/tmp");
+    expect(`${directory.path}/control.0123456789abcdef`.length).toBeLessThanOrEqual(103);
+  },
+);

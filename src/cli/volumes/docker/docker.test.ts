@@ -48,9 +48,10 @@ function project(name: string, compose: string) {
   write("bin/volume-inspect", [volume]);
   write("bin/container-ls", "1");
   write("bin/container-inspect", container("noon"));
-  const run = (command: string, path = `${join(folder, "bin")}:/usr/bin:/bin`) =>
+  const run = (command: string, path = `${join(folder, "bin")}:/usr/bin:/bin`, platform = process.platform) =>
     runAgainst(node.socketPath, [...command.split(" "), "-f", join(folder, "compose.yaml")], "", {
       env: { PATH: path },
+      platform,
     });
   const stored = async (): Promise<{ volume: string; node: string }[]> =>
     JSON.parse((await node.muster(`volume ls -n ${name} --json`)).out);
@@ -66,6 +67,14 @@ test.each([
   const { write, run, stored } = project(name, withBoth);
   write(`bin/${answer}`, text);
   expect(await run("volume import")).toMatchObject({ code: 1, errors: expect.stringContaining(message) });
+  expect(await stored()).toEqual([]);
+});
+
+test("on macOS, the volumes of every Docker are refused, because they are in a virtual machine", async () => {
+  const { run, stored } = project("colima", withBoth);
+  expect((await run("volume import", undefined, "darwin")).errors).toMatch(
+    /in a virtual machine.*\n.*docker compose cp/,
+  );
   expect(await stored()).toEqual([]);
 });
 
