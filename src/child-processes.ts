@@ -47,6 +47,11 @@ export const childProcesses: ReadonlyMap<string, ChildMain> = new Map<`internal-
   ["internal-registry", registryMain],
   // Restores a fleet from a backup, after checking whether the original fleet is still running.
   ["internal-restore", () => restoreMain(requestJoin)],
+  // Opens a socket in the test container of `muster doctor`.
+  [
+    "internal-socket",
+    async () => (await import("./adapters/runtimes/oci/security/crun-probe.ts")).socketMain(),
+  ],
   // Swaps the directories of volumes for a restore.
   ["internal-swap", async () => (await import("./adapters/volumes/restore/swap-child.ts")).swapMain()],
   // Unpacks an image layer.

@@ -1,8 +1,10 @@
 /** The checks of the optional runtimes. A machine need not have any, so a missing runtime is no problem. */
 import { prepareVmsCommand } from "../model/problems/advice-text.ts";
-import type { MissingByRuntime, MissingRequirement } from "../model/runtimes/requirement.ts";
+import type { CrunProbe, MissingByRuntime, MissingRequirement } from "../model/runtimes/requirement.ts";
 import { nodeRuntimes, runtimes } from "../model/runtimes/runtime-table.ts";
-import { ok, warning, type Finding } from "./finding.ts";
+import { withCommands } from "./advice.ts";
+import { failed, ok, warning, type Finding } from "./finding.ts";
+import type { MachineFacts } from "./machine-facts.ts";
 
 export function runtimeFindings(
   missing: MissingByRuntime,
@@ -24,6 +26,32 @@ export function runtimeFindings(
         isRefused ? "refused by the setting refuseRuntimes" : formatState(missing[name]),
       );
     });
+}
+
+/** Returns no finding if crun is not installed, or if doctor runs without root. */
+export function crunFindings(
+  probe: CrunProbe | undefined,
+  { programs, hasAppArmor }: Pick<MachineFacts, "programs" | "hasAppArmor">,
+): readonly Finding[] {
+  if (probe === undefined) return [];
+  if (probe.result === "opened") return [ok("crun", "a test container opened a socket")];
+  if (probe.result === "untested")
+    return [warning("crun", `a test container did not run: ${probe.cause}`, "use runc, or fix this error")];
+  const isDefault = programs.get("runc")?.startsWith("runc") !== true;
+  const useRunc = isDefault
+    ? "install runc"
+    : "set runtime: runc, also with userNamespace: true (runc 1.2.2 or later)";
+  const advice = hasAppArmor
+    ? withCommands(
+        `${useRunc}; or, if the kernel's log names the AppArmor profile crun, disable that profile as root`,
+        [
+          "mkdir -p /etc/apparmor.d/disable && ln -sf ../crun /etc/apparmor.d/disable/ && apparmor_parser --remove /etc/apparmor.d/crun",
+        ],
+      )
+    : useRunc;
+  return [
+    (isDefault ? failed : warning)("crun", `containers of crun cannot open sockets: ${probe.cause}`, advice),
+  ];
 }
 
 function formatState(missing: readonly MissingRequirement[]): string {

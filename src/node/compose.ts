@@ -86,6 +86,7 @@ import { localCsiHost } from "../adapters/csi/local-csi-host.ts";
 
 export { missingForCopies, unusableForCopies } from "../adapters/replicated-disks/qemu/requirements.ts";
 export { missingCgroupFeatures, readCgroupTree };
+export { probeCrun } from "../adapters/runtimes/oci/security/crun-probe.ts";
 export { hasWorkloads } from "../adapters/runtimes/monitored/cgroups/helper-processes.ts";
 export { virtiofsdWarning } from "../adapters/runtimes/vm/host/virtiofsd-program.ts";
 export { missingByRuntime } from "../adapters/runtimes/detect-runtimes.ts";

@@ -1,6 +1,6 @@
 /** Tests of `muster doctor` on this machine, in a fresh network namespace. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
-import { mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { tunnelDefaults } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
@@ -15,6 +15,12 @@ const commandsIn = (advice: string): string => advice.slice(advice.indexOf("\n")
 /** Without systemd, the advice changes only the test's network namespace, and no file of this machine. */
 const withoutSystemd = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs tmpfs /run && exec "$@"', "sh"];
 
+/** Makes socket(2) fail with EACCES, as AppArmor does on Ubuntu 24.04. This machine may have no AppArmor. */
+const denySockets = `sed -i 's/"linux":{/&"seccomp":${JSON.stringify({
+  defaultAction: "SCMP_ACT_ALLOW",
+  syscalls: [{ names: ["socket"], action: "SCMP_ACT_ERRNO", errnoRet: 13 }],
+})},/' config.json`;
+
 describe.if(runsHere)("doctor", () => {
   let directory: string;
   let leave: () => void;
@@ -28,7 +34,7 @@ describe.if(runsHere)("doctor", () => {
     leave();
   });
 
-  const doctor = async () => {
+  const doctor = async (env: Readonly<Record<string, string>> = {}) => {
     const command = [
       ...withoutSystemd,
       ...musterCommand,
@@ -39,7 +45,7 @@ describe.if(runsHere)("doctor", () => {
     ];
     const child = Bun.spawn(command, {
       stdio: ["ignore", "pipe", "inherit"],
-      env: { ...process.env, MUSTER_CONFIG: "/dev/null", MUSTER_LISTEN: "[::]:7499" },
+      env: { ...process.env, MUSTER_CONFIG: "/dev/null", MUSTER_LISTEN: "[::]:7499", ...env },
     });
     const report: unknown = JSON.parse(await new Response(child.stdout).text());
     return { code: await child.exited, stderr: report };
@@ -52,6 +58,26 @@ describe.if(runsHere)("doctor", () => {
     expect(readdirSync(directory)).toEqual([]);
     expect(await run("nft", "list", "tables")).toBe("");
     expect((await run("ip", "-br", "link")).trim().split("\n").length).toBe(1);
+  });
+
+  test.if(canRun("doctor's test of crun", ["crun"])).each([
+    ["ok", "a test container opened a socket", ""],
+    ["warning", "containers of crun cannot open sockets", denySockets],
+    ["warning", "a test container did not run: broken", "echo broken >&2; exit 1"],
+  ])("the check of crun is %s with the detail: %s", async (status, detail, script) => {
+    const wrapper = `#!/bin/sh\n[ "$1" = --version ] || { :; ${script}\n}\nexec ${Bun.which("crun")} "$@"\n`;
+    writeFileSync(join(directory, "crun"), wrapper, { mode: 0o755 });
+    const { stderr: report } = await doctor({
+      PATH: `${directory}:${process.env["PATH"]}`,
+      TMPDIR: directory,
+    });
+    const finding = expect.objectContaining({
+      check: "crun",
+      status,
+      detail: expect.stringContaining(detail),
+    });
+    expect(report).toMatchObject({ findings: expect.arrayContaining([finding]) });
+    expect(readdirSync(directory)).toEqual(["crun"]);
   });
 
   test("a program on the agent's port fails the check and is named with its PID, and a firewall is reported", async () => {

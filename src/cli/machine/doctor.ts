@@ -12,9 +12,10 @@ import { defaultPort, flag, parseAddress } from "../terminal/flags.ts";
 import { dataDirectoryOf, show, socketOf, type AgentFlags, type Program } from "../root.ts";
 import { formatTable } from "../terminal/table.ts";
 import { examinationSchema } from "./examination-schema.ts";
+import { selfCommand } from "./self-command.ts";
 import { settingsOf } from "./agent/up.ts";
 import { nodeOptions } from "./agent/up-settings.ts";
-import { runtimeFindings } from "../../doctor/runtime-findings.ts";
+import { crunFindings, runtimeFindings } from "../../doctor/runtime-findings.ts";
 import { copiesFinding } from "../../doctor/copies-finding.ts";
 
 /** The output of `--json`. */
@@ -71,6 +72,7 @@ async function examineHere(
   const findings = [
     ...examine(facts),
     await checkTaskLimits(),
+    ...crunFindings(facts.userId === 0 ? await node.probeCrun(selfCommand()) : undefined, facts),
     ...runtimeFindings(missingByRuntime(options), options.refuseRuntimes, virtiofsdWarning(options.vmDir)),
     ...(await dockerFindings(options)),
     copiesFinding(missingForCopies(), options.dataDirectory, await unusableForCopies()),

@@ -17,3 +17,7 @@ export interface RuntimePaths {
   readonly containerdSocket: string;
   readonly dockerSocket: string;
 }
+
+/** The result of opening a socket in a container of crun. `untested` means that the container did not run. */
+export type CrunProbe =
+  { readonly result: "opened" } | { readonly result: "denied" | "untested"; readonly cause: string };

@@ -15,7 +15,7 @@ const profileName = "muster-container";
  * The profile's text. Mounting is denied, because the profile has no `mount` rule. The denied paths are
  * masked or read-only in a container anyway.
  */
-const profile = `profile ${profileName} flags=(attach_disconnected,mediate_deleted) {
+const profileText = (name: string): string => `profile ${name} flags=(attach_disconnected,mediate_deleted) {
   file,
   capability,
   network,
@@ -100,10 +100,33 @@ export class AppArmor {
   }
 
   async #load(): Promise<boolean> {
-    const failure = await loadProfile(this.#options.parser).catch((error: unknown) => String(error));
+    const failure = await loadProfile(this.#options.parser, profileName).catch((error: unknown) =>
+      String(error),
+    );
     if (failure === undefined) return true;
     this.#log.warn("cannot load the AppArmor profile; containers will run without one", { error: failure });
     return false;
+  }
+}
+
+/**
+ * Runs `use` with a copy of the containers' profile, and then unloads the copy. Passes undefined if containers
+ * would get no profile either.
+ */
+export async function withTemporaryProfile<T>(
+  use: (name: string | undefined) => Promise<T>,
+  { enabled, parser }: AppArmorOptions = appArmorDefaults,
+): Promise<T> {
+  const name = `muster-doctor-${process.pid}`;
+  const isOn = readIfExists(enabled)?.startsWith("Y") === true;
+  if (!isOn || (await loadProfile(parser, name)) !== undefined) return use(undefined);
+  try {
+    return await use(name);
+  } finally {
+    await runProgram([parser[0], "--remove", "--skip-cache"], {
+      input: profileText(name),
+      timeoutMs: loadTimeoutMs,
+    });
   }
 }
 
@@ -121,9 +144,12 @@ function needsUnconfined(
 }
 
 /** Loads the profile. Returns an error message, or undefined on success. */
-async function loadProfile(parser: AppArmorOptions["parser"]): Promise<string | undefined> {
+async function loadProfile(parser: AppArmorOptions["parser"], name: string): Promise<string | undefined> {
   const [program] = parser;
   if (Bun.which(program) === null) return `${program} is not installed; it is in the package apparmor`;
-  const { exitCode, stderr } = await runProgram(parser, { input: profile, timeoutMs: loadTimeoutMs });
+  const { exitCode, stderr } = await runProgram(parser, {
+    input: profileText(name),
+    timeoutMs: loadTimeoutMs,
+  });
   return exitCode === 0 ? undefined : stderr.trim();
 }

@@ -30,6 +30,7 @@ const packagesTimeoutMs = 1_800_000;
 /** The checks whose warnings affect the whole fleet. Most other warnings concern optional features. */
 const reportedChecks = [
   "cgroups",
+  "crun",
   "encryption",
   "firewall",
   "arrivals",
