@@ -114,7 +114,8 @@ export function containerMetrics(
     family(
       "muster_container_memory_kills_total",
       "Processes of a container killed by the OOM killer since the container started.",
-      ({ report }) => (report.phase === "running" ? (report.limitHits?.oomKills ?? 0) : undefined),
+      ({ report, usage }) =>
+        report.phase === "running" && !usage?.isMemoryUnknown ? (report.limitHits?.oomKills ?? 0) : undefined,
     ),
     family(
       "muster_container_refused_forks_total",
