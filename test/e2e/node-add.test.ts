@@ -244,6 +244,25 @@ describe.skipIf(isSkipped)("node add", () => {
     expect((await fleet.nodes("n2")).find(({ self }) => self)?.zone).toBe("home");
   });
 
+  test.if(isLong)(
+    "a stopped member keeps its flags beside new ones, and its unit after a failed start",
+    async () => {
+      const unit = () => sh("n2", "cat /etc/systemd/system/muster.service");
+      const before = await unit();
+      await fleet.lab("kill-agent", "n2");
+      expect(await refusal("root@n2", "--", "--listen", "10.99.0.77:7440")).toContain(
+        "the agent did not start",
+      );
+      expect(await unit()).toBe(before);
+      await add("root@n2", "--", "--label", "disk=ssd");
+      expect((await fleet.nodes("n2")).find(({ self }) => self)).toMatchObject({
+        zone: "home",
+        labels: { disk: "ssd" },
+      });
+      expect(await unit()).not.toContain("--invite-file");
+    },
+  );
+
   test.if(isLong)("a member behind NAT can add a machine", async () => {
     await sh("n2", "/usr/local/bin/muster down --forget");
     await waitFor(
@@ -253,6 +272,7 @@ describe.skipIf(isSkipped)("node add", () => {
         notYet("listed"),
     );
     expect(await add("--host", "ssh://root@n3", "root@n2")).toContain("joined the fleet");
+    expect(await sh("n2", "cat /etc/systemd/system/muster.service")).not.toContain("--zone");
     expect(await invites()).toEqual([]);
   });
 
