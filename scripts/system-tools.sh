@@ -58,6 +58,19 @@ install_missing() {
   missing=()
 }
 
+# Succeeds if the distribution has a package that only some tests need, and prints a notice otherwise.
+is_offered() {
+  ! has apt-get || is_available "$1" || { say "this distribution has no package $1; the tests that need it cannot run" && false; }
+}
+
+# Like install_missing, but leaves out the packages that the distribution lacks.
+install_offered() {
+  local package wanted=("${missing[@]}")
+  missing=()
+  for package in "${wanted[@]}"; do ! is_offered "$package" || missing+=("$package"); done
+  install_missing
+}
+
 # Extracts a package's program without installing its service. Extra arguments name the files to extract instead of usr/bin/PROGRAM.
 unpack_program() {
   local package=$1 program=$2
@@ -99,19 +112,58 @@ unpack_tree() {
   ) || fail "these packages could not be fetched from Debian: $*"
 }
 
-# Downloads Debian's cloud kernel, from which test/vm-guest.ts builds the guest of the microVM tests.
+# Runs a function (RELEASE FUNCTION) in a temporary directory. The function's apt commands take `apt_options` to use
+# that Debian release in place of this machine's sources. With an empty RELEASE, they use this machine's sources.
+with_debian_release() (
+  work=$(mktemp -d)
+  trap 'rm -rf "$work"' EXIT
+  chown _apt "$work" 2>/dev/null || true
+  cd "$work" || exit
+  apt_options=()
+  if [ -n "$1" ]; then
+    mkdir -p lists/partial archives/partial
+    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian $1 main" >sources.list
+    apt_options=(-o "Dir::Etc::SourceList=$work/sources.list" -o Dir::Etc::SourceParts=- -o "Dir::State=$work"
+      -o Dir::State::status=/dev/null -o "Dir::Cache=$work" -o APT::Default-Release= -o Debug::NoLocking=true)
+    apt "${apt_options[@]}" update || exit
+  fi
+  "$2"
+)
+
+# Downloads Debian's cloud kernel, from which test/vm-guest.ts builds the guest of the microVM tests. Ubuntu lacks it.
 download_vm_kernel() {
+  local kernel release=
   has apt-get || fail "there is no apt-get; put a Debian cloud kernel package at $tools/vm-kernel.deb yourself"
   say "downloading a guest kernel into .tools"
-  refresh_apt
-  local work package
-  package=$(LC_ALL=C apt-cache depends "linux-image-cloud-$(dpkg --print-architecture)" | awk '/Depends: linux-image/ {print $2}')
-  work=$(mktemp -d)
-  (
-    trap 'rm -rf "$work"' EXIT
-    chown _apt "$work" 2>/dev/null || true
-    cd "$work" && apt download "$package" && install -D -m 644 ./*.deb "$tools/vm-kernel.deb"
-  ) || fail "the guest kernel could not be fetched from Debian"
+  kernel=linux-image-cloud-$(dpkg --print-architecture)
+  is_available "$kernel" || release=bookworm
+  fetch_kernel() {
+    local package
+    package=$(LC_ALL=C apt-cache "${apt_options[@]}" depends "$kernel" | awk '/Depends: linux-image/ {print $2}') &&
+      apt "${apt_options[@]}" download "$package" && install -D -m 644 ./*.deb "$tools/vm-kernel.deb"
+  }
+  with_debian_release "$release" fetch_kernel || say "Debian's cloud kernel is not available, so the tests with a VM are skipped"
+}
+
+# Extracts uutils with its libraries, and writes a launcher for each command into .tools/uutils/bin.
+# Debian 14 is the first release with a version as new as Ubuntu 26.04's.
+unpack_uutils() {
+  local target=$tools/uutils
+  [ ! -d "$target" ] || return 0
+  say "unpacking uutils into .tools"
+  fetch_uutils() {
+    local file loader
+    apt "${apt_options[@]}" install -y --download-only --no-install-recommends rust-coreutils &&
+      rm -rf "$target.new" && mkdir -p "$target.new/bin" &&
+      for file in archives/*.deb; do dpkg-deb --extract "$file" "$target.new" || return; done &&
+      cd "$target.new" && loader=$(compgen -G 'usr/lib/*-linux-gnu/ld-linux*') &&
+      for file in usr/lib/cargo/bin/coreutils/*; do
+        printf '#!/bin/sh\nroot=${0%%/*}/..\nexec "$root/%s" --library-path "$root/%s" "$root/%s" "$@"\n' \
+          "$loader" "${loader%/*}" "$file" >"bin/${file##*/}" || return
+      done &&
+      chmod 755 bin/* && bin/sync --version >/dev/null && mv -T "$target.new" "$target"
+  }
+  with_debian_release forky fetch_uutils || say "uutils is not available, so its tests cannot run"
 }
 
 # Extracts PostgreSQL and MariaDB for test/e2e/database-image.ts, and installs only their libraries.
@@ -142,8 +194,11 @@ unpack_file_servers() {
 unpack_cloud_init() {
   [ ! -d "$tools/cloud-init" ] || return 0
   has apt-get || fail "there is no apt-get; extract Debian's cloud-init into $tools/cloud-init yourself"
-  install_dependencies '/^python3-/' cloud-init
-  unpack_tree cloud-init cloud-init
+  # Newer releases of Ubuntu keep the program in cloud-init-base.
+  local package=cloud-init
+  ! is_available cloud-init-base || package=cloud-init-base
+  install_dependencies '/^python3-/' "$package"
+  unpack_tree cloud-init "$package"
 }
 
 # Installs programs from conda-forge. Without them their tests are skipped, or fail in CI.
@@ -176,7 +231,7 @@ install_kubectl() {
   ! has micromamba || install_from_conda kubectl kubectl "kubernetes-client=$kubernetes_version"
   ! has kubectl || return 0
   # Debian 13 has renamed the package.
-  if is_available kubectl; then unpack_program kubectl kubectl; else unpack_program kubernetes-client kubectl; fi
+  if is_available kubectl; then unpack_program kubectl kubectl; elif is_offered kubernetes-client; then unpack_program kubernetes-client kubectl; fi
 }
 
 install_tools_for_site() { install_from_conda mdbook mdbook mdbook=0.5.2; }
@@ -219,7 +274,7 @@ install_docker() {
   if ! has dockerd; then
     install_dependencies '/^(lib|iptables)/' docker.io
     # This comes last, so that an interrupted run is repeated. The client hides a newer one, which may refuse this daemon.
-    unpack_program docker.io dockerd usr/sbin/{dockerd,docker-proxy} usr/bin/docker
+    unpack_program docker.io dockerd usr/{sbin,bin}/{dockerd,docker-proxy} usr/bin/docker
   fi
   # From Debian 13, the client is a separate package.
   has docker || unpack_program docker-cli docker
@@ -292,8 +347,8 @@ install_tools_for_unit() {
   need zsh zsh
   need fish fish
   need systemd-analyze systemd
-  install_missing
-  has nats-server || unpack_program nats-server nats-server usr/sbin/nats-server
+  install_offered
+  has nats-server || ! is_offered nats-server || unpack_program nats-server nats-server usr/sbin/nats-server
   ! has promtool || return 0
   # From Debian 13, promtool is a separate package.
   if is_available promtool; then unpack_program promtool promtool; else unpack_program prometheus promtool; fi
@@ -311,6 +366,7 @@ install_tools_for_smoke() {
   need redis-cli redis-tools
   # A database for the volume move tests.
   need sqlite3 sqlite3
+  install_offered
   install_replication
   has restic || unpack_program restic restic
   # The server for restic's REST protocol. It stays off PATH, where the other tests expect a newer version.
@@ -362,7 +418,7 @@ install_tools_for_all() {
     [ "${#missing[@]}" -eq 0 ] || refresh_apt
     if apt-cache show runsc >/dev/null 2>&1; then missing+=(runsc); fi
   fi
-  install_missing
+  install_offered
   install_tools_for_packages
   install_tools_for_emulator
   install_tools_for_unit
@@ -387,6 +443,8 @@ install_tools_for_all() {
 # Installs the programs that only the long run needs.
 install_tools_for_long() {
   has mkfs.xfs || install_packages xfsprogs
+  has strace || install_packages strace
+  unpack_uutils
   install_kubernetes_libraries
   install_peers
   install_from_conda docker-compose docker-compose docker-compose=5.5.1

@@ -9,11 +9,17 @@ import { tryLock } from "../src/linux/file-lock.ts";
 
 const root = join(import.meta.dir, "..");
 
+const kernelPath = join(root, ".tools/vm-kernel.deb");
+
+/** Returns the missing kernel, if any, for a test file's list of prerequisites. */
+export function missingKernel(): readonly string[] {
+  return existsSync(kernelPath) ? [] : ["Debian's cloud kernel"];
+}
+
 /** Returns the path of Debian's cloud kernel package, which scripts/system-tools.sh downloads. */
 export function kernelPackage(): string {
-  const path = join(root, ".tools/vm-kernel.deb");
-  if (!existsSync(path)) throw new Error(`${path} is missing; run ./check.sh vm to download it`);
-  return realpathSync(path);
+  if (!existsSync(kernelPath)) throw new Error(`${kernelPath} is missing; run ./check.sh vm to download it`);
+  return realpathSync(kernelPath);
 }
 
 /** Returns a directory for the setting `vm-dir`. A change to the kernel or the builder gives a new directory. */
@@ -38,4 +44,4 @@ export async function vmGuest(): Promise<string> {
 }
 
 // check.sh runs this file first, so that no test has to download virtiofsd.
-if (import.meta.main) await vmGuest();
+if (import.meta.main && existsSync(kernelPath)) await vmGuest();

@@ -16,7 +16,7 @@ import {
 import { programOutput, runProgram } from "../../src/linux/run-program.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { RemoteSource } from "../../src/model/storage/sources.ts";
-import { kernelPackage } from "../vm-guest.ts";
+import { kernelPackage, missingKernel } from "../vm-guest.ts";
 import { hasPrograms } from "./machine-needs.ts";
 import type { Outcome } from "./network-volumes-guest.ts";
 
@@ -156,7 +156,12 @@ if (process.arch !== "x64") console.warn("skipped NFS and SMB servers: their gue
 
 describe.if(
   process.arch === "x64" &&
-    hasPrograms("NFS and SMB servers", ["qemu-system-x86_64", "busybox", ...serverPrograms]),
+    hasPrograms("NFS and SMB servers", [
+      "qemu-system-x86_64",
+      "busybox",
+      ...serverPrograms,
+      ...missingKernel(),
+    ]),
 )("with real NFS and SMB servers", () => {
   let directory: string;
   let outcomes: Outcomes;

@@ -6,12 +6,21 @@ import type { VmRuntimeOptions } from "../../src/adapters/runtimes/vm/vm-contain
 import { VmRuntime, vmRuntimeDefaults } from "../../src/adapters/runtimes/vm/vm-runtime.ts";
 import type { ExecRequest, ExecSession } from "../../src/model/container/exec.ts";
 import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
-import { vmGuest } from "../vm-guest.ts";
+import { missingKernel, vmGuest } from "../vm-guest.ts";
 import { waitFor } from "../wait-for.ts";
 import { containerPrograms } from "./machine-needs.ts";
 import { makeOciRig, silentLogger, type OciRig } from "./oci-rig.ts";
 
-export const vmPrograms = [...containerPrograms, qemuProgram, "crun", "mkfs.erofs", "mkfs.ext4", "ip", "tc"];
+export const vmPrograms = [
+  ...containerPrograms,
+  qemuProgram,
+  "crun",
+  "mkfs.erofs",
+  "mkfs.ext4",
+  "ip",
+  "tc",
+  ...missingKernel(),
+];
 
 export interface VmRig extends Pick<OciRig, "directory" | "layer" | "spec" | "dispose"> {
   readonly options: VmRuntimeOptions;
