@@ -6,6 +6,7 @@ import { version } from "../../package.json";
 import { checkCodeSignature } from "../../scripts/code-signature.ts";
 import { testRelease } from "../../scripts/release-address.ts";
 import { canRun } from "../integration/machine-needs.ts";
+import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { missingTools, mustRun, releaseIfOld, run, type Ran } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
@@ -25,6 +26,7 @@ describe.skipIf(!canRun("downloads", [...missingTools(), ...programs]))("downloa
   let fleet: Fleet;
   let laptop: Laptop;
   let server: Bun.Subprocess;
+  let www: string;
   const onSwitch = (): readonly string[] => ["nsenter", `--net=/run/netns/muster-${fleet.name}-sw`];
   const inHome = (path: string): string => join(laptop.home, path);
   const sh = (machine: string, script: string) => fleet.lab("exec", machine, "--", "sh", "-ec", script);
@@ -36,13 +38,24 @@ describe.skipIf(!canRun("downloads", [...missingTools(), ...programs]))("downloa
 
   const install = (mirror?: string): Promise<Ran> => asUser(installCommand, mirror);
 
+  /** Runs the client from source, with a folder of the web server as its release. Like on a Mac, it cannot copy itself. */
+  function withoutOwnBinary(folder: string, ...args: readonly string[]): Promise<Ran> {
+    const bytes = readFileSync(join(www, folder, ownBinary));
+    const files = {
+      [process.arch]: { digest: Bun.CryptoHasher.hash("sha256", bytes, "hex"), size: bytes.length },
+    };
+    const define = `--define=MUSTER_DOWNLOADS=${JSON.stringify({ url: `${origin}/${folder}`, files })}`;
+    const client = [process.execPath, define, join(project, "src/main.ts")];
+    return run([...onSwitch(), ...client, ...args], { ...laptop.environment(), no_proxy: "*" });
+  }
+
   beforeAll(async () => {
     await releaseIfOld();
     fleet = await Fleet.up("down", 3, { empty: ["n1", "n2", "n3"] });
     laptop = await Laptop.beside(fleet, { installsMuster: false });
     await mustRun(["chmod", "711", fleet.directory]);
     await mustRun(["chown", "nobody", laptop.home, inHome("key"), inHome("run")]);
-    const www = join(fleet.directory, "www");
+    www = join(fleet.directory, "www");
     for (const mirror of ["truncated", "altered"]) mkdirSync(join(www, mirror), { recursive: true });
     symlinkSync(testRelease.directory, join(www, "test-release"));
     for (const name of linuxBinaries) {
@@ -143,16 +156,7 @@ describe.skipIf(!canRun("downloads", [...missingTools(), ...programs]))("downloa
     expect(added.code, added.errors).toBe(0);
     expect(added.errors).not.toContain("downloading");
 
-    // Like the macOS client, a run from source has no binary of its own.
-    const files = {
-      [process.arch]: { digest: digestOf(ownBinary), size: Bun.file(inRelease(ownBinary)).size },
-    };
-    const downloads = JSON.stringify({ url: testRelease.url, files });
-    const client = [process.execPath, `--define=MUSTER_DOWNLOADS=${downloads}`, join(project, "src/main.ts")];
-    const third = await run([...onSwitch(), ...client, "node", "add", "root@n3"], {
-      ...laptop.environment(),
-      no_proxy: "*",
-    });
+    const third = await withoutOwnBinary("test-release", "node", "add", "root@n3");
     expect(third.errors).toContain(`from ${testRelease.url}/${ownBinary}\n`);
     expect(third.out).toContain("joined the fleet");
     await fleet.untilAllAlive();
@@ -166,6 +170,21 @@ describe.skipIf(!canRun("downloads", [...missingTools(), ...programs]))("downloa
         (await asUser(`curl -fs --max-time 5 http://${address}:8080`)).out.startsWith("hello from"),
       );
   });
+
+  test.if(isLong)(
+    "node upgrade downloads one binary for all machines, which install.sh does not replace",
+    async () => {
+      await Bun.write(join(www, "next", ownBinary), [readFileSync(inRelease(ownBinary)), "\n"]);
+      const { code, errors } = await withoutOwnBinary("next", "node", "upgrade", "root@n2", "root@n3");
+      expect(code, errors).toBe(0);
+      expect(errors.match(/downloading/g)).toHaveLength(1);
+      for (const machine of ["n2", "n3"])
+        await sh(machine, `cmp /usr/local/bin/muster ${join(www, "next", ownBinary)}`);
+      await expect(sh("n2", inRelease("install.sh"))).rejects.toThrow(
+        "an agent on this machine uses /usr/local/bin/muster",
+      );
+    },
+  );
 });
 
 /** Changes one bit in the middle of a file, in place. */

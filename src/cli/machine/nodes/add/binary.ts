@@ -7,6 +7,7 @@ import type { RootShell } from "../../../../client/ssh/root-shell.ts";
 import { formatBytes } from "../../../../format/bytes.ts";
 import { shellQuote } from "../../../../format/shell-quote.ts";
 import { errorMessage } from "../../../../model/error-message.ts";
+import { isLinux } from "../../../linux-commands.ts";
 import type { CliContext } from "../../../terminal/console.ts";
 import { usageFailure } from "../../../terminal/failure.ts";
 import { childCommand } from "../../self-command.ts";
@@ -28,26 +29,27 @@ const platforms = [
   { name: "Linux x86_64", elfMachine: 62, target: "x64" },
   { name: "Linux aarch64", elfMachine: 183, target: "arm64" },
 ];
-export const noBinaryReason =
-  process.platform === "linux" ? "it runs from source or from npm" : "it is not the binary of a release";
+export const noBinaryReason = "it runs from source or from npm, or is a macOS build outside a release";
 const binDirectory = "/usr/local/bin";
 const copyTimeoutMs = 3_600_000;
 
 /** Checks the files of `--binary`. Without any, returns the running binary and the others of its release. */
 export async function findBinaries(
   given: readonly string[],
-  { env, console }: CliContext,
+  context: CliContext,
   downloads = builtInDownloads,
 ): Promise<Binaries> {
   const areExplicit = given.length > 0;
   const byPlatform = new Map<string, Binary>();
-  for (const path of areExplicit ? given : ownLinuxBinary()) {
+  for (const path of areExplicit ? given : ownLinuxBinary(context)) {
     const platform = await platformOf(path);
     if (byPlatform.has(platform)) throw usageFailure(`--binary names two files for ${platform}`);
     byPlatform.set(platform, await localBinary(path));
   }
   const release =
-    areExplicit || downloads === undefined ? undefined : new Release(downloads, env, console.interrupted);
+    areExplicit || downloads === undefined
+      ? undefined
+      : new Release(downloads, context.env, context.console.interrupted);
   for (const { name, target } of platforms) {
     const binary = byPlatform.get(name) ?? release?.binary(target);
     if (binary !== undefined) byPlatform.set(name, binary);
@@ -60,8 +62,8 @@ export async function findBinaries(
   };
 }
 
-function ownLinuxBinary(): readonly string[] {
-  const own = process.platform === "linux" ? childCommand() : [];
+function ownLinuxBinary(context: CliContext): readonly string[] {
+  const own = isLinux(context) ? childCommand() : [];
   return own.length === 1 ? own : [];
 }
 

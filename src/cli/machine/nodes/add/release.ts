@@ -6,7 +6,7 @@ import { trustedAuthorities } from "../../../../client/https/credentials.ts";
 import { refuseInterrupted } from "../../../../client/ssh/login.ts";
 import { PrivateDirectory } from "../../../../client/ssh/private-directory.ts";
 import { formatBytes } from "../../../../format/bytes.ts";
-import { errorMessage } from "../../../../model/error-message.ts";
+import { errorCode, errorMessage } from "../../../../model/error-message.ts";
 import type { CliContext } from "../../../terminal/console.ts";
 import { usageFailure } from "../../../terminal/failure.ts";
 import type { Reporter } from "../root-login.ts";
@@ -112,7 +112,10 @@ export class Release {
       throw new CommandFailure({
         code: "failed",
         message: `cannot download ${url} to ${this.#directory.path}: ${errorMessage(error)}`,
-        next: "run the command again, set MUSTER_RELEASE_URL to a mirror of the release, or pass --binary FILE",
+        next:
+          errorCode(error) === "ENOSPC"
+            ? "free some space, or set TMPDIR to a larger directory"
+            : "run the command again, set MUSTER_RELEASE_URL to a mirror of the release, or pass --binary FILE",
       });
     } finally {
       clearTimeout(stall);
