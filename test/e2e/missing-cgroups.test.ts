@@ -30,7 +30,7 @@ describe.skipIf(isV2 || !canRun("missing cgroup controllers", [...missingTools()
 
     test.each(["runc", "crun", "process"])("a replica with limits runs under %s", async (runtime) => {
       const manifest = {
-        ...{ name: runtime, runtime, resources: { memory: "32Mi", cpu: "500m" } },
+        ...{ name: runtime, runtime, resources: { memory: "32Mi", cpu: "100m" } },
         ...(runtime === "process"
           ? { image: "none", command: ["/bin/sleep", "3600"] }
           : { image: fleet.image }),
@@ -40,25 +40,6 @@ describe.skipIf(isV2 || !canRun("missing cgroup controllers", [...missingTools()
       const [usage] = await fleet.json<ContainerRate[]>("n1", "stats", runtime);
       expect(usage).toMatchObject({ isMemoryUnknown: true, memoryLimitBytes: 0 });
       expect(usage?.pids).toBeGreaterThan(0);
-    });
-
-    test.if(isLong)("a VM runs, and its own kernel measures and limits its memory", async () => {
-      await fleet.text(
-        "n1",
-        "run",
-        fleet.image,
-        "--name=vm",
-        "--runtime=vm",
-        "--memory=32Mi",
-        "--cpu=1",
-        "--wait",
-        "--timeout=8m",
-      );
-      await waitFor("the guest reports its usage", async () => {
-        const [usage] = await fleet.json<ContainerRate[]>("n1", "stats", "vm");
-        const isKnown = usage?.isMemoryUnknown === undefined && usage?.memoryLimitBytes === 32 * 2 ** 20;
-        return (isKnown && usage.memoryBytes > 0) || notYet(JSON.stringify(usage));
-      });
     });
 
     test("memory use is unknown in the tables, and absent from the metrics", async () => {
@@ -80,6 +61,25 @@ describe.skipIf(isV2 || !canRun("missing cgroup controllers", [...missingTools()
         "cgroup_enable=memory",
       ])
         expect(out + errors).toContain(text);
+    });
+
+    test.if(isLong)("a VM runs, and its own kernel measures and limits its memory", async () => {
+      await fleet.text(
+        "n1",
+        "run",
+        fleet.image,
+        "--name=vm",
+        "--runtime=vm",
+        "--memory=32Mi",
+        "--cpu=500m",
+        "--wait",
+        "--timeout=8m",
+      );
+      await waitFor("the guest reports its usage", async () => {
+        const [usage] = await fleet.json<ContainerRate[]>("n1", "stats", "vm");
+        const isKnown = usage?.isMemoryUnknown === undefined && usage?.memoryLimitBytes === 32 * 2 ** 20;
+        return (isKnown && usage.memoryBytes > 0) || notYet(JSON.stringify(usage));
+      });
     });
   },
 );

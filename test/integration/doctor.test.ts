@@ -62,7 +62,7 @@ describe.if(runsHere)("doctor", () => {
 
   test.if(canRun("doctor's test of crun", ["crun"])).each([
     ["ok", "a test container opened a socket", ""],
-    ["warning", "containers of crun cannot open sockets", denySockets],
+    ["warning", "containers of crun cannot open sockets: EACCES", denySockets],
     ["warning", "a test container did not run: broken", "echo broken >&2; exit 1"],
   ])("the check of crun is %s with the detail: %s", async (status, detail, script) => {
     const wrapper = `#!/bin/sh\n[ "$1" = --version ] || { :; ${script}\n}\nexec ${Bun.which("crun")} "$@"\n`;

@@ -84,7 +84,8 @@ export async function socketMain(): Promise<number> {
     Bun.listen({ hostname: "0.0.0.0", port: 0, socket: { data: () => {} } }).stop();
     return 0;
   } catch (error) {
-    await Bun.write(Bun.stdout, `${deniedMark}${errorMessage(error)}\n`);
+    const cause = error instanceof Error && "code" in error ? String(error.code) : errorMessage(error);
+    await Bun.write(Bun.stdout, `${deniedMark}${cause}\n`);
     return 1;
   }
 }
