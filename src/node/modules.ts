@@ -481,7 +481,7 @@ export class Modules {
     const ports = { ...this.ports, directory, cohortMembers, ancestors: this.#ancestors };
     const deploymentsOf = (namespace: string) =>
       listDeployments(ports, namespace, (record) => reads.readAwaitingLeader(record));
-    return openReplication({ ...parts, deploymentsOf, access, network }, this.#options);
+    return openReplication({ ...parts, deploymentsOf, access, network });
   }
 
   #createWatchService(view: FleetView): WatchService {

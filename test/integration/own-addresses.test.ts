@@ -1,7 +1,11 @@
 /** Tests of the addresses that an agent advertises when it listens on a wildcard address. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { networkInterfaces } from "node:os";
-import { reachableAt } from "../../src/adapters/transports/tls/own-addresses.ts";
+import {
+  reachableAt,
+  advertisedAddresses,
+  withoutLocalAddresses,
+} from "../../src/adapters/transports/tls/own-addresses.ts";
 import { interfacePrefix, machineLink } from "../../src/adapters/fabrics/host/kernel-names.ts";
 import { FloatingAddress } from "../../src/linux/network/floating-address.ts";
 import { floatingLifetimeSecondsMax } from "../../src/model/network/floating-ip.ts";
@@ -47,6 +51,59 @@ describe.if(canRun("an agent's own addresses", networkPrograms))("an agent's own
       }
     },
   );
+
+  const addBridges = async (numbers: readonly number[]): Promise<void> => {
+    for (const number of numbers) await addLink(`br-${number}`, `172.${number}.0.1/16`);
+  };
+  const gossiped = (): readonly string[] => advertisedAddresses({ listen: ["[::]:7440"], advertise: [] });
+
+  test("are limited to 16, with the default route's link first and container bridges last", async () => {
+    const numbers = Array.from({ length: 15 }, (_, at) => 17 + at);
+    await addBridges(numbers.toReversed());
+    await addLink("br-lan", "10.98.0.1/24");
+    await addLink("eth1", "10.99.0.1/24", "fd99::1/64");
+    await run("ip", "route", "add", "default", "via", "10.99.0.254");
+    const bridges = numbers.slice(0, 13).map((number) => `172.${number}.0.1:7440`);
+    const expected = ["10.99.0.1:7440", "[fd99::1]:7440", "10.98.0.1:7440", ...bridges];
+    expect(gossiped()).toEqual(expected);
+    await addBridges([32]);
+    expect(gossiped()).toEqual(expected);
+  });
+
+  test("start with a bridge that has the default route, even if only for IPv6", async () => {
+    await addLink("eth0", "10.99.0.1/24");
+    await addLink("br-0", "fd99::1/64");
+    await run("ip", "route", "add", "default", "via", "fd99::fe");
+    expect(gossiped()).toEqual(["[fd99::1]:7440", "10.99.0.1:7440"]);
+  });
+
+  test("list temporary and secondary addresses after the primary addresses of all links", async () => {
+    await addLink("eth0", "10.99.0.1/24", "10.99.0.2/24");
+    await run("sh", "-c", "cd /proc/sys/net/ipv6/conf/eth0; echo 0 >accept_dad; echo 2 >use_tempaddr");
+    await run("ip", "address", "add", "fd99::1/64", "dev", "eth0", "nodad", "mngtmpaddr");
+    await run("ip", "route", "add", "default", "via", "10.99.0.254");
+    await addLink("eth1", "10.98.0.1/24");
+    await addBridges([17]);
+    expect(gossiped()).toEqual([
+      "10.99.0.1:7440",
+      "[fd99::1]:7440",
+      "10.98.0.1:7440",
+      "10.99.0.2:7440",
+      expect.stringMatching(/^\[fd99::[0-9a-f:]{4,}\]:7440$/),
+      "172.17.0.1:7440",
+    ]);
+  });
+
+  test("are not dialled when a peer on another machine advertises them too", async () => {
+    await addLink("eth0", "10.99.0.1/24");
+    await addLink("docker0", "172.17.0.1/16");
+    const bridges = ["172.17.0.1:7440", "ws://172.17.0.1:7480", "172.18.0.1:7440"];
+    expect(withoutLocalAddresses(["10.99.0.2:7440", ...bridges])).toEqual([
+      "10.99.0.2:7440",
+      "172.18.0.1:7440",
+    ]);
+    expect(withoutLocalAddresses(["10.99.0.1:7450", ...bridges])).toHaveLength(4);
+  });
 
   test("are never replaced or removed by a floating IP", async () => {
     await addLink("eth0", "fd99::1/64", "fd99::2/128");

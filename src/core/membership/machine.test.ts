@@ -333,3 +333,13 @@ test("M11: a banned member cannot be revived by gossip and is not pinged again",
   expect(sent(later).filter(({ to }) => to === "b:1")).toEqual([]);
   expect(harness.status(bert)).toBeUndefined();
 });
+
+test("a record with this node's ID at another address is reported, even if both machines have the same Docker bridge", () => {
+  const harness = new Harness();
+  harness.step({ kind: "update-addresses", addresses: ["self:1", "172.17.0.1:1"] });
+  const addresses = ["clone:1", "172.17.0.1:1"];
+  const effects = harness.hear(anna, { kind: "gossip" }, [
+    { kind: "alive", record: { ...record(self, 9), addresses } },
+  ]);
+  expect(effects).toContainEqual({ kind: "event", event: { kind: "self-elsewhere", addresses } });
+});

@@ -459,7 +459,8 @@ export class MemberTable {
     const { addresses } = record;
     // Two clones behind NAT may have the same relays, and therefore the same addresses.
     const isOtherRun = record.meta.relays !== undefined && record.meta.life !== this.#self.meta.life;
-    if (isOtherRun || addresses.every((address) => !this.#self.addresses.includes(address)))
+    // Only the first address identifies a machine, because clones have the same container bridges.
+    if (isOtherRun || !this.#self.addresses.includes(addresses[0] ?? ""))
       this.#parts.outbox.event({ kind: "self-elsewhere", addresses });
     if (record.status === "alive") {
       if (record.incarnation > incarnation || !isSameContent(record, this.#self)) {

@@ -3,7 +3,8 @@ import { networkInterfaces } from "node:os";
 import type { InterfaceAddress } from "../../model/network/floating-ip.ts";
 import { NetlinkSocket } from "./netlink.ts";
 import { openNetworkCalls, type NetworkCalls } from "./network-syscalls.ts";
-import { isFloatingAddress, listAddresses } from "./routing.ts";
+import { isFloatingAddress, listAddresses, isSecondaryAddress } from "./routing.ts";
+import { defaultRouteLinks } from "./route-tables.ts";
 
 export interface OwnAddress extends InterfaceAddress {
   readonly isLoopback: boolean;
@@ -29,11 +30,46 @@ export function ownAddresses(skipped?: string): readonly OwnAddress[] {
   const mayFloat = ({ address, prefixLength }: OwnAddress): boolean =>
     prefixLength === fullLength(address) && address !== "::1";
   if (!all.some(mayFloat)) return all;
+  // List the fixed addresses, because a floating one may have expired since the first listing.
+  const fixed = listed((message) => !isFloatingAddress(message));
+  return all.filter((one) => !mayFloat(one) || fixed.has(one.address));
+}
+
+/** The usual names of the links that lead to a machine's own containers and virtual machines. */
+const containerLinkPattern =
+  /^(br-[0-9a-f]+$|docker|podman|cni|nerdctl|virbr|lx[cd]br|incusbr|vboxnet|vmnet|veth|flannel|cali|cilium|kube-|weave)/;
+
+/**
+ * Sorts addresses by how likely other machines are to reach them:
+ * 1. Links with a default route.
+ * 2. Other links.
+ * 3. Secondary, temporary and deprecated addresses. The kernel may select these as a source.
+ * 4. Container bridges, by name, because their order changes at each boot.
+ */
+export function byReachability(addresses: readonly OwnAddress[]): readonly OwnAddress[] {
+  if (addresses.length < 2) return addresses;
+  const uplinks = defaultRouteLinks();
+  const secondary = listed(isSecondaryAddress);
+  const [otherRank, secondaryRank, bridgeRank] = [uplinks.length, uplinks.length + 1, uplinks.length + 2];
+  const rankOf = ({ link, address }: OwnAddress): number => {
+    const uplink = uplinks.indexOf(link);
+    if (uplink < 0 && containerLinkPattern.test(link)) return bridgeRank;
+    if (secondary.has(address)) return secondaryRank;
+    return uplink < 0 ? otherRank : uplink;
+  };
+  const byName = (a: OwnAddress, b: OwnAddress): number => Number(a.link > b.link) - Number(a.link < b.link);
+  return addresses.toSorted((a, b) => rankOf(a) - rankOf(b) || (rankOf(a) === bridgeRank ? byName(a, b) : 0));
+}
+
+/** Returns the addresses of all links, including those without a carrier, such as an unused Docker bridge. */
+export function localAddresses(): ReadonlySet<string> {
+  return listed(() => true);
+}
+
+function listed(isWanted: (message: Buffer) => boolean): ReadonlySet<string> {
   const socket = new NetlinkSocket((calls ??= openNetworkCalls()));
   try {
-    // List the fixed addresses, because a floating one may have expired since the first listing.
-    const fixed = listAddresses(socket, (message) => !isFloatingAddress(message)).map((one) => one.address);
-    return all.filter((one) => !mayFloat(one) || fixed.includes(`${one.address}/${one.prefixLength}`));
+    return new Set(listAddresses(socket, isWanted).map(({ address }) => address.replace(/\/\d+$/, "")));
   } finally {
     socket.close();
   }

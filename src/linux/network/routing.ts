@@ -30,6 +30,8 @@ export const tableLocal = 255;
 /** Default metric of IPv6 routes. */
 const metricV6 = 1_024;
 const noDuplicateDetection = 2;
+/** IFA_F_SECONDARY, which means IFA_F_TEMPORARY for IPv6, and IFA_F_DEPRECATED. */
+const secondaryOrDeprecated = 0x01 | 0x20;
 const noPrefixRoute = 0x200;
 const addressAttribute = { lifetimes: 6, flags: 8 } as const;
 const create = netlinkFlag.create | netlinkFlag.exclusive;
@@ -111,6 +113,11 @@ export function isFloatingAddress(message: Buffer): boolean {
   if (message.readUInt16LE(4) !== netlinkType.newAddress) return false;
   const lifetimes = findAttribute(message, headerBytes + addressHeaderBytes, addressAttribute.lifetimes);
   return lifetimes?.readUInt32LE(0) === 0 && lifetimes.readUInt32LE(4) <= floatingLifetimeSecondsMax;
+}
+
+/** Returns whether a netlink message lists a secondary IPv4 address, or a temporary or deprecated address. */
+export function isSecondaryAddress(message: Buffer): boolean {
+  return (message.readUInt8(headerBytes + 2) & secondaryOrDeprecated) !== 0;
 }
 
 /** Deletes an address if it exists. */

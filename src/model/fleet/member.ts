@@ -37,6 +37,8 @@ export const usualBlocks = 2_048;
 export const gossipedNetworksMax = 8;
 /** Maximum number of subscribers to which a node with a partial view pushes its record. Others poll. */
 export const subscribersMax = 4_096;
+/** The most addresses in a member record or an invite. Earlier releases reject more. */
+export const addressesMax = 16;
 
 /**
  * Coarse hints about a node, by which the leader filters nodes before requesting offers. Keep this type

@@ -16,6 +16,7 @@ import type { Address } from "../../ports/transport.ts";
 import type { Identity } from "./identity.ts";
 import { IdentityError } from "./identity-error.ts";
 import { isSignedText, signText } from "./keys.ts";
+import { addressesMax } from "../../model/fleet/member.ts";
 
 export interface Invite {
   readonly addresses: readonly Address[];
@@ -46,12 +47,12 @@ const purposes: ReadonlyMap<string, string> = new Map([
 ]);
 const [manyPrefix, singlePrefix] = ["muster1", "muster2"] as const;
 const tokenLengthMax = 4_096;
-const addressesMax = 16;
+const addressLengthMax = 128;
 export const inviteTtlMsMin = 1_000;
 export const inviteTtlMsMax = 30 * 24 * 60 * 60 * 1_000;
 
 const inviteSchema = v.object({
-  addresses: v.pipe(v.array(v.pipe(v.string(), v.maxLength(128))), v.maxLength(addressesMax)),
+  addresses: v.pipe(v.array(v.pipe(v.string(), v.maxLength(addressLengthMax))), v.maxLength(addressesMax)),
   fingerprint: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/)),
   expiresAtMs: v.pipe(v.number(), v.safeInteger()),
   madeAtMs: v.optional(v.pipe(v.number(), v.safeInteger())),
@@ -76,7 +77,7 @@ export function createInvite(
   },
 ): NewInvite {
   const invite: Invite = {
-    addresses: options.addresses.slice(0, addressesMax),
+    addresses: options.addresses.filter(({ length }) => length <= addressLengthMax).slice(0, addressesMax),
     fingerprint: identity.fingerprint,
     expiresAtMs: Math.round(options.nowMs + Math.min(options.ttlMs, inviteTtlMsMax)),
     madeAtMs: Math.round(options.nowMs),

@@ -1,7 +1,7 @@
 /** Connects the replication module to the node's other modules. */
 import { nodeAddress } from "../../model/network/address.ts";
 import type { ReplicatedDisks } from "../../ports/replicated-disks.ts";
-import type { Address } from "../../ports/transport.ts";
+import type { Transport } from "../../ports/transport.ts";
 import { requestStorage } from "../cohorts/routing/storage-request.ts";
 import type { LeaderRoutePorts } from "../cohorts/routing/leader-route.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
@@ -13,6 +13,7 @@ import type { ReplicationPorts } from "./replication-ports.ts";
 import { Replication } from "./replication.ts";
 import { Guests, type GuestPorts } from "./guests.ts";
 import { findCause } from "../../model/causes/parse.ts";
+import { linkHostPattern } from "../../wire/rpc/replication.ts";
 
 type Derived =
   | "disks"
@@ -31,15 +32,13 @@ export type ReplicationParts = Omit<ReplicationPorts, Derived> &
     readonly volumes: RegisteredVolumes;
     readonly promiseTable: PromiseTableDriver;
     readonly view: FleetView;
+    readonly transport: Pick<Transport, "addresses">;
     readonly access: Pick<GuestPorts, "hasEditor">;
     readonly network: Pick<Network, "block" | "resumed"> | undefined;
   };
 
 /** Returns undefined if this machine cannot keep copies. */
-export function openReplication(
-  parts: ReplicationParts,
-  options: { readonly addresses: readonly Address[] },
-): Replication | undefined {
+export function openReplication(parts: ReplicationParts): Replication | undefined {
   const { disks, promiseTable, view, network, peers } = parts;
   if (disks === undefined) return undefined;
   const { mounts } = promiseTable;
@@ -64,13 +63,15 @@ export function openReplication(
     async addresses() {
       // After a boot, a link would otherwise use the peer address, which a firewall may block.
       await network?.resumed;
+      const [host = ""] = machineHosts(parts.transport.addresses());
       return {
         overlay:
           network?.block === undefined ? undefined : nodeAddress(view.fleetPrefix, peers.self, "machine"),
         // The private address of an outbound-only node may belong to another machine in the primary's network.
+        // The primary rejects a host name with an underscore, and an address with a zone.
         peer:
-          view.member(peers.self)?.meta.relays === undefined
-            ? (machineHosts(options.addresses)[0] ?? "")
+          view.member(peers.self)?.meta.relays === undefined && linkHostPattern.test(host)
+            ? host
             : nodeAddress(view.fleetPrefix, peers.self, "machine"),
       };
     },

@@ -6,6 +6,7 @@ import {
   memberStatuses,
   gossipedNetworksMax,
   subscribersMax,
+  addressesMax,
 } from "../../model/fleet/member.ts";
 import { countSchema, idSchema, millisSchema, nameSchema } from "../schemas/scalars.ts";
 import { outagesSchema } from "../schemas/outages.ts";
@@ -82,7 +83,7 @@ export const memberMetaSchema = v.object({
 export const memberRecordSchema = v.object({
   id: idSchema,
   name: v.pipe(v.string(), v.minLength(1), v.maxLength(253)),
-  addresses: v.pipe(v.array(addressSchema), v.minLength(1), v.maxLength(16)),
+  addresses: v.pipe(v.array(addressSchema), v.minLength(1), v.maxLength(addressesMax)),
   incarnation: countSchema,
   status: statusSchema,
   meta: memberMetaSchema,

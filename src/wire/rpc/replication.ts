@@ -17,6 +17,9 @@ import {
   textSchema,
 } from "../schemas/scalars.ts";
 
+/** The IP address or host name at which a secondary serves its copy. */
+export const linkHostPattern = /^[A-Za-z0-9:][A-Za-z0-9.:-]{0,252}$/;
+
 const checkpointSchema = v.pipe(v.string(), v.regex(/^[a-z0-9-]{1,40}$/));
 const sizeSchema = v.pipe(countSchema, v.maxValue(storageBytesMax));
 const volumesSchema = v.pipe(v.array(textSchema), v.maxLength(10_000));
@@ -115,7 +118,7 @@ export const replicationMethods = {
       writeThrough: v.exactOptional(v.literal(true)),
     },
     {
-      address: v.pipe(v.string(), v.regex(/^[A-Za-z0-9:][A-Za-z0-9.:-]{0,252}$/)),
+      address: v.pipe(v.string(), v.regex(linkHostPattern)),
       port: v.pipe(countSchema, v.maxValue(65_535)),
       // The fixed message keeps a malformed key out of the logs.
       key: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/, "expected 64 hex digits")),

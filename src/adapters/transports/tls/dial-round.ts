@@ -2,6 +2,7 @@
 import type { Address } from "../../../ports/transport.ts";
 import type { Connection } from "./connection.ts";
 import type { DialEvents, DialFailure } from "./dial.ts";
+import { withoutLocalAddresses } from "./own-addresses.ts";
 
 export interface DialRoundPorts {
   dial(address: Address, events: DialEvents): () => void;
@@ -23,7 +24,7 @@ export class DialRound {
 
   constructor(ports: DialRoundPorts, addresses: readonly Address[]) {
     this.#ports = ports;
-    this.#left = [...addresses];
+    this.#left = [...withoutLocalAddresses(addresses)];
   }
 
   start(): void {

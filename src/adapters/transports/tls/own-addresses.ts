@@ -1,7 +1,9 @@
-/** The addresses that an agent advertises. */
-import { ownAddresses } from "../../../linux/network/own-interfaces.ts";
+/** The addresses that an agent advertises, and those of its peers that belong to its own machine. */
+import { ownAddresses, byReachability, localAddresses } from "../../../linux/network/own-interfaces.ts";
 import type { Address } from "../../../ports/transport.ts";
 import { formatAddress, isIpv6, isWildcard, parseAddress } from "./address.ts";
+import { addressesMax } from "../../../model/fleet/member.ts";
+import { machineHosts } from "../../../model/fleet/websocket-address.ts";
 
 export interface Listeners {
   /** Listen addresses with numeric hosts. Port 0 picks a free port. If empty, the node uses no UDP. */
@@ -22,9 +24,6 @@ export interface Listeners {
     | undefined;
 }
 
-/** The most addresses that a member record may contain. */
-const addressesMax = 16;
-
 /** Returns the addresses at which other nodes reach the listeners, with all `host:port` addresses first. */
 export function advertisedAddresses({
   listen,
@@ -34,7 +33,7 @@ export function advertisedAddresses({
 }: Listeners): readonly Address[] {
   const plain =
     advertise.length > 0 ? advertise : listen.flatMap((bound) => reachableAt(bound, inwardInterfaces));
-  if (webSocket === undefined) return plain;
+  if (webSocket === undefined) return plain.slice(0, addressesMax);
   const port = webSocket.listen.slice(webSocket.listen.lastIndexOf(":"));
   const hosts = advertise.length > 0 ? advertise : reachableAt(webSocket.listen, inwardInterfaces);
   const direct = hosts.map((address) => `ws://${address.replace(/:\d+$/, port)}`).slice(0, addressesMax / 2);
@@ -60,5 +59,20 @@ export function reachableAt(bound: Address, inward?: string): Address[] {
       ({ address }) => (parsed.host === "::" || !isIpv6(address)) && !/^(fe80:|169\.254\.)/.test(address),
     );
   const outside = all.filter(({ isLoopback }) => !isLoopback);
-  return (outside.length > 0 ? outside : all).map(({ address }) => formatAddress(address, parsed.port));
+  return byReachability(outside.length > 0 ? outside : all).map(({ address }) =>
+    formatAddress(address, parsed.port),
+  );
+}
+
+/**
+ * Returns a peer's addresses without those that lead back to this machine, such as 172.17.0.1 on two Docker
+ * hosts. A refused connection there would pass for a sign of life from the peer's machine. A peer whose first
+ * address is local runs on this machine, and keeps all its addresses.
+ */
+export function withoutLocalAddresses(addresses: readonly Address[]): readonly Address[] {
+  if (addresses.length < 2) return addresses;
+  const local = localAddresses();
+  const isLocal = (address: Address): boolean =>
+    machineHosts([address]).some((host) => local.has(host) && host !== "127.0.0.1" && host !== "::1");
+  return isLocal(addresses[0] ?? "") ? addresses : addresses.filter((address) => !isLocal(address));
 }

@@ -34,7 +34,7 @@ import type { DatagramKind } from "./datagram-seal.ts";
 import { DatagramSockets } from "./datagram-sockets.ts";
 import { dial, type DialEvents } from "./dial.ts";
 import { brokenError, closedError, tooLarge } from "./errors.ts";
-import { advertisedAddresses, type Listeners } from "./own-addresses.ts";
+import { advertisedAddresses, type Listeners, withoutLocalAddresses } from "./own-addresses.ts";
 import { FleetRoots, otherFleet, tlsOptions, type TlsIdentity } from "./peer-check.ts";
 import { PeerLink } from "./peer-link.ts";
 import { probeAddresses } from "./probe.ts";
@@ -232,7 +232,7 @@ export class TlsTransport implements Transport {
       return this.#reverseLinks.get(to.id)?.probe(options.timeoutMs) ?? Promise.resolve("timeout");
     return probeAddresses(
       (address, events) => this.#dial(address, (id) => identityMismatch(to.id, id), events),
-      this.#preferred(to),
+      withoutLocalAddresses(this.#preferred(to)),
       options.timeoutMs,
     );
   }

@@ -1,5 +1,10 @@
 import { expect, test } from "bun:test";
-import { parseJoinAddress, parseWebSocketUrl, webSocketOptions } from "./transport-settings.ts";
+import {
+  parseAdvertised,
+  parseJoinAddress,
+  parseWebSocketUrl,
+  webSocketOptions,
+} from "./transport-settings.ts";
 
 test("a reverse proxy's URL always has a path, and an agent's own address has none", () => {
   expect(parseWebSocketUrl(" WSS://Example.com:443/N1\r")).toEqual({
@@ -33,4 +38,16 @@ test("a node that would advertise nothing but a reverse proxy is rejected", () =
   } as const;
   expect(() => webSocketOptions(config, "[::]:7440")).toThrow("no address of this machine");
   expect(webSocketOptions({ ...config, advertise: "a:7440" }, "[::]:7440").webSocket?.isOnly).toBe(true);
+});
+
+test("--advertise takes one address that fits in a member record", () => {
+  expect(parseAdvertised("10.0.0.1")).toEqual({ ok: true, value: "10.0.0.1:7440" });
+  expect(parseAdvertised("10.0.0.1,10.0.0.2")).toEqual({
+    ok: false,
+    error: expect.stringContaining("is a list"),
+  });
+  expect(parseAdvertised("a".repeat(196))).toEqual({
+    ok: false,
+    error: expect.stringContaining("200 characters"),
+  });
 });

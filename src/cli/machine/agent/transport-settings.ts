@@ -14,6 +14,20 @@ export const webSocketPortDefault = 7480;
 /** The longest address that fits in an invite. */
 const urlLengthMax = 128;
 
+/** Leaves room in a member record's address for a scheme, and for the two node IDs of a relayed address. */
+const advertisedLengthMax = 200;
+
+export function parseAdvertised(text: string): Outcome<string, string> {
+  if (text.includes(","))
+    return refused("is a list; give one address, or omit it to advertise the machine's own");
+  const address = parseAddress(text);
+  return address.ok && address.value.length > advertisedLengthMax
+    ? refused(
+        `is longer than the ${advertisedLengthMax} characters that other nodes accept; use an IP address`,
+      )
+    : address;
+}
+
 export function parseTransport(text: string): Outcome<TransportName, string> {
   const name = transportNames.find((known) => known === text.toLowerCase());
   return name === undefined ? refused(`is not one of ${transportNames.join(", ")}`) : ok(name);

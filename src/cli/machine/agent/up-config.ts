@@ -21,7 +21,6 @@ import {
   logFormats,
   logLevels,
   parseAccessWord,
-  parseAddress,
   parseBind,
   parseEncryption,
   parseFailureTimeoutFactor,
@@ -42,6 +41,7 @@ import {
   parseTransport,
   parseWebSocketUrl,
   webSocketPortDefault,
+  parseAdvertised,
 } from "./transport-settings.ts";
 import { parseViewSize } from "../../../model/fleet/view-size.ts";
 import { refusableRuntimes, type RefusableRuntime } from "../../../model/fleet/node-policy.ts";
@@ -138,7 +138,7 @@ const entries = {
     flag: "--listen <address>",
     help: `address to bind (default: [::]:${defaultPort})`,
   }),
-  advertise: scalarSetting("an address such as 10.0.0.1:7440", parseAddress, {
+  advertise: scalarSetting("an address such as 10.0.0.1:7440", parseAdvertised, {
     flag: "--advertise <address>",
     help: "address that other nodes use to reach this one, if it differs from the bound address",
   }),

@@ -139,6 +139,12 @@ export function nodeOptions(config: UpConfig, dataDirectory: string): NodeOption
     recoverAfter,
     ...same
   } = { ...defaults(), ...config };
+  if (same.name === "")
+    throw new ProblemError({
+      code: "invalid-request",
+      message: "this machine has no hostname, and other nodes reject a node without a name",
+      next: "set a hostname, or give the node a name with --name",
+    });
   return {
     ...same,
     dataDirectory,

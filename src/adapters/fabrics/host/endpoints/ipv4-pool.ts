@@ -7,7 +7,8 @@ import { dirname } from "node:path";
 import { defined } from "../../../../model/assert.ts";
 import { formatIpv4, parseIpv4Range, type Ipv4Range } from "../../../../model/network/ipv4-range.ts";
 import { ipv4Bytes, pickIpv4 } from "../../../../linux/network/addresses.ts";
-import { freeRange, ipv4HostRoutes, readIpv4Routes } from "../kernel/uplink.ts";
+import { freeRange, ipv4HostRoutes } from "../kernel/uplink.ts";
+import { readIpv4Routes } from "../../../../linux/network/route-tables.ts";
 
 export interface Ipv4PoolOptions {
   readonly key: string;

@@ -5,7 +5,7 @@
  */
 import type { NetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 import { attribute, netlinkFlag, NetlinkSocket, netlinkType } from "../../../../linux/network/netlink.ts";
-import { tableText } from "./uplink.ts";
+import { tableText } from "../../../../linux/network/route-tables.ts";
 
 /** Constants from rtnetlink(7) and neighbour.h. */
 const stateProbe = 0x10;

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import { areGatewaysUnresponsive, probeGateways } from "./gateways.ts";
 import { openNetworkCalls } from "../../../../linux/network/network-syscalls.ts";
-import { readIpv4Routes, type Ipv4Route } from "./uplink.ts";
+import { readIpv4Routes, type Ipv4Route } from "../../../../linux/network/route-tables.ts";
 import { ethernetAddresses } from "../../../../linux/network/own-interfaces.ts";
 
 /** Returns the machine's IPv4 networks, without /32 routes and routes on Muster's links. */

@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
-import { freeRange, ipv4HostRoutes, parseIpv4Routes, parseIpv6DefaultLinks } from "./uplink.ts";
+import { freeRange, ipv4HostRoutes } from "./uplink.ts";
+import { parseIpv4Routes, parseIpv6DefaultLinks } from "../../../../linux/network/route-tables.ts";
 
 const table = [
   "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT",

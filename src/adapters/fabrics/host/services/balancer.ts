@@ -20,7 +20,8 @@ import type {
 } from "../../../../ports/overlay.ts";
 import { ipv4Bytes } from "../../../../linux/network/addresses.ts";
 import { netlinkFamily } from "../../../../linux/network/netlink.ts";
-import { freeRange, readIpv4Routes } from "../kernel/uplink.ts";
+import { freeRange } from "../kernel/uplink.ts";
+import { readIpv4Routes } from "../../../../linux/network/route-tables.ts";
 import { repairEach } from "../repair-steps.ts";
 import { ManagedTable, type NetfilterAccess } from "./managed-table.ts";
 import { PublishedPorts, type HostNetfilterAccess } from "./published-ports.ts";
