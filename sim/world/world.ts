@@ -756,7 +756,8 @@ export class World {
       if (fields.logCode === undefined) return;
       this.#coded.push(fields);
       for (const listener of this.logListeners) listener(node, fields);
-      if (fields.logCode === "internal-error")
+      // A rejection means that a sender produced a value outside the bounds of its schema.
+      if (fields.logCode === "internal-error" || fields.logCode === "message-rejected")
         this.failures.push(`${node.name}: ${message}: ${JSON.stringify(fields)}`);
     };
     const logger: Logger = {

@@ -228,6 +228,13 @@ export class Agent implements NodeApi {
     return this.#modules.reachability.joinRefusal(alive + suspect, isWebSocketOnly);
   }
 
+  /** Resolves when a member first accepts or refuses this node, or after `timeoutMs`. */
+  async firstExchange(timeoutMs: number): Promise<void> {
+    const decided = new AbortController();
+    void this.#modules.membership.refusal.decided.then(() => decided.abort());
+    await pause(this.#ports.clock, timeoutMs, decided.signal);
+  }
+
   get peers(): Modules["peers"] {
     return this.#modules.peers;
   }
@@ -331,7 +338,7 @@ export class Agent implements NodeApi {
 
   #receiveDatagram(from: Address | undefined, payload: Uint8Array): void {
     const { routing, membership } = this.#modules;
-    if (routing !== undefined && payload[0] === routingTag) routing.receive(payload);
+    if (routing !== undefined && payload[0] === routingTag) routing.receive(from ?? "unknown", payload);
     else membership.receiveDatagram(from, payload);
   }
 
@@ -344,7 +351,8 @@ export class Agent implements NodeApi {
       if (channel === directoryChannel) directory.receive(from, payload);
       else if (channel === endpointsChannel) endpointsDriver.receive(from, payload);
     } catch (error) {
-      this.#ports.logger.warn("message rejected", { from, channel, error: String(error) });
+      if (this.#modules.membership.rejections.note(from, channel, error) === undefined)
+        this.#ports.logger.warn("message rejected", { from, channel, error: String(error) });
     }
   }
 

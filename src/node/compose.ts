@@ -119,6 +119,8 @@ const memoryShare = 0.9;
 /** Share of the data file system that replicas may reserve by default. */
 const diskShare = 0.9;
 
+const firstExchangeMs = 2_000;
+
 /** The CPU architecture, under the name that image indexes and Go use. */
 const architecture = process.arch === "x64" ? "amd64" : process.arch;
 
@@ -200,6 +202,8 @@ export async function startNode(options: NodeOptions, fleet?: PendingFleet): Pro
         throw error;
       });
     }
+    // The output of `muster up` says whether the fleet has accepted this node's record.
+    if (own.admittedBy !== undefined) await agent.firstExchange(firstExchangeMs);
     logger.info("agent started", { version, commit, pid: process.pid, dataDirectory });
     const cancelReserve = scheduleDiskReserve({ clock, logger, store });
     const close = async (): Promise<void> => {

@@ -316,7 +316,12 @@ export class Modules {
     }
 
     peers.handleRaw(cloneCheckMethod, async (from, payload) => this.cloneDetector.respond(from, payload));
-    peers.handleRaw(pushPullMethod, async (_from, payload) => this.membership.receivePushPull(payload));
+    peers.handleRaw(pushPullMethod, async (from, payload) =>
+      this.membership.receivePushPull(payload).catch((error: unknown) => {
+        this.membership.rejections.note(from, pushPullMethod, error);
+        throw error;
+      }),
+    );
   }
 
   #createView(): FleetView {

@@ -8,6 +8,7 @@ export type LogFields = Readonly<Record<string, string | number | boolean | unde
 /** Identifies a line that programs look for, so that its message can be reworded. */
 export type LogCode =
   | "internal-error"
+  | "message-rejected"
   | "discarded-by-conflict"
   | "discarded-by-deletion"
   | "discarded-creation"

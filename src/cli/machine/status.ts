@@ -49,9 +49,11 @@ export function startupLines(status: StatusView): string {
  * Returns an output line that names the fleet that the node has just joined, because the invite token does
  * not show the user the fleet's name. Returns an empty string if the node has not just joined.
  */
-function joinedLine({ fleet, admittedBy, relays }: StatusView): string {
+function joinedLine({ fleet, admittedBy, relays, refusal }: StatusView): string {
   if (admittedBy === undefined) return "";
   const { name = "the member", address } = admittedBy;
+  if (refusal !== undefined)
+    return `warning: ${name} at ${address} accepted the invite, but this node is not yet a member of the fleet ${fleet}: ${refusal}\n`;
   const note = relays === undefined ? "" : "it is outbound-only: other machines reach it through relays\n";
   return `it joined the fleet ${fleet}, admitted by ${name} at ${address}\n${note}`;
 }

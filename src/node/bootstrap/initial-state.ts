@@ -8,7 +8,6 @@ import { recoveredState, type Fork } from "../../core/cohort/lineages/recovered-
 import { initialCohortState } from "../../core/cohort/bootstrap.ts";
 import { dataNodesAmong, type DataNodes } from "../../core/cohort/scheduling/data-nodes.ts";
 import { withInheritedRequests } from "../../core/cohort/lineages/inherited-requests.ts";
-import { encodeState } from "../../core/cohort/state-codec.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import { bootstrapState } from "../../core/consensus/bootstrap.ts";
 import type { Snapshot } from "../../core/consensus/entry.ts";
@@ -22,7 +21,6 @@ import type { Run } from "../../model/jobs/job.ts";
 import { isNearOthers } from "../../model/scheduling/constraints.ts";
 import { type DeploymentSpec, replicasMax } from "../../model/deployment/spec.ts";
 import { keepsData, keepsOwnData, sharedVolumesOf } from "../../model/deployment/template.ts";
-import { encode } from "../../wire/encoding/codec.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
 import type { VolumeLocations } from "../fleet/directory/volume-locations.ts";
 import { placementRequestFor, type OfferResults } from "./request-offers.ts";
@@ -34,6 +32,7 @@ import type { StoreState } from "../../core/cohort/store/state.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
 import { chainHead, chainStart, withChain } from "../../core/cohort/log/history-chain.ts";
 import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
+import { snapshotDataOf } from "../cohorts/raft/log-encoding.ts";
 
 export interface InitialPlacementPorts {
   readonly policy: PlacementPolicy;
@@ -233,7 +232,7 @@ export function initialState(
     },
     omitUndefined({ left, hasBegun }),
   );
-  const { snapshot } = bootstrapState(voters, encode(encodeState(state)).slice());
+  const { snapshot } = bootstrapState(voters, snapshotDataOf(state));
   return { record, state, snapshot: defined(snapshot, "a bootstrap snapshot") };
 }
 

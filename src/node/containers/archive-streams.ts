@@ -6,6 +6,8 @@ import type { Duplex } from "../../ports/transport.ts";
 import { copyFrameSchema } from "../../wire/rpc/streams.ts";
 import { MessageStream } from "../peers/message-stream.ts";
 import { asUnreachable, problemFrom } from "./failures.ts";
+import { fitted } from "../../wire/encoding/fit.ts";
+import { problemSchema } from "../../wire/schemas/domain.ts";
 
 type Archive = AsyncIterable<Uint8Array>;
 
@@ -47,7 +49,7 @@ export async function serveArchive(
   } catch (error) {
     const problem = problemFrom(error);
     logger.debug("file copy failed", { error: problem.message });
-    await stream.send({ kind: "problem", problem }).then(
+    await stream.send({ kind: "problem", problem: fitted(problemSchema, problem) }).then(
       () => stream.finish(),
       () => duplex.abort(),
     );

@@ -53,6 +53,8 @@ import { gatherUsage, ownUsage, withSleepingContainers, type UsagePorts, without
 import type { MemberSelection } from "../fleet/listings.ts";
 import type { WaitingClient } from "../../api/writes.ts";
 import { failedChange } from "../peers/deadlines.ts";
+import { jsonOf } from "../../wire/encoding/codec.ts";
+import { nodeUsageViewSchema } from "../../wire/views/usage.ts";
 
 export interface ContainersPorts
   extends FileCopyPorts, ForwardsPorts, UsagePorts, PastUsagePorts, RunLogsPorts, FleetHistoryPorts {
@@ -99,7 +101,9 @@ export class Containers implements ContainersApi {
       ports.promiseTable.crashOutput.respond(request, ports.promiseTable.entries()),
     );
     ports.discovery.serve(methods.usage);
-    ports.peers.handle(methods.usage, async () => ({ json: JSON.stringify(await this.#ownUsage()) }));
+    ports.peers.handle(methods.usage, async () => ({
+      json: jsonOf(nodeUsageViewSchema, await this.#ownUsage()),
+    }));
   }
 
   async logs(key: DeploymentKey, query: LogQuery): Promise<Outcome<AsyncIterable<ReplicaLogLine>, Problem>> {

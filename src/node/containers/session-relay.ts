@@ -10,6 +10,8 @@ import type { Duplex } from "../../ports/transport.ts";
 import { execInputSchema, execOutputSchema } from "../../wire/rpc/streams.ts";
 import { MessageStream } from "../peers/message-stream.ts";
 import { asUnreachable, problemFrom } from "./failures.ts";
+import { fitted } from "../../wire/encoding/fit.ts";
+import { problemSchema } from "../../wire/schemas/domain.ts";
 
 /**
  * Time to wait for a kill message to take effect. The message queues behind pending input, so it may be
@@ -61,7 +63,7 @@ export async function serveSession(
     await stream.finish();
   } catch (error) {
     session?.kill();
-    await stream.send({ kind: "problem", problem: problemFrom(error) }).then(
+    await stream.send({ kind: "problem", problem: fitted(problemSchema, problemFrom(error)) }).then(
       () => stream.finish(),
       () => duplex.abort(),
     );

@@ -13,7 +13,7 @@ import type {
 import type { Clock } from "../../ports/clock.ts";
 import type { ContainerRuntime, ContainerUsage } from "../../ports/container-runtime.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import { jsonAs } from "../../wire/encoding/codec.ts";
+import { jsonAs, jsonOf } from "../../wire/encoding/codec.ts";
 import { nodeUsageViewSchema } from "../../wire/views/usage.ts";
 import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
 import { isAsleepOrWaking } from "../../model/deployment/sleep.ts";
@@ -110,7 +110,7 @@ export async function gatherUsage(
   selection: MemberSelection,
   read: () => Promise<NodeUsageView>,
 ): Promise<UsageView> {
-  const own = async () => ({ json: JSON.stringify(await read()) });
+  const own = async () => ({ json: jsonOf(nodeUsageViewSchema, await read()) });
   const { rows, ...page } = await gather(ports, selection, {
     method: methods.usage,
     request: () => ({}),

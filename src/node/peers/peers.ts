@@ -3,6 +3,7 @@
  * serialization, so callers need no special case.
  *
  * Callers pass timeouts that suit a local network. `Peers` adds time for a node on a high-latency link.
+ * Requests and responses are fitted to their schemas before they are sent.
  * A request with a user's change carries that timeout as a deadline (`deadlines.ts`).
  */
 import type * as v from "valibot";
@@ -22,6 +23,8 @@ import {
 import { methods } from "../../wire/rpc/methods.ts";
 import { Deadline, DeadlinePassed, NotApplied, PeerClocks } from "./deadlines.ts";
 import type { WaitingClient } from "../../api/writes.ts";
+import { fitted } from "../../wire/encoding/fit.ts";
+import type { Rejections } from "./rejections.ts";
 
 type Handler = (from: NodeId, payload: Uint8Array) => Promise<Uint8Array>;
 type StreamHandler = (from: NodeId, header: Uint8Array, stream: Duplex) => void;
@@ -41,6 +44,7 @@ export interface PeersPorts {
      */
     leewayMs(id?: NodeId): number;
     readonly hasJustResumed?: boolean;
+    readonly rejections?: Pick<Rejections, "note">;
   };
 }
 
@@ -113,15 +117,15 @@ export class Peers {
     ) => Promise<Frozen<v.InferInput<R>>> | Frozen<v.InferInput<R>>,
   ): void {
     this.#handlers.set(method.name, async (from, payload) => {
-      const fields = decode(payload);
-      const request = checkedAs(method.request, fields);
+      const { fields, request } = this.#requestIn(from, method, payload);
       const timing = timingOf(method.name, request);
-      if (timing === "none") return encode(await handler(from, request, this.#noDeadline));
+      if (timing === "none")
+        return encode(fitted(method.response, await handler(from, request, this.#noDeadline)));
       const sent = checkedAs(timedRequestSchema, fields).deadline;
       const deadline = timing === "deadline" ? this.#deadlineOf(sent) : this.#noDeadline;
       try {
         deadline.check();
-        return this.#withClock(await handler(from, request, deadline));
+        return this.#withClock(fitted(method.response, await handler(from, request, deadline)));
       } catch (error) {
         if (!(error instanceof DeadlinePassed) || sent === undefined) throw error;
         return this.#withClock({ isExpired: true });
@@ -130,6 +134,20 @@ export class Peers {
     this.#ownHandlers.set(method.name, async (request, deadline) =>
       handler(this.self, checkedAs(method.request, request), deadline),
     );
+  }
+
+  #requestIn<Q extends v.GenericSchema>(
+    from: NodeId,
+    method: Method<Q, v.GenericSchema>,
+    payload: Uint8Array,
+  ) {
+    try {
+      const fields = decode(payload);
+      return { fields, request: checkedAs(method.request, fields) };
+    } catch (error) {
+      this.#ports.fleet.rejections?.note(from, method.name, error);
+      throw error;
+    }
   }
 
   #deadlineOf(sent: RunTime | undefined): Deadline {
@@ -161,7 +179,8 @@ export class Peers {
     timeoutMs: number,
     waiter?: Waiter,
   ): Promise<v.InferOutput<R>> {
-    return this.#call(to, method, { body: request, payload: () => encode(request) }, timeoutMs, waiter);
+    const body = fitted(method.request, request);
+    return this.#call(to, method, { body, payload: () => encode(body) }, timeoutMs, waiter);
   }
 
   /** Sends the same call to several nodes, encoding it once. Returns one promise per node. */
@@ -172,7 +191,8 @@ export class Peers {
     timeoutMs: number,
   ): readonly Promise<v.InferOutput<R>>[] {
     let bytes: Uint8Array | undefined;
-    const written = { body: request, payload: () => (bytes ??= encode(request)) };
+    const body = fitted(method.request, request);
+    const written = { body, payload: () => (bytes ??= encode(body)) };
     return to.map((node) => this.#call(node, method, written, timeoutMs));
   }
 
@@ -185,15 +205,21 @@ export class Peers {
   ): Promise<v.InferOutput<R>> {
     const { name, response } = method;
     const timing = timingOf(name, request.body);
-    if (to === this.self) {
-      if (waiter.isGivenUp !== undefined && (await waiter.isGivenUp())) throw this.#expired(to, timeoutMs);
-      return checkedAs(response, await this.#callSelf(name, request.body, timeoutMs, timing === "deadline"));
+    try {
+      if (to === this.self) {
+        if (waiter.isGivenUp !== undefined && (await waiter.isGivenUp())) throw this.#expired(to, timeoutMs);
+        const own = await this.#callSelf(name, request.body, timeoutMs, timing === "deadline");
+        return checkedAs(response, fitted(response, own));
+      }
+      const totalMs = timeoutMs + this.#ports.fleet.leewayMs(to);
+      if (timing === "none") return decodeAs(response, await this.#send(to, name, request.payload, totalMs));
+      if (timing === "clock")
+        return checkedAs(response, (await this.#sendTimed(to, name, request.payload, totalMs)).fields);
+      return checkedAs(response, await this.#sendChange(to, name, request.body, totalMs, waiter));
+    } catch (error) {
+      this.#ports.fleet.rejections?.note(to, name, error);
+      throw error;
     }
-    const totalMs = timeoutMs + this.#ports.fleet.leewayMs(to);
-    if (timing === "none") return decodeAs(response, await this.#send(to, name, request.payload, totalMs));
-    if (timing === "clock")
-      return checkedAs(response, (await this.#sendTimed(to, name, request.payload, totalMs)).fields);
-    return checkedAs(response, await this.#sendChange(to, name, request.body, totalMs, waiter));
   }
 
   #send(to: NodeId, name: string, payload: () => Uint8Array, timeoutMs: number): Promise<Uint8Array> {

@@ -2,16 +2,23 @@
 import type { PromiseTableRecord, SupervisorEffect } from "../../core/supervisor/protocol.ts";
 import type { ImageStore } from "../../ports/image-store.ts";
 import type { Store, StoreWrite } from "../../ports/store.ts";
-import { decodeAs, encode } from "../../wire/encoding/codec.ts";
+import { encode, checkedAs, decode } from "../../wire/encoding/codec.ts";
 import { promiseTableRecordSchema } from "../../wire/cohort/promise-table.ts";
 import { withPins } from "./spec/pinned-images.ts";
+import { fitted } from "../../wire/encoding/fit.ts";
+import type * as v from "valibot";
 
 export async function loadRecords(
   store: Pick<Store, "scan">,
   images: ImageStore,
 ): Promise<PromiseTableRecord[]> {
   const stored = await store.scan("promises");
-  return Promise.all(stored.map(({ value }) => withPins(images, decodeAs(promiseTableRecordSchema, value))));
+  return Promise.all(stored.map(({ value }) => withPins(images, recordIn(value))));
+}
+
+/** Earlier releases stored error messages of any length. */
+function recordIn(bytes: Uint8Array): v.InferOutput<typeof promiseTableRecordSchema> {
+  return checkedAs(promiseTableRecordSchema, fitted(promiseTableRecordSchema, decode(bytes)));
 }
 
 export function writesOf(effect: Extract<SupervisorEffect, { readonly kind: "persist" }>): StoreWrite[] {
@@ -20,7 +27,7 @@ export function writesOf(effect: Extract<SupervisorEffect, { readonly kind: "per
       kind: "put",
       table: "promises",
       key: record.kind === "promise" ? record.terms.id : record.promise,
-      value: encode(record),
+      value: encode(fitted(promiseTableRecordSchema, record)),
     })),
     ...effect.removed.map((key): StoreWrite => ({ kind: "delete", table: "promises", key })),
   ];

@@ -162,7 +162,7 @@ export class FleetRequests implements FleetApi {
 
   status(): StatusView {
     const { clock, promiseTable, cohortMembers, residentBytes, membership } = this.#ports;
-    const { refusal } = membership;
+    const refusal = membership.refusal.reason;
     const { discovery } = this.#ports;
     const { counts: counted, coverage } = discovery.isPartial ? discovery.census() : censusOf(this.#listed());
     const lost = this.#ports.witnessList.dropped().length;

@@ -11,7 +11,7 @@ import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Duplex } from "../../ports/transport.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import { statusUpdatesMethod } from "../../wire/views/watch.ts";
+import { statusUpdatesMethod, statusUpdatesFrameSchema } from "../../wire/views/watch.ts";
 import type { CohortMember } from "../cohorts/cohort-member.ts";
 import type { CohortMembers } from "../cohorts/cohort-members.ts";
 import type { FleetView } from "../cohorts/views/deployment-views.ts";
@@ -19,6 +19,7 @@ import { MessageStream } from "../peers/message-stream.ts";
 import type { Peers } from "../peers/peers.ts";
 import { Notifier } from "./notifier.ts";
 import { keptHistoryOf, statusUpdateOf } from "./cohort-status.ts";
+import { jsonOf } from "../../wire/encoding/codec.ts";
 
 /** Debounce delay: changes within this time share a frame. */
 const debounceMs = 50;
@@ -192,7 +193,8 @@ export class StatusPublisher {
     const end = (): void => abort.abort();
     stream.messages().next().then(end, end);
     try {
-      for await (const frame of this.frames(from, abort)) await stream.send(JSON.stringify(frame));
+      for await (const frame of this.frames(from, abort))
+        await stream.send(jsonOf(statusUpdatesFrameSchema, frame));
     } catch (error) {
       this.#ports.logger.debug("status update stream ended", { to: from, error: String(error) });
     }

@@ -27,7 +27,7 @@ export interface StatusSubscriberPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly peers: Peers;
-  readonly membership: Pick<Membership, "record">;
+  readonly membership: Pick<Membership, "record" | "rejections">;
   readonly publisher: StatusPublisher;
   /** The namespaces whose updates are passed on. Undefined means all. */
   readonly scope: readonly string[] | undefined;
@@ -84,6 +84,7 @@ export class StatusSubscriber {
             feed({ kind: "source", node, stage: isWhole ? "whole" : "telling", ...news, bulletins });
         }
       } catch (error) {
+        this.#ports.membership.rejections.note(node, statusUpdatesMethod, error);
         logger.debug("status update stream from a node failed", { from: node, error: String(error) });
       }
       signal.removeEventListener("abort", end);

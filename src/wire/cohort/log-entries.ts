@@ -32,6 +32,7 @@ import {
   openEnumSchema,
   causeSchema,
   requestIdSchema,
+  messageSchema,
 } from "../schemas/scalars.ts";
 import { embeddedConfigsSchema, portsSchema, templateSchema } from "../schemas/template.ts";
 import { peerViewRules } from "../views/deployments.ts";
@@ -404,7 +405,7 @@ export const receiptSchema = v.object({
   index: countSchema,
   run: v.exactOptional(countSchema),
   version: v.exactOptional(countSchema),
-  notes: v.array(textSchema),
+  notes: v.array(messageSchema),
   helps: v.exactOptional(helpsSchema),
 });
 

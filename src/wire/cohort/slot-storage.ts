@@ -15,6 +15,8 @@ import {
   promiseIdSchema,
   textSchema,
   causeSchema,
+  messageSchema,
+  measureSchema,
 } from "../schemas/scalars.ts";
 
 export const generationSchema = v.object({
@@ -60,7 +62,7 @@ export const originEntries = {
 };
 
 const warningsSchema = v.pipe(
-  v.array(v.object({ kind: textSchema, message: textSchema })),
+  v.array(v.object({ kind: textSchema, message: messageSchema })),
   v.maxLength(8),
   v.readonly(),
 );
@@ -71,7 +73,7 @@ export const differenceSchema = v.variant("kind", [
     kind: v.literal("blocks"),
     nodes,
     bytes: countSchema,
-    files: v.pipe(v.array(textSchema), v.maxLength(differingFilesMax), v.readonly()),
+    files: v.pipe(v.array(messageSchema), v.maxLength(differingFilesMax), v.readonly()),
   }),
   v.object({ kind: v.literal("history"), nodes, restoredMs: millisSchema, laterMs: millisSchema }),
 ]);
@@ -84,21 +86,21 @@ export const slotCopiesSchema = v.object({
   secondary: v.exactOptional(idSchema),
   outdated: v.pipe(v.array(v.object({ node: idSchema, sinceMs: millisSchema })), v.readonly()),
   isForced: v.exactOptional(v.literal(true)),
-  problem: v.exactOptional(textSchema),
-  placementProblem: v.exactOptional(textSchema),
-  refusal: v.exactOptional(textSchema),
-  failure: v.exactOptional(textSchema),
+  problem: v.exactOptional(messageSchema),
+  placementProblem: v.exactOptional(messageSchema),
+  refusal: v.exactOptional(messageSchema),
+  failure: v.exactOptional(messageSchema),
   moveTo: v.exactOptional(idSchema),
   isPending: v.exactOptional(v.literal(true)),
   failedOn: v.exactOptional(idSchema),
   warnings: v.exactOptional(warningsSchema),
-  imageBytes: v.exactOptional(countSchema),
+  imageBytes: v.exactOptional(measureSchema),
   verification: v.exactOptional(
     v.object({
       round: countSchema,
       isRequested: v.exactOptional(v.literal(true)),
       endedMs: v.exactOptional(millisSchema),
-      error: v.exactOptional(textSchema),
+      error: v.exactOptional(messageSchema),
     }),
   ),
   difference: v.exactOptional(differenceSchema),
@@ -108,8 +110,8 @@ export const secondaryStepSchema = v.variant("kind", [
   v.object({ kind: v.literal("choose"), node: idSchema }),
   v.object({
     kind: v.literal("explain"),
-    placementProblem: v.exactOptional(textSchema),
-    refusal: v.exactOptional(textSchema),
+    placementProblem: v.exactOptional(messageSchema),
+    refusal: v.exactOptional(messageSchema),
   }),
   v.object({ kind: v.literal("swap"), reason: causeSchema }),
   v.object({ kind: v.literal("stay"), reason: causeSchema }),
@@ -118,9 +120,9 @@ export const secondaryStepSchema = v.variant("kind", [
 export const storageRequestSchema = v.variant("kind", [
   v.object({
     kind: v.literal("status"),
-    problem: v.exactOptional(textSchema),
+    problem: v.exactOptional(messageSchema),
     warnings: v.exactOptional(warningsSchema),
-    imageBytes: v.exactOptional(countSchema),
+    imageBytes: v.exactOptional(measureSchema),
   }),
   v.object({
     kind: v.literal("begin"),
@@ -133,7 +135,7 @@ export const storageRequestSchema = v.variant("kind", [
   v.object({
     kind: v.literal("unusable"),
     basis: generationSchema,
-    cause: textSchema,
+    cause: messageSchema,
     staysCurrent: v.exactOptional(v.literal(true)),
   }),
   v.object({
@@ -142,7 +144,7 @@ export const storageRequestSchema = v.variant("kind", [
     node: idSchema,
     round: countSchema,
     difference: v.exactOptional(differenceSchema),
-    error: v.exactOptional(textSchema),
+    error: v.exactOptional(messageSchema),
   }),
   v.object({ kind: v.literal("redirect"), node: idSchema }),
   v.object({ kind: v.literal("stale"), basis: generationSchema }),

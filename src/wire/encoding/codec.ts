@@ -11,6 +11,7 @@ import { Packr } from "msgpackr/pack";
 import * as v from "valibot";
 import { findStructureError } from "./msgpack-validation.ts";
 import { WireError } from "./wire-error.ts";
+import { fitted } from "./fit.ts";
 
 /** Maximum message size, equal to the transport's maximum frame size. */
 export const messageBytesMax = 16 * 1024 * 1024;
@@ -109,6 +110,11 @@ export function checkedAs<const Schema extends v.GenericSchema>(
     "mismatch",
     `message does not match its schema: ${v.getDotPath(issue) ?? "value"}: ${issue.message}`,
   );
+}
+
+/** Returns the JSON text for `jsonAs`, with the value fitted to the schema. */
+export function jsonOf(schema: v.GenericSchema, value: unknown): string {
+  return JSON.stringify(fitted(schema, value));
 }
 
 /** Parses JSON text embedded in a message, and validates it like `decodeAs`. */

@@ -16,3 +16,8 @@ export class WireError extends Error {
     this.code = code;
   }
 }
+
+/** Returns the field that the message of a `mismatch` names, also in a peer's error. */
+export function invalidFieldOf(message: string): string | undefined {
+  return /message does not match its schema: (\S{1,200}): /.exec(message)?.[1];
+}

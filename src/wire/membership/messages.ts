@@ -8,7 +8,7 @@ import {
   subscribersMax,
   addressesMax,
 } from "../../model/fleet/member.ts";
-import { countSchema, idSchema, millisSchema, nameSchema } from "../schemas/scalars.ts";
+import { countSchema, idSchema, millisSchema, nameSchema, measureSchema } from "../schemas/scalars.ts";
 import { outagesSchema } from "../schemas/outages.ts";
 import { stayingMax, stayingPrefixLength } from "../../model/fleet/maintenance.ts";
 import { warningsSchema } from "../schemas/warnings.ts";
@@ -48,11 +48,11 @@ export const memberMetaSchema = v.object({
   taints: v.exactOptional(taintsSchema),
   runtimeBits: v.exactOptional(countSchema),
   version: v.exactOptional(v.pipe(v.string(), v.maxLength(64))),
-  capacityCpuMillis: v.exactOptional(countSchema),
-  capacityMemoryBytes: v.exactOptional(countSchema),
-  freeCpuMillis: countSchema,
-  freeMemoryBytes: countSchema,
-  disk: v.exactOptional(v.tuple([countSchema, countSchema])),
+  capacityCpuMillis: v.exactOptional(measureSchema),
+  capacityMemoryBytes: v.exactOptional(measureSchema),
+  freeCpuMillis: measureSchema,
+  freeMemoryBytes: measureSchema,
+  disk: v.exactOptional(v.tuple([measureSchema, measureSchema])),
   outages: v.exactOptional(outagesSchema),
   promises: v.exactOptional(countSchema),
   condition: v.exactOptional(v.picklist(memberConditions)),

@@ -2,7 +2,7 @@
 import * as v from "valibot";
 import { packetPlaces } from "../../model/network/network-views.ts";
 import { helpsSchema } from "../schemas/advice.ts";
-import { countSchema, idSchema, nameSchema, textSchema, openEnumSchema } from "../schemas/scalars.ts";
+import { countSchema, idSchema, nameSchema, openEnumSchema, messageSchema } from "../schemas/scalars.ts";
 import { protocols } from "../../model/network/protocol.ts";
 
 const addressSchema = v.pipe(v.string(), v.ip());
@@ -43,8 +43,8 @@ export const packetStepsSchema = v.array(
   v.object({
     at: openEnumSchema(packetPlaces),
     passes: v.boolean(),
-    detail: textSchema,
-    advice: v.exactOptional(textSchema),
+    detail: messageSchema,
+    advice: v.exactOptional(messageSchema),
     helps: v.exactOptional(helpsSchema),
   }),
 );

@@ -1,7 +1,7 @@
 /** The RPCs with which nodes find, copy and remove the images that were loaded for the fleet. */
 import * as v from "valibot";
 import { pinSchema } from "../schemas/domain.ts";
-import { countSchema, idSchema, textSchema } from "../schemas/scalars.ts";
+import { idSchema, textSchema, measureSchema } from "../schemas/scalars.ts";
 
 const image = { reference: textSchema, digest: pinSchema.entries.digest };
 const texts = v.pipe(v.array(v.string()), v.readonly());
@@ -18,7 +18,7 @@ const loadedSchema = v.object({
       stopSignal: v.exactOptional(v.string()),
       volumes: v.exactOptional(texts),
     }),
-    sizeBytes: countSchema,
+    sizeBytes: measureSchema,
   }),
   distribution: v.object({ isLocal: v.boolean(), nodes: texts, warnings: texts }),
 });
@@ -39,13 +39,13 @@ export const loadedImageMethods = {
   /** Asks a node to load an image from the caller's archive. The caller repeats the call while the response is empty. */
   forwardLoadedImage: {
     name: "loaded-image.forward",
-    request: v.object({ ...image, startedMs: countSchema, isBuild: v.exactOptional(v.boolean()) }),
+    request: v.object({ ...image, startedMs: measureSchema, isBuild: v.exactOptional(v.boolean()) }),
     response: v.object({ loaded: v.exactOptional(loadedSchema), failure: v.exactOptional(v.string()) }),
   },
   /** Asks a node to delete its unused copies of the loads of tags that are marked as removed. */
   deleteLoadedImage: {
     name: "loaded-image.delete",
     request: v.object({ reference: textSchema, otherTags: v.exactOptional(texts) }),
-    response: v.object({ bytes: countSchema }),
+    response: v.object({ bytes: measureSchema }),
   },
 } as const;

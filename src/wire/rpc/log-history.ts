@@ -1,6 +1,6 @@
 /** Schemas for reading the logs of a node's current and removed containers. */
 import * as v from "valibot";
-import { countSchema } from "../schemas/scalars.ts";
+import { countSchema, measureSchema } from "../schemas/scalars.ts";
 import { logLinesSchema } from "./streams.ts";
 
 export const logSelectionSchema = v.object({
@@ -13,7 +13,7 @@ export const logSelectionSchema = v.object({
 });
 export type LogSelection = v.InferOutput<typeof logSelectionSchema>;
 
-export const hasLogsSchema = v.object({ hasLogs: v.boolean(), nowMs: countSchema });
+export const hasLogsSchema = v.object({ hasLogs: v.boolean(), nowMs: measureSchema });
 
 export const historyRequestSchema = v.object({
   ...logSelectionSchema.entries,

@@ -52,6 +52,7 @@ import {
   causeSchema,
   nameSchema,
   requestIdSchema,
+  messageSchema,
 } from "../schemas/scalars.ts";
 import {
   embeddedConfigsSchema,
@@ -428,7 +429,7 @@ export const methods = {
   portHolders: {
     name: "node.port-holders",
     request: v.object({ ports: portsSchema }),
-    response: v.object({ taken: v.array(v.object({ port: textSchema, holder: textSchema })) }),
+    response: v.object({ taken: v.array(v.object({ port: textSchema, holder: messageSchema })) }),
   },
   namespaces: {
     name: "fleet.namespaces",

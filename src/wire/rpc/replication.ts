@@ -15,6 +15,7 @@ import {
   millisSchema,
   nameSchema,
   textSchema,
+  messageSchema,
 } from "../schemas/scalars.ts";
 
 /** The IP address or host name at which a secondary serves its copy. */
@@ -44,7 +45,7 @@ function method<Request extends v.ObjectEntries, Response extends v.ObjectEntrie
     request: v.object(request),
     response: v.variant("ok", [
       v.object({ ok: v.literal(true), value: v.object(response) }),
-      v.object({ ok: v.literal(false), error: textSchema }),
+      v.object({ ok: v.literal(false), error: messageSchema }),
     ]),
   };
 }
@@ -61,7 +62,7 @@ export const replicationMethods = {
     },
     {
       /** The fault of the image or of its file system. */
-      damage: v.exactOptional(textSchema),
+      damage: v.exactOptional(messageSchema),
       token: idSchema,
       isPrimary: v.boolean(),
       plainSinceMs: v.exactOptional(millisSchema),

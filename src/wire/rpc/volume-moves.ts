@@ -3,7 +3,7 @@ import * as v from "valibot";
 import { moveStages, type Move, type MoveView, type OldCopyView } from "../../model/storage/volume-move.ts";
 import { bySchema } from "../cohort/log-entries.ts";
 import { problemSchema, sharedVolumeSchema } from "../schemas/domain.ts";
-import { countSchema, idSchema, textSchema } from "../schemas/scalars.ts";
+import { countSchema, idSchema, textSchema, messageSchema, measureSchema } from "../schemas/scalars.ts";
 import type { Checked, FieldsOf } from "../schemas/template.ts";
 import { peerViewRules } from "../views/deployments.ts";
 import type { ViewRules } from "../views/view-rules.ts";
@@ -86,7 +86,7 @@ const beginSchema = v.object({
 /**
  * The target node's response to a step of a volume move. A missing `refusal` means that the target agrees.
  */
-const consentSchema = v.object({ refusal: optional(textSchema) });
+const consentSchema = v.object({ refusal: optional(messageSchema) });
 
 /**
  * The RPCs of volume moves. The first four go to the source node. The source sends the rest to the target
@@ -107,7 +107,7 @@ export const movingMethods = {
   },
   expectMove: {
     name: "move.expect",
-    request: v.object({ move: moveSchema, bytes: optional(countSchema) }),
+    request: v.object({ move: moveSchema, bytes: optional(measureSchema) }),
     response: consentSchema,
   },
   takeMove: { name: "move.take", request: v.object({ move: moveSchema }), response: consentSchema },

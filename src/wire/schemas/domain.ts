@@ -30,6 +30,8 @@ import {
   reachEntries,
   causeSchema,
   requestIdSchema,
+  messageSchema,
+  measureSchema,
 } from "./scalars.ts";
 import { portsSchema, resourcesSchema, templateSchema, type FieldsOf } from "./template.ts";
 import { sleepModes, sleepStatuses } from "../../model/deployment/sleep.ts";
@@ -150,8 +152,8 @@ export const containerPhaseSchema = v.picklist(containerPhases);
 const containersMax = 128;
 
 export const limitHitsSchema = v.object({
-  oomKills: countSchema,
-  refusedForks: countSchema,
+  oomKills: measureSchema,
+  refusedForks: measureSchema,
   atMs: millisSchema,
 });
 
@@ -185,8 +187,8 @@ export const reportedProblemsSchema = v.pipe(
   v.array(
     v.object({
       id: textSchema,
-      message: textSchema,
-      next: v.exactOptional(textSchema),
+      message: messageSchema,
+      next: v.exactOptional(messageSchema),
       sinceMs: millisSchema,
     }),
   ),
@@ -362,7 +364,7 @@ export const cohortRecordSchema = v.object({
 
 export const problemSchema = v.object({
   code: enumWithFallbackSchema(problemCodes, "unsupported"),
-  message: textSchema,
+  message: messageSchema,
   places: v.exactOptional(
     v.array(
       v.object({
@@ -370,11 +372,11 @@ export const problemSchema = v.object({
         line: v.exactOptional(v.number()),
         column: v.exactOptional(v.number()),
         path: v.exactOptional(v.string()),
-        message: textSchema,
+        message: messageSchema,
       }),
     ),
   ),
-  next: v.exactOptional(textSchema),
+  next: v.exactOptional(messageSchema),
   helps: v.exactOptional(helpsSchema),
   lacksRoom: v.exactOptional(v.literal(true)),
   isOutcomeUnknown: v.exactOptional(v.literal(true)),

@@ -12,6 +12,7 @@ import type { OpenEnum } from "../../model/open-enum.ts";
 import { storePrefix } from "../../model/storage/store.ts";
 import { protocols } from "../../model/network/protocol.ts";
 import { priorities } from "../../model/scheduling/place.ts";
+import { withFit } from "../encoding/fit.ts";
 
 export const idSchema = v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/, "expected 32 hex digits"));
 export const groupIdSchema = v.pipe(
@@ -25,9 +26,20 @@ export const promiseIdSchema = v.pipe(
 export const countSchema = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
 /** Wall-clock readings may be fractional or skewed; they only have to be finite. */
 export const millisSchema = v.pipe(v.number(), v.finite());
-export const textSchema = v.pipe(v.string(), v.maxLength(4_096));
+/** A count that a machine measures, such as a size or a time. The sender rounds it down and clamps it (`fitted`). */
+export const measureSchema = withFit(v.pipe(countSchema), (value) =>
+  typeof value === "number" ? Math.min(Math.max(Math.floor(value) || 0, 0), Number.MAX_SAFE_INTEGER) : value,
+);
+const textLengthMax = 4_096;
+export const textSchema = v.pipe(v.string(), v.maxLength(textLengthMax));
+/** A text for people, such as an error from a runtime, the kernel or a registry. The sender shortens it (`fitted`). */
+export const messageSchema = withFit(v.pipe(textSchema), (value) =>
+  typeof value === "string" && value.length > textLengthMax
+    ? `${value.slice(0, textLengthMax - 3).toWellFormed()}...`
+    : value,
+);
 /** Any text is accepted as a cause, because a newer release may have written it. */
-export const causeSchema = v.pipe(v.string(), v.maxLength(4_096), v.transform(asCause));
+export const causeSchema = v.pipe(messageSchema, v.transform(asCause));
 /** A namespace or deployment name: a DNS label, plus room for the prefix that marks a store's cohort. */
 export const nameSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(63 + storePrefix.length));
 /**

@@ -21,7 +21,7 @@ import {
   type Unikernel,
   vmMachines,
 } from "../../model/deployment/spec.ts";
-import { countSchema, millisSchema, textSchema } from "./scalars.ts";
+import { countSchema, millisSchema, measureSchema, messageSchema } from "./scalars.ts";
 import { configNamePattern, configNameRule, embeddedConfigsMax } from "../../model/storage/config.ts";
 import { volumeOwnerPattern, volumeOwnerRule } from "../../model/storage/guest-volume.ts";
 import { apiScopes } from "../../model/permissions/caller.ts";
@@ -130,7 +130,7 @@ const optional = v.exactOptional;
 
 export const configNameSchema = v.pipe(v.string(), v.regex(configNamePattern, `expected ${configNameRule}`));
 const volumeOwnerSchema = v.pipe(v.string(), v.regex(volumeOwnerPattern, `expected ${volumeOwnerRule}`));
-export const declinedSchema = v.object({ version: countSchema, setMs: millisSchema, cause: textSchema });
+export const declinedSchema = v.object({ version: countSchema, setMs: millisSchema, cause: messageSchema });
 export const embeddedConfigSchema: Checked<EmbeddedConfig> = v.object({
   name: configNameSchema,
   version: countSchema,
@@ -485,7 +485,7 @@ export const probeSchema = probeOf(peerRules);
 /** Has room for the ports of a template and for those that aliases publish. */
 export const portsSchema = v.pipe(v.array(portOf(peerRules)), v.maxLength(512));
 export const resourcesSchema = v.object({
-  cpuMillis: countSchema,
-  memoryBytes: countSchema,
-  diskBytes: v.exactOptional(countSchema),
+  cpuMillis: measureSchema,
+  memoryBytes: measureSchema,
+  diskBytes: v.exactOptional(measureSchema),
 });

@@ -37,6 +37,7 @@ import { copiesViewOf, volumeCopyViewOf } from "./copies.ts";
 import { obstacleOf, schedulingReasonOf } from "./obstacles.ts";
 import type { ViewRules } from "./view-rules.ts";
 import { warningFields } from "../schemas/warnings.ts";
+import { withFit } from "../encoding/fit.ts";
 
 const optional = v.exactOptional;
 const text = v.string();
@@ -382,7 +383,8 @@ export function volumeViewOf(is: ViewRules): Checked<VolumeView> {
 export const peerViewRules: ViewRules = {
   object: peerRules.object,
   word: openEnumSchema,
-  count: number,
+  // JSON has no NaN and no infinity.
+  count: withFit(v.number(), (value) => (typeof value === "number" && !Number.isFinite(value) ? 0 : value)),
   spec: specSchema,
   dependencies: dependenciesSchema,
   port: portOf(peerRules),

@@ -9,7 +9,7 @@ import {
   type PastUsageRequest,
   type PastUsageView,
 } from "../../model/usage/past-usage.ts";
-import { countSchema } from "../schemas/scalars.ts";
+import { countSchema, measureSchema } from "../schemas/scalars.ts";
 import type { Checked } from "../schemas/template.ts";
 import { peerViewRules } from "./deployments.ts";
 import { pageEntries } from "./page.ts";
@@ -37,7 +37,7 @@ function pastFieldsOf(is: ViewRules) {
 }
 
 export const nodePastUsageSchema: Checked<OwnPast> = v.object({
-  ageMs: countSchema,
+  ageMs: measureSchema,
   ...pastFieldsOf(peerViewRules),
 });
 

@@ -4,7 +4,13 @@ import { accessKinds, refusableRuntimes } from "../../model/fleet/node-policy.ts
 import { protocols } from "../../model/network/protocol.ts";
 import { runtimeKinds } from "../../model/runtimes/runtime-table.ts";
 import { failoverTargets, type NodePlacement } from "../../model/scheduling/node-placement.ts";
-import { countSchema, deploymentNameSchema, idSchema, placeSchema } from "../schemas/scalars.ts";
+import {
+  countSchema,
+  deploymentNameSchema,
+  idSchema,
+  placeSchema,
+  measureSchema,
+} from "../schemas/scalars.ts";
 import { resourcesSchema, type Checked } from "../schemas/template.ts";
 
 const texts = v.array(v.string());
@@ -33,7 +39,7 @@ const replicaNeedsSchema = v.object({
 export const nodePlacementSchema: Checked<NodePlacement> = v.object({
   node: idSchema,
   free: resourcesSchema,
-  freeSlots: countSchema,
+  freeSlots: measureSchema,
   policy: v.exactOptional(
     v.object({
       refuseImages: texts,

@@ -10,6 +10,7 @@ import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { StoreWrite } from "../../../ports/store.ts";
 import { cohortCommandSchema, cohortStateSchema } from "../../../wire/cohort/log-entries.ts";
 import { decodeAs, encode } from "../../../wire/encoding/codec.ts";
+import { fitted } from "../../../wire/encoding/fit.ts";
 
 const proposalSchema = v.object({ proposal: v.number() });
 
@@ -36,7 +37,7 @@ export function proposeInput(command: CohortCommand, state?: CohortState): Conse
   const isExclusive = state?.spec.guarantee !== undefined || state?.spec.template.copies !== undefined;
   return {
     kind: "propose",
-    data: encode(command).slice(),
+    data: encode(fitted(cohortCommandSchema, command)).slice(),
     skipsCommitBroadcast: routineKinds.has(command.kind) && !isExclusive,
   };
 }
@@ -50,7 +51,7 @@ export function stateIn(data: Uint8Array): CohortState {
 }
 
 export function snapshotDataOf(state: CohortState): Uint8Array {
-  return encode(encodeState(state)).slice();
+  return encode(fitted(cohortStateSchema, encodeState(state))).slice();
 }
 
 /** Returns the ID (`proposal`) that the cohort state machine gave to a proposal that Raft dropped. */

@@ -110,13 +110,13 @@ export class Routing {
     return new Promise((resolve) => void this.#waiting.set(ticket, resolve));
   }
 
-  receive(payload: Uint8Array): void {
+  receive(from: string, payload: Uint8Array): void {
     if (this.#turn.isFull) return;
     try {
       const message = decodeRouting(payload);
       if (!this.#ports.keyring.isForgotten(message.from.id)) this.#lane.feed({ kind: "message", message });
     } catch (error) {
-      this.#ports.logger.debug("routing message rejected", { reason: String(error) });
+      this.#ports.membership.rejections.note(from, "routing", error);
     }
   }
 

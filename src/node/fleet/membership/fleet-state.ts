@@ -15,6 +15,8 @@ import { advertisedBy } from "../../../model/runtimes/advertised.ts";
 import { isUnreliable } from "../../../model/fleet/outages.ts";
 import { isPacketLoss } from "../../../model/usage/warnings.ts";
 import type { Maintenance } from "../../../model/fleet/maintenance.ts";
+import { fitted } from "../../../wire/encoding/fit.ts";
+import { memberMetaSchema } from "../../../wire/membership/messages.ts";
 
 /** Free memory is gossiped in steps of this size, so that small changes cause no gossip. */
 const memoryStepBytes = 16 * 1024 * 1024;
@@ -164,7 +166,7 @@ export function gossipedMeta(
     "labels" | "taints" | "promises" | "condition" | "block" | "wireguard" | "keys" | "life"
   > = {},
 ): MemberMeta {
-  return {
+  return fitted(memberMetaSchema, {
     version,
     architecture,
     ...omitUndefined({ zone }),
@@ -174,5 +176,5 @@ export function gossipedMeta(
     freeMemoryBytes: Math.floor(free.memoryBytes / memoryStepBytes) * memoryStepBytes,
     ...more,
     protocolVersions,
-  };
+  });
 }

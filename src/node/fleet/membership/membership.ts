@@ -46,6 +46,7 @@ import { OwnRecord } from "./own-record.ts";
 import { Refusal } from "./refusal.ts";
 import { MachineLane } from "../../turn/machine-lane.ts";
 import { Turn } from "../../turn/turn.ts";
+import { Rejections } from "../../peers/rejections.ts";
 
 export const pushPullMethod = "membership.push-pull";
 /** The channel for datagrams that travel as posts. */
@@ -101,6 +102,8 @@ export class Membership {
   readonly newcomer: Newcomer;
   readonly outdated: Outdated;
   readonly own: OwnRecord;
+  readonly rejections: Rejections;
+  readonly refusal = new Refusal();
   #resumedAt = -Infinity;
   readonly subscribed: SubscribedIds;
   /** The number of events so far, for callers that cache a result. */
@@ -127,7 +130,6 @@ export class Membership {
   readonly #lastDatagramAt = new Map<NodeId, Instant>();
   readonly #cache: MemberCache;
   readonly #banned = new Set<NodeId>();
-  readonly #refusal = new Refusal();
   #startedAt = 0;
   #isJoining = false;
   #isResumed = false;
@@ -144,6 +146,7 @@ export class Membership {
     const machine = (this.#machine = new MembershipMachine(local, { ...options.membership, viewSize }));
     this.deaths = new Deaths(ports.clock);
     this.#cache = new MemberCache(ports);
+    this.rejections = new Rejections({ ...ports, members: () => this.members() });
     this.outdated = new Outdated({ ...ports, record: (id) => this.#machine.member(id) }, options.id);
     this.newcomer = new Newcomer({
       ...ports,
@@ -265,13 +268,6 @@ export class Membership {
   /** Compares with the sum, as timers do. At that instant, the elapsed time can round to less than `searchMs`. */
   get #isWithinSearchTime(): boolean {
     return this.#ports.clock.now() < this.#startedAt + searchMs;
-  }
-
-  /**
-   * The reason that another member gave for refusing this node. Undefined once any member accepts this node.
-   */
-  get refusal(): string | undefined {
-    return this.#refusal.reason;
   }
 
   /** True once the search for members after a start is over. */
@@ -426,7 +422,7 @@ export class Membership {
     try {
       message = decodeMembership(payload);
     } catch (error) {
-      this.#ports.logger.debug("datagram rejected", { from: source ?? "a post", reason: String(error) });
+      this.rejections.note(source ?? "unknown", datagramChannel, error);
       return;
     }
     const { id } = message.from;
@@ -461,7 +457,7 @@ export class Membership {
   #receiveState(payload: Uint8Array): FullState {
     const { cached = [], ...state } = decodeAs(fullStateSchema, payload);
     this.#hasMet = true;
-    this.#refusal.reason = undefined;
+    this.refusal.set(undefined);
     this.newcomer.addCached(cached.filter(({ id }) => !this.#banned.has(id) && !this.#machine.member(id)));
     return this.outdated.state(state);
   }
@@ -523,7 +519,9 @@ export class Membership {
       // The address may have been reassigned to another machine, so the next attempt looks up the node ID
       // again.
       if (error instanceof TransportError && error.info.code === "identity") this.#seeds.delete(to);
-      this.#refusal.note(error, this.#ports.logger);
+      this.refusal.note(error, this.#ports.logger);
+      const rejection = this.rejections.note(this.record(id) === undefined ? to : id, pushPullMethod, error);
+      if (rejection !== undefined && !this.#hasMet) this.refusal.set(rejection);
       // The state machine retries automatically, so it need not be told about the failure.
       this.#ports.logger.debug("state exchange failed", { to, error: String(error) });
     }

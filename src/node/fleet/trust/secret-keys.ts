@@ -80,7 +80,7 @@ export class SecretKeys {
     const live = this.#others().filter(({ status }) => status === "alive");
     const held = live.map(({ id, meta }) => marks.get(id) ?? meta.keys);
     if ([...held, ...marks.values()].some((mark) => this.#isNewer(mark))) return staleProblem;
-    if (live.length === 0 && membership.refusal !== undefined) return staleProblem;
+    if (live.length === 0 && membership.refusal.reason !== undefined) return staleProblem;
     if (!isSecretKeyRotated(keyring.chain)) return isDue ? staleProblem : undefined;
     const holders = held.filter((mark) => mark === keyring.mark).length;
     return holders * 2 >= Math.min(live.length, fanout) ? undefined : unsharedProblem;

@@ -24,7 +24,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Fabric } from "../../../ports/fabric.ts";
 import type { OverlayPath } from "../../../ports/overlay.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
-import { jsonAs } from "../../../wire/encoding/codec.ts";
+import { jsonAs, jsonOf } from "../../../wire/encoding/codec.ts";
 import { nodeNetworkViewSchema } from "../../../wire/views/network.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
 import type { EndpointsDriver } from "../../endpoints/endpoints-driver.ts";
@@ -67,7 +67,9 @@ export class NetworkRequests implements NetworkApi {
     this.#copyLinks = new CopyLinks(ports, self);
     serveTraceRequests(ports);
     ports.discovery.serve(methods.network);
-    ports.peers.handle(methods.network, async () => ({ json: JSON.stringify(await this.#own()) }));
+    ports.peers.handle(methods.network, async () => ({
+      json: jsonOf(nodeNetworkViewSchema, await this.#own()),
+    }));
   }
 
   async view(scope: "fleet" | "node"): Promise<NetworkView> {

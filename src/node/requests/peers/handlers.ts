@@ -11,7 +11,7 @@ import { pause, type Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import { eventsHeaderSchema, eventsMethod } from "../../../wire/rpc/streams.ts";
-import { decodeAs } from "../../../wire/encoding/codec.ts";
+import { decodeAs, jsonOf } from "../../../wire/encoding/codec.ts";
 import { groupMessagesSchema } from "../../../wire/cohort/consensus.ts";
 import type { Duplex } from "../../../ports/transport.ts";
 import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
@@ -44,6 +44,7 @@ import { localCopies } from "../../cohorts/copy-survey.ts";
 import { storedHistoryOf } from "../../../core/cohort/log/history-chain.ts";
 import { confirmationMaxMs } from "../../cohorts/leader/confirmations.ts";
 import { mayBeApplied, type Deadline } from "../../peers/deadlines.ts";
+import { promiseViewsSchema } from "../../../wire/views/deployments.ts";
 
 export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly peers: Peers;
@@ -265,7 +266,7 @@ function installViewHandlers({ peers, cohortMembers, view, ownPromises, logger, 
     if (member === undefined || job === undefined) return { kind: "unknown-group" } as const;
     return isConfirmed ? ({ kind: "runs", job } as const) : notLeader(member);
   });
-  peers.handle(methods.promises, async () => ({ json: JSON.stringify(await ownPromises()) }));
+  peers.handle(methods.promises, async () => ({ json: jsonOf(promiseViewsSchema, await ownPromises()) }));
   peers.handleStream(
     eventsMethod,
     (_from, header, stream) => void serveEvents(cohortMembers, logger, header, stream),

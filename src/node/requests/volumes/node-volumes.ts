@@ -24,7 +24,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { heldCopyInUseProblem, NodeCopies, type NodeCopiesPorts } from "./node-copies.ts";
 import { gather, type ListingPorts } from "../../fleet/listings.ts";
 import type { NodeSelection } from "../../../model/fleet/listing.ts";
-import { jsonAs } from "../../../wire/encoding/codec.ts";
+import { jsonAs, jsonOf } from "../../../wire/encoding/codec.ts";
 import { volumeViewsSchema } from "../../../wire/views/deployments.ts";
 import { declaredVolumeProblem } from "../../../model/storage/volume-users.ts";
 import type { SharedVolume } from "../../../model/scheduling/offers.ts";
@@ -61,7 +61,7 @@ export class NodeVolumes implements VolumesApi {
     this.#heldRemoval = new HeldRemoval(ports, this);
     ports.discovery.serve(methods.volumes);
     ports.discovery.serve(methods.oldCopies);
-    ports.peers.handle(methods.volumes, async () => ({ json: JSON.stringify(await this.list()) }));
+    ports.peers.handle(methods.volumes, async () => ({ json: jsonOf(volumeViewsSchema, await this.list()) }));
     ports.peers.handle(methods.oldCopies, async () => ({ copies: await this.#oldCopies() }));
     ports.peers.handle(methods.removeVolume, async (_from, { volume, identity, ...key }, deadline) => {
       try {
