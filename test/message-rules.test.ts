@@ -98,6 +98,8 @@ test("only the parser of causes matches the text of Muster's messages", () => {
     "addons/gitops/status.ts",
     "client/connection/host-flag-hints.ts",
     "client/ssh/remote-muster.ts",
+    // The error of a peer's handler, which the transport carries only as text.
+    "wire/encoding/wire-error.ts",
     // Removes a refusal's claim that nothing changed, which holds only for its own attempt.
     "model/problems/problem.ts",
   ];

@@ -351,7 +351,9 @@ export class Agent implements NodeApi {
       if (channel === directoryChannel) directory.receive(from, payload);
       else if (channel === endpointsChannel) endpointsDriver.receive(from, payload);
     } catch (error) {
-      if (this.#modules.membership.rejections.note(from, channel, error) === undefined)
+      const { outdated, rejections } = this.#modules.membership;
+      if (outdated.logNotice(from, channel, payload, error)) return;
+      if (rejections.note(from, channel, error) === undefined)
         this.#ports.logger.warn("message rejected", { from, channel, error: String(error) });
     }
   }

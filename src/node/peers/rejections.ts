@@ -3,12 +3,12 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { TransportError } from "../../ports/transport.ts";
 import { invalidFieldOf, WireError } from "../../wire/encoding/wire-error.ts";
-import type { MemberRecord } from "../../model/fleet/member.ts";
 
 export interface RejectionsPorts {
   readonly clock: Pick<Clock, "now">;
   readonly logger: Pick<Logger, "warn">;
-  readonly members: () => readonly MemberRecord[];
+  /** Returns the name of the member with this ID or address, if it is known. */
+  readonly nameOf: (peer: string) => string | undefined;
 }
 
 /** In each period, a warning is logged once, and at most `warningsMax` different ones are. */
@@ -34,9 +34,7 @@ export class Rejections {
     const isRemote = error instanceof TransportError && error.info.code === "remote";
     const field = isLocal || isRemote ? invalidFieldOf(error.message) : undefined;
     if (!isLocal && field === undefined) return undefined;
-    const name =
-      this.#ports.members().find(({ id, addresses }) => id === peer || addresses.includes(peer))?.name ??
-      peer;
+    const name = this.#ports.nameOf(peer) ?? peer;
     const message = isLocal ? "message rejected" : "a peer rejected a message from this node";
     if (this.#isDue(`${message} ${peer} ${kind}`))
       this.#ports.logger.warn(message, { peer: name, kind, field, next, logCode: "message-rejected" });

@@ -17,7 +17,7 @@ export class WireError extends Error {
   }
 }
 
-/** Returns the field that the message of a `mismatch` names, also in a peer's error. */
+/** Returns the field that a `mismatch` names. A peer's error arrives only as text, so the wording must not change. */
 export function invalidFieldOf(message: string): string | undefined {
   return /message does not match its schema: (\S{1,200}): /.exec(message)?.[1];
 }

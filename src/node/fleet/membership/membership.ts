@@ -146,7 +146,11 @@ export class Membership {
     const machine = (this.#machine = new MembershipMachine(local, { ...options.membership, viewSize }));
     this.deaths = new Deaths(ports.clock);
     this.#cache = new MemberCache(ports);
-    this.rejections = new Rejections({ ...ports, members: () => this.members() });
+    this.rejections = new Rejections({
+      ...ports,
+      nameOf: (peer) =>
+        this.members().find(({ id, addresses }) => id === peer || addresses.includes(peer))?.name,
+    });
     this.outdated = new Outdated({ ...ports, record: (id) => this.#machine.member(id) }, options.id);
     this.newcomer = new Newcomer({
       ...ports,

@@ -11,8 +11,9 @@ import type { MemberRecord } from "../../../model/fleet/member.ts";
 import { isOutdated, formatOutdated } from "../../../model/fleet/protocol.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Transport, TransportHandlers } from "../../../ports/transport.ts";
-import { encode } from "../../../wire/encoding/codec.ts";
+import { encode, decode } from "../../../wire/encoding/codec.ts";
 import { directoryChannel } from "../directory/directory.ts";
+import { WireError } from "../../../wire/encoding/wire-error.ts";
 
 export interface OutdatedPorts {
   readonly transport: Pick<Transport, "post">;
@@ -73,6 +74,15 @@ export class Outdated {
     // send the upgrade notice as an undecodable directory message.
     this.#ports.transport.post(own.record, directoryChannel, encode(formatOutdated("this machine")));
     return { ...state, members: [own] };
+  }
+
+  /** Logs the upgrade notice that a later release sends in `state`. Returns false for any other rejected post. */
+  logNotice(from: NodeId, channel: string, payload: Uint8Array, error: unknown): boolean {
+    const isDecodable = error instanceof WireError && error.code === "mismatch";
+    const notice = channel === directoryChannel && isDecodable ? decode(payload) : undefined;
+    if (typeof notice !== "string") return false;
+    this.#ports.logger.warn("a member of the fleet refuses this node", { from, reason: notice });
+    return true;
   }
 
   /**
