@@ -74,7 +74,7 @@ test("a failover prefers the copy to a node with fewer replicas", async () => {
   const next = await standby();
   await run(
     "apply -f -",
-    `{name: other, image: job, command: [/web], replicas: 2, place: {on: [node=${next.name}]}}`,
+    `{name: other, image: job, entrypoint: [/web], replicas: 2, place: {on: [node=${next.name}]}}`,
   );
   const at = (name: string) => world.running().find(({ deployment }) => deployment.endsWith(name))?.node;
   world.powerOff(defined(at("web"), "the replica"));
@@ -86,7 +86,7 @@ test("a node without a copy takes over, and fetches the image from the node that
   await bootWorld({ seed: 1, nodes: 3 });
   await apply("resources: {memory: 600Mi}");
   const full = await standby();
-  const filler = `{name: filler, image: job, command: [/web], resources: {memory: 600Mi}, place: {on: [node=${full.name}]}}`;
+  const filler = `{name: filler, image: job, entrypoint: [/web], resources: {memory: 600Mi}, place: {on: [node=${full.name}]}}`;
   const lost = runner();
   await muster("apply -f - --wait", filler);
   world.registry.isReachable = false;
@@ -177,7 +177,7 @@ test("the copy moves on from a node whose image store fails", async () => {
 
 test("a service that must run beside another has a copy, and follows it without the registry", async () => {
   await bootWorld({ seed: 1, nodes: 3 });
-  await run("apply -f - --wait", "{name: db, image: job, command: [/web]}");
+  await run("apply -f - --wait", "{name: db, image: job, entrypoint: [/web]}");
   await apply("place: {on: [runs=db]}");
   await standby();
   await failOver();
