@@ -70,10 +70,10 @@ export async function createSwitch({ namespace }: SwitchOptions): Promise<void> 
 /** Connects a machine's namespace to the switch with a veth pair. The machine's end is `eth0`. */
 export async function plug(options: SwitchOptions, index: number, machineNamespace: string): Promise<void> {
   const port = portName(index);
+  // Linux 6.12 checks the new name in the caller's namespace, even with `netns`, and the host may have an eth0.
   await command([
-    ...["ip", "link", "add", "eth0", "address", hardwareAddress(index), "netns", machineNamespace],
-    ...["type", "veth"],
-    ...["peer", "name", port, "netns", options.namespace],
+    ...["ip", "-n", machineNamespace, "link", "add", "eth0", "address", hardwareAddress(index)],
+    ...["type", "veth", "peer", "name", port, "netns", options.namespace],
   ]);
   await command(["ip", "-n", options.namespace, "link", "set", port, "master", "br0", "up"]);
   await command(["ip", "-n", machineNamespace, "-batch", "-"], {
