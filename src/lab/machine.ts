@@ -17,6 +17,8 @@ export interface MachineOptions {
 
 const bootWaitMs = 10_000;
 const pollMs = 2;
+/** A scan of all processes is too slow for every poll. */
+const pollsPerScan = 50;
 
 // The script of the machine's init process. PID 1 must reap daemonized processes such as conmon, and a shell
 // does that while it waits for `sleep`.
@@ -100,8 +102,12 @@ export async function powerOff(pid: number, cgroup: string): Promise<void> {
   killProcess(pid);
   killNsenters(pid);
   await untilExited(pid, cgroup);
-  if (outer !== undefined && outer > 1)
-    while (argumentsOf(outer)?.[0] === "unshare" && isAlive(outer)) await Bun.sleep(pollMs);
+  if (outer === undefined || outer <= 1) return;
+  while (argumentsOf(outer)?.[0] === "unshare" && isAlive(outer)) {
+    // `unshare` would wait forever for an init process that zombies block.
+    if (isAlive(pid)) killProcess(outer);
+    await Bun.sleep(pollMs);
+  }
 }
 
 /**
@@ -129,10 +135,23 @@ export async function powerOffMarked(isMark: (argument: string) => boolean, cgro
  * thaw is repeated, because the agent can freeze a container until the agent itself dies.
  */
 async function untilExited(pid: number, cgroup: string): Promise<void> {
-  while (isAlive(pid)) {
+  for (let polls = 1; isAlive(pid); polls++) {
+    if (polls % pollsPerScan === 0 && isBlockedByZombies(pid) && processesByContainer(cgroup).size === 0)
+      return;
     await Bun.sleep(pollMs);
     thawCgroups(cgroup);
   }
+}
+
+/**
+ * Returns whether only zombies keep a killed init process from exiting. The host's PID 1 inherits the commands of a
+ * killed nsenter, and never reaps them in a container that runs `sleep infinity`.
+ */
+function isBlockedByZombies(init: number): boolean {
+  const namespace = pidNamespace(init);
+  if (namespace === undefined) return false;
+  const others = allPids().filter((pid) => pid !== init && pidNamespace(pid) === namespace);
+  return others.length > 0 && !others.some(isAlive);
 }
 
 /**

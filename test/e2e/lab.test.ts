@@ -8,6 +8,7 @@ import { copyFile, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { isAlive } from "../../src/lab/processes.ts";
+import { readIfExists } from "../../src/linux/files.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, buildIfOld, labName, missingTools, mustRun, run } from "./binary.ts";
 
@@ -79,6 +80,25 @@ describe.skipIf(missing.length > 0)("lab", () => {
     await mustLab("kill", "n1");
     await mustLab("down");
     expect(leftovers()).toEqual([]);
+  });
+
+  test("kill and down finish in a container whose PID 1 reaps no zombies", async () => {
+    const script = `for command in "up 1" "kill n1" "start n1" down; do
+        "$0" lab $command --name "$1" --dir "$2" >/dev/null; echo $? >>"$2.codes"
+      done & exec sleep 1d`;
+    const container = Bun.spawn([
+      ...["unshare", "--pid", "--mount-proc", "--kill-child", "sh", "-c", script],
+      ...[binaryPath, name, join(directory, "lab")],
+    ]);
+    try {
+      const codes = () => readIfExists(join(directory, "lab.codes"))?.match(/\d+/g) ?? [];
+      await waitFor("all four commands have finished", () => codes().length === 4);
+      expect(codes()).toEqual(["0", "0", "0", "0"]);
+      expect(leftovers()).toEqual([]);
+    } finally {
+      container.kill("SIGKILL");
+      await container.exited;
+    }
   });
 
   test.if(existsSync("/dev/loop-control"))(
