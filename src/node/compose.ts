@@ -239,6 +239,7 @@ async function openCgroups(log: Logger, { cgroupParent, dataDirectory }: NodeOpt
       ...systemdDefaults,
       node,
       dataDirectory,
+      containersUnit: containers.unit,
       cgroupParent: containers.group,
       wireguardLink: wireguardLink(node),
       holderPath: holderPathOf(dataDirectory),

@@ -47,14 +47,13 @@ exec "$@"`,
         ),
         controlProgram: program(
           "systemctl",
-          `for unit; do :; done; ls -d ${tree.mounts[0]}${slice}/$unit 2>/dev/null | sed 's|^${tree.mounts[0]}||'`,
+          `for unit; do ls -d ${tree.mounts[0]}${slice}/$unit 2>/dev/null; done | sed 's|^${tree.mounts[0]}||'`,
         ),
       };
     });
 
     afterEach(async () => {
-      for (const pid of cgroupProcesses(tree, `${slice}/muster-abc.scope/keeper`))
-        process.kill(pid, "SIGKILL");
+      for (const pid of cgroupProcesses(tree, slice)) process.kill(pid, "SIGKILL");
       await waitFor("the groups are gone", async () => removeCgroup(tree, slice) || undefined);
       rmSync(directory, { recursive: true });
     });
@@ -82,6 +81,15 @@ exec "$@"`,
       for (const mount of tree.mounts) mkdirSync(`${mount}${slice}/muster-abc.scope`, { recursive: true });
       expect((await open()).group).toBe(`${slice}/muster-abc.scope/containers`);
       expect(supervisors()).toHaveLength(1);
+    });
+
+    test("a scope gets another name if systemd refuses the usual one, and the next agent finds it", async () => {
+      const refusal = 'case "$*" in *--unit=muster-abc.scope*) echo was already loaded >&2; exit 1; esac';
+      options = { ...options, runProgram: program("choosy", `${refusal}\nexec ${options.runProgram} "$@"`) };
+      const expected = { unit: "muster-abc-2.scope", group: `${slice}/muster-abc-2.scope/containers` };
+      expect(await open()).toMatchObject(expected);
+      expect(await open()).toMatchObject(expected);
+      expect(cgroupProcesses(tree, slice)).toHaveLength(1);
     });
 
     test("no process stays in the parent of the container cgroups", async () => {

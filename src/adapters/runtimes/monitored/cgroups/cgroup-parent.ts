@@ -7,11 +7,12 @@
  * (`status=219/CGROUP`, seen with systemd 252).
  */
 import { existsSync } from "node:fs";
+import { basename } from "node:path";
 import { vacateCgroupRoot } from "../../../../linux/cgroup-root.ts";
 import { errorMessage } from "../../../../model/error-message.ts";
 import type { Logger } from "../../../../ports/logger.ts";
 import { readCgroupTree, removeNodeCgroup } from "./cgroups.ts";
-import { canUseSystemd, SystemdScope, type SystemdOptions } from "./systemd-scope.ts";
+import { canUseSystemd, groupOfUnit, SystemdScope, type SystemdOptions } from "./systemd-scope.ts";
 
 export interface CgroupParentOptions extends SystemdOptions {
   /** The node's short ID. */
@@ -22,6 +23,8 @@ export interface CgroupParentOptions extends SystemdOptions {
 
 export interface CgroupParent {
   readonly group: string;
+  /** The containers' scope, or its usual name if there is none. */
+  readonly unit: string;
   /** Stops the systemd scope, if a scope exists and holds no containers. */
   close(): void;
 }
@@ -42,7 +45,7 @@ export async function openCgroupParent(
   }
   // The path is appended to each hierarchy's mount point, so it must be absolute.
   const group = options.chosen?.replace(/^\/?/, "/") ?? defaultParent(options);
-  const place = { group, close: () => undefined };
+  const place = { group, unit: containersUnit(options.node), close: () => undefined };
   if (options.chosen !== undefined || !canUseSystemd(options)) return place;
   try {
     return await openScope(options);
@@ -64,8 +67,12 @@ function defaultParent({ node }: CgroupParentOptions): string {
   return `/muster/${node}`;
 }
 
-export function containersUnit(node: string): string {
+function containersUnit(node: string): string {
   return `muster-${node}.scope`;
+}
+
+export function helpersUnit(node: string): string {
+  return `muster-helpers-${node}.scope`;
 }
 
 async function openScope(options: CgroupParentOptions): Promise<CgroupParent> {
@@ -73,10 +80,14 @@ async function openScope(options: CgroupParentOptions): Promise<CgroupParent> {
   // At shutdown, systemd stops units in reverse start order. `Before=` makes the agent stop before the
   // containers, so that the agent does not restart them.
   const properties = ["Description=Containers of Muster", "Before=muster.service"];
+  // Only a new scope accepts an order, so the scope that starts second declares the order of the two.
+  const helpers = await groupOfUnit(helpersUnit(options.node), options);
+  if (helpers !== undefined) properties.push(`After=${basename(helpers)}`);
   const scope = await SystemdScope.open(containersUnit(options.node), properties, options);
   const group = `${scope.group}/containers`;
   return {
     group,
+    unit: scope.unit,
     close: () => {
       removeNodeCgroup(tree, defaultParent(options));
       if (!tree.mounts.some((mount) => existsSync(`${mount}${group}`))) scope.release();

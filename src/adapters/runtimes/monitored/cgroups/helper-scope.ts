@@ -5,7 +5,7 @@
  */
 import { errorMessage } from "../../../../model/error-message.ts";
 import type { Logger } from "../../../../ports/logger.ts";
-import { containersUnit } from "./cgroup-parent.ts";
+import { helpersUnit } from "./cgroup-parent.ts";
 import { cgroupProcesses, readCgroupTree } from "./cgroups.ts";
 import { allProcesses, isHelper, type HelperMarks } from "./helper-processes.ts";
 import { canUseSystemd, systemdGroupOf, SystemdScope, type SystemdOptions } from "./systemd-scope.ts";
@@ -13,6 +13,7 @@ import { canUseSystemd, systemdGroupOf, SystemdScope, type SystemdOptions } from
 export interface HelperScopeOptions extends SystemdOptions, HelperMarks {
   /** The node's short ID. */
   readonly node: string;
+  readonly containersUnit: string;
 }
 
 export interface HelperScope {
@@ -31,7 +32,6 @@ export async function openHelperScope(
   options: HelperScopeOptions,
 ): Promise<HelperScope | undefined> {
   if (!canUseSystemd(options)) return undefined;
-  const units = { helpers: `muster-helpers-${options.node}.scope`, containers: containersUnit(options.node) };
   let hasWarned = false;
   const warn = (error: unknown): undefined => {
     if (!hasWarned)
@@ -43,12 +43,12 @@ export async function openHelperScope(
   const properties = [
     "Description=Helper processes of Muster",
     // Units stop in reverse order: the containers, the helpers, and then the network and the file systems.
-    `Before=${units.containers} muster.service`,
+    `Before=${options.containersUnit} muster.service`,
     "After=network.target local-fs.target remote-fs.target",
     // After SIGTERM, qemu-storage-daemon would wait for its lost link.
     "KillSignal=SIGKILL",
   ];
-  const scope = await SystemdScope.open(units.helpers, properties, options).catch(warn);
+  const scope = await SystemdScope.open(helpersUnit(options.node), properties, options).catch(warn);
   if (scope === undefined) return undefined;
   const tree = readCgroupTree();
   const collect = async (candidates: () => readonly number[]): Promise<void> => {
@@ -64,7 +64,7 @@ export async function openHelperScope(
   const collectNew = () => collect(() => cgroupProcesses(tree, ownGroup)).catch(warn);
   const timer = isInSession ? undefined : setInterval(() => void collectNew(), collectEveryMs).unref();
   return {
-    units,
+    units: { helpers: scope.unit, containers: options.containersUnit },
     close: async () => {
       clearInterval(timer);
       await collectNew();

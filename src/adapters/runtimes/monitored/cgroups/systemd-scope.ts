@@ -4,6 +4,7 @@
  */
 import { existsSync, mkdirSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
+import { basename } from "node:path";
 import { isErrno, readIfExists } from "../../../../linux/files.ts";
 import { sendSignal, SIGKILL } from "../../../../linux/processes.ts";
 import { runProgram } from "../../../../linux/run-program.ts";
@@ -28,16 +29,27 @@ const placeholderCommand = ["sleep", "2147483647"];
 /** systemd's default for a whole unit can be lower than the limit of one container. */
 const noTaskLimit = "TasksMax=infinity";
 
+/**
+ * Returns a scope's possible unit names, the usual one first. systemd keeps an ended scope loaded while another unit
+ * is ordered against it, and refuses to start that name again. The node's other scope and its halt unit can each
+ * block one name.
+ */
+function namesOf(unit: string): readonly string[] {
+  return [unit, ...[2, 3].map((number) => unit.replace(/\.scope$/, `-${number}.scope`))];
+}
+
 export function canUseSystemd({ systemdMark }: SystemdOptions): boolean {
   return existsSync(systemdMark) && process.getuid?.() === 0;
 }
 
 export class SystemdScope {
   readonly group: string;
+  readonly unit: string;
   readonly #tree = readCgroupTree();
 
   private constructor(group: string) {
     this.group = group;
+    this.unit = basename(group);
   }
 
   /** Reuses the scope of the node's previous agent, or starts a new scope with the properties. */
@@ -51,7 +63,7 @@ export class SystemdScope {
       const scope = new SystemdScope(group);
       await scope.#ensurePlaceholder();
       // Release 0.3.0 left the default limit. If this call fails, `doctor` reports the limit.
-      await runProgram([options.controlProgram, "set-property", "--runtime", unit, noTaskLimit]);
+      await runProgram([options.controlProgram, "set-property", "--runtime", scope.unit, noTaskLimit]);
       // The scope's last process may have exited before the placeholder arrived.
       if ((await groupOfUnit(unit, options)) !== undefined) return scope;
       scope.release();
@@ -113,9 +125,10 @@ export function systemdGroupOf({ isV2 }: CgroupTree, pid: number): string | unde
   return (named ?? /^0::(\/.*)$/m.exec(groups))?.[1];
 }
 
-async function groupOfUnit(unit: string, { controlProgram }: SystemdOptions): Promise<string | undefined> {
-  const { stdout } = await runProgram([controlProgram, "show", "--property=ControlGroup", "--value", unit]);
-  return stdout.startsWith("/") ? stdout.trim() : undefined;
+/** Returns the cgroup of a running scope, whichever of its names the scope has. */
+export async function groupOfUnit(unit: string, options: SystemdOptions): Promise<string | undefined> {
+  const show = [options.controlProgram, "show", "--property=ControlGroup", "--value"];
+  return /^\/.*$/m.exec((await runProgram([...show, ...namesOf(unit)])).stdout)?.[0];
 }
 
 /** Returns the new scope's cgroup, and the pid of its placeholder. */
@@ -124,18 +137,21 @@ async function startScope(
   properties: readonly string[],
   options: SystemdOptions,
 ): Promise<{ readonly group: string; readonly pid: number }> {
-  const child = Bun.spawn(
-    [
-      ...[options.runProgram, "--scope", "--quiet", "--collect", `--unit=${unit}`],
-      ...["Delegate=yes", noTaskLimit, ...properties].map((property) => `--property=${property}`),
-      ...["sh", "-c", `exec ${placeholderCommand.join(" ")} 2>/dev/null`],
-    ],
-    { cwd: "/", stdio: ["ignore", "ignore", "pipe"], detached: true },
-  );
-  child.unref();
-  const detail = await child.stderr.text();
-  const group = systemdGroupOf(readCgroupTree(), child.pid);
-  if (group?.endsWith(`/${unit}`) !== true)
-    throw new Error(`${options.runProgram}: ${detail.trim() || "no scope was created"}`);
-  return { group, pid: child.pid };
+  let detail: string | undefined;
+  for (const name of namesOf(unit)) {
+    const child = Bun.spawn(
+      [
+        ...[options.runProgram, "--scope", "--quiet", "--collect", `--unit=${name}`],
+        ...["Delegate=yes", noTaskLimit, ...properties].map((property) => `--property=${property}`),
+        ...["sh", "-c", `exec ${placeholderCommand.join(" ")} 2>/dev/null`],
+      ],
+      { cwd: "/", stdio: ["ignore", "ignore", "pipe"], detached: true },
+    );
+    child.unref();
+    const stderr = await child.stderr.text();
+    const group = systemdGroupOf(readCgroupTree(), child.pid);
+    if (group?.endsWith(`/${name}`) === true) return { group, pid: child.pid };
+    detail = stderr.trim();
+  }
+  throw new Error(`${options.runProgram}: ${detail || "no scope was created"}`);
 }
