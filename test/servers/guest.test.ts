@@ -3,19 +3,10 @@
  * emulated guest, and build on each other.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { mkdir, mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import type { NetworkView } from "../../src/model/network/network-views.ts";
-import { canRun } from "../integration/machine-needs.ts";
-import { buildBusyboxImage } from "../integration/registry.ts";
-import { notYet, waitFor } from "../wait-for.ts";
-import { Guest } from "./guest/guest.ts";
-import { currentPackage } from "./rig/packages.ts";
-
-const isX64 = process.arch === "x64";
-if (!isX64) console.warn("skipped the guest: it needs an x86-64 host");
-const programs = ["qemu-system-x86_64", "mmdebstrap", "mke2fs", "xz", "busybox", "umoci"];
+import { waitFor } from "../wait-for.ts";
+import { api, applyCommand, cgroupOf, get, httpd, startService } from "./guest/agent.ts";
+import { canRunGuest, Guest } from "./guest/guest.ts";
 
 /** The second agent runs in the network namespace n2, because the clocks of two emulated guests would diverge. */
 const setUp = `ip netns add n2
@@ -24,12 +15,8 @@ ip address add 10.99.0.1/24 dev lan
 ip link set lan up
 ip -n n2 address add 10.99.0.2/24 dev lan
 ip -n n2 link set lan up
-ip -n n2 link set lo up
-mkdir -p /etc/muster
-printf 'MUSTER_NAME=n1\nMUSTER_ADVERTISE=10.99.0.1:7440\n' >/etc/muster/muster.env
-systemctl enable --now muster`;
+ip -n n2 link set lo up`;
 
-const httpd = { command: ["httpd", "-f", "-p", "80", "-h", "/etc"], init: true };
 /** Only the first instance reports its stop, so that a successor on n2 cannot satisfy a test. */
 const database = `mkdir /data/first &&
   trap 'dd if=/etc/passwd of=/data/last conv=fsync && echo db wrote its last record >/dev/kmsg; exit' TERM
@@ -37,45 +24,22 @@ sleep 1d & wait`;
 const helpers = ["conmon", "muster-guard", "qemu-storage-daemon", "nbdfuse", "socat"];
 const confined = "muster-container (enforce)";
 const unloadProfile = "echo -n muster-container >/sys/kernel/security/apparmor/.remove";
-const get = "curl --fail --silent --show-error --max-time 20";
-const api = `${get} --unix-socket /var/lib/muster/muster.sock http://muster/v1`;
 
-describe.skipIf(!isX64 || !canRun("the guest", programs))("on Debian 13's kernel", () => {
-  let directory: string;
+describe.skipIf(!canRunGuest())("on Debian 13's kernel", () => {
   let guest: Guest;
 
-  /** Ends a failed poll. The guest's clock barely advances while commands run, so the guest must idle too. */
-  const pause = (reason: string) => guest.text("sleep 2").then(() => notYet(reason));
-  /** Repeats a script until it succeeds, and returns its output. */
-  const untilSuccess = (script: string): Promise<string> =>
-    waitFor(`this succeeds: ${script}`, async () => {
-      const { code, out, errors } = await guest.run(script);
-      return code === 0 ? out : pause(`${out}${errors}`);
-    });
-  const deploy = async (name: string, fields: object): Promise<void> => {
-    const manifest = { name, image: "busybox:1", pull: "never", place: { on: ["node=n1"] }, ...fields };
-    await guest.text(`muster apply --wait -f - <<'END'\n${JSON.stringify(manifest)}\nEND`);
-  };
-  /** Returns a shell pattern for the cgroup of a deployment's container. */
-  const cgroupOf = (name: string): string =>
-    `/sys/fs/cgroup/system.slice/muster-*.scope/containers/${name}-0-*`;
+  const deploy = (name: string, fields: object): Promise<string> =>
+    guest.text(applyCommand(name, { place: { on: ["node=n1"] }, ...fields }));
   const cgroupFile = (name: string, file: string): Promise<string> =>
     guest.text(`cat ${cgroupOf(name)}/${file}`);
 
   beforeAll(async () => {
-    directory = await mkdtemp(join(tmpdir(), "muster-guest-"));
-    await mkdir(join(directory, "files/root"), { recursive: true });
-    await buildBusyboxImage(directory, join(directory, "files/root/image"), "1");
-    guest = await Guest.boot(directory, await currentPackage());
+    guest = await Guest.boot();
     await guest.text(setUp);
-    await untilSuccess(`${api}/nodes`);
-    await guest.text("muster image load image --name busybox:1");
+    await startService(guest);
     await deploy("web", { ...httpd, ports: ["8080:80"] });
   });
-  afterAll(async () => {
-    await guest?.kill();
-    await rm(directory, { recursive: true, force: true });
-  });
+  afterAll(() => guest?.remove());
 
   test("doctor passes with only cgroup v2, and finds no low task limit", async () => {
     expect(await guest.text("findmnt --noheadings --types cgroup,cgroup2 --output FSTYPE")).toBe("cgroup2");
@@ -102,27 +66,27 @@ describe.skipIf(!isX64 || !canRun("the guest", programs))("on Debian 13's kernel
       ports: ["8081:80"],
       scale: { min: 0, idle: "2s", sleep: "freeze" },
     });
-    await untilSuccess(`grep 'frozen 1' ${cgroupOf("frozen")}/cgroup.events`);
+    await guest.until(`grep 'frozen 1' ${cgroupOf("frozen")}/cgroup.events`);
     const pids = await cgroupFile("frozen", "cgroup.procs");
     expect(Number(await cgroupFile("frozen", "memory.peak"))).toBeGreaterThan(16 * 2 ** 20);
-    await untilSuccess(`[ $(cat ${cgroupOf("frozen")}/memory.current) -lt ${4 * 2 ** 20} ]`);
+    await guest.until(`[ $(cat ${cgroupOf("frozen")}/memory.current) -lt ${4 * 2 ** 20} ]`);
     expect(await guest.text(`${get} 10.99.0.1:8081/hostname`)).toBe("frozen-0");
     expect(await cgroupFile("frozen", "cgroup.procs")).toContain(pids);
   });
 
   test("sleep: stop ends a replica's program, and a request starts it again", async () => {
     await deploy("stopped", { ...httpd, ports: ["8082:80"], scale: { min: 0, idle: "2s" } });
-    await untilSuccess(`ps -o args= $(cat ${cgroupOf("stopped")}/cgroup.procs) | grep 'runc init$'`);
+    await guest.until(`ps -o args= $(cat ${cgroupOf("stopped")}/cgroup.procs) | grep 'runc init$'`);
     expect(await guest.text(`${get} 10.99.0.1:8082/hostname`)).toBe("stopped-0");
   });
 
   test("containers keep their processes while the service is stopped and started", async () => {
     const pids = await cgroupFile("web", "cgroup.procs");
-    await untilSuccess(`grep 'frozen 1' ${cgroupOf("frozen")}/cgroup.events`);
+    await guest.until(`grep 'frozen 1' ${cgroupOf("frozen")}/cgroup.events`);
     await guest.text("systemctl stop muster");
     expect(await guest.text(`${get} 10.99.0.1:8080/hostname`)).toBe("web-0");
     await guest.text("systemctl start muster");
-    await untilSuccess("muster exec web -- true");
+    await guest.until("muster exec web -- true");
     expect(await cgroupFile("web", "cgroup.procs")).toBe(pids);
     expect(await guest.text(`${get} 10.99.0.1:{8081,8082}/hostname`)).toBe("frozen-0\nstopped-0");
   });
@@ -151,7 +115,7 @@ describe.skipIf(!isX64 || !canRun("the guest", programs))("on Debian 13's kernel
     await deploy("probed", { ...httpd, probes: { readiness: { exec, period: "2s" } } });
     const result = `/proc/${await guest.text(`head -n 1 ${cgroupOf("probed")}/cgroup.procs`)}/root/profile`;
     await guest.text(`${unloadProfile}; rm ${result}`);
-    await untilSuccess(`grep -F '${confined}' ${result}`);
+    await guest.until(`grep -F '${confined}' ${result}`);
     await guest.text("muster delete probed --wait");
   });
 
@@ -162,7 +126,7 @@ describe.skipIf(!isX64 || !canRun("the guest", programs))("on Debian 13's kernel
     await waitFor("both nodes encrypt", async () => {
       const text = await guest.text(`${api}/network?scope=fleet`);
       const { nodes } = JSON.parse(text) as NetworkView;
-      return nodes.filter(({ encryption }) => encryption === "wireguard").length === 2 || pause(text);
+      return nodes.filter(({ encryption }) => encryption === "wireguard").length === 2 || guest.pause(text);
     });
     expect((await guest.run("command -v wireguard-go")).code).toBe(1);
 
@@ -170,7 +134,7 @@ describe.skipIf(!isX64 || !canRun("the guest", programs))("on Debian 13's kernel
     await guest.text(`nft 'table netdev test { counter wireguard {}; counter plain {}
       chain out { type filter hook egress device lan priority 0
         udp dport 51820 counter name wireguard; udp dport 7441 counter name plain; }; }'`);
-    const size = Number(await untilSuccess(`ip netns exec n2 ${get} 10.99.0.2:8080/large | wc -c`));
+    const size = Number(await guest.until(`ip netns exec n2 ${get} 10.99.0.2:8080/large | wc -c`));
     const bytesOf = async (counter: string): Promise<number> =>
       Number(/bytes (\d+)/.exec(await guest.text(`nft list counter netdev test ${counter}`))?.[1]);
     expect(await bytesOf("wireguard")).toBeGreaterThan(size);
@@ -187,8 +151,8 @@ describe.skipIf(!isX64 || !canRun("the guest", programs))("on Debian 13's kernel
       storage: "64Mi",
       place: { prefer: ["node=n1"] },
     });
-    await untilSuccess("sleep 3; muster volume ls | grep ' n2 .*secondary: current'");
-    await untilSuccess("[ $(wc -l </sys/fs/cgroup/system.slice/muster.service/cgroup.procs) = 1 ]");
+    await guest.until("sleep 3; muster volume ls | grep ' n2 .*secondary: current'");
+    await guest.until("[ $(wc -l </sys/fs/cgroup/system.slice/muster.service/cgroup.procs) = 1 ]");
     for (const name of helpers)
       for (const unit of (await guest.text(`ps -o unit:64= -C ${name}`)).split("\n"))
         expect(unit, name).toMatch(/^muster-helpers-\w+\.scope/);
@@ -197,7 +161,7 @@ describe.skipIf(!isX64 || !canRun("the guest", programs))("on Debian 13's kernel
   test("a replica with a replicated volume survives an agent restart that outlasts its usual lease", async () => {
     const pids = await cgroupFile("db", "cgroup.procs");
     await guest.text("systemctl stop muster; sleep 15; systemctl start muster");
-    await untilSuccess("muster exec db -- dd if=/etc/passwd of=/data/file conv=fsync");
+    await guest.until("muster exec db -- dd if=/etc/passwd of=/data/file conv=fsync");
     expect(await cgroupFile("db", "cgroup.procs")).toBe(pids);
   });
 
