@@ -16,7 +16,9 @@ const retryMs = 10;
 export function nonBlockingWriter(): Console["write"] | undefined {
   let descriptor: number;
   try {
-    const device = Bun.spawnSync(["tty"], { stdin: 1 }).stdout.toString().trim();
+    // Bun refuses to pass standard output as a child's standard input.
+    const { stderr } = Bun.spawnSync(["/bin/sh", "-c", "tty <&1 >&2"], { stdout: "inherit" });
+    const device = stderr.toString().trim();
     if (!device.startsWith("/dev/")) return undefined;
     descriptor = openSync(device, constants.O_WRONLY | constants.O_NONBLOCK | constants.O_NOCTTY);
   } catch {
