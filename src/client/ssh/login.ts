@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
 import { textLines } from "../streams/text-lines.ts";
 import { destinationOf, type Host } from "./host.ts";
-import { PrivateDirectory } from "./private-directory.ts";
+import { listChildren, PrivateDirectory } from "./private-directory.ts";
 import { isFailure, noSsh, notLoggedIn } from "./ssh-failures.ts";
 
 export interface LoginOptions {
@@ -220,11 +220,11 @@ async function loggedIn(
   isLoggingIn = false;
 }
 
-/** Returns the child pids, or none on a computer without pgrep. */
 async function childrenOf(pid: number): Promise<readonly number[]> {
-  if (Bun.which("pgrep") === null) return [];
-  const pgrep = Bun.spawn(["pgrep", "-P", String(pid)], { stdio: ["ignore", "pipe", "ignore"] });
-  return ((await pgrep.stdout.text()).match(/\d+/g) ?? []).map(Number);
+  const shell = Bun.spawn(["/bin/sh", "-c", `pid=$0; ${listChildren}`, String(pid)], {
+    stdio: ["ignore", "pipe", "ignore"],
+  });
+  return ((await shell.stdout.text()).match(/\d+/g) ?? []).map(Number);
 }
 
 function end(pid: number): void {

@@ -8,6 +8,9 @@ import { accessSync, constants, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { isPlainPath } from "./host.ts";
 
+/** A shell command that prints the children of `$pid`. macOS has no /proc, and a minimal Linux has no pgrep. */
+export const listChildren = "cat /proc/$pid/task/$pid/children || pgrep -P $pid";
+
 /**
  * The sweeper's script. Each input line replaces the pid to kill, and an empty line clears the pid. The
  * children of ssh, which are its proxy commands, are killed too.
@@ -15,7 +18,7 @@ import { isPlainPath } from "./host.ts";
 const sweep = `
 trap '' HUP INT TERM
 while read -r line; do pid=$line; done
-[ -z "$pid" ] || kill $pid $(pgrep -P $pid)
+[ -z "$pid" ] || kill $pid $(${listChildren})
 rm -rf -- "$1"`;
 
 /**
