@@ -36,7 +36,7 @@ describe.each(systemTars)("%s", (tar) => {
     },
   );
 
-  test.each(["@types", "-Cdir", "--help"])("packs the file %s", async (name) => {
+  test.each(["@types", "-Cdir", "--help", "a\\nb"])("packs the file %s", async (name) => {
     fs.writeFileSync(join(source, name), "text");
     await unpackWithTar(packWithTar(source, name, "files"), target, "files");
     expect(fs.readFileSync(join(target, name), "utf8")).toBe("text");

@@ -22,7 +22,8 @@ interface Flags {
 const gnuAttributes = ["--xattrs", "--xattrs-include=*"];
 const gnuFlags: Flags = {
   create: {
-    files: [],
+    // GNU tar would take a backslash in the operand for an escape.
+    files: ["--no-unquote"],
     volume: [
       ...gnuAttributes,
       ...["--format=pax", "--pax-option=delete=atime,delete=ctime", "--sparse", "--blocking-factor=256"],

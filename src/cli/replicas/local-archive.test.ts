@@ -39,6 +39,28 @@ test("writes stay in a directory that becomes a symlink after it was entered, al
   expect([fs.readdirSync(outside), process.cwd()]).toEqual([[], before]);
 });
 
+/** Another user changes the target when the temporary directory exists, and tar has not started yet. */
+test.each<[string, (staging: string) => void]>([
+  [
+    "its temporary directory",
+    (staging) => {
+      fs.renameSync(join(target, staging), join(top, "moved"));
+      fs.symlinkSync(join(outside, staging), join(target, staging));
+    },
+  ],
+  ["the target", replaceTargetWithLink],
+])("a copy neither writes nor moves a file through a symlink that replaces %s", async (_, replace) => {
+  const copy = unpackLocal(chunksOf(archiveOf(entry("file"))), target, { isContents: false });
+  const [staging = ""] = fs.readdirSync(target);
+  const other = join(outside, staging, "file");
+  fs.mkdirSync(join(outside, staging));
+  fs.writeFileSync(other, "another user's file");
+  replace(staging);
+  await Promise.allSettled([copy]);
+  expect(fs.readFileSync(other, "utf8")).toBe("another user's file");
+  if (replace === replaceTargetWithLink) expect(fs.readdirSync(join(top, "moved"))).toEqual([]);
+});
+
 test("a copy merges into directories whose names are not UTF-8", async () => {
   for (const name of ["one", "two"]) {
     const archive = archiveOf(entry(`d/caf\xe9/sub/${name}`), entry(`d/caf\xe9/${name}`), entry(`d/${name}`));

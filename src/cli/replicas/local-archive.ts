@@ -9,7 +9,7 @@ import {
   statSync,
   unlinkSync,
 } from "node:fs";
-import { basename, dirname, join, resolve } from "node:path";
+import { basename, dirname, resolve } from "node:path";
 import { streamOf } from "../../client/bounded-input.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { errorCode } from "../../model/error-message.ts";
@@ -18,6 +18,7 @@ import { packWithTar, TarFailure, unpackWithTar } from "../archives/system-tar.t
 import { sanitize, type SanitizeReport } from "./sanitize-archive.ts";
 import {
   enter,
+  holdDirectory,
   inDirectory,
   pinDirectory,
   resolveParentLinks,
@@ -80,10 +81,9 @@ export async function unpackLocal(
   const report: SanitizeReport = { skipped: [], setIdCleared: [] };
   const counted = { bytes: 0 };
   const directory = pinDirectory(parent);
-  const staging = join(
-    parent,
-    inDirectory(directory, () => mkdtempSync(stagingPrefix)),
-  );
+  const stagingName = inDirectory(directory, () => mkdtempSync(stagingPrefix));
+  using held = inDirectory(directory, () => holdDirectory(stagingName));
+  const staging = held.path;
   try {
     await unpackWithTar(sanitize(count(archive, counted), report), staging, "files").catch(
       (error: unknown) => {
@@ -104,7 +104,8 @@ export async function unpackLocal(
         else moveIntoPlace(from, isDirectory ? name : Buffer.from(basename(place)), directory);
       });
   } finally {
-    rmSync(staging, { recursive: true, force: true });
+    // `join` would remove the `..`, which the kernel must resolve.
+    rmSync(`${staging}/../${stagingName}`, { recursive: true, force: true });
   }
   return { ...report, ...counted };
 }

@@ -7,7 +7,18 @@
  * other files of this computer, so it is rejected.
  */
 import { isUtf8 } from "node:buffer";
-import { lstatSync, mkdtempSync, realpathSync, rmSync, statSync, symlinkSync } from "node:fs";
+import {
+  closeSync,
+  constants,
+  existsSync,
+  openSync,
+  lstatSync,
+  mkdtempSync,
+  realpathSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { CommandFailure } from "../../client/failures.ts";
@@ -112,4 +123,22 @@ function enterThroughLink(path: Buffer): void {
   } finally {
     rmSync(directory, { recursive: true });
   }
+}
+
+export interface HeldDirectory extends Disposable {
+  /** Also valid in child processes. */
+  readonly path: string;
+}
+
+/**
+ * Opens the directory `name` of the working directory. On Linux, the result's path stays bound to that directory, even
+ * if another user replaces it or a parent with a symlink. Without /proc, the path is an ordinary one.
+ */
+export function holdDirectory(name: string): HeldDirectory {
+  const fd = openSync(name, constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW);
+  const bound = `/proc/${process.pid}/fd/${fd}`;
+  return {
+    path: existsSync(bound) ? bound : join(process.cwd(), name),
+    [Symbol.dispose]: () => closeSync(fd),
+  };
 }
