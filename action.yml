@@ -5,6 +5,3 @@ runs:
   steps:
     - shell: bash
       run: sh "$GITHUB_ACTION_PATH/packaging/release/action.sh"
-      env:
-        # A composite action can read its repository only in env.
-        ACTION_REPOSITORY: ${{ github.action_repository }}

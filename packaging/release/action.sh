@@ -4,8 +4,10 @@
 set -eu
 
 version=$(sed -n 's/^  "version": "\(.*\)",$/\1/p' "$GITHUB_ACTION_PATH/package.json")
-# ACTION_REPOSITORY is empty for an action in the workflow's own checkout.
-repository=${ACTION_REPOSITORY:-$GITHUB_REPOSITORY}
+# The runner unpacks an action into _actions/OWNER/REPO/REF. Any other path is in the workflow's own checkout.
+# github.action_repository is no alternative: inside another composite action, it names that action's repository.
+repository=$(echo "$GITHUB_ACTION_PATH" | sed -n 's|.*/_actions/\([^/]*/[^/]*\)/.*|\1|p')
+repository=${repository:-$GITHUB_REPOSITORY}
 directory=$RUNNER_TEMP/muster-$version
 mkdir -p "$directory/bin"
 

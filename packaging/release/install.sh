@@ -6,6 +6,8 @@
 #   MUSTER_INSTALL_DIR  the directory for the binary; the default is ~/.local/bin, or /usr/local/bin for root
 #   MUSTER_RELEASE_URL  a mirror of the release folder; the checksums below still apply
 set -eu
+# By default, zsh runs an EXIT trap when the function that set it returns.
+[ -z "${ZSH_VERSION:-}" ] || emulate sh
 
 version='@version@'
 release_url='@url@'

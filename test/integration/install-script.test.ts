@@ -46,7 +46,7 @@ test.skipIf(!hasPrograms("the linters of workflows and scripts", linters))(
   },
 );
 
-const needed = ["bash", "dash", "busybox", "curl", "wget", "shasum", "setpriv", "unshare"];
+const needed = ["bash", "dash", "zsh", "busybox", "curl", "wget", "shasum", "setpriv", "unshare"];
 describe.skipIf(!canRun("the install script", needed))("the install script", () => {
   const directory = mkdtempSync(join(tmpdir(), "muster install "));
   const at = (path: string): string => join(directory, "test", path);
@@ -149,6 +149,7 @@ describe.skipIf(!canRun("the install script", needed))("the install script", () 
 
   test.each<[string, () => void]>([
     ["dash, curl and sha256sum", () => provide(["sh"], "dash")],
+    ["zsh, the login shell of macOS", () => fake({ sh: `exec ${Bun.which("zsh")}` })],
     [
       "bash, wget and shasum",
       () => {
@@ -276,25 +277,23 @@ describe.skipIf(!canRun("the install script", needed))("the install script", () 
   });
 
   test("the action installs the release of its own version from its own repository", async () => {
-    for (const path of ["package.json", "packaging/release"])
-      cpSync(join(project, path), at(`home/action/${path}`), { recursive: true });
     const command = /^ +run: (.*)/m.exec(readFileSync(join(project, "action.yml"), "utf8"))?.[1] ?? "";
-    const runner = {
-      ...github,
-      GITHUB_ACTION_PATH: at("home/action"),
-      GITHUB_PATH: at("home/path"),
-      RUNNER_TEMP: at("home/temp"),
-    };
-    const act = (env: Strings): Promise<Ran> => run(asUser(["sh", "-ec", command], { ...runner, ...env }));
+    const runner = { ...github, GITHUB_PATH: at("home/path"), RUNNER_TEMP: at("home/temp") };
+    function act(directory: string, env: Strings = {}): Promise<Ran> {
+      const GITHUB_ACTION_PATH = at(`home/${directory}`);
+      for (const path of ["package.json", "packaging/release"])
+        cpSync(join(project, path), join(GITHUB_ACTION_PATH, path), { recursive: true });
+      return run(asUser(["sh", "-ec", command], { ...runner, GITHUB_ACTION_PATH, ...env }));
+    }
 
-    const missing = await act({ ACTION_REPOSITORY: "other/repo" });
-    expect(missing.out).toStartWith(`::error::cannot download the release v${version} of other/repo`);
+    const missing = await act("_actions/other/repo/v1");
+    expect(missing.out).toStartWith(`::error::cannot download the release v${version} of other/repo;`);
     expect([missing.code, existsSync(runner.GITHUB_PATH)]).toEqual([1, false]);
 
-    const env = { ACTION_REPOSITORY: "owner/repo", GITHUB_REPOSITORY: "user/application" };
-    expect(await act(env)).toMatchObject({ code: 0, errors: "" });
+    const env = { GITHUB_REPOSITORY: "user/application" };
+    expect(await act("_actions/owner/repo/release/v1", env)).toMatchObject({ code: 0, errors: "" });
     const added = readFileSync(runner.GITHUB_PATH, "utf8").trim();
     expect(readFileSync(join(added, "muster"), "utf8")).toBe(binaryFor("x64"));
-    expect((await act({ ACTION_REPOSITORY: "" })).out).toContain("already installed");
+    expect((await act("checkout")).out).toContain("already installed");
   });
 });
