@@ -22,6 +22,8 @@ const root = join(import.meta.dir, "..");
 const dist = join(root, "dist");
 /** A release must sort after its candidates, so npm's 1.0-rc.1 becomes 1.0~rc.1 in Debian. */
 const debianVersion = version.replace("-", "~");
+/** The oldest glibc with all functions that the agent loads through FFI, which the binary's headers do not list. */
+export const ffiGlibcVersion = "2.28";
 const glibcLibrary = /^(libc|libdl|libm|libpthread|librt|ld-linux[\w-]*)\.so\.\d$/;
 
 /** Exits if a packaging tool is missing. */
@@ -115,9 +117,9 @@ async function neededGlibc(binary: string, options: RunOptions): Promise<string>
   const other = text.match(/(?<=Shared library: \[)[^\]]+/g)?.find((name) => !glibcLibrary.test(name));
   if (other !== undefined) throw new Error(`${binary} needs ${other}; add its package to debian/control`);
   const versions = text.match(/(?<=Name: GLIBC_)[\d.]+/g) ?? [];
-  const newest = versions.toSorted(new Intl.Collator("en", { numeric: true }).compare).at(-1);
-  if (newest === undefined) throw new Error(`${binary} names no version of glibc`);
-  return newest;
+  if (versions.length === 0) throw new Error(`${binary} names no version of glibc`);
+  const { compare } = new Intl.Collator("en", { numeric: true });
+  return [ffiGlibcVersion, ...versions].reduce((one, other) => (compare(one, other) < 0 ? other : one));
 }
 
 async function buildNpm(directory: string): Promise<string> {

@@ -7,6 +7,8 @@
  * module.
  */
 import { readdirSync } from "node:fs";
+import { constants } from "node:os";
+import type { Pointer } from "bun:ffi";
 import { openLibc, SystemCallError } from "./libc.ts";
 
 /**
@@ -14,6 +16,8 @@ import { openLibc, SystemCallError } from "./libc.ts";
  * architecture.
  */
 const openat2Number = 437;
+/** glibc exports mknodat only since 2.33. */
+const mknodatNumber = process.arch === "arm64" ? 33 : 259;
 const resolveNoMagicLinks = 0x02n;
 const resolveNoSymlinks = 0x04n;
 const resolveInRoot = 0x10n;
@@ -56,7 +60,6 @@ function openCalls() {
     unlinkat: { args: ["i32", "ptr", "i32"], returns: "i32" },
     symlinkat: { args: ["ptr", "i32", "ptr"], returns: "i32" },
     linkat: { args: ["i32", "ptr", "i32", "ptr", "i32"], returns: "i32" },
-    mknodat: { args: ["i32", "ptr", "u32", "u64"], returns: "i32" },
     fchownat: { args: ["i32", "ptr", "u32", "u32", "i32"], returns: "i32" },
     fchmodat: { args: ["i32", "ptr", "u32", "i32"], returns: "i32" },
     utimensat: { args: ["i32", "ptr", "ptr", "i32"], returns: "i32" },
@@ -188,8 +191,11 @@ export class FileSyscalls {
     const minor = BigInt(node.minor);
     const device =
       (minor & 0xffn) | ((major & 0xfffn) << 8n) | ((minor & ~0xffn) << 12n) | ((major & ~0xfffn) << 32n);
-    const status = this.#libc.symbols.mknodat(directory, text(name), node.type | 0o600, device);
-    this.#check("mknodat", status);
+    // The kernel would truncate a larger number to that of another device.
+    if (device > 0xffff_ffffn) throw new SystemCallError("mknodat", constants.errno.EINVAL);
+    const mode = (node.type | 0o600) as Pointer;
+    const status = this.#libc.symbols.syscall(mknodatNumber, directory, text(name), mode, device);
+    this.#check("mknodat", Number(status));
   }
 
   /** Changes the owner of an entry. Does not follow symlinks. */

@@ -78,7 +78,7 @@ function launch(request: LaunchRequest): never {
   if (request.noNewPrivileges) check("set no_new_privs", libc.prctl(setNoNewPrivileges, 1, 0, 0, 0));
   // Reset signals, because the program would inherit ignored and blocked ones.
   for (let signal = 1; signal <= signalsMax; signal += 1) libc.signal(signal, null);
-  libc.pthread_sigmask(setMask, new Uint8Array(128), null);
+  libc.sigprocmask(setMask, new Uint8Array(128), null);
   libc.syscall(closeRangeNumber, 3, 0xffff_ffff, closeRangeOnExec);
   check(
     causeText("exec-failed", { error: `"${request.args[0] ?? request.path}"` }),
@@ -120,7 +120,7 @@ function openCalls() {
     setrlimit: { args: ["i32", "ptr"], returns: "i32" },
     prctl: { args: ["i32", "u64", "u64", "u64", "u64"], returns: "i32" },
     signal: { args: ["i32", "ptr"], returns: "ptr" },
-    pthread_sigmask: { args: ["i32", "ptr", "ptr"], returns: "i32" },
+    sigprocmask: { args: ["i32", "ptr", "ptr"], returns: "i32" },
     execve: { args: ["ptr", "ptr", "ptr"], returns: "i32" },
   });
 }
