@@ -96,7 +96,8 @@ $word
 `;
 
 function bashScript(tree: readonly CompletionCommand[]): string {
-  return `# Completion of muster for bash: source <(muster completion bash)
+  // The bash 3.2 of macOS reads nothing from `source <(...)`.
+  return `# Completion of muster for bash: eval "$(muster completion bash)"
 
 ${tables(tree, (name) => name)}
 ${walk}

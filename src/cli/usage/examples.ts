@@ -229,7 +229,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   ],
   uninstall: ["muster uninstall"],
   completion: [
-    "source <(muster completion bash)",
+    'eval "$(muster completion bash)"',
     'muster completion zsh > "${fpath[1]}/_muster"',
     "muster completion fish > ~/.config/fish/completions/muster.fish",
   ],
