@@ -7,7 +7,7 @@ import { defined } from "../src/model/assert.ts";
 /** Replaces `@version@`, `@url@`, `@homepage@`, `@TARGET.digest@` and `@TARGET.size@`. No value needs escaping. */
 export async function fillTemplate(
   name: "install.sh" | "muster.rb",
-  { url, files }: Downloads,
+  { url, files }: Required<Downloads>,
 ): Promise<string> {
   const homepage = url.replace(/\/releases\/download\/[^/]+$/, "");
   const values = new Map(Object.entries({ version, url, homepage }));

@@ -30,7 +30,9 @@ for (const path of [directory, partial]) await rm(path, { recursive: true, force
 await mkdir(partial, { recursive: true });
 
 const files: Record<string, ReleaseFile> = {};
-for (const target of targets) files[target] = await buildBinary(target, { url, files });
+// Users install what the tests leave in dist/, so those binaries get no address.
+const downloads = values["for-tests"] ? { files } : { url, files };
+for (const target of targets) files[target] = await buildBinary(target, downloads);
 // GitHub renames an uploaded file that has a tilde in its name.
 for (const name of await buildPackages(linuxTargets))
   await link(join(dist, name), join(partial, name.replace("~", "-")));

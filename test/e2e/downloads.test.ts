@@ -99,7 +99,7 @@ describe.skipIf(!canRun("downloads", [...missingTools(), ...programs]))("downloa
       const file = inRelease(`muster_${version}_${architecture}.deb`);
       const control = await mustRun(["dpkg-deb", "--field", file]);
       expect(control).toContain(`\nArchitecture: ${architecture}\n`);
-      expect(control).toMatch(/^Depends: libc6 \(>= 2\.\d+\), .*conmon/m);
+      expect(control).toMatch(/^Depends: libc6 \(>= 2\.28\), .*conmon/m);
       expect(control.match(/qemu-system-(arm|x86)/g)).toEqual([qemu]);
       const extract = 'dpkg-deb --fsys-tarfile "$0" | tar -xO ./usr/bin/muster | sha256sum';
       expect(await mustRun(["sh", "-c", extract, file])).toStartWith(digestOf(binary));
@@ -108,11 +108,15 @@ describe.skipIf(!canRun("downloads", [...missingTools(), ...programs]))("downloa
 
   test("the macOS client has the checksums of both Linux binaries, and the formula has its own", () => {
     const client = readFileSync(inRelease("muster-darwin-arm64"));
-    for (const text of [testRelease.url, ...linuxBinaries.map(digestOf)])
-      expect(client.includes(text)).toBe(true);
+    for (const digest of linuxBinaries.map(digestOf)) expect(client.includes(digest)).toBe(true);
     expect(readFileSync(inRelease("muster.rb"), "utf8")).toContain(
       `sha256 "${digestOf("muster-darwin-arm64")}"`,
     );
+  });
+
+  test("no binary has the address of the tests, because users may install them from dist", () => {
+    for (const name of [...linuxBinaries, "muster-darwin-arm64"])
+      expect(readFileSync(inRelease(name)).includes(testRelease.url), name).toBe(false);
   });
 
   test("the check of the code signature fails for an altered or truncated macOS client", () => {
@@ -146,7 +150,8 @@ describe.skipIf(!canRun("downloads", [...missingTools(), ...programs]))("downloa
       (await asUser("muster node add --new-fleet root@n1", mirror)).errors;
     expect(await add("truncated")).toMatch(/muster-linux-arm64 .*the server sent 1048576 bytes/);
     expect(await add("altered")).toMatch(/muster-linux-arm64 .*SHA-256 is not that of this release/);
-    expect(await add()).toContain(digestOf("muster-linux-arm64"));
+    expect(await add()).toContain("next: pass --binary FILE");
+    expect(await add("test-release")).toContain(digestOf("muster-linux-arm64"));
     expect(await sh("n1", "rm /run/bin/*; ls -A /usr/local/bin")).not.toContain("muster");
     expect(readdirSync(inHome("run"))).toEqual([]);
   });

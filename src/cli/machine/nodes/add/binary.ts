@@ -46,10 +46,11 @@ export async function findBinaries(
     if (byPlatform.has(platform)) throw usageFailure(`--binary names two files for ${platform}`);
     byPlatform.set(platform, await localBinary(path));
   }
+  const url = context.env["MUSTER_RELEASE_URL"] || downloads?.url;
   const release =
-    areExplicit || downloads === undefined
+    areExplicit || downloads === undefined || url === undefined
       ? undefined
-      : new Release(downloads, context.env, context.console.interrupted);
+      : new Release({ ...downloads, url }, context.env, context.console.interrupted);
   for (const { name, target } of platforms) {
     const binary = byPlatform.get(name) ?? release?.binary(target);
     if (binary !== undefined) byPlatform.set(name, binary);

@@ -14,7 +14,7 @@ const quiet = async (): Promise<void> => {};
 let respond: (path: string) => Response;
 let requests: string[];
 let server: Bun.Server<undefined>;
-let downloads: Downloads;
+let downloads: Required<Downloads>;
 let interrupt: AbortController;
 let TMPDIR: string;
 
@@ -45,8 +45,8 @@ function contextWith(env: CliContext["env"] = {}): CliContext {
 }
 
 /** Returns the downloaded text, and checks that no file remains. */
-async function download(env: CliContext["env"] = {}, stallTimeoutMs?: number): Promise<string> {
-  const release = new Release(downloads, { TMPDIR, ...env }, interrupt.signal, stallTimeoutMs);
+async function download(stallTimeoutMs?: number): Promise<string> {
+  const release = new Release(downloads, { TMPDIR }, interrupt.signal, stallTimeoutMs);
   try {
     return await Bun.file(await defined(release.binary("arm64"), "the binary").open(quiet)).text();
   } finally {
@@ -79,6 +79,15 @@ test("the refusal of an architecture without a checksum names the file to downlo
   );
 });
 
+test("a build without an address downloads only from MUSTER_RELEASE_URL", async () => {
+  await using without = await findBinaries([], contextWith(), { files });
+  expect([without.byPlatform.size, without.releaseUrl]).toEqual([0, undefined]);
+  await using mirrored = await findBinaries([], contextWith({ MUSTER_RELEASE_URL: server.url.origin }), {
+    files,
+  });
+  expect([mirrored.byPlatform.size, mirrored.releaseUrl]).toEqual([1, server.url.origin]);
+});
+
 test("--binary turns the downloads off", async () => {
   await using binaries = await findBinaries(["/bin/sh"], contextWith(), downloads);
   expect([binaries.byPlatform.size, binaries.releaseUrl]).toEqual([1, undefined]);
@@ -86,7 +95,10 @@ test("--binary turns the downloads off", async () => {
 
 test("MUSTER_RELEASE_URL names a mirror, which may redirect", async () => {
   respond = (path) => (path === "/blob" ? new Response(content) : Response.redirect("/blob"));
-  expect(await download({ MUSTER_RELEASE_URL: `${server.url.origin}/mirror/` })).toBe(content);
+  const context = contextWith({ MUSTER_RELEASE_URL: `${server.url.origin}/mirror/` });
+  await using binaries = await findBinaries([], context, downloads);
+  const path = await defined(binaries.byPlatform.get("Linux aarch64"), "the binary").open(quiet);
+  expect(await Bun.file(path).text()).toBe(content);
   expect(requests).toEqual(["/mirror/muster-linux-arm64", "/blob"]);
 });
 
@@ -117,7 +129,7 @@ test.each<[string, () => Response]>([
 
 test("a stalled download fails", async () => {
   respond = () => unfinished("the");
-  await expect(download({}, 50)).rejects.toThrow("no data arrived for 0.05 s");
+  await expect(download(50)).rejects.toThrow("no data arrived for 0.05 s");
 });
 
 test("Ctrl-C ends a download", async () => {

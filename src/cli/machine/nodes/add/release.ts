@@ -24,7 +24,8 @@ export interface ReleaseFile {
 }
 
 export interface Downloads {
-  readonly url: string;
+  /** Absent from a build for tests, which downloads only from MUSTER_RELEASE_URL. */
+  readonly url?: string;
   /** By the target of scripts/build.ts. */
   readonly files: Readonly<Record<string, ReleaseFile>>;
 }
@@ -62,12 +63,12 @@ export class Release {
   #directory: PrivateDirectory | undefined;
 
   constructor(
-    { url, files }: Downloads,
+    { url, files }: Required<Downloads>,
     env: CliContext["env"],
     interrupted: AbortSignal,
     stallTimeoutMs = stallTimeoutMsDefault,
   ) {
-    this.url = parseReleaseUrl(env["MUSTER_RELEASE_URL"] || url);
+    this.url = parseReleaseUrl(url);
     this.#files = files;
     this.#env = env;
     this.#interrupted = interrupted;
