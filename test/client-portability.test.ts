@@ -4,7 +4,7 @@
  */
 import { expect, test } from "bun:test";
 import { dirname, join, normalize } from "node:path";
-import { texts } from "./tree.ts";
+import { root, texts } from "./tree.ts";
 
 /** The files whose dynamic imports run only on Linux, or for a command that needs Linux. */
 const gates: Readonly<Record<string, RegExp>> = {
@@ -77,6 +77,19 @@ function linuxDependencies(sources: ReadonlyMap<string, string>): readonly strin
 
 test("no client command can load code that depends on Linux", () => {
   expect(linuxDependencies(texts)).toEqual([]);
+});
+
+// On macOS, the help and the completions load these modules too.
+test("the commands that need Linux load without its C library", () => {
+  const script = `const contents = (await Bun.file("src/linux/libc.ts").text()).replace('"libc.so.6"', '"absent"');
+    Bun.plugin({ name: "libc", setup: (build) => build.onLoad({ filter: /linux.libc\\.ts$/ }, () => ({ loader: "ts", contents })) });
+    const { linuxCommands } = await import("./src/cli/linux-commands.ts");
+    for (const load of Object.values(linuxCommands)) await load();
+    console.log("loaded");
+    (await import("./src/linux/libc.ts")).openLibc({ close: {} });`;
+  const { stdout, stderr } = Bun.spawnSync([process.execPath, "-e", script], { cwd: root });
+  expect(stdout.toString()).toBe("loaded\n");
+  expect(stderr.toString()).toContain('Failed to open library "absent"');
 });
 
 test.each([

@@ -34,6 +34,8 @@ jobs:
       - uses: actions/upload-pages-artifact@v3
         with:
           path: dist/site
+          # After the default of one day, the site job could not be run again.
+          retention-days: 30
 
   # Nothing is published unless the client runs on a Mac.
   macos:
