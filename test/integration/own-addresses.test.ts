@@ -52,29 +52,50 @@ describe.if(canRun("an agent's own addresses", networkPrograms))("an agent's own
     },
   );
 
+  const sequence = (first: number, length: number): number[] => Array.from({ length }, (_, at) => first + at);
   const addBridges = async (numbers: readonly number[]): Promise<void> => {
     for (const number of numbers) await addLink(`br-${number}`, `172.${number}.0.1/16`);
   };
   const gossiped = (): readonly string[] => advertisedAddresses({ listen: ["[::]:7440"], advertise: [] });
 
-  test("are limited to 16, with the default route's link first and container bridges last", async () => {
-    const numbers = Array.from({ length: 15 }, (_, at) => 17 + at);
+  test("are limited to 16, with container bridges last", async () => {
+    const numbers = sequence(17, 15);
     await addBridges(numbers.toReversed());
     await addLink("br-lan", "10.98.0.1/24");
     await addLink("eth1", "10.99.0.1/24", "fd99::1/64");
     await run("ip", "route", "add", "default", "via", "10.99.0.254");
     const bridges = numbers.slice(0, 13).map((number) => `172.${number}.0.1:7440`);
-    const expected = ["10.99.0.1:7440", "[fd99::1]:7440", "10.98.0.1:7440", ...bridges];
+    const expected = ["10.98.0.1:7440", "10.99.0.1:7440", "[fd99::1]:7440", ...bridges];
     expect(gossiped()).toEqual(expected);
     await addBridges([32]);
     expect(gossiped()).toEqual(expected);
   });
 
-  test("start with a bridge that has the default route, even if only for IPv6", async () => {
+  test("keep a private link before the public default route, however many other addresses appear", async () => {
     await addLink("eth0", "10.99.0.1/24");
-    await addLink("br-0", "fd99::1/64");
+    await addLink("eth1", "203.0.113.1/24");
+    await run("ip", "route", "add", "default", "via", "203.0.113.254");
+    expect(gossiped()).toEqual(["10.99.0.1:7440", "203.0.113.1:7440"]);
+    await addBridges(sequence(17, 20));
+    for (const host of sequence(1, 20))
+      await run("ip", "address", "add", `2001:db8::${host}/64`, "dev", "eth0", "nodad");
+    expect(gossiped()).toHaveLength(16);
+    expect(gossiped()[0]).toBe("10.99.0.1:7440");
+    expect(gossiped()).toContain("203.0.113.1:7440");
+  });
+
+  test("start with the default route's link if the other links leave no room for it", async () => {
+    for (const number of sequence(1, 16)) await addLink(`project${number}`, `10.${number}.0.1/24`);
+    await addLink("eth0", "10.99.0.1/24");
+    await run("ip", "route", "add", "default", "via", "10.99.0.254");
+    expect(gossiped()[0]).toBe("10.99.0.1:7440");
+  });
+
+  test("treat a bridge with the default route as an ordinary link, even if only for IPv6", async () => {
+    await addBridges([17]);
+    await addLink("br-99", "fd99::1/64");
     await run("ip", "route", "add", "default", "via", "fd99::fe");
-    expect(gossiped()).toEqual(["[fd99::1]:7440", "10.99.0.1:7440"]);
+    expect(gossiped()).toEqual(["[fd99::1]:7440", "172.17.0.1:7440"]);
   });
 
   test("list temporary and secondary addresses after the primary addresses of all links", async () => {

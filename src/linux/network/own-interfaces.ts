@@ -41,24 +41,29 @@ const containerLinkPattern =
 
 /**
  * Sorts addresses by how likely other machines are to reach them:
- * 1. Links with a default route.
- * 2. Other links.
- * 3. Secondary, temporary and deprecated addresses. The kernel may select these as a source.
- * 4. Container bridges, by name, because their order changes at each boot.
+ * 1. The first address of each family on each ordinary link.
+ * 2. The other addresses of these links. The kernel may select these as a source.
+ * 3. Container bridges, by name, because their order changes at each boot.
+ *
+ * Peers send to the first address. The links therefore keep the kernel's order, as in earlier releases, so that
+ * an upgrade never moves a fleet from a private network to a public one. Only if the first group has more than
+ * `max` addresses, the links with a default route lead it.
  */
-export function byReachability(addresses: readonly OwnAddress[]): readonly OwnAddress[] {
+export function byReachability(addresses: readonly OwnAddress[], max: number): readonly OwnAddress[] {
   if (addresses.length < 2) return addresses;
   const uplinks = defaultRouteLinks();
   const secondary = listed(isSecondaryAddress);
-  const [otherRank, secondaryRank, bridgeRank] = [uplinks.length, uplinks.length + 1, uplinks.length + 2];
-  const rankOf = ({ link, address }: OwnAddress): number => {
-    const uplink = uplinks.indexOf(link);
-    if (uplink < 0 && containerLinkPattern.test(link)) return bridgeRank;
-    if (secondary.has(address)) return secondaryRank;
-    return uplink < 0 ? otherRank : uplink;
-  };
-  const byName = (a: OwnAddress, b: OwnAddress): number => Number(a.link > b.link) - Number(a.link < b.link);
-  return addresses.toSorted((a, b) => rankOf(a) - rankOf(b) || (rankOf(a) === bridgeRank ? byName(a, b) : 0));
+  const isUplink = ({ link }: OwnAddress): boolean => uplinks.includes(link);
+  const isBridge = (one: OwnAddress): boolean => !isUplink(one) && containerLinkPattern.test(one.link);
+  const ordinary = addresses.filter((one) => !isBridge(one));
+  const stable = ordinary.filter(({ address }) => !secondary.has(address));
+  const families = Map.groupBy(stable, ({ link, address }) => `${link} ${fullLength(address)}`);
+  const main = [...families.values()].flatMap((family) => family.slice(0, 1));
+  const bridges = addresses
+    .filter(isBridge)
+    .toSorted((a, b) => Number(a.link > b.link) - Number(a.link < b.link));
+  const leading = main.length > max ? main.filter(isUplink) : [];
+  return [...new Set([...leading, ...main, ...stable, ...ordinary, ...bridges])];
 }
 
 /** Returns the addresses of all links, including those without a carrier, such as an unused Docker bridge. */

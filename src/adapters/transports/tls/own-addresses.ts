@@ -59,7 +59,7 @@ export function reachableAt(bound: Address, inward?: string): Address[] {
       ({ address }) => (parsed.host === "::" || !isIpv6(address)) && !/^(fe80:|169\.254\.)/.test(address),
     );
   const outside = all.filter(({ isLoopback }) => !isLoopback);
-  return byReachability(outside.length > 0 ? outside : all).map(({ address }) =>
+  return byReachability(outside.length > 0 ? outside : all, addressesMax).map(({ address }) =>
     formatAddress(address, parsed.port),
   );
 }
