@@ -155,12 +155,26 @@ test("a repeated install keeps the earlier flags, replaces the given ones, and d
   expect(await installed(unit, ...first.split(" "))).toBe(all);
   expect((await muster("install", "--no-start", "--unit", unit)).out).toContain(`unchanged\nflags: ${all}\n`);
   expect(await installed(unit, "--", "--name", "n1", "--label", "z=3", "--zone", "b")).toBe(
-    `${places} --zone b --label z=3 --outbound-only --name n1`,
+    `${places} --zone b --label x=1 --label y=2 --label z=3 --outbound-only --name n1`,
   );
   const drops = ["--drop", "label", "--drop=--outbound-only", "--drop", "socket", "--drop", "cpu"];
   expect(await installed(unit, ...drops)).toBe("--data-dir /srv/m --zone b --name n1");
   expect(await installed(unit, "--data-dir", "/srv/n")).toBe("--data-dir /srv/n --zone b --name n1");
   expect(await installed(unit, "--drop", "data-dir")).toBe("--data-dir /var/lib/muster --zone b --name n1");
+});
+
+test("a repeated install replaces and drops the entries of a list by key, except for --join", async () => {
+  const unit = join(directory, "lists.service");
+  const flags = async (line: string) => (await installed(unit, ...line.split(" "))).replace(/^\S+ \S+ /, "");
+  await flags("-- --label=a=1,b=2 --refuse-namespace x --join 10.0.0.1 --registry-mirror docker.io=m:1");
+  const second = "-- --label b=3 --refuse-namespace y --join 10.0.0.2 --registry-mirror docker.io=m:2";
+  const lists = "--label a=1 --label b=3 --refuse-namespace x --refuse-namespace y";
+  const rest = "--join 10.0.0.2 --registry-mirror docker.io=m:2";
+  expect(await flags(second)).toBe(`${lists} ${rest}`);
+  expect(await flags(second)).toBe(`${lists} ${rest}`);
+  expect(await flags("--drop label=a --drop label=c --drop refuse-namespace=y")).toBe(
+    `--label b=3 --refuse-namespace x ${rest}`,
+  );
 });
 
 test("the flags of a unit that node add 0.4.0 wrote are kept, except for the invite", async () => {
@@ -175,6 +189,7 @@ test("the flags of a unit that node add 0.4.0 wrote are kept, except for the inv
 
 test.each([
   ["--zone a", ["--drop", "zome"], "--zome is not a flag"],
+  ["--zone a", ["--drop", "zone=a"], "--zone has no entries"],
   ["--zone a", ["--", "--cpu", "much"], "muster up would refuse"],
   ["--invite-file /etc/invite", [], "has not joined a fleet yet"],
   ["--zone $ZONE", [], "has been edited"],

@@ -49,7 +49,7 @@ export function registerInstall(program: Program, context: CliContext): void {
     .argument("[flags...]", "flags to pass to `muster up` in the service; put -- before them")
     .option(
       "--drop <flag>",
-      "remove a flag of an earlier install, such as zone; the others are kept (repeatable)",
+      "remove a flag of an earlier install, such as zone or label=KEY; the others are kept (repeatable)",
       (name: string, names: readonly string[] | undefined) => [...(names ?? []), name],
     )
     .option("--dry-run", "print the unit and change nothing")
