@@ -1,3 +1,4 @@
+import { CommandFailure } from "../../client/failures.ts";
 import { formatRelays } from "../../format/relays.ts";
 import { formatNodeWarningLines } from "../../format/resource-warnings.ts";
 import { formatBytes } from "../../format/bytes.ts";
@@ -38,6 +39,20 @@ export function registerStatus(program: Program, context: CliContext): void {
 
 function formatView({ size, members, censusCoverage }: NonNullable<StatusView["view"]>): string {
   return `size ${size}, ${counted(members, "member")} in view; the last census reached ${Math.floor(100 * censusCoverage)} % of the fleet`;
+}
+
+/** Throws if the agent has used an invite, and the fleet rejects it. */
+export function requireJoined(status: {
+  readonly name: string;
+  readonly admittedBy?: unknown;
+  readonly refusal?: string;
+}): void {
+  if (status.admittedBy === undefined || status.refusal === undefined) return;
+  throw new CommandFailure({
+    code: "failed",
+    message: `the agent of ${status.name} is running, but is not a member of the fleet: ${status.refusal}`,
+    next: "the agent keeps trying; on its machine, muster status shows the result, and muster down stops it",
+  });
 }
 
 /** Returns the lines that `up` prints after the agent is ready. */

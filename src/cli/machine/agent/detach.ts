@@ -8,7 +8,7 @@ import { AgentUnreachable, CommandFailure } from "../../../client/failures.ts";
 import { agentEnvironment } from "./environment.ts";
 import { dataDirectoryOf, show, type AgentFlags } from "../../root.ts";
 import { selfCommand } from "../self-command.ts";
-import { startupLines } from "../status.ts";
+import { requireJoined, startupLines } from "../status.ts";
 
 const readyTimeoutMs = 30_000;
 /**
@@ -45,6 +45,7 @@ export async function startDetached(
   for (;;) {
     try {
       const status = await client.status();
+      requireJoined(status);
       await show(
         context,
         flags,

@@ -8,6 +8,7 @@ import { shellQuote } from "../../../../format/shell-quote.ts";
 import { formatProblem } from "../../../terminal/failure.ts";
 import { examinationSchema } from "../../examination-schema.ts";
 import type { UpFlags } from "../../agent/remote-up-flags.ts";
+import { requireJoined } from "../../status.ts";
 import { unitMark, unitPathDefault } from "../../systemd/service-unit.ts";
 import { lockPath, type MachineState } from "./machine-state.ts";
 
@@ -24,7 +25,16 @@ const invitePath = "/run/muster-invite";
 /** Longer than the 25 s for which an agent tries to join. */
 const serviceTimeoutSeconds = 45;
 
-const statusSchema = v.pipe(v.string(), v.parseJson(), v.object({ id: v.string(), name: v.string() }));
+const statusSchema = v.pipe(
+  v.string(),
+  v.parseJson(),
+  v.object({
+    id: v.string(),
+    name: v.string(),
+    admittedBy: v.exactOptional(v.unknown()),
+    refusal: v.exactOptional(v.string()),
+  }),
+);
 export type AgentStatus = v.InferOutput<typeof statusSchema>;
 const settingsSchema = v.pipe(
   v.string(),
@@ -46,11 +56,13 @@ export class RemoteAgent {
     this.#prologue = `muster() { ${quoteAll([program, "--data-dir", up.dataDirectory, ...socket])} "$@" 9>&-; }`;
   }
 
-  /** Returns undefined if no agent responds. */
+  /** Returns undefined if no agent responds. Rejects if the fleet has rejected the agent's join. */
   async status(): Promise<AgentStatus | undefined> {
     const { out } = await this.#shell.run(`${this.#prologue}\nmuster status --json`);
     const status = v.safeParse(statusSchema, out);
-    return status.success ? status.output : undefined;
+    if (!status.success) return undefined;
+    requireJoined(status.output);
+    return status.output;
   }
 
   /** Returns the settings that result from the user's flags and the machine's settings file. */
