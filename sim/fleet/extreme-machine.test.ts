@@ -121,3 +121,22 @@ test("a rejected call is logged on both sides, without the rejected value", asyn
     await world.close();
   }
 });
+
+test("an invalid view inside a valid response is logged with the peer and the field", async () => {
+  const transport: Doubles["transport"] = (real) => ({
+    ...real,
+    call: async (to, method, payload, limits) =>
+      method === methods.promises.name ? encode({ json: "[{}]" }) : real.call(to, method, payload, limits),
+  });
+  const world = new World({ ...options, doubles: { transport } });
+  try {
+    await world.boot();
+    await world.run(5_000);
+    await world.settle(defined(world.node(1).agent, "an agent").fleet.promises("fleet"), 5_000);
+    expect(world.logged("message-rejected")).toMatchObject([
+      { peer: "n2", kind: methods.promises.name, field: expect.stringMatching(/^0\./) },
+    ]);
+  } finally {
+    await world.close();
+  }
+});

@@ -106,7 +106,8 @@ async function execute(
     case "ask-unnamed-data": {
       const { promise } = pendingCall;
       const { json } = await peers.call(node, methods.promises, {}, loadTimeoutMs);
-      const held = jsonAs(promiseViewsSchema, json).find((one) => one.promise === promise);
+      const views = peers.decoded(node, methods.promises, () => jsonAs(promiseViewsSchema, json));
+      const held = views.find((one) => one.promise === promise);
       member.feed({ kind: "unnamed-data-answer", promise, hasData: held?.unnamedData !== undefined });
       return;
     }

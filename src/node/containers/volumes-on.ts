@@ -13,5 +13,6 @@ export const listTimeoutMs = 12_000;
 
 /** Queries a node for its volumes. Rejects if the node does not respond. */
 export async function volumesOn(peers: Peers, node: NodeId): Promise<readonly VolumeView[]> {
-  return jsonAs(volumeViewsSchema, (await peers.call(node, methods.volumes, {}, listTimeoutMs)).json);
+  const { json } = await peers.call(node, methods.volumes, {}, listTimeoutMs);
+  return peers.decoded(node, methods.volumes, () => jsonAs(volumeViewsSchema, json));
 }

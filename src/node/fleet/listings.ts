@@ -73,17 +73,19 @@ export async function gather<Q extends v.GenericSchema, R extends v.GenericSchem
   { method, request, own, row, timeoutMs = queryTimeoutMs }: Call<Q, R, Row>,
 ): Promise<Page & { readonly rows: readonly Row[]; readonly unreachable: readonly string[] }> {
   const { discovery, peers } = ports;
+  const rowOf: typeof row = (member, response) =>
+    peers.decoded(member.id, method, () => row(member, response));
   if (discovery.isPartial && (selection.members ?? selection.node ?? selection.namespace) === undefined) {
     const sent = request(Math.min(discovery.census().counts.alive, selection.limit ?? rowsMax));
     const result = await discovery.query(method, sent, { ...filterOf(selection), timeoutMs });
-    const rows = result.rows.map(({ member, response }) => row(member, response));
+    const rows = result.rows.map(({ member, response }) => rowOf(member, response));
     const unreachable = unreachableIn(result);
     return { rows, unreachable, ...pageOf(result, result.rows.at(-1)?.member) };
   }
   const { members, ...page } = await listMembers(ports, selection);
   const sent = request(members.filter(isUp).length);
   const { responses: rows, unreachable } = await queryMembers(members, async (member) =>
-    row(
+    rowOf(
       member,
       await (own && member.id === peers.self ? own() : peers.call(member.id, method, sent, timeoutMs)),
     ),

@@ -117,7 +117,8 @@ export class Peers {
     ) => Promise<Frozen<v.InferInput<R>>> | Frozen<v.InferInput<R>>,
   ): void {
     this.#handlers.set(method.name, async (from, payload) => {
-      const { fields, request } = this.#requestIn(from, method, payload);
+      const fields = this.decoded(from, method, () => decode(payload));
+      const request = this.decoded(from, method, () => checkedAs(method.request, fields));
       const timing = timingOf(method.name, request);
       if (timing === "none")
         return encode(fitted(method.response, await handler(from, request, this.#noDeadline)));
@@ -136,14 +137,10 @@ export class Peers {
     );
   }
 
-  #requestIn<Q extends v.GenericSchema>(
-    from: NodeId,
-    method: Method<Q, v.GenericSchema>,
-    payload: Uint8Array,
-  ) {
+  /** Returns the result of `read`, which decodes a message from a peer. Logs a rejection, and throws it. */
+  decoded<T>(from: NodeId, method: { readonly name: string }, read: () => T): T {
     try {
-      const fields = decode(payload);
-      return { fields, request: checkedAs(method.request, fields) };
+      return read();
     } catch (error) {
       this.#ports.fleet.rejections?.note(from, method.name, error);
       throw error;

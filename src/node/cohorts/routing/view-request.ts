@@ -38,6 +38,9 @@ export async function requestView<What extends keyof typeof schemas>(
       : first;
   if (response.kind === "unconfirmed") return { kind: "failed", reason: "the leader cannot reach a quorum" };
   return response.kind === "view"
-    ? { kind: "done", value: jsonAs(schemas[request.what], response.json) }
+    ? {
+        kind: "done",
+        value: peers.decoded(node, methods.view, () => jsonAs(schemas[request.what], response.json)),
+      }
     : response;
 }

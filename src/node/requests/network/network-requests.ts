@@ -82,8 +82,8 @@ export class NetworkRequests implements NetworkApi {
     const result = await discovery.query(methods.network, {});
     const { rows, isTruncated, coverage } = result;
     requireComplete({ isTruncated }, "request the view of a single node");
-    const responses = rows.map(({ member: { name, addresses, meta }, response }) => ({
-      ...jsonAs(nodeNetworkViewSchema, response.json),
+    const responses = rows.map(({ member: { id, name, addresses, meta }, response }) => ({
+      ...this.#ports.peers.decoded(id, methods.network, () => jsonAs(nodeNetworkViewSchema, response.json)),
       nodeName: name,
       ...(addresses[0] === undefined || meta.relays !== undefined ? {} : { address: addresses[0] }),
     }));
