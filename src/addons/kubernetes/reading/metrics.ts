@@ -3,7 +3,7 @@ import type { MusterClient } from "../../../client/muster-client.ts";
 import { sleep } from "../../../client/sleep.ts";
 import type { KubernetesObject } from "../../../kubernetes/object.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
-import { ratesBetween, type Rates } from "../../../model/usage/usage-rates.ts";
+import { ratesBetween, type ContainerRate, type Rates } from "../../../model/usage/usage-rates.ts";
 import type { UsageView } from "../../../model/usage/usage.ts";
 import { metricsVersion } from "./extra-resources.ts";
 import { deploymentObjectsOf } from "./objects/deployment-objects.ts";
@@ -52,14 +52,12 @@ export class UsageSampler {
   }
 }
 
-function usageOf({
+export function usageOf({
   cpuMillis,
   memoryBytes,
-}: {
-  readonly cpuMillis: number;
-  readonly memoryBytes: number;
-}): object {
-  return { cpu: `${cpuMillis}m`, memory: `${Math.ceil(memoryBytes / 1024)}Ki` };
+  isMemoryUnknown,
+}: Pick<ContainerRate, "cpuMillis" | "memoryBytes" | "isMemoryUnknown">): object {
+  return { cpu: `${cpuMillis}m`, ...(!isMemoryUnknown && { memory: `${Math.ceil(memoryBytes / 1024)}Ki` }) };
 }
 
 function metricsOf(
