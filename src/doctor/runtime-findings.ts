@@ -58,6 +58,7 @@ function formatState(missing: readonly MissingRequirement[]): string {
   if (missing.length === 0) return "available";
   const parts = missing.map(({ what, providedBy }) => {
     if (providedBy === "vm-prepare") return `${what} (run ${prepareVmsCommand})`;
+    if (providedBy === "kernel") return `${what} (see the check cgroups)`;
     // Debian's docker.io and containerd would remove a Docker CE that is only stopped.
     const first = providedBy.isDaemon ? "start its daemon; if none is installed, " : "";
     return `${what} (${first}Debian package ${providedBy.package})`;

@@ -1,13 +1,14 @@
 /** Detection of the runtimes that this machine can run, for the agent and for the doctor. */
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodePolicy } from "../../model/fleet/node-policy.ts";
-import type { MissingByRuntime, RuntimePaths } from "../../model/runtimes/requirement.ts";
+import type { MissingByRuntime, MissingRequirement, RuntimePaths } from "../../model/runtimes/requirement.ts";
 import { nodeRuntimes } from "../../model/runtimes/runtime-table.ts";
 import type { Acceleration } from "../../model/runtimes/vm.ts";
 import type { DetectRuntimes } from "../../ports/container-runtime.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { missingForContainerd } from "./containerd/requirements.ts";
 import { missingForDocker } from "./docker/requirements.ts";
+import { readCgroupTree, type CgroupTree } from "./monitored/cgroups/cgroups.ts";
 import { missingPrograms } from "./requirements.ts";
 import { missingForUnikernel, missingForVm } from "./vm/requirements.ts";
 import { missingForWasm } from "./wasm/requirements.ts";
@@ -16,7 +17,7 @@ export function missingByRuntime(paths: RuntimePaths): MissingByRuntime {
   return {
     runc: missingPrograms({ runc: "runc" }),
     crun: missingPrograms({ crun: "crun" }),
-    runsc: missingPrograms({ runsc: "runsc" }),
+    runsc: missingForRunsc(readCgroupTree()),
     process: [],
     vm: missingForVm(paths.vmDir),
     unikernel: missingForUnikernel(),
@@ -24,6 +25,12 @@ export function missingByRuntime(paths: RuntimePaths): MissingByRuntime {
     docker: missingForDocker(paths.dockerSocket),
     wasm: missingForWasm(),
   };
+}
+
+/** Unlike runc, gVisor starts no container without the memory controller, even if the container has no limit. */
+export function missingForRunsc({ controllers }: CgroupTree): readonly MissingRequirement[] {
+  const memory = { what: "the memory controller", providedBy: "kernel" } as const;
+  return [...missingPrograms({ runsc: "runsc" }), ...(controllers.has("memory") ? [] : [memory])];
 }
 
 export function runtimeDetector(

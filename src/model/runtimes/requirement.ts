@@ -4,8 +4,8 @@ import type { NodeRuntime } from "./runtime-table.ts";
 export interface MissingRequirement {
   /** A program, or a noun phrase such as `the socket /run/docker.sock`. */
   readonly what: string;
-  /** A Debian package, or the guest that the machine has yet to prepare. */
-  readonly providedBy: { readonly package: string; readonly isDaemon?: true } | "vm-prepare";
+  /** A Debian package, the guest that the machine has yet to prepare, or the kernel. */
+  readonly providedBy: { readonly package: string; readonly isDaemon?: true } | "vm-prepare" | "kernel";
 }
 
 export type MissingByRuntime = Readonly<Record<NodeRuntime, readonly MissingRequirement[]>>;

@@ -15,6 +15,7 @@ async function statusOf(status: object) {
     name: "n2",
     user: undefined,
     port: undefined,
+    socketPath: undefined,
   });
   const up = { words: [], values: new Map(), dataDirectory: "/srv/m", socket: "/srv/m/muster.sock" };
   return new RemoteAgent(shell, "muster", up).status();
