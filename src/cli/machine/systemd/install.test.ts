@@ -190,6 +190,7 @@ test("the flags of a unit that node add 0.4.0 wrote are kept, except for the inv
 test.each([
   ["--zone a", ["--drop", "zome"], "--zome is not a flag"],
   ["--zone a", ["--drop", "zone=a"], "--zone has no entries"],
+  ["--vm-dir /a --outbound-only", ["--", "--vm-dir"], "--vm-dir needs a value"],
   ["--zone a", ["--", "--cpu", "much"], "muster up would refuse"],
   ["--invite-file /etc/invite", [], "has not joined a fleet yet"],
   ["--zone $ZONE", [], "has been edited"],

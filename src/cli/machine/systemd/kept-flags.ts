@@ -43,6 +43,9 @@ export function flagUsesOf(words: readonly string[], options: readonly Option[])
       needsValue = option?.required === true && word === name;
     }
   }
+  // After the flags are combined, a kept flag could pass for the missing value.
+  if (needsValue)
+    throw usageFailure(`${words.at(-1)} needs a value`, "add it, or remove the flag with --drop");
   return uses;
 }
 
