@@ -95,7 +95,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
           "cat /proc/kcore | head -c 1 | busybox wc -c",
           "mount -t tmpfs none /tmp 2>&1 || echo mount refused",
           "ls /sys/firmware | busybox wc -l",
-          "busybox mkdir /sys/fs/cgroup/pids/x 2>&1 || echo cgroup refused",
+          "busybox mkdir -p /sys/fs/cgroup/pids/x 2>&1 || echo cgroup refused",
         ].join("; "),
       );
       const text = lines.join("\n");

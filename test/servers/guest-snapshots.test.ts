@@ -55,15 +55,23 @@ describe.skipIf(!canRunGuest())("a snapshot with cgroup v2", () => {
     expect(await watchdogs()).toBe("");
   });
 
-  test("the snapshot fails if the deadline thaws a writer that runs in a child cgroup", async () => {
-    await deploy("nested", { command: ["sh", "-c", `${enterChildCgroup}; ${write}`], privileged: true });
-    await guest.until(`grep . ${cgroupOf("nested")}/init/cgroup.procs`);
-    await guest.text("muster volume snapshot nested");
-    const { code, out, errors } = await guest.run(`${stopAgentInFreeze("nested", "3s")}
-      sleep 3; ${isWriting("nested")}
+  test("the deadline thaws the writer while the agent hangs, and the snapshot is discarded", async () => {
+    const { code, out, errors } = await guest.run(`${stopAgentInFreeze("writer", "3s")}
+      sleep 3; ${isWriting("writer")}
       kill -CONT $agent; wait $!`);
     expect({ code, out }).toEqual({ code: 1, out: "writing" });
     expect(errors).toContain("was discarded, because the pause of its containers reached the limit of 3 s");
+  });
+
+  test("an early thaw discards the snapshot of a writer that runs in a child cgroup", async () => {
+    await deploy("nested", { command: ["sh", "-c", `${enterChildCgroup}; ${write}`], privileged: true });
+    await guest.until(`grep . ${cgroupOf("nested")}/init/cgroup.procs`);
+    await guest.text("muster volume snapshot nested");
+    const { code, out, errors } = await guest.run(`${stopAgentInFreeze("nested", "1m")}
+      echo 0 >${cgroupOf("nested")}/cgroup.freeze; ${isWriting("nested")}
+      kill -CONT $agent; wait $!`);
+    expect({ code, out }).toEqual({ code: 1, out: "writing" });
+    expect(errors).toContain("was discarded");
   });
 
   test("a sleeping replica stays frozen through a snapshot, and a request still wakes it", async () => {
