@@ -11,7 +11,9 @@ test("a skipped test prints the reason", () => {
   const alone = linesWith(tests, /\b(test|it|describe)\.(only|todo)\b/);
   const silent = tests
     .filter((path) => /\b(test|it|describe)\.(skip|skipIf)\b/.test(textOf(path)))
-    .filter((path) => !/\b(canRun|canReplicate|hasPrograms)\(|console\.(warn|log)\(/.test(textOf(path)));
+    .filter(
+      (path) => !/\b(canRun|canRunGuest|canReplicate|hasPrograms)\(|console\.(warn|log)\(/.test(textOf(path)),
+    );
   expect([...alone, ...silent]).toEqual([]);
 });
 
