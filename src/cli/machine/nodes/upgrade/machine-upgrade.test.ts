@@ -38,7 +38,8 @@ class Fake implements Machine {
     await this.#step("install", { build: newBuild });
   }
 
-  async until({ problemsOf }: Wait): Promise<FleetViews> {
+  async until({ problemsOf, check }: Wait): Promise<FleetViews> {
+    await check?.();
     const isBroken = this.fault === "health" && this.build === newBuild;
     const problems = problemsOf(
       isBroken ? fleetViews({ ...database(), running: 0, replicas: [] }) : this.views,
@@ -131,6 +132,13 @@ test.each(["start", "health"] as const)(
     expect(fake.steps).not.toContain("reboot");
   },
 );
+
+test("a machine is rolled back and not rebooted if its new agent restarts just before the reboot", async () => {
+  const fake = new Fake();
+  fake.probe = async () => (fake.steps.length > allSteps.lastIndexOf("label") ? "2" : "1");
+  expect(await fake.upgrade()).toContain("n1 is back on 0.4.0 (a)");
+  expect(fake.steps).not.toContain("reboot");
+});
 
 test("the last machine of a release is rolled back only if its new agent never came up", async () => {
   expect(await fakeWith({ views: lastMachine, fault: "start" }).upgrade()).toContain("n1 is back on 0.4.0");

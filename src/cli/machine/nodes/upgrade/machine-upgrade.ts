@@ -133,37 +133,44 @@ class MachineUpgrade {
       this.#isChanged = true;
       await machine.install(this.#canGoBack);
     }
-    if (installs || found.record !== undefined) await this.#verify();
+    const pid = installs || found.record !== undefined ? await this.#verify() : undefined;
     if (!reboots) return;
-    await this.#prepareRestart();
+    await this.#prepareRestart(pid);
     await machine.report("rebooting");
     this.#isChanged = true;
     await machine.reboot(found.bootId);
     await this.#verify();
   }
 
-  async #prepareRestart(): Promise<void> {
+  /** With `pid`, rejects if that agent exits meanwhile. */
+  async #prepareRestart(pid?: string): Promise<void> {
     const { fleet, resumed, isForced } = this.#options;
     const { id } = this.#node;
     await fleet.setLabel(id, true);
-    const views = await this.#untilHealthy(stableSeconds.before, ({ nodes }) => {
-      refuseOtherUpgrade(nodes, [id, ...resumed]);
-      return [];
-    });
+    const views = await this.#untilHealthy(
+      stableSeconds.before,
+      ({ nodes }) => {
+        refuseOtherUpgrade(nodes, [id, ...resumed]);
+        return [];
+      },
+      pid,
+    );
     if (!isForced) refuseQuorumLoss(views, this.#node);
   }
 
-  async #verify(): Promise<void> {
+  /** Returns the pid of the agent that has passed the checks. */
+  async #verify(): Promise<string> {
     const machine = this.#machine;
     const { id, name } = this.#node;
     await machine.report("checking the fleet's health");
-    const pid = await machine.probe();
+    const pid = (await machine.probe()) ?? "none";
     await this.#untilHealthy(
       stableSeconds.after,
       ({ nodes }) => (nodes.some((one) => one.id === id && isUp(one)) ? [] : [`${name} has not rejoined`]),
-      pid ?? "none",
+      pid,
     );
     if (!runsBuild(await machine.inspect(), this.#target)) throw agentStopped(machine);
+    return pid;
   }
 
   /** With `pid`, rejects as soon as that process is no longer the agent. */
