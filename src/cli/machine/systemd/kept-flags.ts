@@ -2,7 +2,7 @@
 import type { Option } from "commander";
 import { usageFailure } from "../../terminal/failure.ts";
 
-/** One use of a flag, such as `--zone a` or `--zone=a`. */
+/** A flag with its value, such as `--zone a` or `--zone=a`. */
 export interface FlagUse {
   readonly name: string;
   readonly words: readonly string[];
