@@ -1,7 +1,7 @@
 /** Prepares, finds, thaws and removes the cgroups of a lab's containers, with cgroup v1, hybrid or v2. */
-import { existsSync, readFileSync, readdirSync, rmdirSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, rmdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { cgroupRoot as top, vacateCgroupRoot } from "../linux/cgroup-root.ts";
+import { cgroupRoot as top, processesBelow, vacateCgroupRoot } from "../linux/cgroup-root.ts";
 import { errorMessage } from "../model/error-message.ts";
 import { LabError } from "./errors.ts";
 
@@ -64,20 +64,6 @@ export function processesByContainer(group: string): ReadonlyMap<string, readonl
     if (pids.length > 0) found.set(container, pids);
   }
   return found;
-}
-
-function processesBelow(path: string): number[] {
-  let own = "";
-  try {
-    own = readFileSync(join(path, "cgroup.procs"), "utf8");
-  } catch {
-    // The cgroup was removed during the scan.
-  }
-  const pids = own
-    .split("\n")
-    .filter((line) => line !== "")
-    .map(Number);
-  return [...pids, ...subdirectories(path).flatMap((name) => processesBelow(join(path, name)))];
 }
 
 function subdirectories(path: string): string[] {

@@ -1,8 +1,9 @@
 /**
- * The root of the cgroup file system. Inside a container, that root is an ordinary cgroup with the container's
- * processes, and cgroup v2 gives no memory controller to the children of such a cgroup ("no internal processes").
+ * The root of the cgroup file system, and the processes below it. Inside a container, that root is an ordinary cgroup
+ * with the container's processes, and cgroup v2 gives no memory controller to the children of such a cgroup ("no
+ * internal processes").
  */
-import { existsSync, mkdirSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { isErrno, readIfExists } from "./files.ts";
 
 export const cgroupRoot = "/sys/fs/cgroup";
@@ -41,6 +42,19 @@ export function vacateCgroupRoot(): void {
     if (tryWrite("cgroup.subtree_control", controllers.join(" "), "EBUSY")) return;
   }
   throw new Error(`${cgroupRoot}/cgroup.procs still lists processes`);
+}
+
+/** Returns the pids in a cgroup's directory and its subdirectories. Omits processes of other PID namespaces. */
+export function processesBelow(directory: string): readonly number[] {
+  try {
+    const own = readIfExists(`${directory}/cgroup.procs`)?.match(/^[1-9]\d*$/gm) ?? [];
+    const children = readdirSync(directory, { withFileTypes: true }).filter((entry) => entry.isDirectory());
+    return [...own.map(Number), ...children.flatMap(({ name }) => processesBelow(`${directory}/${name}`))];
+  } catch (error) {
+    // The processes of a threaded cgroup, which gives EOPNOTSUPP, are listed by an ancestor.
+    if (isErrno(error, "ENOENT", "ENODEV", "ENOTSUP", "EOPNOTSUPP")) return [];
+    throw error;
+  }
 }
 
 function tryWrite(file: string, text: string, expectedError: string): boolean {

@@ -10,7 +10,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname } from "node:path";
-import { cgroupRoot, hasUnifiedRoot } from "../../../../linux/cgroup-root.ts";
+import { cgroupRoot, hasUnifiedRoot, processesBelow } from "../../../../linux/cgroup-root.ts";
 import { isErrno, readIfExists } from "../../../../linux/files.ts";
 import { sendSignal, SIGKILL } from "../../../../linux/processes.ts";
 import type { CgroupFeature } from "../../../../model/usage/cgroup-features.ts";
@@ -130,19 +130,6 @@ function lacksCpuQuota({ controllers, isV2 }: CgroupTree): boolean {
 export function cgroupProcesses(tree: CgroupTree, group: string): number[] {
   const pids = new Set(tree.mounts.flatMap((mount) => processesBelow(`${mount}${group}`)));
   return [...pids].toSorted((a, b) => a - b);
-}
-
-/** Returns the pids in a cgroup's directory and its subdirectories. Omits processes of other PID namespaces. */
-export function processesBelow(directory: string): readonly number[] {
-  try {
-    const own = readIfExists(`${directory}/cgroup.procs`)?.match(/^[1-9]\d*$/gm) ?? [];
-    const children = readdirSync(directory, { withFileTypes: true }).filter((entry) => entry.isDirectory());
-    return [...own.map(Number), ...children.flatMap(({ name }) => processesBelow(`${directory}/${name}`))];
-  } catch (error) {
-    // The processes of a threaded cgroup, which gives EOPNOTSUPP, are listed by an ancestor.
-    if (isErrno(error, "ENOENT", "ENODEV", "ENOTSUP", "EOPNOTSUPP")) return [];
-    throw error;
-  }
 }
 
 /**

@@ -7,9 +7,10 @@
  * skips pages that another process maps, so awake replicas of the same image keep theirs.
  */
 import { closeSync } from "node:fs";
+import { processesBelow } from "../../../../linux/cgroup-root.ts";
 import { isErrno, readIfExists } from "../../../../linux/files.ts";
 import { openLibc } from "../../../../linux/libc.ts";
-import { processesBelow, writeCgroupFile } from "./cgroups.ts";
+import { writeCgroupFile } from "./cgroups.ts";
 
 /** From the kernel's headers, the same on x86-64 and arm64. */
 const pidfdOpen = 434;
