@@ -341,6 +341,7 @@ install_tools_for_unit() {
   need git git
   need openssl openssl
   need bsdtar libarchive-tools
+  need readelf binutils
   need xz xz-utils
   need zstd zstd
   need bzip2 bzip2
