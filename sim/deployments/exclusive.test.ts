@@ -122,6 +122,21 @@ describe("an exclusive replica", () => {
     });
   });
 
+  test("runs again within 3 s of each of several quorum losses", async () => {
+    const violations = await withReplica(right, async (world, holder) => {
+      const others = world.nodes.filter((node) => node !== holder);
+      for (let loss = 1; loss <= 8; loss++) {
+        for (const node of others) world.powerOff(node);
+        expect(await world.until(() => world.running().length === 0, leaseMs)).toBe(true);
+        for (const node of others) await world.startAgent(node);
+        const runs = await world.until(() => world.running().length === 1, 3_000);
+        expect({ loss, runs }).toEqual({ loss, runs: true });
+        await world.run(10_000);
+      }
+    });
+    expect(violations).toEqual([]);
+  });
+
   test("does not start without a quorum, and starts when the quorum returns", async () => {
     await withReplica(right, async (world) => {
       for (const node of world.nodes) world.powerOff(node);

@@ -121,9 +121,12 @@ export function applyRestartPolicy(
     }
     updateContainerEntry(instance, part, { retries: retries + 1 });
   }
-  part.crashes++;
   const { run } = instance.entry.terms;
   const isRetry = run !== undefined && hasRun && !isSidecar(part);
+  // These stops are not crashes, and the next start waits for the end of their cause. For a job, an expired
+  // lease is a failed try.
+  if (isPlannedEnd(cause) || (isCause(cause, "lease-expired") && !isRetry)) return cause;
+  part.crashes++;
   const delayMs = isRetry ? pauseAfterMs(part.crashes, run.backoffMs) : crashDelayMs(part.crashes, options);
   if (delayMs > 0) part.retryAt = Math.max(part.retryAt ?? now, now + delayMs);
   return cause;

@@ -24,3 +24,13 @@ test("halt cancels a pending container start", () => {
   expect(harness.requested).not.toContain("create app");
   expect(harness.machine.isHalted()).toBe(true);
 });
+
+test("a replica has no crash backoff after each of several aborted moves", () => {
+  const harness = new Harness(replicaOf([containerOf("app")])).settle();
+  const hold = (isHeld: boolean) =>
+    harness.feed({ kind: "hold", reason: "move", isHeld: () => isHeld }).settle();
+  for (let attempt = 0; attempt < 4; attempt++) {
+    hold(true).ended("app", 143, attempt).settle();
+    expect(hold(false).phases).toEqual(["app running ready"]);
+  }
+});

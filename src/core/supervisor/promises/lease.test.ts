@@ -65,6 +65,19 @@ describe("K12: an exclusive instance", () => {
     expect(harness.requested).toEqual(["create main", "start main"]);
   });
 
+  test("has no crash backoff after an expired lease, and keeps the backoff of its own crashes", () => {
+    const harness = running().ended("main", 1).settle();
+    let now = 0;
+    for (let attempt = 1; attempt <= 4; attempt++) {
+      now += leaseMs - leaseEndMs;
+      harness.at(now).settle().ended("main", 143, attempt).settle();
+      harness.feed({ kind: "leased", promise: "g/1", requestedAt: now, durationMs: leaseMs }).settle();
+      expect(harness.phases).toEqual(["main running ready"]);
+    }
+    expect(harness.ended("main", 1, 5).settle().phases).toEqual(["main backoff"]);
+    expect(harness.at(now + supervisorDefaults.backoffMinMs).settle().phases).toEqual(["main running ready"]);
+  });
+
   test("is given up when its lease runs out because the node cannot record the renewals", () => {
     const failed = { kind: "lease-failed", promise: "g/1", message: "ENOSPC" } as const;
     const harness = running().at(leaseAskMs).feed(failed).settle();
