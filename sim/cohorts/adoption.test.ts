@@ -90,6 +90,31 @@ test("a replica of the losing lineage is adopted if another node merges first", 
   await expectMergedWith(before);
 });
 
+test("a replica that the losing lineage has replaced is adopted, although the winner's slot is empty", async () => {
+  const blocked = await boot(5);
+  const [other, holder] = [world.node(4), world.node(5)];
+  await declare(pinnedTo(holder));
+  await cutOff(other, holder);
+  const leaderOf = (nodes: readonly SimulatedNode[]) =>
+    defined(
+      nodes.flatMap((node) => agentOf(node).cohorts()).find(({ isLeader }) => isLeader),
+      "a leader",
+    );
+  const [loser, winner] = [leaderOf([other, holder]), leaderOf(world.nodes.slice(0, 3))];
+  const promise = defined(runningPromises()[0], "the replica");
+  await world.settle(loser.change("replace", { kind: "replace-replica", promise }), 1_000);
+  await world.run(2_000);
+  const before = runningPromises();
+  // The winner has merged an earlier state of the losing lineage.
+  const from = { group: loser.id, specVersion: 0, line: [] };
+  await world.settle(winner.change("earlier", { kind: "met", node: other.id, from, held: [] }), 1_000);
+  blocked.add(other).add(holder);
+  await heal();
+  await world.run(10_000);
+  blocked.clear();
+  await expectMergedWith(before);
+});
+
 test("an adopted replica gets the winning lineage's config file", async () => {
   const blocked = await boot(3);
   const holder = world.node(3);

@@ -26,7 +26,7 @@ export class LateHandover {
   delaysRelease(leader: NodeId, cohort: CohortRef, promise: PromiseId): boolean {
     const { peers, promiseTable } = this.#ports;
     if (this.#offers.has(promise)) return this.#offers.get(promise) === "sent";
-    const instance = this.#replacedInPlace(cohort, promise);
+    const instance = this.#inherited(cohort, promise);
     if (instance === undefined) return false;
     const existing = new Set(promiseTable.entries().map(({ terms }) => terms.id));
     for (const id of this.#offers.keys()) if (!existing.has(id)) this.#offers.delete(id);
@@ -42,18 +42,11 @@ export class LateHandover {
     return true;
   }
 
-  /** Returns the promise's instance if another lineage started it, and an identical one waits here for its slot. */
-  #replacedInPlace({ deployment, group }: CohortRef, promise: PromiseId): HeldInstance | undefined {
+  /** Returns the promise's instance if another lineage started it, and it still runs. */
+  #inherited({ deployment, group }: CohortRef, promise: PromiseId): HeldInstance | undefined {
     if (promise.startsWith(`${group}/`)) return undefined;
-    const { promiseTable } = this.#ports;
-    const instance = heldOf(promiseTable, deployment, group).find(({ report }) => report.promise === promise);
-    if (instance?.report.phase !== "running") return undefined;
-    const isReplaced = promiseTable
-      .entries()
-      .filter(({ terms, report }) => terms.group === group && report.phase === "admitted")
-      .some(
-        ({ terms }) => terms.replica === instance.replica && terms.templateHash === instance.templateHash,
-      );
-    return isReplaced ? instance : undefined;
+    return heldOf(this.#ports.promiseTable, deployment, group).find(
+      ({ report }) => report.promise === promise && report.phase === "running",
+    );
   }
 }
