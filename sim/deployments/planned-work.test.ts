@@ -1,0 +1,190 @@
+/** A job with `tries: 1` runs exactly once, although a planned operation meets the start of its try. */
+import { describe, expect, test } from "bun:test";
+import { isOver } from "../../src/model/storage/volume-move.ts";
+import { isLong, seeds } from "../../test/rounds.ts";
+import { ask } from "../storage/copy-commands.ts";
+import { data, key } from "../storage/one-volume.ts";
+import { JobFleet, jobKey, type Layout, type Setup, type Step } from "./planned-work-fleet.ts";
+
+/** Begins an operation. If it takes the node away, returns a function that ends the absence. */
+type Operation = (rig: JobFleet) => Promise<(() => Promise<void>) | void>;
+
+function absence(stop: "shutDown" | "stopForRestart", forMs: number): Operation {
+  return async ({ fleet: { world }, node }) => {
+    const stopped = world[stop](node).then(() => world.clock.now());
+    return async () => {
+      const sinceMs = (await world.settle(stopped, 200_000)) ?? Number.NaN;
+      await world.run(Math.max(0, sinceMs + forMs - world.clock.now()));
+      await world.startAgent(node);
+    };
+  };
+}
+
+const operations = {
+  // For a replicated volume, a move is a switch to the other copy.
+  move: ({ fleet, layout }) =>
+    fleet.request((agent) =>
+      agent.moves.begin(layout === "guest" ? key : { namespace: key.namespace, volume: data.volume }, {}),
+    ),
+  drain: ({ fleet, node }) => fleet.request((agent) => agent.fleet.availabilities.set(node.name, "draining")),
+  leave: async ({ fleet, node }) => fleet.world.leave(node),
+  reboot: absence("shutDown", 40_000),
+  upgrade: absence("stopForRestart", 30_000),
+  update: ({ fleet, job }) => fleet.declare({ ...job, template: { ...job.template, stopTimeoutMs: 1_234 } }),
+  restore: async ({ fleet, node }) => {
+    const id = "1".padStart(16, "0");
+    node.volumes.snapshots.set(id, {
+      volumes: new Map([[data.volume, new Map([["old", "x"]])]]),
+      record: { id, of: key, name: id, atMs: 0, volumes: [data.volume], bytes: 1 },
+    });
+    const snapshot = { namespace: key.namespace, node: node.id, id };
+    await ask(fleet, (agent) => agent.snapshots.restore({ snapshot, into: key, replace: true }, {}));
+  },
+} satisfies Record<string, Operation>;
+
+const replicated = ["guest", "shared replicated"] as const;
+const table: readonly (readonly [keyof typeof operations, readonly Layout[]])[] = [
+  ["move", ["plain", ...replicated]],
+  ["drain", ["no volume", "plain", ...replicated]],
+  ["leave", ["no volume", ...replicated]],
+  ["reboot", ["no volume", "plain", ...replicated]],
+  ["upgrade", ["no volume", "plain"]],
+  ["update", ["plain"]],
+  ["restore", ["plain", ...replicated]],
+];
+const guarantees = isLong ? [undefined, "exclusive" as const] : [undefined];
+const rows = table.flatMap(([name, layouts]) =>
+  layouts.flatMap((layout) => guarantees.map((guarantee) => ({ name, layout, guarantee }))),
+);
+
+describe.each(rows)("$name, $layout, guarantee $guarantee", ({ name, ...setup }) => {
+  const operation: Operation = operations[name];
+
+  // A node that has left can never tell that it did not get an award.
+  const steps: Step[] = name === "leave" ? ["response", "create"] : ["award", "response", "create"];
+
+  test.each(steps)("a try that waits at its %s runs once", async (step) => {
+    await using rig = await JobFleet.start(setup);
+    const resume = await rig.beginRunUntil(step);
+    const finish = await operation(rig);
+    await rig.fleet.world.run(8_000);
+    resume();
+    await finish?.();
+    expect(await rig.faults()).toEqual([]);
+  });
+
+  test.each(seeds(1, 20))("a run that is due at a random moment runs once (seed %i)", async (seed) => {
+    await using rig = await JobFleet.start({ ...setup, seed });
+    const { world } = rig.fleet;
+    const finish = await operation(rig);
+    await world.run(2 ** (world.rng.next() * 13));
+    await rig.beginRun();
+    await finish?.();
+    expect(await rig.faults()).toEqual([]);
+  });
+});
+
+test("a move that commits before the source has refused the award costs no try", async () => {
+  await using rig = await JobFleet.start({ layout: "plain" });
+  const { fleet } = rig;
+  const resume = await rig.beginRunUntil("award");
+  await operations.move(rig);
+  await fleet.until("the end of the move", async () =>
+    (await ask(fleet, (agent) => agent.moves.list(rig.node.id))).moves.every(isOver),
+  );
+  expect(await rig.runs()).toMatchObject([{ result: "working", tries: 0 }, { result: "ok" }]);
+  resume();
+  expect(await rig.faults()).toEqual([]);
+  expect(fleet.primary).not.toBe(rig.node);
+  expect((await rig.runs())[0]).toMatchObject({ result: "ok", tries: 1, nodes: [fleet.primary.id] });
+  const history = fleet.world
+    .node(1)
+    .agent?.cohorts()
+    .find(({ state }) => state?.job)?.state?.history;
+  expect(history?.map(({ kind }) => kind).join()).toContain("awarded,moving,moved,refused,awarded,promised");
+});
+
+test.each(["plain", "no volume"] as const)(
+  "a try does not wait for a node that stays off: %s",
+  async (layout) => {
+    await using rig = await JobFleet.start({ layout });
+    const { fleet, node } = rig;
+    const resume = await rig.beginRunUntil("create");
+    const stopped = fleet.world.shutDown(node);
+    await fleet.world.run(500);
+    resume();
+    await fleet.world.settle(stopped, 60_000);
+    await fleet.world.run(10_000);
+    expect(rig.starts).toBe(layout === "plain" ? 0 : 1);
+    expect((await fleet.view(jobKey))?.replicas).toEqual([]);
+    await fleet.world.startAgent(node);
+    expect(await rig.faults()).toEqual([]);
+  },
+);
+
+test("a try is lost if its node shuts down without a response, and does not return", async () => {
+  await using rig = await JobFleet.start({ layout: "no volume" });
+  const { world } = rig.fleet;
+  await rig.beginRunUntil("award");
+  await world.settle(world.shutDown(rig.node), 60_000);
+  await world.run(30_000);
+  expect((await rig.runs())[0]).toMatchObject({ result: "working" });
+  world.skip(15 * 60_000);
+  await world.run(30_000);
+  expect((await rig.runs())[0]).toMatchObject({ result: "lost", tries: 1 });
+});
+
+test.each(["move", "reboot", "leave"] as const)(
+  "a try that a %s has stopped does not run again",
+  async (name) => {
+    await using rig = await JobFleet.start({ layout: "shared replicated" });
+    rig.workMs = 60_000;
+    // The leader resends the award, and hears of the try only after it has been stopped.
+    const resume = await rig.beginRunUntil("response");
+    await rig.fleet.until("the start", () => rig.starts === 1);
+    const finish = await (operations[name] as Operation)(rig);
+    await rig.fleet.world.run(8_000);
+    resume("awards first");
+    await finish?.();
+    expect(await rig.faults()).toEqual([]);
+    expect((await rig.runs())[0]?.result).not.toBe("ok");
+  },
+);
+
+test("an exclusive try that is refused survives a change of the leader", async () => {
+  await using rig = await JobFleet.start({ layout: "plain", guarantee: "exclusive" });
+  const { world } = rig.fleet;
+  const resume = await rig.beginRunUntil("award");
+  await operations.move(rig);
+  await world.run(3_000);
+  await world.settle(world.stopForRestart(world.node(1)), 30_000);
+  await world.startAgent(world.node(1));
+  resume();
+  expect(await rig.faults()).toEqual([]);
+});
+
+describe("beside a node of 0.4.0", () => {
+  const setup = { hasOutdatedNode: true } satisfies Partial<Setup>;
+
+  test("a try that has not started survives a reboot", async () => {
+    await using rig = await JobFleet.start({ ...setup, layout: "plain" });
+    const resume = await rig.beginRunUntil("create");
+    const finish = await operations.reboot(rig);
+    await rig.fleet.world.run(8_000);
+    resume();
+    await finish?.();
+    expect(await rig.faults()).toEqual([]);
+  });
+
+  test.each(["plain", "shared replicated"] as const)("the log has no new field: %s", async (layout) => {
+    await using rig = await JobFleet.start({ ...setup, layout });
+    const resume = await rig.beginRunUntil("award");
+    await operations.move(rig);
+    await rig.fleet.world.run(8_000);
+    resume();
+    // 0.4.0 counts this try, so all voters must.
+    expect(await rig.faults()).toEqual([
+      expect.stringContaining("no container started, and the run is lost"),
+    ]);
+  });
+});
