@@ -5,7 +5,7 @@
  */
 import { isCause } from "../../src/model/causes/parse.ts";
 import { isPlaceholder } from "../../src/core/cohort/jobs/runs.ts";
-import { runsKept, type Run } from "../../src/model/jobs/job.ts";
+import { mergedRunsKept, type Run } from "../../src/model/jobs/job.ts";
 
 /** One attempt of a job run, as observed on a node. */
 export interface StartedTry {
@@ -36,7 +36,7 @@ export function checkDueTimes({ isExclusive, dueTimes, runs, begun }: JobRecord)
   const fault = (dueMs: number, text: string) => faults.push(`${new Date(dueMs).toISOString()}: ${text}`);
   // A full list has dropped the oldest runs of other sides.
   const merged = runs.filter((run) => run.isOfOtherSide === true).map(({ dueMs }) => dueMs);
-  const trimmedUntilMs = merged.length < runsKept ? -Infinity : Math.min(...merged);
+  const trimmedUntilMs = merged.length < mergedRunsKept ? -Infinity : Math.min(...merged);
   const fates = dueTimes.map((dueMs): DueTimeOutcome => {
     const listed = runs.filter((run) => run.dueMs <= dueMs && dueMs <= (run.untilMs ?? run.dueMs));
     const real = listed.filter((run) => !isPlaceholder(run));

@@ -19,6 +19,7 @@ import { containerEnded, restartRun } from "./containers/exits.ts";
 import { volumeUserOf, type VolumeUser } from "./containers/freeze.ts";
 import { isHalted, isQuiesced } from "./containers/halt.ts";
 import {
+  countTry,
   updateEntry,
   updateContainerEntry,
   entryOf,
@@ -339,6 +340,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     if (instance.entry.desired === "released") return;
     const { id, deployment, template } = instance.entry.terms;
     const reason = causeText("cannot-run", { error: message });
+    // Otherwise a run that no node can start would never end.
+    countTry(instance);
     this.#returnPromise(id, reason, now);
     this.#effects.event({ name: "gave-up", promise: id, deployment, template, reason });
   }

@@ -115,6 +115,8 @@ export interface PromiseEntry {
   readonly lastPortMs?: number;
   /** The number of wakes in a row in which an awaited port opened only after the clients had passed. */
   readonly missedWakes?: number;
+  /** Set for a job's try from its admission, and durably cleared before the first step `start`. */
+  readonly isUnstarted?: true;
   /** With a time limit: the wall clock when the first container began to run. */
   readonly startedMs?: number;
   /** Wall clock, milliseconds since 1970, when the phase began. */
@@ -636,6 +638,7 @@ export interface PromiseEntryView {
   readonly releaseReason?: Cause;
   readonly reported?: ProblemReport;
   readonly reloading?: readonly string[];
+  readonly isUnstarted?: true;
   /** Set while a replica that may sleep is awake: the last time of each use that the supervisor measures. */
   readonly uses?: Uses;
   readonly hasSession?: boolean;

@@ -85,6 +85,11 @@ export const containerPhases = [
 ] as const;
 export type ContainerPhase = (typeof containerPhases)[number];
 
+/** Returns whether the replica is a job's try or has the restart policy `never`, so that its work is never resumed. */
+export function runsOnce({ template, run }: Pick<PromiseTerms, "template" | "run">): boolean {
+  return template.restart === "never" || run !== undefined;
+}
+
 /** Returns whether the node stopped the container for a reason that is unrelated to its process. */
 export function isPlannedEnd(cause: string | undefined): boolean {
   return isCause(cause, "machine-shutdown", "stopped-for-move", "volume-unavailable", "sidecar-stopped");
@@ -174,6 +179,8 @@ export interface InstanceReport {
   readonly chosenPorts?: readonly PortSpec[];
   /** The encrypted tail of the output, set when a job's attempt has finished. */
   readonly sealedOutput?: string;
+  /** Set in the last report of a job's try that never started a container, so that the try is not counted. */
+  readonly isUnstarted?: true;
   /** The replica's network details. Reported only if every node supports the field. */
   readonly network?: ReplicaNetwork;
   /** The problems that the replica reports through the API. Absent if there are none. */

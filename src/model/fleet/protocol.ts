@@ -241,3 +241,9 @@ export function behindProblem(names: readonly string[]): Problem {
 
 /** The protocol version that added `resetsOrder` in `undo` and `failed` entries. */
 export const orderResetsSince = 6;
+
+/** The protocol version that added `isUnstarted` in status reports. */
+export const unstartedTriesSince = 6;
+
+/** The protocol version that added `keepsRuns` in `move` and `met` entries. */
+export const keptRunsSince = 6;

@@ -83,6 +83,8 @@ export const concurrentRunsMax = 10;
 export const scheduleLengthMax = 256;
 /** The number of runs that a job retains, in addition to the last successful and the last failed one. */
 export const runsKept = 10;
+/** Runs kept from the losing sides of partitions. Each due time can have a run from several sides. */
+export const mergedRunsKept = 30;
 /** How much of a run's output the cohort's state retains. */
 export const outputBytesKept = 4 * 1024;
 

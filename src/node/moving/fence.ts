@@ -12,7 +12,7 @@ import type { NodeId } from "../../model/ids.ts";
 import type { MoveSet } from "../../model/storage/volume-move.ts";
 import type { Refusal } from "../../model/scheduling/offers.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
-import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import { runsOnce, type PromiseTerms } from "../../model/cohort/promise.ts";
 import { localVolumeMountsOf, keepsOwnData } from "../../model/deployment/template.ts";
 import { commandOf } from "../../model/problems/advice-text.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -87,13 +87,12 @@ export class Fence {
   }
 
   /**
-   * Refuses the award of a job attempt while the attempt's volumes are held by a move or have just moved. A
-   * refusal uses up none of the job's attempts, whereas an attempt that is admitted and then stopped by the
-   * move gets the result `lost`.
+   * Refuses the award of a replica that runs once, while its volumes are held by a move or have just moved. A
+   * refusal uses up none of a job's tries, also beside 0.4.0.
    * This method is synchronous, so a move cannot hold the volumes between this check and the admission.
    */
   postponed(terms: PromiseTerms): Refusal | undefined {
-    if (terms.run === undefined) return undefined;
+    if (!runsOnce(terms)) return undefined;
     const { machine } = this.#ports.ledger;
     const held = machine.held();
     const isFenced =

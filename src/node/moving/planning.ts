@@ -9,7 +9,7 @@ import type { NodeId } from "../../model/ids.ts";
 import type { MoveSet, MoveSetVolume, MoveRequest } from "../../model/storage/volume-move.ts";
 import { isEverywhere } from "../../model/scheduling/constraints.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
-import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import { runsOnce, type PromiseTerms } from "../../model/cohort/promise.ts";
 import { viewProblem, type Confinement } from "../../model/permissions/confinement.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { sharedVolumesOf } from "../../model/deployment/template.ts";
@@ -184,14 +184,6 @@ export function reasonToWait(
   if (run !== undefined) return `a run of ${deploymentName(run)} is active`;
   const newcomer = users.find((terms) => !isIncluded(terms, moveSet));
   return newcomer && `replica ${newcomer.replica} of ${deploymentName(newcomer)} is still starting`;
-}
-
-/**
- * Returns whether the replica is a job attempt or has the restart policy `never`. Stopping such a replica for
- * a move would interrupt work that is never resumed.
- */
-function runsOnce({ template, run }: PromiseTerms): boolean {
-  return template.restart === "never" || run !== undefined;
 }
 
 /** Returns whether the move includes the replica's slot and every volume that it mounts. */

@@ -111,6 +111,7 @@ const moveChange = {
   to: idSchema,
   slots: slotsSchema,
   cause: causeSchema,
+  keepsRuns: v.exactOptional(v.literal(true)),
 };
 const undoChange = {
   kind: v.literal("undo"),
@@ -166,6 +167,7 @@ const metChange = {
   held: heldSchema,
   comparesSettings: v.exactOptional(v.literal(true)),
   addsSlots: v.exactOptional(v.literal(true)),
+  keepsRuns: v.exactOptional(v.literal(true)),
   handover: v.exactOptional(handoverSchema),
 };
 const storeChange = { kind: v.literal("store"), change: storeChangeSchema };

@@ -48,6 +48,7 @@ export const promiseTableRecordSchema = v.variant("kind", [
     kind: v.literal("promise"),
     terms: termsSchema,
     startedMs: v.exactOptional(v.number()),
+    isUnstarted: v.exactOptional(v.literal(true)),
     cohort: cohortRefSchema,
     order: countSchema,
     desired: v.picklist(["running", "released"]),

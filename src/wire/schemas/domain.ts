@@ -210,6 +210,7 @@ export const reportSchema = v.object({
   chosenPorts: v.exactOptional(portsSchema),
   network: v.exactOptional(networkSchema),
   sealedOutput: v.exactOptional(sealedOutputSchema),
+  isUnstarted: v.exactOptional(v.literal(true)),
   problems: v.exactOptional(reportedProblemsSchema),
   warnings: v.exactOptional(warningsSchema),
   sleep: v.exactOptional(sleepStatusSchema),

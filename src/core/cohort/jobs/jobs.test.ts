@@ -71,9 +71,16 @@ class Log {
     this.write({ kind: "due", schedule: "* UTC", ...times, nextMs: runMs + 100, nowMs: runMs + 50 });
   }
 
-  meet({ state: { group, spec, templateHash, job } }: Log): void {
+  meet({ state: { group, spec, templateHash, job } }: Log, flags: { keepsRuns?: true } = {}): void {
     const declared = { spec, templateHash, isDeleted: false, job: defined(job, "its runs") };
-    this.write({ kind: "met", node: "b", from: { group, specVersion: 1, line: [] }, declared, held: [] });
+    this.write({
+      kind: "met",
+      node: "b",
+      from: { group, specVersion: 1, line: [] },
+      declared,
+      held: [],
+      ...flags,
+    });
   }
 
   declare(templateHash: string): void {
@@ -210,6 +217,29 @@ test("the runs of both sides of a partition are listed once after the merge", ()
   one.meet(other);
   one.meet(other);
   expect(one.state.job?.runs).toMatchObject([{ dueMs: 100, isOfOtherSide: true }, { dueMs: 100 }]);
+});
+
+test.each([
+  [{}, 10],
+  [{ keepsRuns: true }, 12],
+] as const)("a merge with the flags %j keeps %i runs of four losing sides", (flags, count) => {
+  const winner = scheduled();
+  for (let side = 0; side < 4; side++) {
+    const other = scheduled();
+    other.state = { ...recoveredState(other.state, recovered), group: `side ${side}` };
+    for (const dueMs of [100, 200, 300]) {
+      other.due(dueMs);
+      other.attempt(0);
+    }
+    const job = defined(other.state.job, "its runs");
+    other.state = {
+      ...other.state,
+      job: { ...job, runs: job.runs.map((run) => ({ ...run, begunMs: side })) },
+    };
+    winner.meet(other, flags);
+  }
+  winner.due(400);
+  expect(winner.state.job?.runs.filter((run) => run.isOfOtherSide)).toHaveLength(count);
 });
 
 test.each([0, 86_400_000])(

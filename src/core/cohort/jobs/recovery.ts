@@ -4,7 +4,7 @@
  */
 import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { Branch } from "../../../model/cohort/ancestry.ts";
-import type { Run } from "../../../model/jobs/job.ts";
+import { mergedRunsKept, runsKept, type Run } from "../../../model/jobs/job.ts";
 import { activeRuns, noRuns, type JobState, type KeptRun, type Task } from "../../../model/jobs/job-state.ts";
 import { baseHash } from "../../../model/deployment/spec-version.ts";
 import type { Draft } from "../log/draft.ts";
@@ -61,7 +61,7 @@ export function jobRestored(last: Run, templateHash: string, atMs: number): JobS
  * Merges the runs of a losing lineage into this job's run list, so that the winning lineage does not repeat
  * them.
  */
-export function mergeJob(draft: Draft, from: Branch, other: JobState | undefined): void {
+export function mergeJob(draft: Draft, from: Branch, other: JobState | undefined, keepsRuns?: true): void {
   const { job } = draft;
   if (job === undefined || other === undefined) return;
   const isOlder = draft.relations?.line.some(({ group }) => group === from.group) === true;
@@ -101,7 +101,7 @@ export function mergeJob(draft: Draft, from: Branch, other: JobState | undefined
     one.isOfOtherSide === true && news.some((run) => isSameOfOther(one, run));
   const others = [...job.runs.filter((one) => one.isOfOtherSide === true && !stale(one)), ...news];
   const runs = [
-    ...others.toSorted((a, b) => a.dueMs - b.dueMs),
+    ...newest(others, keepsRuns ? mergedRunsKept : runsKept),
     ...job.runs.filter((one) => one.isOfOtherSide !== true),
   ];
   const { plan, lastDueMs = 0 } = other;
@@ -120,4 +120,11 @@ export function mergeJob(draft: Draft, from: Branch, other: JobState | undefined
     ...(isAhead ? { plan, lastDueMs } : {}),
     ...(isServed ? { servedHash: draft.templateHash } : {}),
   });
+}
+
+/** Returns the newest runs, oldest first. Only `runsKept` of them keep their output, which bounds the state's size. */
+function newest(runs: readonly KeptRun[], count: number): readonly KeptRun[] {
+  const sorted = runs.toSorted((a, b) => a.dueMs - b.dueMs).slice(-count);
+  const older = sorted.slice(0, -runsKept).map(({ sealedOutput: _output, ...run }) => run);
+  return [...older, ...sorted.slice(-runsKept)];
 }

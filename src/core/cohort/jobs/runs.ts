@@ -95,7 +95,7 @@ function addRun(draft: Draft, run: Pick<Run, "cause" | "dueMs" | "result"> & Par
 
 /**
  * Trims the list to the latest `runsKept` runs, plus all unfinished runs, the last success and the last
- * failure. Runs that were merged from another lineage have a separate limit of the same size.
+ * failure. Runs that were merged from another lineage are limited by the merge.
  */
 export function bounded(runs: readonly KeptRun[]): readonly KeptRun[] {
   const own = runs.filter((run) => run.isOfOtherSide !== true);
@@ -105,9 +105,7 @@ export function bounded(runs: readonly KeptRun[]): readonly KeptRun[] {
     own.findLast(({ result }) => result === "ok"),
     own.findLast(({ result }) => result === "failed" || result === "lost"),
   ]);
-  const others = runs.filter((run) => run.isOfOtherSide === true);
-  for (const run of others.slice(-runsKept)) kept.add(run);
-  return runs.filter((run) => kept.has(run));
+  return runs.filter((run) => run.isOfOtherSide === true || kept.has(run));
 }
 
 /**

@@ -77,10 +77,10 @@ export class PendingCalls {
   }
 
   /**
-   * Restarts the award's timeout while the node preempts other replicas, because those replicas may take a
-   * long time to stop.
+   * Restarts the award's timeout, because the node has responded but the outcome must wait: for preempted
+   * replicas to stop, or for a lease to expire.
    */
-  preemptionStarted(promise: PromiseId, now: Instant): void {
+  awardDeferred(promise: PromiseId, now: Instant): void {
     const sent = this.#awards.get(promise);
     if (sent !== undefined) this.#awards.set(promise, { ...sent, firstAt: now });
   }
@@ -116,7 +116,7 @@ export class PendingCalls {
     },
   ): void {
     this.#deadline = undefined;
-    this.#forgetGone(step.state);
+    this.#forgetGone(step);
     this.#sendInquiries(step);
     const awards = new Map<NodeId, PromiseRecord[]>();
     const releases = new Map<NodeId, PromiseRecord[]>();
@@ -230,9 +230,12 @@ export class PendingCalls {
     });
   }
 
-  #forgetGone(state: CohortState): void {
-    for (const id of this.#awards.keys())
-      if (state.promises.get(id)?.stage !== "awarded") this.#awards.delete(id);
+  #forgetGone({ state, fleet }: LeaderStep): void {
+    for (const id of this.#awards.keys()) {
+      const promise = state.promises.get(id);
+      // An award's timeout starts again when its node returns, for example from an upgrade.
+      if (promise?.stage !== "awarded" || !fleet.alive.has(promise.node)) this.#awards.delete(id);
+    }
     for (const id of this.#releases.keys()) if (!state.promises.has(id)) this.#releases.delete(id);
   }
 }

@@ -1,12 +1,14 @@
 /**
- * Delays the replacement of replicas that have files in unnamed volumes on a node that has shut down. A
- * replacement would destroy those files, so the node gets time to boot.
+ * Gives a node that has shut down time to boot, if a replacement would lose something: the files in a replica's
+ * unnamed volumes, or a job's try that is not known to have started.
  */
 import { maintenanceGraceMs, staysThroughShutdown } from "../../../model/fleet/maintenance.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import { isWantedSlot } from "../slots.ts";
-import { isServing } from "../state.ts";
+import { isServing, type CohortState, type PromiseRecord } from "../state.ts";
+import type { NamedNode } from "../messages.ts";
+import { activeTasks } from "../../../model/jobs/job-state.ts";
 import { earlier, type LeaderStep } from "./leader-step.ts";
 import { isOutdated } from "../versions/kept-versions.ts";
 
@@ -25,11 +27,8 @@ export class RebootingNodes {
     this.#deadline = undefined;
     for (const promise of state.promises.values()) {
       const node = fleet.dead.get(promise.node) ?? fleet.shutDown?.find(({ id }) => id === promise.node);
-      if (node === undefined || !staysThroughShutdown(node, state.deployment)) continue;
+      if (node?.shutdown === undefined || !isWorthWaitingFor(state, promise, node)) continue;
       if (node.hasLeft === true || node.isForgotten === true || state.status !== "active") continue;
-      // A user's update, restart or scale-down ends the wait.
-      if (!isServing(promise) || isOutdated(state, promise) || !isWantedSlot(state, promise.replica))
-        continue;
       const at = this.#lostAt.get(node.id) ?? now + maintenanceGraceMs;
       lostAt.set(node.id, at);
       if (now < at) this.#deadline = earlier(this.#deadline, at);
@@ -38,4 +37,12 @@ export class RebootingNodes {
     if (lostAt.size === 0) return step;
     return { ...step, isLost: (node) => step.isLost(node) && now >= (lostAt.get(node) ?? now) };
   }
+}
+
+function isWorthWaitingFor(state: CohortState, promise: PromiseRecord, node: NamedNode): boolean {
+  const task = state.job && activeTasks(state.job).find((one) => one.promise === promise.id);
+  if (task !== undefined && task.isBegun !== true) return true;
+  if (!staysThroughShutdown(node, state.deployment)) return false;
+  // A user's update, restart or scale-down ends the wait.
+  return isServing(promise) && !isOutdated(state, promise) && isWantedSlot(state, promise.replica);
 }

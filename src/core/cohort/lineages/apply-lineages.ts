@@ -30,7 +30,7 @@ type Change<Kind extends UserChange["kind"]> = Extract<UserChange, { readonly ki
 
 export function applyLineageMerge(
   draft: Draft,
-  { node, from, declared, held, comparesSettings, addsSlots, handover }: Change<"met">,
+  { node, from, declared, held, comparesSettings, addsSlots, keepsRuns, handover }: Change<"met">,
 ): void {
   const { line = [], met = [] } = draft.relations ?? {};
   const own = { group: draft.base.group, specVersion: draft.specVersion, line };
@@ -61,7 +61,7 @@ export function applyLineageMerge(
     ...omitUndefined({ handover: merged }),
   };
   if (from.group !== draft.base.group) draft.relations = withMerged(draft.relations, known);
-  mergeJob(draft, from, declared?.job);
+  mergeJob(draft, from, declared?.job, keepsRuns);
   // A job's replicas are not adopted, because each is an attempt of a run in the other lineage.
   if (workloadOf(draft.spec).kind === "job") return;
   if (addsSlots === true) addSlots(draft, held);

@@ -104,8 +104,9 @@ function applyReport(draft: Draft, node: NodeId, report: InstanceReport): void {
   if (report.phase === "stopped") {
     draft.promises.delete(promise.id);
     const cause = report.message ?? causeText("removed");
-    const kind = promise.stage === "promised" ? "broken" : "released";
-    if (kind === "broken" && isWantedSlot(draft, promise.replica)) draft.emptyOtherwise += 1;
+    const ending = report.isUnstarted === true ? "refused" : "broken";
+    const kind = promise.stage === "promised" ? ending : "released";
+    if (kind !== "released" && isWantedSlot(draft, promise.replica)) draft.emptyOtherwise += 1;
     note(draft, { kind, cause }, promise);
     return;
   }

@@ -142,6 +142,8 @@ type RequestedChange =
       readonly comparesSettings?: true;
       /** Makes an `everywhere` deployment add the slots of the replicas in `held`. */
       readonly addsSlots?: true;
+      /** Added by the leader: a job keeps `mergedRunsKept` runs of other lineages instead of `runsKept`. */
+      readonly keepsRuns?: true;
       readonly handover?: Handover;
     }
   /**

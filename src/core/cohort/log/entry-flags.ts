@@ -9,6 +9,7 @@ import {
   discardedChangesSince,
   epochFencesSince,
   handoverSince,
+  keptRunsSince,
   orderResetsSince,
 } from "../../../model/fleet/protocol.ts";
 import { outdatedNodeNames, type KnownFleet } from "../fleet.ts";
@@ -44,13 +45,16 @@ export function asLogged(
     const slots = isEverywhere(state.spec.place) ? ({ addsSlots: true } as const) : {};
     const { handover, ...merge } = withoutRotation(change, state);
     const identified = allSupport(handoverSince) ? omitUndefined({ handover }) : {};
-    const met = { ...merge, ...flags, ...slots, ...identified };
+    const runs = state.job && allSupport(keptRunsSince) ? ({ keepsRuns: true } as const) : {};
+    const met = { ...merge, ...flags, ...slots, ...identified, ...runs };
     return met.declared !== undefined ? { ...met, comparesSettings: true } : met;
   }
   if (change.kind === "hold" && !allSupport(discardedChangesSince))
     return { kind: "hold", epoch: change.epoch, ...flags };
   if (change.kind === "configs" && allSupport(buildLoadsSince))
     return { ...change, ...flags, keepsLoaded: true };
+  if (change.kind === "move" && change.stage === "moved" && allSupport(keptRunsSince))
+    return { ...change, ...flags, keepsRuns: true };
   if (change.kind === "undo")
     return { ...change, ...flags, keepsCopies: true, ...rollbackFlags(state, fleet) };
   if (change.kind !== "scale" && change.kind !== "declare") return { ...change, ...flags };
@@ -91,5 +95,8 @@ export function needsSnapshot(command: CohortCommand): boolean {
   if (command.kind === "steward") return command.gap !== undefined;
   if (command.kind === "undo" || command.kind === "failed") return command.resetsOrder === true;
   if (command.kind === "locks") return command.fencesByEpoch === true;
+  if (command.kind === "move" || command.kind === "met") return command.keepsRuns === true;
+  if (command.kind === "report")
+    return command.batches.some(({ reports }) => reports.some(({ isUnstarted }) => isUnstarted));
   return command.kind === "hold" && command.discarded !== undefined;
 }

@@ -17,12 +17,15 @@ export interface DataMove {
   readonly slots: readonly number[];
   /** Text for the history. */
   readonly cause: Cause;
+  /** Set by the leader: a replica that runs once is not released, because only its node knows whether it has run. */
+  readonly keepsRuns?: true;
 }
 
 /**
  * Applies a data move and returns whether anything changed. Slots whose data is not on `from` are ignored.
  */
-export function applyMove(draft: Draft, { stage, from, to, slots, cause }: DataMove): boolean {
+export function applyMove(draft: Draft, move: DataMove): boolean {
+  const { stage, from, to, slots, cause, keepsRuns } = move;
   const onSource = [...draft.promises.values()].filter((one) => one.node === from && isServing(one));
   const moving = slots
     .filter((slot) => !draft.copies.has(slot))
@@ -36,8 +39,11 @@ export function applyMove(draft: Draft, { stage, from, to, slots, cause }: DataM
   if (stage !== "moved") return true;
   draft.homes = new Map([...draft.homes, ...moving.map((slot) => [slot, to] as const)]);
   for (const promise of onSource.filter(({ replica }) => moving.includes(replica))) {
+    const runsOnce =
+      draft.job !== undefined || draft.base.templates.get(promise.templateHash)?.restart === "never";
     // A completed replica does not run again because of a move.
-    if (promise.phase === "completed") draft.promises.set(promise.id, { ...promise, isLeftBehind: true });
+    if (promise.phase === "completed" || (keepsRuns && runsOnce))
+      draft.promises.set(promise.id, { ...promise, isLeftBehind: true });
     else {
       draft.promises.set(promise.id, { ...promise, stage: "releasing", sinceMs: draft.atMs });
       note(draft, { kind: "releasing", cause: causeText("data-moved") }, promise);

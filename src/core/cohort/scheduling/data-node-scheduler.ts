@@ -97,7 +97,7 @@ export class DataNodeScheduler {
         reasons.push(refused.isDoubted === true ? { ...reason, obstacles: undefined } : reason);
       }
       if (refused !== undefined && refused.dueAt > step.now) againAt = earlier(againAt, refused.dueAt);
-      else if (step.fleet.alive.has(node) && !uncleared.has(node)) willing.add(node);
+      else if (canRespond(step, node) && !uncleared.has(node)) willing.add(node);
     }
     // A node that has just failed waits for the poll of a copy whose refusal may be long out of date, and
     // for an old primary that has returned and is stopping its replica.
@@ -134,4 +134,10 @@ export class DataNodeScheduler {
 function refusesAward(latest: Refusal, before: Refusal): boolean {
   const isSame = latest.reason === before.reason && latest.home === before.home;
   return isSame && latest.displaces === undefined && latest.isClosed !== true;
+}
+
+/** A job's try is lost if its award gets no response, so a node that is about to go away gets none. */
+function canRespond({ state, fleet }: LeaderStep, id: NodeId): boolean {
+  const node = fleet.alive.get(id);
+  return node !== undefined && (state.job === undefined || node.shutdown === undefined);
 }

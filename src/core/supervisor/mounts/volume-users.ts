@@ -3,9 +3,9 @@
  * volume cannot wait for them, its unmount kills them (node/replication/guests.ts).
  */
 import { causeText, type Cause } from "../../../model/causes/cause.ts";
-import { isHolderTemplate } from "../../../model/deployment/template.ts";
-import { holderNameOf } from "../../../model/storage/guest-volume.ts";
-import { heldVolumesOf, ownsVolume, isUserOf } from "../../../model/storage/guest.ts";
+import { allVolumeMountsOf, isHolderTemplate } from "../../../model/deployment/template.ts";
+import { guestVolumesOf, holderNameOf } from "../../../model/storage/guest-volume.ts";
+import { ownsVolume, isUserOf } from "../../../model/storage/guest.ts";
 import type { Instant } from "../../machine.ts";
 import { isCompleted, isUnmounted, type Instance } from "../promises/instance.ts";
 import type { PromiseTable } from "../promises/promise-table.ts";
@@ -32,12 +32,14 @@ export function volumeStopOf(
 ): { readonly cause: Cause; readonly leaves: boolean } | undefined {
   const { namespace, template } = user.entry.terms;
   if (user.mounts === undefined || user.entry.desired === "released" || isCompleted(user)) return undefined;
-  const holders = heldVolumesOf(template).map((volume) => {
-    const held = { namespace, name: holderNameOf(volume), replica: 0, volume };
+  const used = guestVolumesOf(namespace, allVolumeMountsOf(template));
+  // A try must not start beside a primary that is stopping. Once it has started, it works until the unmount.
+  const needed = used.filter(({ name, volume }) => user.entry.isUnstarted ?? name === holderNameOf(volume));
+  const holders = needed.map((held) => {
     const holder = table.instances
       .values()
       .find(({ entry }) => entry.desired === "running" && ownsVolume(entry.terms, held));
-    return { volume, holder };
+    return { volume: held.volume, holder };
   });
   const gone = holders.find(({ holder }) => holder === undefined);
   if (gone !== undefined) return { cause: causeText("volume-left", { volume: gone.volume }), leaves: true };

@@ -198,6 +198,14 @@ export function updateEntry(instance: Instance, change: Partial<PromiseEntry>): 
   instance.entry = { ...instance.entry, ...change };
 }
 
+/** Makes a job's try count from now on. */
+export function countTry(instance: Instance): void {
+  const { isUnstarted, ...entry } = instance.entry;
+  if (isUnstarted === undefined) return;
+  instance.entry = entry;
+  instance.isDirty = true;
+}
+
 export function entryOf(instance: Instance, part: Part): ContainerEntry {
   return defined(instance.entry.containers[part.index], "the container's entry in the promise table");
 }

@@ -5,7 +5,7 @@
 import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { compareRanks } from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, PromiseId } from "../../../model/ids.ts";
-import type { CohortRef, PromiseTerms } from "../../../model/cohort/promise.ts";
+import { runsOnce, type CohortRef, type PromiseTerms } from "../../../model/cohort/promise.ts";
 import { withSnapshotMemory } from "../containers/warm-start.ts";
 import type { Instant } from "../../machine.ts";
 import type { Effects } from "../effects.ts";
@@ -127,12 +127,10 @@ export class PromiseTable {
     const refused: PromiseId[] = [];
     for (const terms of input.terms) {
       const known = this.#instances.get(terms.id);
-      if (
-        this.#isLeaving ||
-        this.#isHalting ||
-        this.#released.has(terms.id) ||
-        isReusedId(known?.entry.terms, terms)
-      ) {
+      const isClosed = this.#isLeaving || this.#isHalting || this.#released.has(terms.id);
+      // After a refusal, the leader would start the replica a second time.
+      const mayHaveRun = known !== undefined && runsOnce(terms);
+      if ((isClosed && !mayHaveRun) || isReusedId(known?.entry.terms, terms)) {
         refused.push(terms.id);
         continue;
       }
@@ -155,6 +153,7 @@ export class PromiseTable {
         ready: false,
         seq: 1,
         sinceMs: this.wallMs(now),
+        ...(terms.run !== undefined && { isUnstarted: true }),
       });
       for (const part of instance.parts) part.isAttemptFresh = true;
       noteReported(instance);

@@ -44,6 +44,7 @@ function reportOf(entry: PromiseEntry): InstanceReport {
     ...omitUndefined({ imageDigest, chosenPorts, network, sleep }),
     ...(problems.length === 0 || entry.desired === "released" ? {} : { problems }),
     ...(warnings.length > 0 && { warnings }),
+    ...(phase === "stopped" && omitUndefined({ isUnstarted: entry.isUnstarted })),
     containers: isStopping || phase === "stopped" ? [] : containerReports(entry),
   };
 }
@@ -118,7 +119,7 @@ export function viewOf(instance: Instance): PromiseEntryView {
 /** While a container is being restarted, the view has the ID of the exited container, which has the logs. */
 function createView(instance: Instance): PromiseEntryView {
   const { entry, parts } = instance;
-  const { terms, cohort, desired, releaseReason, reported, reloading } = entry;
+  const { terms, cohort, desired, releaseReason, reported, reloading, isUnstarted } = entry;
   const containers = parts.map((part): HeldContainer => {
     const { imageDigest, hasStartedUp } = entryOf(instance, part);
     const id = replacedIdOf(instance, part) ?? runIdOf(instance, part);
@@ -136,7 +137,7 @@ function createView(instance: Instance): PromiseEntryView {
     desired,
     containers,
     report: reportOf(entry),
-    ...omitUndefined({ reported, reloading }),
+    ...omitUndefined({ reported, reloading, isUnstarted }),
   };
   return releaseReason === undefined ? view : { ...view, releaseReason };
 }

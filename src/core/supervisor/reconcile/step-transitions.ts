@@ -8,6 +8,7 @@ import type { Instant } from "../../machine.ts";
 import { staysRunning } from "./next-step.ts";
 import { beginStop, containerEnded } from "../containers/exits.ts";
 import {
+  countTry,
   updateContainerEntry,
   entryOf,
   setEndpoint,
@@ -62,6 +63,7 @@ export function partStepBegun(instance: Instance, part: Part, inFlight: StepInFl
     setMessage(instance, undefined);
     part.isBegun = true;
   }
+  if (step === "start") countTry(instance);
   if (step !== "create") return;
   const replaces = part.state.kind === "ended" ? part.state.attempt : undefined;
   part.state = { kind: "unsure", attempt: entryOf(instance, part).attempt, replaces };

@@ -7,7 +7,7 @@ import type { SupervisorInput } from "../../../core/supervisor/protocol.ts";
 import type { PromiseTableSummary, TakenPort } from "../../../core/placement/promise-table.ts";
 import type { DeploymentId, NodeId, PromiseId } from "../../../model/ids.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
-import type { CohortRef, PromiseTerms } from "../../../model/cohort/promise.ts";
+import { runsOnce, type CohortRef, type PromiseTerms } from "../../../model/cohort/promise.ts";
 import { portNeedsOf, sharedVolumesOf } from "../../../model/deployment/template.ts";
 import { admissible } from "./admission.ts";
 import type { Reservations } from "./reservations.ts";
@@ -90,7 +90,12 @@ export class Awards {
           if (refusal !== undefined) refusals.set(one.id, refusal);
         }
         const summary = (): PromiseTableSummary => this.#promiseTable.summary(taken);
-        const terms = admissible(promises, cohort, { summary, reservations, refusals, makesRoom });
+        const known = promises.filter((one) => runsOnce(one) && this.#promiseTable.has(one.id));
+        const others = promises.filter((one) => !known.includes(one));
+        const terms = [
+          ...known,
+          ...admissible(others, cohort, { summary, reservations, refusals, makesRoom }),
+        ];
         this.#waiting.push(resolve);
         return { kind: "admit", terms, cohort, wallMs: this.#ports.clock.wallMs() };
       });

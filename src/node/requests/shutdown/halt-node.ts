@@ -18,6 +18,7 @@ import { handOverVotes, type HandoverPorts } from "../../cohorts/handover.ts";
 import type { OwnCondition } from "../../fleet/node-settings/own-condition.ts";
 import { unnamedDataOf, type UnnamedDataRuntime } from "../../promises/instances/unnamed-data.ts";
 import { ReplicaHandover, type ReplicaHandoverPorts } from "./hand-over-replicas.ts";
+import { awaitTryReports, returnTries, type JobTriesPorts } from "./job-tries.ts";
 import type { Replication } from "../../replication/replication.ts";
 import { timing } from "../../../core/replication/protocol.ts";
 import type { Candidate } from "../../../core/cohort/messages.ts";
@@ -26,7 +27,7 @@ import { holderNameOf } from "../../../model/storage/guest-volume.ts";
 import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 
 export interface HaltPorts
-  extends WithdrawPorts, Omit<HandoverPorts, "fleet">, Omit<ReplicaHandoverPorts, "peers"> {
+  extends WithdrawPorts, JobTriesPorts, Omit<HandoverPorts, "fleet">, Omit<ReplicaHandoverPorts, "peers"> {
   readonly promiseTable: PromiseTableDriver;
   readonly membership: HandoverPorts["fleet"] & { readonly isSearching: boolean };
   readonly condition: OwnCondition;
@@ -48,6 +49,7 @@ const searchMs = 3_000;
 export async function haltNode(ports: HaltPorts, self: NodeId): Promise<void> {
   const { promiseTable, clock, logger } = ports;
   promiseTable.outages.shuttingDown();
+  returnTries(ports, self, causeText("machine-shutdown"));
   const searchEnd = clock.now() + searchMs;
   while (ports.membership.isSearching && clock.now() < searchEnd) await pause(clock, pollIntervalMs);
   const shutdown = shutdownKeeping(await deploymentsWithUnnamedData(ports));
@@ -63,9 +65,9 @@ export async function haltNode(ports: HaltPorts, self: NodeId): Promise<void> {
     while (!signal.aborted && !(await promiseTable.isHalted())) await pause(clock, pollIntervalMs, signal);
   });
   // A leader that misses the end of a slowly stopping replica would wait for its lease.
-  await attempt(ports, "reporting the stopped replicas", marginMs, (signal) =>
-    replicas.wait(released, signal),
-  );
+  await attempt(ports, "reporting the stopped replicas", marginMs, async (signal) => {
+    await Promise.all([replicas.wait(released, signal), awaitTryReports(ports)]);
+  });
   await attempt(ports, "ending the links of second copies", handoverMs, (signal) => endLinks(ports, signal));
 }
 

@@ -8,6 +8,7 @@ import type { EndpointsDriver } from "../../endpoints/endpoints-driver.ts";
 import { withdrawAllReplicas } from "./withdraw-replicas.ts";
 import type { Network } from "../../network/network.ts";
 import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
+import { awaitTryReports, returnTries } from "./job-tries.ts";
 import { waitForDrain } from "./wait-for-drain.ts";
 import { haltNode, type HaltPorts } from "./halt-node.ts";
 import { handOver, neededProblem, type HandoverPorts } from "../../cohorts/handover.ts";
@@ -50,9 +51,12 @@ export async function prepareShutdown(
 async function leaveFleet(ports: LeavingPorts, who: Departure): Promise<void> {
   ports.logger.info("leaving the fleet");
   await handWorkOver(ports, who);
+  // The last report of a released try has no exit code.
+  await awaitTryReports(ports);
   // Other nodes accept traffic from this node's published ports only while this node is in the fleet, so stop
   // the replicas and the ports before leaving.
   await ports.promiseTable.stopAll(causeText("stopped-for-leave"));
+  await awaitTryReports(ports);
   await ports.network?.leave();
   await ports.membership.leave();
 }
@@ -95,6 +99,7 @@ async function handWorkOver(ports: LeavingPorts, { name, isForced, forget }: Dep
     condition.leaving(false);
     throw new ProblemError(neededProblem(name, stuck, more.length));
   }
+  returnTries(ports, peers.self, causeText("stopped-for-leave"));
   if (!isForced) await ports.imageHolders.handOver();
   await withdrawAllReplicas(ports, peers.self, causeText("withdrawn-for-leave"));
 }
