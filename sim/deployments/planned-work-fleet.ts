@@ -96,10 +96,10 @@ export class JobFleet {
    * Begins a run, and waits until its try has reached the step. The returned function lets the try continue. With
    * `awards first`, the newest response to an award overtakes all other messages.
    */
-  async beginRunUntil(step: Step): Promise<(order?: "awards first") => void> {
+  async beginRunUntil(step: Step, begin = () => this.beginRun()): Promise<(order?: "awards first") => void> {
     const waiting: { isAward: boolean; resume: () => void }[] = [];
     this.#hold = { step, waiting };
-    await this.beginRun();
+    await begin();
     await this.fleet.until(`the step ${step}`, () => waiting.length > 0);
     const { clock } = this.fleet.world;
     const resumeAll = (): void => {

@@ -1,5 +1,6 @@
 /** A job with `tries: 1` runs exactly once, although a planned operation meets the start of its try. */
 import { describe, expect, test } from "bun:test";
+import { jobDefaults } from "../../src/model/jobs/job.ts";
 import { isOver } from "../../src/model/storage/volume-move.ts";
 import { isLong, seeds } from "../../test/rounds.ts";
 import { ask } from "../storage/copy-commands.ts";
@@ -57,13 +58,14 @@ const rows = table.flatMap(([name, layouts]) =>
   layouts.flatMap((layout) => guarantees.map((guarantee) => ({ name, layout, guarantee }))),
 );
 
-describe.each(rows)("$name, $layout, guarantee $guarantee", ({ name, ...setup }) => {
+for (const { name, ...setup } of rows) {
+  const title = [name, setup.layout, setup.guarantee ?? []].flat().join(", ");
   const operation: Operation = operations[name];
 
   // A node that has left can never tell that it did not get an award.
   const steps: Step[] = name === "leave" ? ["response", "create"] : ["award", "response", "create"];
 
-  test.each(steps)("a try that waits at its %s runs once", async (step) => {
+  test.each(steps)(`${title}: a try that waits at its %s runs once`, async (step) => {
     await using rig = await JobFleet.start(setup);
     const resume = await rig.beginRunUntil(step);
     const finish = await operation(rig);
@@ -73,7 +75,7 @@ describe.each(rows)("$name, $layout, guarantee $guarantee", ({ name, ...setup })
     expect(await rig.faults()).toEqual([]);
   });
 
-  test.each(seeds(1, 20))("a run that is due at a random moment runs once (seed %i)", async (seed) => {
+  test.each(seeds(1, 20))(`${title}: a run that is due meanwhile runs once (seed %i)`, async (seed) => {
     await using rig = await JobFleet.start({ ...setup, seed });
     const { world } = rig.fleet;
     const finish = await operation(rig);
@@ -82,7 +84,7 @@ describe.each(rows)("$name, $layout, guarantee $guarantee", ({ name, ...setup })
     await finish?.();
     expect(await rig.faults()).toEqual([]);
   });
-});
+}
 
 test("a move that commits before the source has refused the award costs no try", async () => {
   await using rig = await JobFleet.start({ layout: "plain" });
@@ -148,6 +150,40 @@ test.each(["move", "reboot", "leave"] as const)(
     await finish?.();
     expect(await rig.faults()).toEqual([]);
     expect((await rig.runs())[0]?.result).not.toBe("ok");
+  },
+);
+
+test.each(["award", "response"] as const)(
+  "a replica with `restart: never` runs once, although a move overtakes its %s",
+  async (step) => {
+    await using rig = await JobFleet.start({ layout: "plain" });
+    const { job: _job, ...spec } = { ...rig.job, name: `once-${jobKey.name}` };
+    const resume = await rig.beginRunUntil(step, () => rig.fleet.declare(spec));
+    await operations.move(rig);
+    await rig.fleet.world.run(8_000);
+    resume();
+    await rig.fleet.shows('"phase":"completed"', spec);
+    await rig.fleet.world.run(10_000);
+    expect(rig.starts).toBe(1);
+  },
+);
+
+test.each(["award", "create"] as const)(
+  "an update of a job without a schedule replaces a run that waits at its %s",
+  async (step) => {
+    await using rig = await JobFleet.start({ layout: "plain" });
+    const declare = (stopTimeoutMs: number): Promise<void> =>
+      rig.fleet.declare({
+        ...rig.job,
+        job: { ...jobDefaults, tries: 1 },
+        template: { ...rig.job.template, stopTimeoutMs },
+      });
+    const resume = await rig.beginRunUntil(step, () => declare(1_000));
+    await declare(2_000);
+    await rig.fleet.world.run(1_000);
+    resume();
+    expect(await rig.faults()).toEqual([]);
+    expect((await rig.runs())[1]).toMatchObject({ result: "ended", tries: 0 });
   },
 );
 

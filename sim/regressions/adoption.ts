@@ -129,6 +129,18 @@ export const adoption: readonly Regression[] = [
     testName: "another node merges first",
   },
   {
+    bug: "the winning lineage stops an inherited replica although its own slot is empty",
+    patches: [
+      {
+        file: "node/promises/late-handover.ts",
+        original: 'report.phase === "running"',
+        replacement: "false",
+      },
+    ],
+    testFile: "./sim/cohorts/adoption.test.ts",
+    testName: "the winner's slot is empty",
+  },
+  {
     bug: "an adopted replica keeps the losing lineage's config file",
     patches: [
       {

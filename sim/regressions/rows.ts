@@ -15,6 +15,7 @@ import { merges } from "./merges.ts";
 import { namespaces } from "./namespaces.ts";
 import { nodeStartup } from "./node-startup.ts";
 import { overwrittenBlocks } from "./overwritten-blocks.ts";
+import { plannedWork } from "./planned-work.ts";
 import { reads } from "./reads.ts";
 import { recovery } from "./recovery.ts";
 import type { Regression } from "./regression.ts";
@@ -47,6 +48,7 @@ export const regressions: readonly Regression[] = [
   ...namespaces,
   ...nodeStartup,
   ...overwrittenBlocks,
+  ...plannedWork,
   ...reads,
   ...recovery,
   ...replicatedVolumes,

@@ -198,12 +198,14 @@ export class CohortLeader {
     for (const { promise: id, refusal } of input.results) {
       const promise = step.state.promises.get(id);
       if (promise?.node !== input.node || settling.has(id)) continue;
+      if (refusal?.isMakingRoom === true) {
+        this.#pendingCalls.preemptionStarted(id, step.now);
+        continue;
+      }
       if (refusal === undefined) {
         this.#scheduler.awardAccepted(input.node);
         if (promise.stage === "awarded") promised.push(id);
-      } else if (refusal.isMakingRoom === true || step.isLeased(id))
-        this.#pendingCalls.awardDeferred(id, step.now);
-      else if (promise.stage !== "promised") {
+      } else if (promise.stage !== "promised" && !step.isLeased(id)) {
         if (refused.length === 0) this.#scheduler.awardRefused(input.node, refusal, step.now);
         refused.push({ promise: id, refusal });
       }

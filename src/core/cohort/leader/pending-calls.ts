@@ -77,10 +77,10 @@ export class PendingCalls {
   }
 
   /**
-   * Restarts the award's timeout, because the node has responded but the outcome must wait: for preempted
-   * replicas to stop, or for a lease to expire.
+   * Restarts the award's timeout while the node preempts other replicas, because those replicas may take a
+   * long time to stop.
    */
-  awardDeferred(promise: PromiseId, now: Instant): void {
+  preemptionStarted(promise: PromiseId, now: Instant): void {
     const sent = this.#awards.get(promise);
     if (sent !== undefined) this.#awards.set(promise, { ...sent, firstAt: now });
   }
