@@ -7,7 +7,7 @@ import type { HistoryEvent } from "../../src/model/cohort/event.ts";
 import { isLong, rounds, runSeed } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, mustRun } from "./binary.ts";
-import { Fleet, retried, type Container } from "./fleet.ts";
+import { Fleet, registryHost, retried, type Container } from "./fleet.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
@@ -284,5 +284,34 @@ describe.skipIf(missing.length > 0)("failures", () => {
     await fleet.lab("start", missing);
     await fleet.untilAllAlive();
     await fleet.untilExactly("n1", "web", 3);
+  });
+
+  test("a reboot uses up no try of a job that has not started", async () => {
+    const image = `${registryHost}/late:1`;
+    const job = { tries: 1, waitForImage: true };
+    const manifest = { name: "late", image, command: ["sh", "-c", "true"], job, place: { on: ["node=n3"] } };
+    await fleet.withInput("n1", JSON.stringify(manifest), "apply", "-f", "-");
+    const phases = async () => (await fleet.inspect("n1", "late")).replicas.map(({ phase }) => phase);
+    await waitFor(
+      "the try waits for its image",
+      async () => (await phases()).includes("backoff") || notYet("no failed pull"),
+    );
+    expect(await fleet.on("n3", "down", "--halt")).toMatchObject({ code: 0 });
+    await waitFor(
+      "n3 has given the try back",
+      async () => (await phases()).length === 0 || notYet("a replica"),
+    );
+    await fleet.lab("kill", "n3");
+    await fleet.inSwitch(
+      ...["skopeo", "copy", "--src-tls-verify=false", "--dest-tls-verify=false"],
+      `docker://${fleet.image}`,
+      `docker://${image}`,
+    );
+    await fleet.lab("start", "n3");
+    await waitFor("the run has ended", async () => {
+      const { last } = (await fleet.inspect("n1", "late")).job ?? {};
+      return last !== undefined || notYet("no finished run");
+    });
+    expect((await fleet.inspect("n1", "late")).job?.last).toMatchObject({ result: "ok", tries: 1 });
   });
 });
