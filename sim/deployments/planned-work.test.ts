@@ -3,8 +3,9 @@ import { describe, expect, test } from "bun:test";
 import { jobDefaults } from "../../src/model/jobs/job.ts";
 import { isOver } from "../../src/model/storage/volume-move.ts";
 import { isLong, seeds } from "../../test/rounds.ts";
+import { timeShutdown } from "../fleet/reboot-harness.ts";
 import { ask } from "../storage/copy-commands.ts";
-import { data, key } from "../storage/one-volume.ts";
+import { data, key, replicatedSpec } from "../storage/one-volume.ts";
 import { JobFleet, jobKey, type Layout, type Setup, type Step } from "./planned-work-fleet.ts";
 
 /** Begins an operation. If it takes the node away, returns a function that ends the absence. */
@@ -62,7 +63,7 @@ for (const { name, ...setup } of rows) {
   const title = [name, setup.layout, setup.guarantee ?? []].flat().join(", ");
   const operation: Operation = operations[name];
 
-  // A node that has left can never tell that it did not get an award.
+  // A node that has left cannot report that it did not get an award.
   const steps: Step[] = name === "leave" ? ["response", "create"] : ["award", "response", "create"];
 
   test.each(steps)(`${title}: a try that waits at its %s runs once`, async (step) => {
@@ -141,7 +142,7 @@ test.each(["move", "reboot", "leave"] as const)(
   async (name) => {
     await using rig = await JobFleet.start({ layout: "shared replicated" });
     rig.workMs = 60_000;
-    // The leader resends the award, and hears of the try only after it has been stopped.
+    // The leader resends the award, and gets the first response only after the try has been stopped.
     const resume = await rig.beginRunUntil("response");
     await rig.fleet.until("the start", () => rig.starts === 1);
     const finish = await (operations[name] as Operation)(rig);
@@ -187,6 +188,19 @@ test.each(["award", "create"] as const)(
   },
 );
 
+test.each(["response", "create"] as const)(
+  "a try that waits at its %s does not delay a shutdown of all nodes, and runs once",
+  async (step) => {
+    await using rig = await JobFleet.start({ layout: "plain" });
+    const { world } = rig.fleet;
+    const resume = await rig.beginRunUntil(step);
+    world.clock.at(world.clock.now() + 1_500, resume);
+    expect(await timeShutdown(world, ...world.nodes)).toBeLessThan(5_000);
+    for (const node of world.nodes) await world.startAgent(node);
+    expect(await rig.faults()).toEqual([]);
+  },
+);
+
 test("an exclusive try that is refused survives a change of the leader", async () => {
   await using rig = await JobFleet.start({ layout: "plain", guarantee: "exclusive" });
   const { world } = rig.fleet;
@@ -209,6 +223,26 @@ describe("beside a node of 0.4.0", () => {
     await rig.fleet.world.run(8_000);
     resume();
     await finish?.();
+    expect(await rig.faults()).toEqual([]);
+  });
+
+  test("a job with tries left does not wait for a node that stays off", async () => {
+    await using rig = await JobFleet.start({ ...setup, layout: "no volume" });
+    await rig.fleet.declare({ ...rig.job, job: { ...jobDefaults, schedule: "@yearly" } });
+    const resume = await rig.beginRunUntil("create");
+    await operations.reboot(rig);
+    await rig.fleet.world.run(8_000);
+    resume();
+    await rig.fleet.until("a start on another node", () => rig.starts === 1);
+  });
+
+  test("a guest's try survives an update of its database", async () => {
+    await using rig = await JobFleet.start({ ...setup, layout: "guest" });
+    const resume = await rig.beginRunUntil("create");
+    const spec = replicatedSpec();
+    await rig.fleet.declare({ ...spec, template: { ...spec.template, stopTimeoutMs: 1_234 } });
+    await rig.fleet.world.run(8_000);
+    resume();
     expect(await rig.faults()).toEqual([]);
   });
 

@@ -25,7 +25,7 @@ export const plannedWork: readonly Regression[] = [
   ),
   row(
     "a guest waits for a primary that has moved, until its node gives up",
-    ["core/supervisor/mounts/volume-users.ts", "user.entry.isUnstarted ??", ""],
+    ["core/supervisor/mounts/volume-users.ts", "if (closing)", "if (false)"],
     "move, guest: a try that waits at its award",
   ),
   row(
@@ -35,7 +35,7 @@ export const plannedWork: readonly Regression[] = [
   ),
   row(
     "a try is lost if its node reboots before it has responded",
-    ["core/cohort/leader/rebooting-nodes.ts", "task.isBegun !== true", "false"],
+    ["core/cohort/leader/rebooting-nodes.ts", "isLastUnstartedTry(state.job, promise.id)", "false"],
     "reboot, plain: a try that waits at its award",
   ),
   row(
@@ -55,7 +55,7 @@ export const plannedWork: readonly Regression[] = [
   ),
   row(
     "a try that has started counts as unstarted, and runs again",
-    ["core/supervisor/reconcile/step-transitions.ts", 'if (step === "start") countTry(instance);', ""],
+    ["core/supervisor/promises/instance.ts", "if (isUnstarted === undefined) return;", "return;"],
     "has stopped does not run again",
   ),
 ];

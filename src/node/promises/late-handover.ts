@@ -45,7 +45,11 @@ export class LateHandover {
   /** Returns the promise's instance if another lineage started it, and it still runs. */
   #inherited({ deployment, group }: CohortRef, promise: PromiseId): HeldInstance | undefined {
     if (promise.startsWith(`${group}/`)) return undefined;
-    return heldOf(this.#ports.promiseTable, deployment, group).find(
+    const { promiseTable } = this.#ports;
+    // A job's try is never adopted.
+    if (promiseTable.entries().some(({ terms }) => terms.id === promise && terms.run !== undefined))
+      return undefined;
+    return heldOf(promiseTable, deployment, group).find(
       ({ report }) => report.promise === promise && report.phase === "running",
     );
   }

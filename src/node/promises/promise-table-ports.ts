@@ -17,11 +17,13 @@ import type { ScratchStore } from "../../ports/scratch-store.ts";
 import type { PeerImages } from "../images/peer-images.ts";
 import type { LoadResolver } from "../images/loaded/load-resolver.ts";
 import type { OwnOutagesPorts } from "./own-outages.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Fabric } from "../../ports/fabric.ts";
 import type { VolumeLocations } from "../fleet/directory/volume-locations.ts";
 
 export interface AwardPorts {
+  readonly discovery: Pick<Discovery, "behind">;
   readonly clock: Clock;
   readonly fabric: Fabric;
   readonly volumeLocations: Pick<VolumeLocations, "claim">;

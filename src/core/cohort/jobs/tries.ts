@@ -5,9 +5,9 @@
  */
 import { asCause, causeText, type Cause } from "../../../model/causes/cause.ts";
 import { parseCause } from "../../../model/causes/parse.ts";
-import type { NodeId } from "../../../model/ids.ts";
+import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { pauseAfterMs, pausesRun, runVariables } from "../../../model/jobs/job.ts";
-import { activeRuns, type Task, type ActiveRun } from "../../../model/jobs/job-state.ts";
+import { activeRuns, type Task, type ActiveRun, type JobState } from "../../../model/jobs/job-state.ts";
 import type { ContainerReport, InstanceReport, PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { ContainerTemplate, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -37,19 +37,33 @@ export function followTries(draft: Draft, reports: readonly InstanceReport[]): v
 }
 
 /** Ends a run that has reached `failureLimit`, or whose queue is empty. */
-function judgeRun(draft: Draft, { number, settings, tasks }: ActiveRun): void {
-  const { tries = 0, completed = 0, reason } = runOf(jobOf(draft), number) ?? {};
+function judgeRun(draft: Draft, work: ActiveRun): void {
+  const { number, settings, tasks } = work;
+  const { completed = 0, reason } = runOf(jobOf(draft), number) ?? {};
   const live = tasks.flatMap(({ promise = "" }) => draft.promises.get(promise) ?? []);
   const restarted = settings.retryInPlace ? live.flatMap(({ containers }) => containers) : [];
   const restarts = restarted.reduce((sum, one) => sum + one.restarts, 0);
-  const failures = tries - completed - tasks.filter(({ isBegun }) => isBegun).length;
-  if (failures + restarts >= (settings.failureLimit ?? Infinity)) {
+  if (failuresOf(jobOf(draft), work) + restarts >= (settings.failureLimit ?? Infinity)) {
     const cause = reason === undefined ? restarted.find((one) => one.restarts > 0)?.lastEnd : asCause(reason);
     return closeRun(draft, number, "failed", cause);
   }
   if (settings.completionMode !== "queue" || completed === 0) return;
   if (live.length === 0) return closeRun(draft, number, "ok");
   for (const { slot, promise } of tasks) if (promise === undefined) putTask(draft, slot, undefined);
+}
+
+function failuresOf(job: JobState, { number, tasks }: ActiveRun): number {
+  const { tries = 0, completed = 0 } = runOf(job, number) ?? {};
+  return tries - completed - tasks.filter(({ isBegun }) => isBegun).length;
+}
+
+/** Returns whether the promise is a try that is not known to have started, and that no further try would follow. */
+export function isLastUnstartedTry(job: JobState, id: PromiseId): boolean {
+  return activeRuns(job).some((work) => {
+    const { tries, failureLimit = Infinity } = work.settings;
+    const task = work.tasks.find(({ promise, isBegun }) => promise === id && isBegun !== true);
+    return task !== undefined && (task.failed + 1 >= tries || failuresOf(job, work) + 1 >= failureLimit);
+  });
 }
 
 /** Applies `paused` and `updateRun` to the run of a job without a schedule. */

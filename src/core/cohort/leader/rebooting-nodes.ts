@@ -1,6 +1,6 @@
 /**
  * Gives a node that has shut down time to boot, if a replacement would lose something: the files in a replica's
- * unnamed volumes, or a job's try that is not known to have started.
+ * unnamed volumes, or a job's last try that is not known to have started.
  */
 import { maintenanceGraceMs, staysThroughShutdown } from "../../../model/fleet/maintenance.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -8,7 +8,7 @@ import type { Instant } from "../../machine.ts";
 import { isWantedSlot } from "../slots.ts";
 import { isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import type { NamedNode } from "../messages.ts";
-import { activeTasks } from "../../../model/jobs/job-state.ts";
+import { isLastUnstartedTry } from "../jobs/tries.ts";
 import { earlier, type LeaderStep } from "./leader-step.ts";
 import { isOutdated } from "../versions/kept-versions.ts";
 
@@ -40,8 +40,7 @@ export class RebootingNodes {
 }
 
 function isWorthWaitingFor(state: CohortState, promise: PromiseRecord, node: NamedNode): boolean {
-  const task = state.job && activeTasks(state.job).find((one) => one.promise === promise.id);
-  if (task !== undefined && task.isBegun !== true) return true;
+  if (state.job !== undefined && isLastUnstartedTry(state.job, promise.id)) return true;
   if (!staysThroughShutdown(node, state.deployment)) return false;
   // A user's update, restart or scale-down ends the wait.
   return isServing(promise) && !isOutdated(state, promise) && isWantedSlot(state, promise.replica);

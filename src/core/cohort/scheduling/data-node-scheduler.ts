@@ -136,7 +136,7 @@ function refusesAward(latest: Refusal, before: Refusal): boolean {
   return isSame && latest.displaces === undefined && latest.isClosed !== true;
 }
 
-/** A job's try is lost if its award gets no response, so a node that is about to go away gets none. */
+/** A job's try is lost if its award gets no response, so a node that is shutting down gets none. */
 function canRespond({ state, fleet }: LeaderStep, id: NodeId): boolean {
   const node = fleet.alive.get(id);
   return node !== undefined && (state.job === undefined || node.shutdown === undefined);

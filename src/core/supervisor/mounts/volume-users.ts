@@ -4,7 +4,7 @@
  */
 import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { allVolumeMountsOf, isHolderTemplate } from "../../../model/deployment/template.ts";
-import { guestVolumesOf, holderNameOf } from "../../../model/storage/guest-volume.ts";
+import { guestVolumesOf, holderNameOf, type GuestVolume } from "../../../model/storage/guest-volume.ts";
 import { ownsVolume, isUserOf } from "../../../model/storage/guest.ts";
 import type { Instant } from "../../machine.ts";
 import { isCompleted, isUnmounted, type Instance } from "../promises/instance.ts";
@@ -32,17 +32,23 @@ export function volumeStopOf(
 ): { readonly cause: Cause; readonly leaves: boolean } | undefined {
   const { namespace, template } = user.entry.terms;
   if (user.mounts === undefined || user.entry.desired === "released" || isCompleted(user)) return undefined;
-  const used = guestVolumesOf(namespace, allVolumeMountsOf(template));
-  // A try must not start beside a primary that is stopping. Once it has started, it works until the unmount.
-  const needed = used.filter(({ name, volume }) => user.entry.isUnstarted ?? name === holderNameOf(volume));
-  const holders = needed.map((held) => {
-    const holder = table.instances
+  const ownerOf = (used: GuestVolume): Instance | undefined =>
+    table.instances
       .values()
-      .find(({ entry }) => entry.desired === "running" && ownsVolume(entry.terms, held));
-    return { volume: held.volume, holder };
-  });
+      .find(({ entry }) => entry.desired === "running" && ownsVolume(entry.terms, used));
+  const used = guestVolumesOf(namespace, allVolumeMountsOf(template));
+  const holders = used
+    .filter(({ name, volume }) => name === holderNameOf(volume))
+    .map((held) => ({ volume: held.volume, holder: ownerOf(held) }));
   const gone = holders.find(({ holder }) => holder === undefined);
   if (gone !== undefined) return { cause: causeText("volume-left", { volume: gone.volume }), leaves: true };
+  // A guest's try must not start beside a primary that is stopping. Once it has started, it works until the unmount.
+  const closing = user.entry.isUnstarted && used.find((one) => ownerOf(one) === undefined);
+  if (closing)
+    return {
+      cause: causeText("volume-unmounting", { owner: closing.name, volume: closing.volume }),
+      leaves: true,
+    };
   const expiring = holders.find(({ holder }) => now >= (holder?.lease?.stopsAt ?? Infinity));
   return expiring && { cause: causeText("volume-unavailable", { volume: expiring.volume }), leaves: false };
 }

@@ -183,6 +183,7 @@ export function noteStart(instance: Instance, part: Part, attempt: number): void
   const { startedAttempt, starts, awaitsWake } = entryOf(instance, part);
   part.stepFailures = 0;
   part.hasStarted = true;
+  countTry(instance);
   if (attempt <= startedAttempt) return;
   const counted = awaitsWake === true ? { awaitsWake: false } : { starts: starts + 1 };
   updateContainerEntry(instance, part, { startedAttempt: attempt, ...counted });

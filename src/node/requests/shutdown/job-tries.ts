@@ -1,34 +1,31 @@
 /** The tries of jobs on a node that is about to stop all its containers. A try without a report would count as lost. */
 import { causeText, type Cause } from "../../../model/causes/cause.ts";
-import { unstartedTriesSince } from "../../../model/fleet/protocol.ts";
+import type { Members } from "../../../core/cohort/messages.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { pause, type Clock } from "../../../ports/clock.ts";
-import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
 
 export interface JobTriesPorts {
   readonly clock: Clock;
-  readonly discovery: Pick<Discovery, "behind">;
+  readonly fleetSnapshot: () => Members;
   readonly promiseTable: PromiseTableDriver;
 }
 
-/** Enough for an election. */
+/** The wait for reports outlasts an election. */
 const reportTimeoutMs = 10_000;
 const pollIntervalMs = 50;
 
 /** Refuses further tries, and gives back those that have not started. */
-export function returnTries({ discovery, promiseTable }: JobTriesPorts, node: NodeId, reason: Cause): void {
+export function returnTries({ promiseTable }: JobTriesPorts, node: NodeId, reason: Cause): void {
   promiseTable.awards.addAdmissionCheck({
     finalRefusal: ({ run }) => run && { node, reason: "stopping", detail: causeText("node-stopping") },
   });
-  // Beside 0.4.0, a returned try would count as lost, whereas a kept one can start after a reboot.
-  if (discovery.behind(unstartedTriesSince).length > 0) return;
   const unstarted = promiseTable.entries().flatMap((one) => (one.isUnstarted ? one.terms.id : []));
   promiseTable.giveBack(unstarted, reason);
 }
 
 /** Waits until the leaders know the result of each try that has ended. Such a try then leaves the promise table. */
-export async function awaitTryReports({ clock, promiseTable }: JobTriesPorts): Promise<void> {
+export async function awaitTryReports({ clock, fleetSnapshot, promiseTable }: JobTriesPorts): Promise<void> {
   const isUnreported = (): boolean =>
     promiseTable
       .entries()
@@ -36,5 +33,6 @@ export async function awaitTryReports({ clock, promiseTable }: JobTriesPorts): P
         ({ terms, desired, report }) => terms.run && (desired === "released" || report.phase === "completed"),
       );
   const until = clock.now() + reportTimeoutMs;
-  while (isUnreported() && clock.now() < until) await pause(clock, pollIntervalMs);
+  const mayHaveLeader = (): boolean => fleetSnapshot().alive.some(({ isLeaving }) => isLeaving !== true);
+  while (isUnreported() && mayHaveLeader() && clock.now() < until) await pause(clock, pollIntervalMs);
 }

@@ -8,7 +8,7 @@ import type { EndpointsDriver } from "../../endpoints/endpoints-driver.ts";
 import { withdrawAllReplicas } from "./withdraw-replicas.ts";
 import type { Network } from "../../network/network.ts";
 import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
-import { awaitTryReports, returnTries } from "./job-tries.ts";
+import { awaitTryReports, returnTries, type JobTriesPorts } from "./job-tries.ts";
 import { waitForDrain } from "./wait-for-drain.ts";
 import { haltNode, type HaltPorts } from "./halt-node.ts";
 import { handOver, neededProblem, type HandoverPorts } from "../../cohorts/handover.ts";
@@ -17,7 +17,8 @@ import type { ImageHolders } from "../../images/loaded/image-holders.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import { checkBudget } from "../../cohorts/reserve-stop.ts";
 
-export interface LeavingPorts extends Omit<HandoverPorts, "fleet">, Omit<CopyHandoverPorts, "peers"> {
+export interface LeavingPorts
+  extends JobTriesPorts, Omit<HandoverPorts, "fleet">, Omit<CopyHandoverPorts, "peers"> {
   readonly membership: Membership;
   readonly discovery: Discovery;
   readonly condition: OwnCondition;
