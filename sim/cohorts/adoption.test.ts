@@ -3,12 +3,13 @@ import { afterEach, expect, test } from "bun:test";
 import { checked } from "../../src/cli/deployments/run/flags-to-spec.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
+import { pause } from "../../src/ports/clock.ts";
 import type { Transport } from "../../src/ports/transport.ts";
 import { decodeAs } from "../../src/wire/encoding/codec.ts";
 import { methods } from "../../src/wire/rpc/methods.ts";
 import { keyOf, resultOf, deploy } from "../scheduling/harness.ts";
 import { agent, agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
-import type { SimulatedNode } from "../world/world.ts";
+import type { Doubles, SimulatedNode } from "../world/world.ts";
 import { watchRoutes } from "../fleet/reboot-harness.ts";
 import { defined } from "../../src/model/assert.ts";
 
@@ -22,7 +23,7 @@ const lineageCount = (): number =>
   new Set(world.live.flatMap((node) => agentOf(node).cohorts()).map(({ id }) => id)).size;
 
 /** Boots a fleet, and returns a set of nodes whose requests to merge a lineage are lost. */
-async function boot(nodes: number): Promise<Set<SimulatedNode>> {
+async function boot(nodes: number, doubles: Doubles = {}): Promise<Set<SimulatedNode>> {
   const blocked = new Set<SimulatedNode>();
   const transport = (real: Transport, node: SimulatedNode): Transport => {
     const call = real.call.bind(real);
@@ -35,7 +36,7 @@ async function boot(nodes: number): Promise<Set<SimulatedNode>> {
     };
     return real;
   };
-  await bootWorld({ seed: 1, nodes, recoverAfterMs: 3_000, doubles: { transport } });
+  await bootWorld({ seed: 1, nodes, recoverAfterMs: 3_000, doubles: { ...doubles, transport } });
   return blocked;
 }
 
@@ -90,30 +91,44 @@ test("a replica of the losing lineage is adopted if another node merges first", 
   await expectMergedWith(before);
 });
 
-test("a replica that the losing lineage has replaced is adopted, although the winner's slot is empty", async () => {
-  const blocked = await boot(5);
-  const [other, holder] = [world.node(4), world.node(5)];
-  await declare(pinnedTo(holder));
-  await cutOff(other, holder);
-  const leaderOf = (nodes: readonly SimulatedNode[]) =>
-    defined(
-      nodes.flatMap((node) => agentOf(node).cohorts()).find(({ isLeader }) => isLeader),
-      "a leader",
-    );
-  const [loser, winner] = [leaderOf([other, holder]), leaderOf(world.nodes.slice(0, 3))];
-  const promise = defined(runningPromises()[0], "the replica");
-  await world.settle(loser.change("replace", { kind: "replace-replica", promise }), 1_000);
-  await world.run(2_000);
-  const before = runningPromises();
-  // The winner has merged an earlier state of the losing lineage.
-  const from = { group: loser.id, specVersion: 0, line: [] };
-  await world.settle(winner.change("earlier", { kind: "met", node: other.id, from, held: [] }), 1_000);
-  blocked.add(other).add(holder);
-  await heal();
-  await world.run(10_000);
-  blocked.clear();
-  await expectMergedWith(before);
-});
+test.each(["runs", "starts after a power cut"])(
+  "a replica of the losing lineage that %s is adopted, although the winner's slot is empty",
+  async (state) => {
+    let pauseMs = 0;
+    const blocked = await boot(5, {
+      runtime: (real, { clock }) => ({
+        ...real,
+        create: (...args) => pause(clock, pauseMs).then(() => real.create(...args)),
+      }),
+    });
+    const [other, holder] = [world.node(4), world.node(5)];
+    await declare(pinnedTo(holder));
+    await cutOff(other, holder);
+    const leaderOf = (nodes: readonly SimulatedNode[]) =>
+      defined(
+        nodes.flatMap((node) => agentOf(node).cohorts()).find(({ isLeader }) => isLeader),
+        "a leader",
+      );
+    const [loser, winner] = [leaderOf([other, holder]), leaderOf(world.nodes.slice(0, 3))];
+    const promise = defined(runningPromises()[0], "the replica");
+    await world.settle(loser.change("replace", { kind: "replace-replica", promise }), 1_000);
+    await world.run(2_000);
+    const before = runningPromises();
+    if (state !== "runs") {
+      pauseMs = 8_000;
+      world.powerOff(holder);
+      await world.startAgent(holder);
+    }
+    // The winner has merged an earlier state of the losing lineage.
+    const from = { group: loser.id, specVersion: 0, line: [] };
+    await world.settle(winner.change("earlier", { kind: "met", node: other.id, from, held: [] }), 1_000);
+    blocked.add(other).add(holder);
+    await heal();
+    await world.run(10_000);
+    blocked.clear();
+    await expectMergedWith(before);
+  },
+);
 
 test("an adopted replica gets the winning lineage's config file", async () => {
   const blocked = await boot(3);

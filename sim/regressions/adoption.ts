@@ -133,7 +133,7 @@ export const adoption: readonly Regression[] = [
     patches: [
       {
         file: "node/promises/late-handover.ts",
-        original: 'report.phase === "running"',
+        original: 'report.phase === "starting"',
         replacement: "false",
       },
     ],

@@ -13,36 +13,38 @@ const timeoutMs = 1_500;
 
 export class LateHandover {
   readonly #ports: InheritancePorts;
-  readonly #offers = new Map<PromiseId, "sent" | "ended">();
+  readonly #offers = new Map<PromiseId, { readonly isRunning: boolean; isDecided: boolean }>();
 
   constructor(ports: InheritancePorts) {
     this.#ports = ports;
   }
 
   /**
-   * Returns whether the release of a promise that the leader does not know must wait for an offer. Each promise
-   * is offered once. The node repeats its unacknowledged report, so the leader then decides again.
+   * Returns whether the release of a promise that the leader does not know must wait for an offer. A replica is
+   * offered once while it starts, when it can get only an empty slot, and once while it runs. The node repeats its
+   * unacknowledged report, so the leader then decides again.
    */
   delaysRelease(leader: NodeId, cohort: CohortRef, promise: PromiseId): boolean {
     const { peers, promiseTable } = this.#ports;
-    if (this.#offers.has(promise)) return this.#offers.get(promise) === "sent";
     const instance = this.#inherited(cohort, promise);
     if (instance === undefined) return false;
+    const isRunning = instance.report.phase === "running";
+    const last = this.#offers.get(promise);
+    if (last !== undefined && (!last.isDecided || last.isRunning || !isRunning)) return !last.isDecided;
     const existing = new Set(promiseTable.entries().map(({ terms }) => terms.id));
     for (const id of this.#offers.keys()) if (!existing.has(id)) this.#offers.delete(id);
-    this.#offers.set(promise, "sent");
+    const offer = { isRunning, isDecided: false };
+    this.#offers.set(promise, offer);
     const { group } = cohort;
     const from = { group, specVersion: 0, line: [] };
     const change = { kind: "met", node: peers.self, from, held: [instance] } as const;
-    const end = (): void => void this.#offers.set(promise, "ended");
-    requestChange(peers, leader, { group, requestId: `held/${promise.slice(-24)}`, change }, timeoutMs).then(
-      end,
-      end,
-    );
+    const requestId = `held/${promise.slice(-24)}/${instance.report.phase}`;
+    const end = (): void => void (offer.isDecided = true);
+    requestChange(peers, leader, { group, requestId, change }, timeoutMs).then(end, end);
     return true;
   }
 
-  /** Returns the promise's instance if another lineage started it, and it still runs. */
+  /** Returns the promise's instance if another lineage started it, and it is starting or running. */
   #inherited({ deployment, group }: CohortRef, promise: PromiseId): HeldInstance | undefined {
     if (promise.startsWith(`${group}/`)) return undefined;
     const { promiseTable } = this.#ports;
@@ -50,7 +52,8 @@ export class LateHandover {
     if (promiseTable.entries().some(({ terms }) => terms.id === promise && terms.run !== undefined))
       return undefined;
     return heldOf(promiseTable, deployment, group).find(
-      ({ report }) => report.promise === promise && report.phase === "running",
+      ({ report }) =>
+        report.promise === promise && (report.phase === "starting" || report.phase === "running"),
     );
   }
 }
