@@ -13,9 +13,9 @@ const key = { namespace: "default", name: "web" };
 
 /**
  * Declares a second version, loses all voters `afterMs` later, and returns the deployment a minute after
- * that.
+ * that. A third version is declared at the recovery, before its replica can start.
  */
-async function afterTheLoss(second: ReplicaTemplate, afterMs: number) {
+async function afterTheLoss(second: ReplicaTemplate, afterMs: number, third?: ReplicaTemplate) {
   const options = { runtimeFailures: 0, log: logDefaults, recoverAfterMs: 3_000 };
   const world = new World({ seed: 3, nodes: 5, link: lanLink, ...options });
   const deployments = () => defined(world.live[0]?.agent, "an agent").deployments;
@@ -30,6 +30,15 @@ async function afterTheLoss(second: ReplicaTemplate, afterMs: number) {
     await declare(second, "second");
     await world.run(afterMs);
     for (const node of world.live) if (node.agent?.cohorts().length !== 0) world.powerOff(node);
+    if (third !== undefined) {
+      world.runtimeFailures = 1;
+      await world.until(
+        () => world.live.some(({ agent }) => agent?.cohorts().some(({ isLeader }) => isLeader)),
+        60_000,
+      );
+      await declare(third, "third");
+      world.runtimeFailures = 0;
+    }
     await world.run(60_000);
     const response = await world.settle(deployments().inspect(key), 10_000);
     const view = defined(response?.ok === true ? response.value : undefined, "a view");
@@ -50,4 +59,9 @@ test("a version that was already stable is not subject to rollback again", async
   const { spec, rollout } = await afterTheLoss(templateOf("web", 2), 20_000);
   expect(spec.template).toEqual(templateOf("web", 2));
   expect(rollout?.former ?? []).toEqual([]);
+});
+
+test("a failing version is rolled back if it was applied before the recovered version ran again", async () => {
+  const { spec } = await afterTheLoss(templateOf("web", 2), 20_000, failingTemplate());
+  expect(spec.template).toEqual(templateOf("web", 2));
 });

@@ -34,6 +34,8 @@ export function declaredState(record: CohortRecord): CohortState | undefined {
   });
   return {
     ...state,
+    // The record does not say whether the replicas ran. If the next version fails, this one is the best guess.
+    rollout: { version: 1, declaredMs, isUnderWay: false, former: [] },
     ...(declaration.fallback === undefined ? {} : onTrial(state, declaration.fallback)),
     ...(spec.ordinals === "ordered" && { startedSlots: wantedSlots(state) }),
     ...omitUndefined({ series: record.series, priorLine: record.priorLine }),
