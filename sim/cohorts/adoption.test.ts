@@ -23,7 +23,7 @@ const lineageCount = (): number =>
   new Set(world.live.flatMap((node) => agentOf(node).cohorts()).map(({ id }) => id)).size;
 
 /** Boots a fleet, and returns a set of nodes whose requests to merge a lineage are lost. */
-async function boot(nodes: number, doubles: Doubles = {}): Promise<Set<SimulatedNode>> {
+async function boot(nodes: number, doubles: Doubles = {}, lostOffers = 0): Promise<Set<SimulatedNode>> {
   const blocked = new Set<SimulatedNode>();
   const transport = (real: Transport, node: SimulatedNode): Transport => {
     const call = real.call.bind(real);
@@ -31,6 +31,7 @@ async function boot(nodes: number, doubles: Doubles = {}): Promise<Set<Simulated
       if (blocked.has(node) && method === methods.change.name) {
         const { group, change } = decodeAs(methods.change.request, payload);
         if (change.kind === "met" && change.from.group !== group) throw new Error("blocked");
+        if (change.kind === "met" && lostOffers-- > 0) throw new Error("lost");
       }
       return call(to, method, payload, options);
     };
@@ -91,16 +92,20 @@ test("a replica of the losing lineage is adopted if another node merges first", 
   await expectMergedWith(before);
 });
 
-test.each(["runs", "starts after a power cut"])(
+test.each(["runs", "starts after a power cut", "is offered twice"])(
   "a replica of the losing lineage that %s is adopted, although the winner's slot is empty",
   async (state) => {
     let pauseMs = 0;
-    const blocked = await boot(5, {
-      runtime: (real, { clock }) => ({
-        ...real,
-        create: (...args) => pause(clock, pauseMs).then(() => real.create(...args)),
-      }),
-    });
+    const blocked = await boot(
+      5,
+      {
+        runtime: (real, { clock }) => ({
+          ...real,
+          create: (...args) => pause(clock, pauseMs).then(() => real.create(...args)),
+        }),
+      },
+      state === "is offered twice" ? 1 : 0,
+    );
     const [other, holder] = [world.node(4), world.node(5)];
     await declare(pinnedTo(holder));
     await cutOff(other, holder);
@@ -114,7 +119,7 @@ test.each(["runs", "starts after a power cut"])(
     await world.settle(loser.change("replace", { kind: "replace-replica", promise }), 1_000);
     await world.run(2_000);
     const before = runningPromises();
-    if (state !== "runs") {
+    if (state === "starts after a power cut") {
       pauseMs = 8_000;
       world.powerOff(holder);
       await world.startAgent(holder);
@@ -129,6 +134,18 @@ test.each(["runs", "starts after a power cut"])(
     await expectMergedWith(before);
   },
 );
+
+test("a late acknowledgement from another lineage stops no replica", async () => {
+  await boot(3);
+  const holder = world.node(3);
+  await declare(pinnedTo(holder));
+  const before = runningPromises();
+  const { deployment, voters } = defined(agent().cohorts()[0]?.state, "the cohort");
+  const cohort = { group: `${deployment}.2.00000000`, deployment, epoch: 2, term: 1, voters };
+  const request = { cohort, acked: [], unknown: before };
+  await world.settle(agent().peers.call(holder.id, methods.acknowledge, request, 1_000), 2_000);
+  await expectMergedWith(before);
+});
 
 test("an adopted replica gets the winning lineage's config file", async () => {
   const blocked = await boot(3);

@@ -21,8 +21,8 @@ export class LateHandover {
 
   /**
    * Returns whether the release of a promise that the leader does not know must wait for an offer. A replica is
-   * offered once while it starts, when it can get only an empty slot, and once while it runs. The node repeats its
-   * unacknowledged report, so the leader then decides again.
+   * offered once while it starts, when it can get only an empty slot, and once while it runs. An offer without a
+   * response is repeated. The node repeats its unacknowledged report, so the leader then decides again.
    */
   delaysRelease(leader: NodeId, cohort: CohortRef, promise: PromiseId): boolean {
     const { peers, promiseTable } = this.#ports;
@@ -39,8 +39,10 @@ export class LateHandover {
     const from = { group, specVersion: 0, line: [] };
     const change = { kind: "met", node: peers.self, from, held: [instance] } as const;
     const requestId = `held/${promise.slice(-24)}/${instance.report.phase}`;
-    const end = (): void => void (offer.isDecided = true);
-    requestChange(peers, leader, { group, requestId, change }, timeoutMs).then(end, end);
+    void requestChange(peers, leader, { group, requestId, change }, timeoutMs).then(({ kind }) => {
+      if (kind === "done") offer.isDecided = true;
+      else this.#offers.delete(promise);
+    });
     return true;
   }
 

@@ -123,7 +123,9 @@ function installTableHandlers(ports: HandlerPorts): void {
     const accepted = acked.filter(({ promise }) => promiseTable.hasAuthority(cohort, promise));
     if (accepted.length > 0) promiseTable.acknowledged(accepted);
     const unwanted = unknown.filter((promise) => promiseTable.hasAuthority(cohort, promise));
-    const released = unwanted.filter((promise) => !handover.delaysRelease(from, cohort, promise));
+    // Another lineage may have inherited the promise since its report.
+    const own = unwanted.filter((promise) => !isForeign(promiseTable, cohort, promise));
+    const released = own.filter((promise) => !handover.delaysRelease(from, cohort, promise));
     if (released.length > 0) promiseTable.release(released, causeText("not-in-deployment"), cohort);
     if (unwanted.length < unknown.length) ports.recovery.outranked(from, cohort);
     return {};
