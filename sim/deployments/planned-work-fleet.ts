@@ -35,7 +35,7 @@ export class JobFleet {
   readonly layout: Layout;
   readonly job: DeploymentSpec;
   fleet!: OneVolume;
-  /** The node that gets the next try. It is not the job's leader, so awards and reports cross the network. */
+  /** The node of the latest try. With the default seed it is not the leader, so awards and reports cross the network. */
   node!: SimulatedNode;
   workMs = 300;
   starts = 0;
@@ -172,6 +172,7 @@ export class JobFleet {
         start: async (id) => {
           await runtime.start(id);
           if (!isOfJob(id, node)) return;
+          this.node = node;
           this.starts += 1;
           const { clock } = this.fleet.world;
           clock.at(clock.now() + this.workMs - 1, () => {

@@ -89,16 +89,16 @@ for (const { name, ...setup } of rows) {
 
 test("a move that commits before the source has refused the award costs no try", async () => {
   await using rig = await JobFleet.start({ layout: "plain" });
-  const { fleet } = rig;
+  const { fleet, node: source } = rig;
   const resume = await rig.beginRunUntil("award");
   await operations.move(rig);
   await fleet.until("the end of the move", async () =>
-    (await ask(fleet, (agent) => agent.moves.list(rig.node.id))).moves.every(isOver),
+    (await ask(fleet, (agent) => agent.moves.list(source.id))).moves.every(isOver),
   );
   expect(await rig.runs()).toMatchObject([{ result: "working", tries: 0 }, { result: "ok" }]);
   resume();
   expect(await rig.faults()).toEqual([]);
-  expect(fleet.primary).not.toBe(rig.node);
+  expect(fleet.primary).not.toBe(source);
   expect((await rig.runs())[0]).toMatchObject({ result: "ok", tries: 1, nodes: [fleet.primary.id] });
   const history = fleet.world
     .node(1)
