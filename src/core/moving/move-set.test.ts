@@ -71,3 +71,12 @@ test("deployments that share volumes move together, also transitively", () => {
     "far 0",
   ]);
 });
+
+test("a job's own volume moves with its shared volume, although its cohort has missed the last move", () => {
+  const shared = { shared: true } as const;
+  const db = mover("db", ["n1"], { books: shared });
+  const job = mover("job", ["n2"], { books: shared, reports: {} });
+  const both = ["books", "job/reports"];
+  expect(moved({ volume: "books" }, both, db, job)).toEqual([...both, "db 0", "job 0"]);
+  expect(moved({ volume: "books" }, ["books"], db, job)).toEqual(["books", "db 0"]);
+});

@@ -30,7 +30,8 @@ export function moveSetOf(
   { node, stored, deployments }: Holdings,
 ): Omit<MoveSet, "epochs"> {
   const here = stored.filter(({ owner }) => owner.namespace === namespace);
-  const present = deployments.filter((one) => slotsOn(one, node).length > 0);
+  const located = deployments.map((one) => withDataOn(node, here, one));
+  const present = located.filter((one) => slotsOn(one, node).length > 0);
   const movers = new Set(present.filter((one) => one.name === name));
   const shared = new Set(volume === undefined ? [] : [`${namespace}/${volume}`]);
   for (let count = -1; count < movers.size + shared.size;) {
@@ -53,6 +54,19 @@ export function moveSetOf(
     return { deployment: one.id, namespace, name: one.name, slots };
   });
   return { volumes, parties: movedDeployments };
+}
+
+/**
+ * Corrects the data nodes of a deployment whose own and shared volumes are both here. A merge of lineages can drop
+ * the entry of an earlier move, and an idle deployment learns of that move only with its next award.
+ */
+function withDataOn(node: NodeId, here: readonly MoveSetVolume[], one: MovableDeployment): MovableDeployment {
+  const mounted = sharedVolumesOf(one.spec);
+  const hasShared = here.some(
+    ({ owner, volume }) => owner.name === undefined && mounted.includes(`${owner.namespace}/${volume}`),
+  );
+  if (!hasShared || !here.some(({ owner }) => owner.deployment === one.id)) return one;
+  return { ...one, homes: (one.homes ?? []).map((home) => ({ ...home, node })) };
 }
 
 /** Returns the slots that have data on the node, or whose replica is about to write its first data there. */
