@@ -242,6 +242,24 @@ test.each([
   expect(winner.state.job?.runs.filter((run) => run.isOfOtherSide)).toHaveLength(count);
 });
 
+test("a merge lists the run of a side that was recovered again after that run, and no shared run", () => {
+  const [winner, other] = [scheduled(), scheduled()];
+  winner.due(100);
+  winner.attempt(0);
+  other.state = recoveredState(winner.state, recovered);
+  other.due(200);
+  other.attempt(0);
+  other.state = recoveredState(other.state, { ...recovered, group: "g3", epoch: 3 });
+  const { group, spec, templateHash, job, relations } = other.state;
+  const declared = { spec, templateHash, isDeleted: false, job: defined(job, "its runs") };
+  const from = { group, specVersion: 1, line: relations?.line ?? [] };
+  winner.write({ kind: "met", node: "b", from, declared, held: [], keepsRuns: true });
+  expect(winner.state.job?.runs).toMatchObject([
+    { dueMs: 200, result: "ok", isOfOtherSide: true },
+    { dueMs: 100 },
+  ]);
+});
+
 test.each([0, 86_400_000])(
   "J3: the recovering node's clock (%d) does not decide which times may have run",
   (atMs) => {

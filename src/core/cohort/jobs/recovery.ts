@@ -67,7 +67,10 @@ export function mergeJob(draft: Draft, from: Branch, other: JobState | undefined
   const isOlder = draft.relations?.line.some(({ group }) => group === from.group) === true;
   const isYounger = from.line.some(({ group }) => group === draft.base.group);
   const [own, its] = [job.sharedBelow ?? 0, other.sharedBelow ?? 0];
-  const sharedBelow = isOlder ? own : isYounger ? its : Math.min(own, its);
+  const lastFork = isOlder ? own : isYounger ? its : Math.min(own, its);
+  // A side that was recovered several times knows only its last fork. Runs that this list covers can be compared.
+  const [oldest] = job.runs.filter((run) => run.isOfOtherSide !== true).slice(-runsKept);
+  const sharedBelow = keepsRuns ? Math.min(lastFork, oldest?.number ?? lastFork) : lastFork;
   const isSame = (a: Run, b: Run): boolean => a.number === b.number && a.dueMs === b.dueMs;
   // Compare start times too, because a third lineage may have used the same run number for the same due time.
   const isSameOfOther = (one: Run, run: Run): boolean =>

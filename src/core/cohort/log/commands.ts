@@ -142,7 +142,7 @@ type RequestedChange =
       readonly comparesSettings?: true;
       /** Makes an `everywhere` deployment add the slots of the replicas in `held`. */
       readonly addsSlots?: true;
-      /** Added by the leader: a job keeps `mergedRunsKept` runs of other lineages instead of `runsKept`. */
+      /** Added by the leader: a job keeps more runs of other lineages, also from before their last recovery. */
       readonly keepsRuns?: true;
       readonly handover?: Handover;
     }
