@@ -45,6 +45,8 @@ export class LeftoverScanner {
   #awaited: "members" | "promises" | undefined;
   /** The remaining steps of this scan. Each step sends a request and ends by calling `#next`. */
   #steps: (() => void)[] = [];
+  /** The leaders outside this scan's batch. */
+  #unchecked: Survey["members"][number][] = [];
 
   constructor(
     parts: {
@@ -98,12 +100,12 @@ export class LeftoverScanner {
     // Every Raft member without a leader is checked, because it may be stale. A cohort with a leader is
     // checked only by that leader, in batches.
     const leaderless = members.filter(({ isLeaderless }) => isLeaderless);
-    const leading = this.#batchOf(members.filter(({ isLeader }) => isLeader));
+    const leaders = members.filter(({ isLeader }) => isLeader);
+    const leading = this.#batchOf(leaders);
+    this.#unchecked = leaders.filter((one) => !leading.includes(one));
     const reported = promised[this.#turn % Math.max(1, promised.length)]?.cohortRef.group;
     return [
-      ...[...leaderless, ...leading].map(
-        (kept) => () => this.#lookUp(kept, (member, living) => this.#judge(member, living)),
-      ),
+      ...this.#checksOf([...leaderless, ...leading]),
       ...this.#batchOf(leaderless).map(
         (kept) => () => this.#lookUp(kept, (member, living) => this.#suspect(member, living)),
       ),
@@ -114,6 +116,10 @@ export class LeftoverScanner {
         : [() => this.#requesterFor(reported)({ kind: "report-again" }, () => this.#next())]),
       () => this.#survey("promises"),
     ];
+  }
+
+  #checksOf(members: Survey["members"]): (() => void)[] {
+    return members.map((kept) => () => this.#lookUp(kept, (member, living) => this.#judge(member, living)));
   }
 
   /**
@@ -156,6 +162,8 @@ export class LeftoverScanner {
         return this.#requesterFor(record.group)({ kind: "publish", record }, () => this.#next());
       case "stand-down":
         this.#merger.merge(record.group, defined(living, "the lineage that won"));
+        // A partition splits many cohorts at once, and their replicas may have no routes until they merge.
+        this.#steps.unshift(...this.#checksOf(this.#unchecked.splice(0)));
         return this.#next();
       case "ask-voters":
         return this.#pollVoters(member);

@@ -392,3 +392,20 @@ test("the newest log is the longest one of the latest term", () => {
   const remains = [has(a, 1, 9), has(b, 2, 3), has(c, 2, 4)];
   expect(node.respond({ kind: "gather", remains, silent: [], suspect: [] })).toEqual(["read c"]);
 });
+
+test.each([
+  ["its own cohort", own, 16],
+  ["a rival", rival, 40],
+] as const)(
+  "a scan checks all leaders instead of a batch only if it finds a rival: %s",
+  (_, first, count) => {
+    const node = new Harness(memberOf(own, "leader"));
+    node.feed({ kind: "start" });
+    node.wait();
+    const members = Array.from({ length: 40 }, () => memberOf(own, "leader"));
+    let effects = node.feed({ kind: "surveyed", members, promised: [] });
+    let lookUps = 0;
+    while (effects.includes("look-up")) effects = node.lookedUp(lookUps++ === 0 ? first : own);
+    expect(lookUps).toBe(count);
+  },
+);
