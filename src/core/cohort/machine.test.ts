@@ -189,6 +189,14 @@ describe("offers and awards", () => {
     ]);
   });
 
+  test("a node that is shutting down is not listed as cordoned", () => {
+    const harness = new Harness(["a"], specOf(1)).members({ closed: ["a"], shuttingDown: ["a"] });
+    harness.lead().pass(options.callTimeoutMs);
+    const { unplaced } = defined(harness.machine.state, "a state");
+    expect<unknown>(unplaced.reasons).toEqual(["1 node: is shutting down"]);
+    expect(JSON.stringify(unplaced)).not.toContain("uncordon");
+  });
+
   test("two of three replicas are awarded when only two fit", () => {
     const harness = new Harness(["a", "b"], specOf(3)).lead().offers({ a: 1, b: 1 });
     expect(harness.places()).toEqual(["g/1 0@a awarded", "g/2 1@b awarded"]);

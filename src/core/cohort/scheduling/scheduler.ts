@@ -11,7 +11,6 @@ import { helpsField, type Advice } from "../../../model/problems/advice.ts";
 import { defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import {
-  closedRefusalOf,
   type OfferResponse,
   type Offer,
   type PlacementRequest,
@@ -47,6 +46,7 @@ import { isPackedSuccessor, packedNodes } from "./packing.ts";
 import { failoverField, likelyStandbys } from "../standby/standby-nodes.ts";
 import { isViewTooSmall, mayTakeTime, withinHolderLimit } from "./fleet-search.ts";
 import { backoffMs } from "../../../model/backoff.ts";
+import { withClosedNodes } from "./closed-nodes.ts";
 import {
   userNeedsOf,
   followedPrimary,
@@ -356,7 +356,7 @@ export class Scheduler {
 
   #recordFailure(step: LeaderStep, round: OfferRound): void {
     const attempt = (this.#retry?.attempt ?? -1) + 1;
-    const refusals = [...round.refusals()];
+    let refusals = [...round.refusals()];
     const isSilence = attempt === 0 && refusals.some(({ reason }) => reason === "unreachable");
     const pauseMs = isSilence ? this.#options.silenceRetryMs : this.#pauseMs(attempt);
     const limitMs = pauseLimitMs(round.request, followedPrimary(step) !== undefined);
@@ -381,13 +381,7 @@ export class Scheduler {
           reason: "policy",
           detail: causeText("older-release"),
         });
-    for (const { id, isClosed, isLeaving } of step.fleet.alive.values())
-      if ((isClosed === true || isLeaving === true) && !refusals.some(({ node }) => node === id))
-        refusals.push(
-          isClosed === true
-            ? closedRefusalOf(id)
-            : { node: id, reason: "policy", detail: causeText("node-leaving") },
-        );
+    refusals = withClosedNodes(refusals, step.fleet);
     const offers = withinHolderLimit(step, round.offers, ({ node }) => node);
     const detail = causeText("node-limit", { count: step.options.holdersMax });
     for (const offer of round.offers)

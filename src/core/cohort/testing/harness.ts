@@ -132,6 +132,7 @@ export class Harness {
       leaving?: NodeId[];
       closed?: NodeId[];
       free?: number;
+      shuttingDown?: NodeId[];
       promises?: Record<NodeId, number>;
       labelsAndTaints?: Record<NodeId, LabelsAndTaints>;
     } = {},
@@ -154,6 +155,7 @@ export class Harness {
           free: { cpuMillis: change.free ?? 1000, memoryBytes: 1000 },
           isLeaving: change.leaving?.includes(id) === true,
           isClosed: change.closed?.includes(id) === true,
+          ...(change.shuttingDown?.includes(id) === true && { shutdown: { staying: [] } }),
           ...(change.promises === undefined ? {} : { promises: change.promises[id] ?? 0 }),
           ...(change.labelsAndTaints?.[id] === undefined
             ? {}
