@@ -247,3 +247,6 @@ export const unstartedTriesSince = 6;
 
 /** The protocol version that added `keepsRuns` in `move` and `met` entries. */
 export const keptRunsSince = 6;
+
+/** The protocol version that added `keepsOutcomes` in `met` entries. */
+export const keptOutcomesSince = 6;

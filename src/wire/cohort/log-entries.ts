@@ -167,6 +167,7 @@ const metChange = {
   held: heldSchema,
   comparesSettings: v.exactOptional(v.literal(true)),
   addsSlots: v.exactOptional(v.literal(true)),
+  keepsOutcomes: v.exactOptional(v.literal(true)),
   keepsRuns: v.exactOptional(v.literal(true)),
   handover: v.exactOptional(handoverSchema),
 };

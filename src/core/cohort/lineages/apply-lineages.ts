@@ -28,10 +28,9 @@ import { isReplicatedSlot } from "../storage/forget-copies.ts";
 
 type Change<Kind extends UserChange["kind"]> = Extract<UserChange, { readonly kind: Kind }>;
 
-export function applyLineageMerge(
-  draft: Draft,
-  { node, from, declared, held, comparesSettings, addsSlots, keepsRuns, handover }: Change<"met">,
-): void {
+export function applyLineageMerge(draft: Draft, change: Change<"met">): void {
+  const { node, from, declared, held, comparesSettings, addsSlots, keepsRuns, keepsOutcomes, handover } =
+    change;
   const { line = [], met = [] } = draft.relations ?? {};
   const own = { group: draft.base.group, specVersion: draft.specVersion, line };
   const common = commonVersion(own, from);
@@ -48,7 +47,7 @@ export function applyLineageMerge(
     if (isForgotten) draft.specVersion = from.specVersion;
     const where = isForgotten ? "record" : "partition";
     const settings = comparesSettings === true ? otherFieldChanges(draft.spec, declared.spec) : [];
-    adoptDeclaration(draft, declared, { isUnchangedHere, where, node, settings });
+    adoptDeclaration(draft, declared, { isUnchangedHere, where, node, settings, keepsOutcomes });
   }
   if (declared !== undefined) addPins(draft, declared.templateHash, declared.pins);
   const merged =
@@ -105,17 +104,15 @@ interface MergeContext {
    * `comparesSettings`.
    */
   readonly settings: readonly string[];
+  readonly keepsOutcomes: true | undefined;
 }
 
 /**
  * Adopts the losing lineage's spec. If both lineages changed the spec, records a conflict instead, and keeps
  * the losing spec as a version to roll back to, so that no change is lost silently.
  */
-function adoptDeclaration(
-  draft: Draft,
-  declared: OtherDeclaration,
-  { isUnchangedHere, where, node, settings }: MergeContext,
-): void {
+function adoptDeclaration(draft: Draft, declared: OtherDeclaration, context: MergeContext): void {
+  const { isUnchangedHere, where, node, settings } = context;
   const { spec, templateHash, isDeleted } = declared;
   const isSame = isSameVersion(
     { ...draft.spec, templateHash: draft.templateHash },
@@ -133,7 +130,7 @@ function adoptDeclaration(
   // change its guarantee. Treat that as a conflict.
   const isOtherGuarantee = isSame && !isDeleted && spec.guarantee !== draft.spec.guarantee;
   if (!isUnchangedHere || isOtherGuarantee) {
-    const helps = restoreCommands(draft, declared, settings.length > 0);
+    const helps = restoreCommands(draft, declared, context);
     const why = isUnchangedHere ? "guarantee" : "spec";
     const commands = helps
       .map((one) => `${commandOf(one)}${one.kind === "apply" ? " with its manifest" : ""}`)
@@ -160,12 +157,15 @@ function adoptDeclaration(
 function restoreCommands(
   draft: Draft,
   { spec, templateHash, isDeleted }: OtherDeclaration,
-  hasOtherSettings: boolean,
+  { settings, keepsOutcomes }: MergeContext,
 ): readonly Advice[] {
   const deployment = deploymentName(spec);
   if (isDeleted) return [{ kind: "delete", deployment }];
   const commands: Advice[] = [];
-  if (templateHash !== draft.templateHash) {
+  // A version that is already in the history keeps its outcome, because a rollback needs the last one that ran.
+  const known = keepsOutcomes && draft.rollout?.former.find((one) => one.templateHash === templateHash);
+  if (known !== undefined) commands.push({ kind: "undo", deployment, version: known.version });
+  else if (templateHash !== draft.templateHash) {
     draft.specVersion += 1;
     const rollout = draft.rollout ?? firstRollout(draft);
     const version = draft.specVersion;
@@ -181,7 +181,7 @@ function restoreCommands(
     draft.rollout = { ...rollout, former: boundedVersions([...former, other]) };
     commands.push({ kind: "undo", deployment, version });
   }
-  if (hasOtherSettings || formatScale(spec.scale) !== formatScale(draft.spec.scale))
+  if (settings.length > 0 || formatScale(spec.scale) !== formatScale(draft.spec.scale))
     return [{ kind: "apply", deployment }];
   if (spec.replicas !== draft.spec.replicas && !(isAutoscaled(spec) && isAutoscaled(draft.spec)))
     commands.push({ kind: "scale", deployment, replicas: spec.replicas });

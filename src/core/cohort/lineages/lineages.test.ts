@@ -16,9 +16,12 @@ import { recordWithDeclaration } from "../cohort-record.ts";
 import { defined } from "../../../model/assert.ts";
 import { lateDeletionOf } from "./declared-state.ts";
 import { recoveredState } from "./recovered-state.ts";
+import { mayFail } from "../versions/versions.ts";
+import { fleetOf } from "../fleet.ts";
 import { sleepDefaults } from "../../../model/deployment/sleep.ts";
 
 const deployment = "d".repeat(32);
+const upgraded = fleetOf({ alive: [], suspect: [], dead: [] });
 
 function state(): CohortState {
   return initialCohortState({
@@ -73,7 +76,7 @@ function met(
       report: { promise: id, seq: 7, phase: "running", ready: true, restarts: 0, sinceMs: 1, containers },
     })),
   };
-  return after(holding, hasFlags ? asLogged(change, holding) : change);
+  return after(holding, hasFlags ? asLogged(change, holding, upgraded) : change);
 }
 
 const conflicts = ({ history }: CohortState): readonly string[] =>
@@ -233,6 +236,19 @@ test("if both sides changed the spec, the winner's stays and the other is kept f
   const [, version] = /muster rollout undo web -n shop --to (\d+)/.exec(words) ?? [];
   const back = after(joined, { kind: "undo", to: Number(version) });
   expect(back.templateHash).toBe("web:2");
+});
+
+test("a conflict with the version that ran before keeps that version as the target of a rollback", () => {
+  const left: CohortState = {
+    ...state(),
+    rollout: { version: 1, declaredMs: 0, isUnderWay: false, former: [] },
+  };
+  const spec = { ...specOf(2), template: singleContainer({ image: "web:2" }) };
+  const updating = after(left, { kind: "declare", spec, templateHash: "web:2", createOnly: false });
+  const joined = met(updating, scaled(recovered(left), 3));
+  expect(conflicts(joined)).toEqual([expect.stringContaining("rollout undo web -n shop --to 1 &&")]);
+  expect(mayFail(joined.rollout)).toBe(true);
+  expect(after(joined, { kind: "undo" }).templateHash).toBe("web:1");
 });
 
 test("suggested commands are stored as data only with `keepsAdvice`, and the text is the same either way", () => {

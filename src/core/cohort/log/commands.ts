@@ -144,6 +144,8 @@ type RequestedChange =
       readonly addsSlots?: true;
       /** Added by the leader: a job keeps more runs of other lineages, also from before their last recovery. */
       readonly keepsRuns?: true;
+      /** Added by the leader: a conflict does not change what the version history says about a version. */
+      readonly keepsOutcomes?: true;
       readonly handover?: Handover;
     }
   /**

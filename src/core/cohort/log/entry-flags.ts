@@ -9,6 +9,7 @@ import {
   discardedChangesSince,
   epochFencesSince,
   handoverSince,
+  keptOutcomesSince,
   keptRunsSince,
   orderResetsSince,
 } from "../../../model/fleet/protocol.ts";
@@ -47,7 +48,8 @@ export function asLogged(
     const identified = allSupport(handoverSince) ? omitUndefined({ handover }) : {};
     const runs = state.job && allSupport(keptRunsSince) ? ({ keepsRuns: true } as const) : {};
     const met = { ...merge, ...flags, ...slots, ...identified, ...runs };
-    return met.declared !== undefined ? { ...met, comparesSettings: true } : met;
+    if (met.declared === undefined) return met;
+    return { ...met, comparesSettings: true, ...(allSupport(keptOutcomesSince) && { keepsOutcomes: true }) };
   }
   if (change.kind === "hold" && !allSupport(discardedChangesSince))
     return { kind: "hold", epoch: change.epoch, ...flags };
@@ -95,7 +97,8 @@ export function needsSnapshot(command: CohortCommand): boolean {
   if (command.kind === "steward") return command.gap !== undefined;
   if (command.kind === "undo" || command.kind === "failed") return command.resetsOrder === true;
   if (command.kind === "locks") return command.fencesByEpoch === true;
-  if (command.kind === "move" || command.kind === "met") return command.keepsRuns === true;
+  if (command.kind === "move") return command.keepsRuns === true;
+  if (command.kind === "met") return command.keepsRuns === true || command.keepsOutcomes === true;
   if (command.kind === "report")
     return command.batches.some(({ reports }) => reports.some(({ isUnstarted }) => isUnstarted));
   return command.kind === "hold" && command.discarded !== undefined;
