@@ -148,7 +148,7 @@ test.each(
   const early = defined(fleet.primary.machine.all().at(-1), "the run's container");
   expect((await rig.restore("v2")).problem?.next).toContain("muster runs end default/early");
   const begun = await rig.begin("v3");
-  await fleet.world.run(1_000);
+  expect(await rig.reach(begun, "waiting")).toMatchObject({ stage: "waiting" });
   await fleet.declare(jobSpec("late", mount));
   await fleet.world.run(20_000);
   expect([running(fleet, "late"), early.signals, rig.versions()]).toEqual([undefined, undefined, ["v1"]]);

@@ -123,10 +123,11 @@ async function cancel(
   // The operation may have failed for its own reason, after it had changed the data.
   if (operation.problem !== undefined && operation.isCancelled !== true)
     throw new ProblemError(operation.problem);
+  const check = last.stage === "waiting" ? "let the active run end" : `check the disk of ${last.nodeName}`;
   throw new CommandFailure({
     code,
     message: `${subject} was cancelled; the data is unchanged`,
-    ...(code === "timeout" && { next: `check the disk of ${last.nodeName}, or allow a longer timeout` }),
+    ...(code === "timeout" && { next: `${check}, or allow a longer timeout` }),
   });
 }
 

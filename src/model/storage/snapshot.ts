@@ -123,7 +123,8 @@ export interface RestoreRequest {
 
 /**
  * `importing` and `uploading` last until the caller finishes them. Containers are paused during `frozen`, and down during
- * `stopping`, `discarding` and `swapping`. `saving` keeps the replaced data. `done` and `failed` are final.
+ * `stopping`, `discarding` and `swapping`. Before that, `waiting` lets active runs of jobs end. `saving` keeps the replaced
+ * data. `done` and `failed` are final.
  */
 export const snapshotStages = [
   "preparing",
@@ -134,6 +135,7 @@ export const snapshotStages = [
   "extracting",
   "syncing",
   "staging",
+  "waiting",
   "stopping",
   "discarding",
   "swapping",

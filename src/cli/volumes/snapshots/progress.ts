@@ -36,6 +36,7 @@ const stageTexts: Readonly<Record<string, string>> = {
   extracting: "extracting the files",
   syncing: "syncing to disk",
   staging: "copying into the replicated volume",
+  waiting: "waiting for a job or a one-off run to end",
   stopping: "stopping the containers",
   discarding: "deleting the present data",
   swapping: "swapping the data",

@@ -43,11 +43,12 @@ export class Holds {
    * Waits for the active runs of jobs and one-offs, whose work a stop would lose or repeat. Services keep running,
    * because a run may need them. New runs wait, and the caller must hold them before it calls the returned function.
    */
-  async awaitRuns(isUser: PromiseFilter, { signal, note }: Work): Promise<() => void> {
+  async awaitRuns(isUser: PromiseFilter, { signal, note, enter }: Work): Promise<() => void> {
     const { promiseTable, clock } = this.#ports;
     const runs = unfinished(promiseTable).filter(isRun).filter(isUser);
     const isEarlier: PromiseFilter = ({ id }) => runs.some((run) => run.id === id);
     const release = this.add((terms) => isRun(terms) && isUser(terms) && !isEarlier(terms));
+    if (runs.length > 0) enter("waiting");
     for (const name of new Set(runs.map(deploymentName)))
       note(`the restore waits for a run of ${name} to end`);
     for (const until = clock.now() + runWaitMs; ; await pause(clock, pollMs)) {
