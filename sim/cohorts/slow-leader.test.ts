@@ -20,17 +20,31 @@ function delayCalls({ name }: { name: string }, delayMs: number): void {
   }
 }
 
-test.each([700, 1_500, 3_000])(
-  "exclusive replicas keep running if a renewal takes %d ms",
-  async (delayMs) => {
-    await bootWorld({ seed: 1, nodes: 5 });
-    const spec = { ...key, replicas: 5, template: templateOf("db", 0), guarantee: "exclusive" } as const;
-    await world.settle(agent().deployments.declare(spec, { requestId: "r1", createOnly: true }), 5_000);
-    await world.run(leaseMs);
-    delayCalls(methods.lease, delayMs);
-    expect(await world.until(() => world.running().length < 5, 3 * leaseMs)).toBe(false);
-  },
-);
+/** The leader has the request, but its turns wait for a slow disk. */
+function delayConfirmations(delayMs: number): void {
+  for (const { leases } of world.live.flatMap((node) => agentOf(node).cohorts())) {
+    const confirmed = leases.onReadIndex.bind(leases);
+    spyOn(leases, "onReadIndex").mockImplementation((result) => {
+      world.clock.at(world.clock.now() + delayMs, () => confirmed(result));
+    });
+  }
+}
+
+const delays = { request: (ms: number) => delayCalls(methods.lease, ms), confirmation: delayConfirmations };
+
+test.each([
+  ["request", 700],
+  ["request", 5_000],
+  ["confirmation", 2_500],
+  ["confirmation", 5_000],
+] as const)("exclusive replicas keep running if each renewal's %s takes %d ms", async (step, delayMs) => {
+  await bootWorld({ seed: 1, nodes: 5 });
+  const spec = { ...key, replicas: 5, template: templateOf("db", 0), guarantee: "exclusive" } as const;
+  await world.settle(agent().deployments.declare(spec, { requestId: "r1", createOnly: true }), 5_000);
+  await world.run(leaseMs);
+  delays[step](delayMs);
+  expect(await world.until(() => world.running().length < 5, 3 * leaseMs)).toBe(false);
+});
 
 test.each([700, 1_500])("clients keep their locks if a renewal takes %d ms", async (delayMs) => {
   await bootWorld({ seed: 1, nodes: 3 });

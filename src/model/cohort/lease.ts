@@ -15,6 +15,9 @@ export function canonicalGuarantee(guarantee: string | undefined): { readonly gu
 /** How long an instance may run after its node requested the lease, on that node's clock. No lease is shorter. */
 export const leaseMs = 10_000;
 
+/** How long both sides wait for a renewal. This is the time from the first request until the instance must stop. */
+export const renewalTimeoutMs = 5_500;
+
 /** The lease during a planned agent restart. Without its stop margin, the lease lasts for `plannedRestartMs`. */
 export const restartLeaseMs = 75_000;
 

@@ -4,7 +4,7 @@
  * which leases to grant.
  */
 import type { CohortInput } from "../../../core/cohort/messages.ts";
-import type { LeaseGrant } from "../../../model/cohort/lease.ts";
+import { renewalTimeoutMs, type LeaseGrant } from "../../../model/cohort/lease.ts";
 import type { Clock } from "../../../ports/clock.ts";
 
 type LeaseInput = Extract<CohortInput, { readonly kind: "lease-asked" }>;
@@ -21,9 +21,6 @@ interface PendingRequest {
   readonly resolve: (grant: LeaseGrant) => void;
 }
 
-/** How long the leader waits for its quorum. The caller has repeated its request by then. */
-const requestTimeoutMs = 2_000;
-
 export class LeaseRequests {
   readonly #clock: Clock;
   readonly #deciders: Deciders;
@@ -39,7 +36,7 @@ export class LeaseRequests {
     const clock = this.#clock;
     const request = this.#next++;
     const { promise, resolve } = Promise.withResolvers<LeaseGrant>();
-    const cancel = clock.at(clock.now() + requestTimeoutMs, () => this.granted({ request, promises: [] }));
+    const cancel = clock.at(clock.now() + renewalTimeoutMs, () => this.granted({ request, promises: [] }));
     this.#pending.set(request, { renewal, resolve });
     this.#deciders.confirm(contextOf(request));
     return promise.finally(cancel);

@@ -3,12 +3,10 @@
  * because an overloaded leader may need longer than any attempt. A late grant is safe, since a lease counts from
  * its request.
  */
+import { renewalTimeoutMs } from "../../../model/cohort/lease.ts";
 import { withTimeout } from "../../turn/with-timeout.ts";
 import { failedCall } from "./change-request.ts";
 import type { Call, LeaderResponse, LeaderRoutePorts } from "./leader-route.ts";
-
-/** How long an attempt stays open after its timeout. */
-const lateResponseMs = 3_000;
 
 export interface HedgedCall<T> {
   /** Makes an attempt, which also succeeds if an earlier attempt does. */
@@ -22,7 +20,7 @@ export function hedgedCall<T>({ clock, peers }: LeaderRoutePorts, call: Call<T>)
   const attempts: Promise<void>[] = [];
   return {
     send(node, timeoutMs) {
-      const attempt = call(node, timeoutMs + lateResponseMs).catch(failedCall);
+      const attempt = call(node, timeoutMs + renewalTimeoutMs).catch(failedCall);
       attempts.push(
         attempt.then((response) => (response.kind === "done" ? first.resolve(response) : undefined)),
       );
