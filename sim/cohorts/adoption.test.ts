@@ -1,8 +1,10 @@
 /** A replica that can run only on its node keeps running while lineages are recovered and merged. */
-import { afterEach, expect, test } from "bun:test";
+import { afterEach, expect, spyOn, test } from "bun:test";
 import { checked } from "../../src/cli/deployments/run/flags-to-spec.ts";
+import { causeText } from "../../src/model/causes/cause.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
+import { jobDefaults, restartOfJob } from "../../src/model/jobs/job.ts";
 import { pause } from "../../src/ports/clock.ts";
 import type { Transport } from "../../src/ports/transport.ts";
 import { decodeAs } from "../../src/wire/encoding/codec.ts";
@@ -132,6 +134,40 @@ test.each(["runs", "starts after a power cut", "is offered twice"])(
     await world.run(10_000);
     blocked.clear();
     await expectMergedWith(before);
+  },
+);
+
+test.each(["has merged", "is gone"])(
+  "a job runs again if a lineage that stopped its try %s",
+  async (fate) => {
+    await boot(3);
+    const holder = world.node(3);
+    const template = singleContainer({ image: "web" }, { restart: restartOfJob(jobDefaults) });
+    await declare({ ...pinnedTo(holder), template, job: jobDefaults });
+    const promises = runningPromises();
+    const winner = defined(agent().cohorts()[0], "the leader");
+    const { deployment, founder } = winner.record;
+    const ancestry = { founder, first: { group: winner.id, epoch: 1, founder }, groupsBefore: [winner.id] };
+    const group = `${deployment}.2.00000000`;
+    const cohort = { group, deployment, epoch: 2, term: 1, voters: [world.node(2).id], ...ancestry };
+    // A descendant inherits the try, because the winner's voters seem to be gone.
+    const calls = spyOn(agentOf(holder).peers, "call").mockRejectedValue(new Error("overloaded"));
+    const acknowledgement = { cohort, acked: [], unknown: [] };
+    await world.settle(agent().peers.call(holder.id, methods.acknowledge, acknowledgement, 1_000), 2_000);
+    calls.mockRestore();
+    const release = { cohort, promises, reason: causeText("replaced") };
+    await world.settle(agent().peers.call(holder.id, methods.release, release, 1_000), 2_000);
+    await world.settle(winner.change("hold", { kind: "hold", epoch: 3 }), 1_000);
+    await world.until(() => winner.state?.history.at(-1)?.kind === "broken", 1_000);
+    const from = { group, specVersion: 0, line: [] };
+    if (fate === "has merged")
+      await world.settle(
+        winner.change("met", { kind: "met", node: world.node(2).id, from, held: [] }),
+        1_000,
+      );
+    expect(await world.until(() => runningPromises().some((id) => !promises.includes(id)), 30_000)).toBe(
+      true,
+    );
   },
 );
 

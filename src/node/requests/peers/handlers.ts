@@ -89,7 +89,13 @@ function installTableHandlers(ports: HandlerPorts): void {
     const cohort = await withInheritablePredecessors(ports, sent);
     reporter.learnLeader(cohort.group, from);
     const own = promises.filter((promise) => !isForeign(promiseTable, cohort, promise));
-    return promiseTable.release(own, reason, cohort);
+    // A promise that has stopped for another lineage will never report to this one.
+    const gone = promises.filter((id) => {
+      const entry = promiseTable.get(id);
+      return entry?.report.phase === "stopped" && entry.terms.group !== cohort.group;
+    });
+    const { accepted, unknown } = promiseTable.release(own, reason, cohort);
+    return { accepted, unknown: [...unknown, ...gone] };
   });
   peers.handle(
     methods.inquire,
