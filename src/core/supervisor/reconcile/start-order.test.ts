@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { asCause } from "../../../model/causes/cause.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
+import { singleContainer } from "../../../model/deployment/template.ts";
 import type { Priority } from "../../../model/scheduling/place.ts";
 import { containerLabels } from "../containers/container-ids.ts";
 import { SupervisorMachine } from "../machine.ts";
@@ -29,6 +30,8 @@ class Node {
   feed(input: SupervisorInput): this {
     for (const effect of this.machine.step(input, this.now)) {
       if (effect.kind === "step") this.open.add(effect);
+      if (effect.kind === "mounts")
+        this.feed({ kind: "mount-step-done", promise: effect.terms.id, isPlain: true });
       if (effect.kind === "persist")
         for (const one of effect.records) if (one.kind === "promise") this.disk.set(one.terms.id, one);
     }
@@ -83,6 +86,17 @@ class Node {
     return this;
   }
 }
+
+test("among equal priorities, exclusive replicas and those with data start first", () => {
+  const template = singleContainer({
+    image: "db",
+    mounts: [{ kind: "volume", volume: "data", target: "/data", readOnly: false }],
+  });
+  const node = new Node().admit("a/0").admit("b/0").admit("c/0", "high");
+  node.admit("db/0", "normal", { template }).admit("once/0", "normal", { guarantee: "exclusive" });
+  node.feed({ kind: "leased", promise: "once/0", requestedAt: 0, durationMs: 10_000 });
+  expect(node.settle()).toEqual(["c/0", "db/0", "once/0", "a/0", "b/0"]);
+});
 
 test("services without a replica start first, and then higher priorities", () => {
   const node = new Node().admit("a/1", "normal", redundant).admit("b/1", "critical", redundant);

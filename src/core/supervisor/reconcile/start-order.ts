@@ -1,5 +1,5 @@
 /** The order in which replicas get a node's limited pulls and starts. */
-import { isHolderTemplate } from "../../../model/deployment/template.ts";
+import { isHolderTemplate, usesData } from "../../../model/deployment/template.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 import { rankOf } from "../../../model/scheduling/constraints.ts";
 import type { Instant } from "../../machine.ts";
@@ -46,7 +46,7 @@ function isOverdue(instance: Instance, now: Instant): boolean {
 /** Returns a number with one decimal digit for each criterion, the most important first. */
 function urgencyOf(instance: Instance, isOldestOfDeployment: boolean): number {
   const { entry, parts, sleep, limitAt } = instance;
-  const { isRedundant = false, run } = entry.terms;
+  const { isRedundant = false, run, guarantee, template } = entry.terms;
   // The flag describes the time of the award. After a reboot, the other replicas may be down too.
   const hasRun = parts.every((part) => entryOf(instance, part).starts > 0);
   return [
@@ -55,6 +55,8 @@ function urgencyOf(instance: Instance, isOldestOfDeployment: boolean): number {
     limitAt !== undefined,
     run === undefined && isOldestOfDeployment && (hasRun || !isRedundant),
     rankOf(entry.cohort.place),
+    // After an outage of this node, the other replicas have usually been replaced elsewhere.
+    guarantee !== undefined || usesData(template),
     !isRedundant,
   ].reduce<number>((urgency, digit) => 10 * urgency + Number(digit), 0);
 }
