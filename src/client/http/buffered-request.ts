@@ -5,8 +5,7 @@
 import type { Route } from "../../api/routes.ts";
 import type { RequestOf } from "./calls.ts";
 import { idempotencyOf, withFailover } from "../connection/failover.ts";
-import { Interrupted } from "../failures.ts";
-import { throwTruncated } from "./responses.ts";
+import { bodyOf } from "./responses.ts";
 import { send, type CallOptions } from "./send.ts";
 import type { AgentConnection, Connector } from "../connection/connector.ts";
 import { isQueryLimit } from "../../model/fleet/listing.ts";
@@ -25,11 +24,7 @@ export async function bufferedRequest<const R extends Route>(
   const idempotency = idempotencyOf(route, options.headers);
   const request = async (connection: AgentConnection) => {
     const response = await send({ connection, connector }, route, sent, options);
-    const bytes = await response.bytes().catch((error: unknown) => {
-      if (options.signal?.aborted !== true) throwTruncated(error);
-      throw new Interrupted("interrupted before the agent responded", { cause: error });
-    });
-    return { headers: response.headers, bytes };
+    return { headers: response.headers, bytes: await bodyOf(response, options.signal) };
   };
   for (let attempt = 1; ; attempt++) {
     try {

@@ -20,9 +20,21 @@ export function ownProblemIn(text: string): Problem | undefined {
   }
 }
 
+/** Reads a whole body, and throws a user-facing error in place of Bun's. */
+export function bodyOf(response: Response, signal: AbortSignal | undefined): Promise<Uint8Array> {
+  return response.bytes().catch((cause: unknown) => {
+    if (signal?.aborted !== true) throwTruncated(cause);
+    throw new Interrupted("interrupted before the agent responded", { cause });
+  });
+}
+
 /** Returns the error to throw for an unsuccessful response. */
-export async function refusalIn(connection: AgentConnection, response: Response): Promise<Error> {
-  const text = await response.text();
+export async function refusalIn(
+  connection: AgentConnection,
+  response: Response,
+  signal?: AbortSignal,
+): Promise<Error> {
+  const text = new TextDecoder().decode(await bodyOf(response, signal));
   const problem = ownProblemIn(text);
   if (connection.refusalOf !== undefined) return connection.refusalOf(response, problem);
   const message = `the agent responded with status ${response.status} and an unexpected body: ${text.slice(0, 200)}`;

@@ -72,7 +72,7 @@ export async function send<const R extends Route>(
       : connector.unreachable(connection, error);
   }
   if (response.headers.has(staleHeader)) options.onStale?.();
-  if (!response.ok) throw await refusalIn(connection, response);
+  if (!response.ok) throw await refusalIn(connection, response, options.signal);
   // Only followed streams from a remote agent are monitored for a hung agent. With a local agent there is
   // nothing to fail over to.
   if (connection.host === undefined || !isFollowed(sent) || response.body === null) return response;
