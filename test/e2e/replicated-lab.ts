@@ -49,7 +49,7 @@ export function untilCurrent(fleet: Fleet, name = "db"): Promise<Roles> {
 }
 
 /** Returns the machines with current copies, according to the leader. */
-function currentMachines(fleet: Fleet, witness: string, name: string): Promise<readonly string[]> {
+export function currentMachines(fleet: Fleet, witness: string, name: string): Promise<readonly string[]> {
   return waitFor(`the leader lists the copies of ${name}`, () =>
     fleet
       .inspect(witness, name)

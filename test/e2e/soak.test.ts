@@ -9,9 +9,10 @@
  *
  * Each round begins with a Helm upgrade, a Git commit, an update of the StatefulSet, and a release of the forum or
  * its undo. Two or three overlapping faults of up to 40 s follow: power cuts that lose unsynced writes, killed or
- * paused agents, partitions, killed containers, drains, and full, slow or hung disks. Every twelfth round cuts the
- * power of all machines. Clients outside the fleet send HTTPS requests to the floating IP throughout, and write to
- * each database every two seconds.
+ * paused agents, partitions, lossy links, killed containers, drains, and full, slow or hung disks. In every fourth
+ * round, one of the faults restores a machine's disk to a snapshot from before that round's releases. The registry
+ * is down during the faults of every third round, and every twelfth round cuts the power of all machines. Clients
+ * outside the fleet send HTTPS requests to the floating IP throughout, and write to each database every two seconds.
  *
  * A write must succeed after each round and in each period of three minutes. The other tests check the settled
  * fleet. The last one destroys it, and restores its last scheduled backups on new machines.
@@ -35,6 +36,7 @@ import { s3Programs } from "./s3-server.ts";
 import { Backups } from "./soak/backups.ts";
 import { Client } from "./soak/client.ts";
 import { Faults } from "./soak/faults.ts";
+import type { Gap } from "./soak/gaps.ts";
 import {
   strayContainers,
   strayProcesses,
@@ -54,20 +56,22 @@ import {
   untilAllAlive,
   upgradeServers,
 } from "./soak/machines.ts";
-import { floatingAddress, Workloads, type Service } from "./soak/workloads.ts";
+import { Timeline } from "./soak/timeline.ts";
+import { floatingAddress, replicated, volumesOf, Workloads, type Service } from "./soak/workloads.ts";
 
 const minutes = Number(process.env["SOAK_MINUTES"] ?? 30);
 if (!(minutes > 0)) throw new Error("SOAK_MINUTES must be a positive number");
 const failureTimeoutFactor = Number(process.env["SOAK_TIMEOUT_FACTOR"] ?? 1);
 /** The faults of one round last for less than a minute, so each period has several repairs. */
 const periodMs = 180_000;
+/** A writer sends a request every two seconds, so one failed request makes no gap. */
+const minGapMs = 5_000;
 const deployments = Object.entries({
   default: ["backup", "home", "db", "queue", "sleeper", "vm", "volume--db", "web"],
   forum: ["app", "backup", "sql", "volume--uploads", "worker"],
   muster: ["entrance", "floating-ip"],
   shop: ["cron", "gitops", "site"],
 }).flatMap(([namespace, names]) => names.toSorted().map((name) => `${namespace}/${name}`));
-const replicated = ["default/volume--db", "forum/sql", "forum/volume--uploads"];
 const readRows = "postgresql-check && psql -Atc 'SELECT query FROM visits'";
 /** The places that store each client's queries, by the names of their backups. */
 const stores = [
@@ -88,7 +92,15 @@ async function canSoak(): Promise<boolean> {
 }
 
 const log = (line: string): void => console.log(`${new Date().toISOString()} ${line}`);
-const secondsSince = (timeMs: number): number => Math.round((Date.now() - timeMs) / 1_000);
+const seconds = (ms: number): number => Math.round(ms / 1_000);
+const secondsSince = (timeMs: number): number => seconds(Date.now() - timeMs);
+const describeGap = (service: string, { fromMs, toMs }: Gap): string =>
+  `${new Date(fromMs).toISOString()} ${service} acknowledged nothing for ${seconds(toMs - fromMs)} s`;
+
+function medianAndLongest(durationsMs: readonly number[]): string {
+  const sorted = durationsMs.map(seconds).toSorted((a, b) => a - b);
+  return `median ${sorted[sorted.length >> 1] ?? 0} s, longest ${sorted.at(-1) ?? 0} s`;
+}
 
 describe.skipIf(!isLong || !(await canSoak()))("a fleet with every feature", () => {
   let lab: IngressLab;
@@ -141,7 +153,26 @@ describe.skipIf(!isLong || !(await canSoak()))("a fleet with every feature", () 
     await backups.install();
     for (const name of replicated) await untilCurrent(fleet, name);
     await clients.forum.stop();
-    summary.push(`during the upgrade, ${clients.forum.summary()}`, ...clients.forum.longGaps());
+    summary.push(
+      `during the upgrade, ${clients.forum.summary()}`,
+      ...clients.forum.gaps(minGapMs).map((gap) => describeGap("forum", gap)),
+    );
+  }
+
+  function summarizeGaps(timeline: Timeline): readonly string[] {
+    return (["book", "forum"] as const).flatMap((service) => {
+      const gaps = clients[service]
+        .gaps(minGapMs)
+        .map((gap) => ({ ...gap, recoveryMs: timeline.recoveryMs(gap, volumesOf[service]) }));
+      return [
+        ...gaps.map(
+          (gap) =>
+            `${describeGap(service, gap)}, the last ${seconds(gap.recoveryMs)} s with a quorum and a current copy`,
+        ),
+        `${service}: ${gaps.length} gaps, ${medianAndLongest(gaps.map(({ fromMs, toMs }) => toMs - fromMs))}`,
+        `${service}: from a quorum and a current copy to the next write, ${medianAndLongest(gaps.map(({ recoveryMs }) => recoveryMs))}`,
+      ];
+    });
   }
 
   /** Checks that each volume has the writes that were acknowledged before its time in `times`, or all writes. */
@@ -183,36 +214,35 @@ describe.skipIf(!isLong || !(await canSoak()))("a fleet with every feature", () 
 
   step(`acknowledges writes throughout ${minutes} minutes of faults and releases`, async () => {
     const rng = createRng(runSeed);
-    const faults = new Faults(lab, rng, log);
+    const timeline = new Timeline(fleet, replicated);
+    using _ = await timeline.observe();
+    const faults = new Faults(lab, rng, timeline, log);
     const { book, forum, sleeper, ...others } = clients;
     const writers = [book, forum];
     for (const client of writers) client.start(2_000);
     sleeper.start(20_000);
     for (const client of Object.values(others)) client.start(5_000);
     const startMs = Date.now();
-    const delays: number[] = [];
-    while (Date.now() < startMs + minutes * 60_000) {
+    while (Date.now() < startMs + minutes * 60_000 || !faults.hasEveryKind) {
       const machine = `n${1 + rng.int(members.length)}`;
-      await workloads.upgradeRelease(machine);
-      await workloads.updateQueue(machine);
-      await workloads.forum.change(machine);
-      await workloads.commit();
-      await faults.round();
+      await faults.round(async () => {
+        await workloads.upgradeRelease(machine);
+        await workloads.updateQueue(machine);
+        await workloads.forum.change(machine);
+        await workloads.commit();
+      });
       repairedMs = Date.now();
       // The next round waits only for a write, and so meets resyncs, merges and rollouts.
       await Promise.all(writers.map((client) => client.untilAcknowledged()));
-      delays.push(secondsSince(repairedMs));
-      log(`round ${faults.rounds}: a write succeeded ${delays.at(-1)} s after the last repair`);
+      log(`round ${faults.rounds}: a write succeeded ${secondsSince(repairedMs)} s after the last repair`);
     }
     await workloads.forum.undo("n1");
     const counts = [...Map.groupBy(faults.injected, String)].map(([kind, { length }]) => `${kind} ${length}`);
-    delays.sort((a, b) => a - b);
     summary.push(
       `${faults.injected.length} faults in ${faults.rounds} rounds: ${counts.toSorted().join(", ")}`,
       `${workloads.commits} commits, ${workloads.helmVersion - 1} Helm upgrades, ${workloads.helmFailures.length} Helm retries`,
       `${workloads.forum.undone} undone releases, ${workloads.queueVersion - 1} updates of the StatefulSet`,
-      ...writers.flatMap((client) => client.longGaps()),
-      `first write after a round: median ${delays[delays.length >> 1]} s, longest ${delays.at(-1)} s`,
+      ...summarizeGaps(timeline),
     );
     for (const { service, acknowledged } of writers) {
       const all = acknowledged.map(({ sentMs }) => Math.floor((sentMs - startMs) / periodMs));

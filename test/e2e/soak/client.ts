@@ -3,9 +3,8 @@ import { notYet, waitFor } from "../../wait-for.ts";
 import { run, type Ran } from "../binary.ts";
 import { onSwitch } from "../floating-lab.ts";
 import type { IngressLab } from "../ingress-lab.ts";
+import type { Gap } from "./gaps.ts";
 import { floatingAddress, hostOf, type Service } from "./workloads.ts";
-
-const longGapMs = 30_000;
 
 export class Client {
   /** Each request has a unique query string, which `book` and `forum` store before they respond. */
@@ -66,24 +65,16 @@ export class Client {
   }
 
   summary(): string {
-    const gapMs = Math.max(0, ...this.#gaps().map(({ lengthMs }) => lengthMs));
+    const gapMs = Math.max(0, ...this.gaps(0).map(({ fromMs, toMs }) => toMs - fromMs));
     return `${this.service}: ${this.acknowledged.length} of ${this.#sent} requests succeeded, longest gap ${Math.round(gapMs / 1_000)} s`;
   }
 
-  longGaps(): readonly string[] {
-    return this.#gaps()
-      .filter(({ lengthMs }) => lengthMs > longGapMs)
-      .map(
-        ({ fromMs, lengthMs }) =>
-          `${new Date(fromMs).toISOString()} ${this.service} acknowledged nothing for ${Math.round(lengthMs / 1_000)} s`,
-      );
-  }
-
-  /** Returns the periods between the successful requests since the last `start`. */
-  #gaps(): readonly { readonly fromMs: number; readonly lengthMs: number }[] {
-    const sent = this.acknowledged.map(({ sentMs }) => sentMs).filter((sentMs) => sentMs > this.#startedMs);
-    const times = [this.#startedMs, ...sent].toSorted((a, b) => a - b);
-    return times.map((fromMs, index) => ({ fromMs, lengthMs: (times[index + 1] ?? fromMs) - fromMs }));
+  /** Returns the periods of more than `minMs` between two acknowledgements since the last `start`. */
+  gaps(minMs: number): readonly Gap[] {
+    const later = this.acknowledged.map(({ atMs }) => atMs).filter((atMs) => atMs > this.#startedMs);
+    return later
+      .map((toMs, index) => ({ fromMs: later[index - 1] ?? this.#startedMs, toMs }))
+      .filter(({ fromMs, toMs }) => toMs - fromMs > minMs);
   }
 
   async #record(address?: string): Promise<void> {

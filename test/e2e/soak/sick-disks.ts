@@ -1,5 +1,5 @@
-/** Faults of a lab machine's data disk. Each function returns the repair. The lab needs `--lossy-disks`. */
-import { rm, statfs } from "node:fs/promises";
+/** Faults of a lab machine's data disk. Each fault returns its repair. The lab needs `--lossy-disks`. */
+import { rename, rm, statfs } from "node:fs/promises";
 import { mustRun, run } from "../binary.ts";
 import type { Fleet } from "../fleet.ts";
 import { labOf } from "../replicated-lab.ts";
@@ -35,9 +35,26 @@ export function slowDisk(fleet: Fleet, machine: string): Promise<Repair> {
   return freeze(fleet, machine, `while read -rt 0.02 || [ $? -gt 128 ]; do ${pause}; done`);
 }
 
+/**
+ * Copies a running machine's disk, which hangs meanwhile. Returns a function that replaces the disk with that
+ * snapshot, for which the machine must be off.
+ */
+export async function snapshotDisk(fleet: Fleet, machine: string): Promise<() => Promise<void>> {
+  const [image, snapshot] = [`${fleet.dataDirectory(machine)}.img`, `${fleet.directory}/disk-snapshot.img`];
+  const script = `fsfreeze -f "$0"; trap 'fsfreeze -u "$0"' EXIT; cp --sparse=always "$1" "$2"`;
+  const untilThawed = await freeze(fleet, machine, script, image, snapshot);
+  await untilThawed();
+  return () => rename(snapshot, image);
+}
+
 /** The script thaws when its input ends, and so also if the test is killed. A waiting writer ignores SIGKILL. */
-async function freeze(fleet: Fleet, machine: string, script: string): Promise<Repair> {
-  const shell = Bun.spawn(["bash", "-ec", script, await diskOf(fleet, machine)], {
+async function freeze(
+  fleet: Fleet,
+  machine: string,
+  script: string,
+  ...args: readonly string[]
+): Promise<Repair> {
+  const shell = Bun.spawn(["bash", "-ec", script, await diskOf(fleet, machine), ...args], {
     stdin: "pipe",
     detached: true,
   });

@@ -21,6 +21,9 @@ export const floatingAddress = "10.99.7.7";
 export const services = ["site", "book", "forum", "sleeper", "vm", "home"] as const;
 export type Service = (typeof services)[number];
 export const hostOf = (service: Service): string => `${service}.example.org`;
+/** The deployments with a replicated volume, by the service that writes to them. */
+export const volumesOf = { book: ["default/volume--db"], forum: ["forum/sql", "forum/volume--uploads"] };
+export const replicated = Object.values(volumesOf).flat();
 
 const image = "busybox:1.37";
 const runsPort = 9001;
