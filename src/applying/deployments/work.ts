@@ -27,6 +27,8 @@ import { deploymentBefore } from "../releases/before.ts";
 import { distinctPins, type Pin } from "../../model/images/pin.ts";
 import { dropReplacedRuns } from "./outdated-jobs.ts";
 import { hasFailed } from "./sequence.ts";
+import { switchedMounts } from "../releases/switched-data.ts";
+import type { DeploymentView } from "../../model/views.ts";
 import { activeView } from "../releases/progress.ts";
 
 export async function workOfDeployments(
@@ -107,7 +109,7 @@ export async function workOfDeployments(
   };
   return {
     refusals: quota.refusals,
-    pending: pendingChanges(client, found, facts.isPruning),
+    pending: pendingChanges(client, found, options),
     steps: sequence
       .inOrder(quota.inOrder)
       .filter((spec) => !successors.includes(spec) && !last.includes(spec))
@@ -148,8 +150,12 @@ async function pinsToRunAgain(
 function pendingChanges(
   client: MusterClient,
   { specs, left, views, sequence, tagsOf }: Survey,
-  isPruning: boolean,
+  { prune, switchData }: ApplyOptions,
 ): readonly PendingChange[] {
+  const beforeOf = (view: DeploymentView, spec: DeploymentSpec) => ({
+    ...deploymentBefore(view, spec),
+    ...(switchData && switchedMounts(view.spec, spec).length > 0 && { switchedAfter: view.rollout?.version }),
+  });
   const declared = sequence.inOrder(specs).map((spec): PendingChange => ({
     spec,
     async read() {
@@ -159,14 +165,14 @@ function pendingChanges(
       const { action, fields } = changeOf(sealed, view, tagsOf(spec));
       const entry = {
         name: spec.name,
-        ...(view === undefined ? { isCreated: true } : { before: deploymentBefore(view, sealed) }),
+        ...(view === undefined ? { isCreated: true } : { before: beforeOf(view, sealed) }),
         ...((view === undefined || isOtherVersion(sealed, view, tagsOf(spec))) && { isNewVersion: true }),
         fields: fields.map(({ path }) => path),
       };
       return { deployments: sequence.runsAgain(spec) || action !== "none" ? [entry] : [], objects: [] };
     },
   }));
-  const pruned = (isPruning ? left : []).map((view) => ({
+  const pruned = (prune === true ? left : []).map((view) => ({
     spec: view.spec,
     read: async () => ({
       deployments: [{ name: view.name, isPruned: true, before: deploymentBefore(view, undefined) }],

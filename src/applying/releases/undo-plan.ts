@@ -8,6 +8,7 @@ import { unnamedDataWarning } from "../../model/storage/unnamed-data.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { activeView } from "./progress.ts";
 import { combined, defaultTarget, readHistory, type History } from "./stored.ts";
+import { refuseEarlierData } from "./switched-data.ts";
 import { blocked, decideDeployment, decideObject, restoredSpec, type Decision } from "./undo-steps.ts";
 import { releaseCommand } from "../../format/releases.ts";
 import { recreatedSpec, withPresentVolumes, type Decided } from "./undo-volumes.ts";
@@ -56,6 +57,7 @@ export async function prepareUndo(
       if (owner !== undefined && owner !== application && owner !== earlierOwner)
         return { ...change, view: undefined, decision: blocked(`now belongs to the application ${owner}`) };
       const decision = decideDeployment(change, view, existing);
+      if (view && decision.version !== undefined) refuseEarlierData(history, view, decision.version);
       const loss =
         view && options.discardUnnamed !== true ? await dataLossOf(client, view, decision) : undefined;
       const refusal: Decision = { ...blocked(`is left as it is: ${loss}`), hasUnnamedData: true };

@@ -32,6 +32,7 @@ import { warnOfUnnamedData } from "./unnamed-data-warning.ts";
 import { discardOption } from "../terminal/discard-option.ts";
 import type { DiscardOption } from "../../model/storage/volume-move.ts";
 import { showReleases, undoApplication } from "./releases/application.ts";
+import { rollBack } from "../../applying/releases/switched-data.ts";
 import { switchedDataNotes } from "./releases/switched-data.ts";
 import { rolloutTarget } from "./releases/target.ts";
 import { ok } from "../../model/outcome.ts";
@@ -185,7 +186,9 @@ async function changeRollout(
   const noteGitops = await prepareGitopsNotes(context, flags, client, change.kind === "undo" ? [key] : []);
   const inspect = (): Promise<DeploymentView | undefined> => client.inspect(key).catch(() => undefined);
   const before = change.kind === "undo" ? await inspect() : undefined;
-  const response = await client.steer(key, change);
+  const response = await (change.kind === "undo"
+    ? rollBack(client, key, change.to)
+    : client.steer(key, change));
   await noteGitops([{ key, response }]);
   const write = (response: WriteResponse): Promise<void> =>
     showWrites(context, client, [{ kind: "deployment", key, response }], flags);

@@ -48,16 +48,19 @@ export function removedByScaling(view: DeploymentView, count: number): Deploymen
 
 /** Returns the view with only the replicas that a rollback replaces. Without `to`, a held update is only cancelled. */
 export function removedByRollback(view: DeploymentView, to: number | undefined): DeploymentView {
-  const { rollout, heldUpdate, replicas } = view;
-  const former = to === undefined && heldUpdate !== undefined ? [] : (rollout?.former ?? []);
-  const target =
-    to === undefined
-      ? (former.findLast(({ outcome }) => outcome === "ran") ?? former.at(-1))
-      : former.find(({ version }) => version === to);
+  const target = rollbackTarget(view, to);
   return {
     ...view,
-    replicas: replicas.filter(
+    replicas: view.replicas.filter(
       ({ templateHash }) => target !== undefined && templateHash !== target.templateHash,
     ),
   };
+}
+
+/** Returns the version that a rollback would restore. Without `to`, a rollback only cancels a held update. */
+export function rollbackTarget({ rollout, heldUpdate }: DeploymentView, to: number | undefined) {
+  const former = to === undefined && heldUpdate !== undefined ? [] : (rollout?.former ?? []);
+  return to === undefined
+    ? (former.findLast(({ outcome }) => outcome === "ran") ?? former.at(-1))
+    : former.find(({ version }) => version === to);
 }

@@ -65,6 +65,8 @@ export function registerApply(program: Program, context: CliContext): void {
       const flags = command.optsWithGlobals();
       if (options.builder !== undefined && options.build !== true)
         throw usageFailure("--builder has no effect without --build", "add --build");
+      if (options.atomic === true && options.switchData === true)
+        throw usageFailure("--atomic cannot undo a release with --switch-data", "use --wait instead");
       const declared = await readChosen(
         { ...flags, command: "apply", names, mayBeOffline: options.manifest === true },
         explicitNamespace(command, flags, context),

@@ -103,17 +103,37 @@ test.each([
   expect(await deployed()).toBe("/first/data");
 });
 
-test.each(["shop/web", "--application shop -n shop"])(
-  "rollout undo %s warns that the service returns to its earlier data",
-  async (target) => {
-    const file = put("node/compose.yaml", `name: shop\n${web("./data:/data")}`);
-    expect((await node.muster(`apply -f ${file} --wait`)).code).toBe(0);
-    await createVolume("data");
-    expect((await node.muster(`apply -f ${file} --switch-data --wait`)).code).toBe(0);
-    const { errors } = await node.muster(`rollout undo ${target}`);
-    expect(errors).toContain("shop/web no longer sees the data in the volume data");
-  },
-);
+const undoTargets = ["shop/web", "--application shop -n shop"];
+
+async function release(text: string, flags = ""): Promise<void> {
+  const file = put("node/compose.yaml", `name: shop\n${text}`);
+  expect(await node.muster(`apply -f ${file} --wait ${flags}`.trim())).toMatchObject({ code: 0 });
+}
+
+test.each(undoTargets)("rollout undo %s does not go back past --switch-data", async (target) => {
+  const second = web("./data:/data").replace("image: web", "image: web, environment: [A=1]");
+  await release(web("./data:/data"));
+  await createVolume("data");
+  await release(web("./data:/data"), "--switch-data");
+  const refusal = { code: 1, errors: expect.stringContaining("has switched it to other data") };
+  expect(await node.muster(`rollout undo ${target}`)).toMatchObject(refusal);
+  await release(second, "--switch-data");
+  expect(await node.muster(`rollout undo ${target} --to 1`)).toMatchObject(refusal);
+  expect(await node.muster(`rollout undo ${target}`)).toMatchObject({ code: 0 });
+  expect(await deployed()).toBe("data");
+});
+
+test.each(undoTargets)("rollout undo %s warns if it reverts an edit of a mount", async (target) => {
+  await release(web("./data:/data"));
+  await release(`${web("data:/data")}\nvolumes: { data: {} }`);
+  const { errors } = await node.muster(`rollout undo ${target}`);
+  expect(errors).toContain("shop/web no longer sees the data in the volume data");
+});
+
+test("--atomic is refused with --switch-data, because it could not undo the release", async () => {
+  const file = put("node/compose.yaml", `name: shop\n${web("./data:/data")}`);
+  expect(await node.muster(`apply -f ${file} --atomic --switch-data`)).toMatchObject({ code: 2 });
+});
 
 test("checkouts may share a folder through a symlink, or bring their own read-only files", async () => {
   const file = web("./data:/data", "./public:/www:ro");
