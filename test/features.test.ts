@@ -9,6 +9,7 @@ test("each feature of SCOPE.md has test files, which exist", () => {
   const rows = textOf("SCOPE.md")
     .replaceAll(/\[(.*?)\]\(.*?\)/g, "$1")
     .replace(/^[^]*\n\| feature \|/, "")
+    .replace(/\n\n[^]*/, "")
     .match(/(?<=^\| )[^|]+/gm);
   const keys = Object.keys(featureTests).filter((key) => featureTests[key]?.length !== 0);
   expect(rows?.map((row) => keys.find((key) => row.startsWith(key)) ?? row)).toEqual(keys);
