@@ -128,3 +128,9 @@ export async function outcomeOf<T>(work: Promise<T>): Promise<Outcome<T, Problem
     throw error;
   }
 }
+
+/** Returns the outcome's value, or throws its refusal as ProblemError. */
+export function valueOf<T>(outcome: Outcome<T, Problem>): T {
+  if (outcome.ok) return outcome.value;
+  throw new ProblemError(outcome.error);
+}

@@ -10,7 +10,7 @@ import { rangeOfPrefix } from "../../model/fleet/ring.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { Outcome } from "../../model/outcome.ts";
-import { ProblemError, type Problem } from "../../model/problems/problem.ts";
+import { ProblemError, valueOf, type Problem } from "../../model/problems/problem.ts";
 import {
   formatSnapshot,
   type ImportRequest,
@@ -227,9 +227,4 @@ export class SnapshotRequests implements SnapshotsApi {
       throw new ProblemError(isChange ? failedChange(error, problem, { next }) : problem);
     }
   }
-}
-
-function valueOf<T>(outcome: Outcome<T, Problem>): T {
-  if (outcome.ok) return outcome.value;
-  throw new ProblemError(outcome.error);
 }

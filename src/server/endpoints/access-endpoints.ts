@@ -7,7 +7,7 @@ import { choice, expected } from "../../manifest/schemas/text-schemas.ts";
 import { selectorSchema } from "../requests/request-schemas.ts";
 import { text, integerInRange } from "../requests/body-values.ts";
 import { body, endpoint, json, noInput, query } from "../http/endpoint.ts";
-import { valueOf } from "../http/requests.ts";
+import { valueOf } from "../../model/problems/problem.ts";
 
 export const accessEndpoints = [
   endpoint({

@@ -9,7 +9,7 @@ import { closedObject } from "../../manifest/validation/check.ts";
 import { integerInRange } from "../requests/body-values.ts";
 import { body, endpoint, json, noInput, query } from "../http/endpoint.ts";
 import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
-import { valueOf } from "../http/requests.ts";
+import { valueOf } from "../../model/problems/problem.ts";
 
 const named = { name: configNameSchema };
 const discarding = { discardUnnamed: v.exactOptional(v.boolean("expected true or false")) };

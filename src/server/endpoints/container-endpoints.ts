@@ -12,7 +12,7 @@ import {
 } from "../requests/request-schemas.ts";
 import { archive, archiveResponse, endpoint, json, lines, query, session } from "../http/endpoint.ts";
 import { ExecSocket } from "../http/exec-socket.ts";
-import { valueOf } from "../http/requests.ts";
+import { valueOf } from "../../model/problems/problem.ts";
 
 export const containerEndpoints = [
   endpoint({

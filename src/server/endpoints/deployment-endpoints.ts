@@ -1,7 +1,7 @@
 /** Endpoints that create, change and inspect deployments. */
 import { withReason } from "../../format/event-cause.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ProblemError, valueOf } from "../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { hasWithheld, withheld } from "../../model/permissions/redaction.ts";
 import { parseVersionTag, versionTag, type SpecVersion } from "../../model/deployment/spec-version.ts";
@@ -11,7 +11,6 @@ import type { NodeApi } from "../../node/node-api.ts";
 import { body, endpoint, events, json, noInput, query, type HeaderDoc } from "../http/endpoint.ts";
 import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
 import { pinsHeader, pinsOf } from "../requests/pins-header.ts";
-import { valueOf } from "../http/requests.ts";
 import { orderHeader, orderIn } from "../requests/order-header.ts";
 import { templateDocumentBytesMax } from "../../model/deployment/template-document.ts";
 import { ownConfigsBytesMax } from "../../model/storage/own-config.ts";

@@ -3,7 +3,7 @@ import { isUtf8 } from "node:buffer";
 import * as v from "valibot";
 import { expected } from "../../manifest/schemas/text-schemas.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ProblemError, valueOf } from "../../model/problems/problem.ts";
 import {
   documentAliasPattern,
   documentBytesMax,
@@ -13,7 +13,7 @@ import {
   type DocumentKey,
 } from "../../model/storage/document.ts";
 import { endpoint, json, noInput, query, type HeaderDoc, type RequestInput } from "../http/endpoint.ts";
-import { bytesOfBody, queryOf, valueOf } from "../http/requests.ts";
+import { bytesOfBody, queryOf } from "../http/requests.ts";
 import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
 import { protocolHeader, refuseOlderClaim } from "../requests/older-clients.ts";
 import { checked, nameSchema, queryFlag } from "../requests/request-schemas.ts";

@@ -1,5 +1,5 @@
 /** Endpoints for the node that serves the request, and for its fleet. */
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ProblemError, valueOf } from "../../model/problems/problem.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import {
   availabilityBody,
@@ -11,7 +11,6 @@ import {
 } from "../requests/request-schemas.ts";
 import { body, endpoint, json, noInput, query, text } from "../http/endpoint.ts";
 import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
-import { valueOf } from "../http/requests.ts";
 import { openApiDocument } from "../openapi/document.ts";
 import { metricsContentType, metricsText } from "../http/metrics-text.ts";
 import { requireComplete } from "../../model/fleet/listing.ts";

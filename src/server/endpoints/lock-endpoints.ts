@@ -1,12 +1,11 @@
 /** Endpoints for the locks of a store. */
 import * as v from "valibot";
 import { lockHolderPattern, lockNamePattern, lockNameRule } from "../../model/storage/lock.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ProblemError, valueOf } from "../../model/problems/problem.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { expected } from "../../manifest/schemas/text-schemas.ts";
 import { queryFlag } from "../requests/request-schemas.ts";
 import { endpoint, json, lines, query } from "../http/endpoint.ts";
-import { valueOf } from "../http/requests.ts";
 
 const path = "/v1/stores/:namespace/:name/locks/:lock";
 const fence = v.pipe(

@@ -9,7 +9,7 @@ import { nameSchema, nodeText } from "../requests/request-schemas.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
 import { integerInRange } from "../requests/body-values.ts";
 import { body, endpoint, json, query } from "../http/endpoint.ts";
-import { valueOf } from "../http/requests.ts";
+import { valueOf } from "../../model/problems/problem.ts";
 import type { WaitingClient } from "../../api/writes.ts";
 import type { MoveRequester } from "../../api/volumes.ts";
 

@@ -1,7 +1,7 @@
 /** Endpoints for the overlay network, namespaces and DNS names. */
 import { nameQuery, namespaceSchema, traceQuery } from "../requests/request-schemas.ts";
 import { body, endpoint, json, noInput, query } from "../http/endpoint.ts";
-import { valueOf } from "../http/requests.ts";
+import { valueOf } from "../../model/problems/problem.ts";
 import { scopeQuery } from "../requests/listing-queries.ts";
 import { intentSchema } from "../requests/spec-body.ts";
 

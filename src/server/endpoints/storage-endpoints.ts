@@ -17,7 +17,7 @@ import {
   queryFlag,
 } from "../requests/request-schemas.ts";
 import { archive, archiveResponse, body, endpoint, json, lines, noInput, query } from "../http/endpoint.ts";
-import { valueOf } from "../http/requests.ts";
+import { valueOf } from "../../model/problems/problem.ts";
 import { decompressed, spool } from "../http/spooled-archive.ts";
 import { selectionQuery } from "../requests/listing-queries.ts";
 import { idempotent, writeOptions } from "../requests/idempotency-key.ts";

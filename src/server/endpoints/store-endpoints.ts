@@ -1,7 +1,7 @@
 /** Endpoints for key-value stores and their values. */
 import { parseHolding } from "../../model/storage/lock.ts";
 import * as v from "valibot";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ProblemError, valueOf } from "../../model/problems/problem.ts";
 import {
   valueBytesMax,
   valueKeyLengthMax,
@@ -26,7 +26,7 @@ import {
   type RequestInput,
 } from "../http/endpoint.ts";
 import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
-import { bytesOfBody, queryOf, valueOf } from "../http/requests.ts";
+import { bytesOfBody, queryOf } from "../http/requests.ts";
 
 const bytesType = "application/octet-stream";
 const keySchema = v.pipe(v.string(), v.regex(valueKeyPattern, expected(valueKeyRule)));

@@ -1,6 +1,6 @@
 /** The watch endpoints, which stream changes to the fleet's state. */
 import { withEventReason } from "../../format/event-cause.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ProblemError, valueOf } from "../../model/problems/problem.ts";
 import { programName } from "../../model/deployment/programs.ts";
 import { hasRole, type Caller } from "../../model/permissions/caller.ts";
 import * as v from "valibot";
@@ -14,7 +14,6 @@ import { expected } from "../../manifest/schemas/text-schemas.ts";
 import { nameSchema, queryCount } from "../requests/request-schemas.ts";
 import { integerInRange } from "../requests/body-values.ts";
 import { body, endpoint, json, lines, query } from "../http/endpoint.ts";
-import { valueOf } from "../http/requests.ts";
 
 /**
  * Maximum number of names per kind in `have`, the request field in which a client lists the version tags of

@@ -4,7 +4,6 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import type * as v from "valibot";
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { Caller } from "../../model/permissions/caller.ts";
-import type { Outcome } from "../../model/outcome.ts";
 import { ProblemError, withUnknownOutcome, type Problem } from "../../model/problems/problem.ts";
 import {
   bodyBytesMax,
@@ -123,9 +122,4 @@ export function keyOf(request: BunRequest<string>): DeploymentKey {
     namespace: namespaceOf(request),
     name: checked(nameSchema, request.params.name, "name in the path"),
   };
-}
-
-export function valueOf<T>(outcome: Outcome<T, Problem>): T {
-  if (outcome.ok) return outcome.value;
-  throw new ProblemError(outcome.error);
 }

@@ -12,10 +12,9 @@ import {
   protocolOfSpec,
   serviceLinksSince,
 } from "../../model/fleet/protocol.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ProblemError, valueOf } from "../../model/problems/problem.ts";
 import type { DocumentSpec } from "../../model/storage/document.ts";
 import type { HeaderDoc } from "../http/endpoint.ts";
-import { valueOf } from "../http/requests.ts";
 import * as v from "valibot";
 
 export const protocolHeader: HeaderDoc = {
