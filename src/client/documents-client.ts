@@ -2,7 +2,7 @@
 import type { DeploymentKey } from "../api/deployments.ts";
 import type { Route } from "../api/routes.ts";
 import { omitUndefined } from "../model/omit-undefined.ts";
-import { ProblemError } from "../model/problems/problem.ts";
+import { ProblemError, hasCode } from "../model/problems/problem.ts";
 import {
   formatDocument,
   type Document,
@@ -46,7 +46,7 @@ export class DocumentsClient {
     try {
       return await this.#json("GET /v1/documents/:namespace/:name", { key });
     } catch (error) {
-      if (error instanceof ProblemError && error.problem.code === "not-found") return undefined;
+      if (hasCode(error, "not-found")) return undefined;
       throw error;
     }
   }

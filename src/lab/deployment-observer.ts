@@ -6,7 +6,7 @@ import { MusterClient } from "../client/muster-client.ts";
 import { LabError } from "./errors.ts";
 import type { Lab } from "./lab.ts";
 import { isAlive } from "./processes.ts";
-import { ProblemError } from "../model/problems/problem.ts";
+import { hasCode } from "../model/problems/problem.ts";
 import { nodeRuntimes } from "../model/runtimes/runtime-table.ts";
 import type { CohortView, DeploymentView, NodeView, ReplicaView } from "../model/views.ts";
 
@@ -125,7 +125,7 @@ export class DeploymentObserver {
       client.inspect(this.#key).then(
         () => false,
         (error: unknown) => {
-          if (error instanceof ProblemError && error.problem.code === "not-found") return true;
+          if (hasCode(error, "not-found")) return true;
           throw error;
         },
       ),

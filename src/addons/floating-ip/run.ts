@@ -5,7 +5,7 @@ import { sleep } from "../../client/sleep.ts";
 import { defined } from "../../model/assert.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { floatingLifetimeSecondsMax, type FloatingIp } from "../../model/network/floating-ip.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { hasCode } from "../../model/problems/problem.ts";
 import type { HostAddress, RunContext } from "../addon.ts";
 import { hookOf, isServedElsewhere, keepAssigned } from "./assign.ts";
 import { hasServed, readHistory } from "./history.ts";
@@ -183,7 +183,7 @@ class Replica {
       return isStaying ? floatingLifetimeSecondsMax : handoverSeconds;
     } catch (error) {
       // An upgraded agent stops the container before it opens the API socket.
-      const isDeleted = error instanceof ProblemError && error.problem.code === "not-found";
+      const isDeleted = hasCode(error, "not-found");
       return isDeleted ? 0 : floatingLifetimeSecondsMax;
     }
   }

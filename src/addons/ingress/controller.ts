@@ -7,7 +7,7 @@ import { watchFleet } from "../../client/streams/watch-fleet.ts";
 import { formatSitePath, type Site } from "../../model/ingress/site.ts";
 import type { CertificateStatus, IngressControllerStatus, NameStatus } from "../../model/ingress/status.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { hasCode } from "../../model/problems/problem.ts";
 import type { RunContext } from "../addon.ts";
 import { backendFields, healthOf, type SiteHealth } from "./backend-health.ts";
 import { hostsNeedingCertificates } from "./certificates/challenges.ts";
@@ -222,7 +222,7 @@ class IngressController {
         this.#logOnce("store", undefined, "host name ownership is being saved to the store again");
       } catch (error) {
         readMs = -Infinity;
-        if (signal.aborted || (error instanceof ProblemError && error.problem.code === "changed")) continue;
+        if (signal.aborted || hasCode(error, "changed")) continue;
         this.#logOnce(
           "store",
           `cannot save to the store which deployment owns each host name; new hosts are still served: ${errorMessage(error)}`,

@@ -3,7 +3,7 @@ import { configNamesOf } from "../../model/storage/config.ts";
 import { haveSameDigests } from "../../model/images/pin.ts";
 import { baseHash } from "../../model/deployment/spec-version.ts";
 import { updateStopsFirst } from "../../model/deployment/stop-first.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ProblemError, hasCode } from "../../model/problems/problem.ts";
 import { otherFieldChanges } from "../../model/deployment/spec-changes.ts";
 import { hasSecrets } from "../../model/container/secret-file.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
@@ -210,9 +210,8 @@ export async function existing(
     const view = await client.inspect(spec);
     return view.status === "active" ? { view } : {};
   } catch (error) {
-    if (error instanceof ProblemError && error.problem.code === "not-found") return {};
-    if (error instanceof ProblemError && error.problem.code === "no-quorum")
-      return { doubts: [{ kind: "not-known", reason: error.message }] };
+    if (hasCode(error, "not-found")) return {};
+    if (error instanceof ProblemError && error.problem.code === "no-quorum") return { doubts: [{ kind: "not-known", reason: error.message }] };
     throw error;
   }
 }

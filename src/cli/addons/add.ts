@@ -1,4 +1,4 @@
-import { ProblemError } from "../../model/problems/problem.ts";
+import { hasCode } from "../../model/problems/problem.ts";
 import { leaseStoreName } from "../../model/storage/store.ts";
 import type { Quota } from "../../model/quota/quota.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
@@ -116,7 +116,7 @@ async function activeSpecOf(client: MusterClient, self: Instance): Promise<Deplo
     const { spec, status } = await client.inspect(self);
     return status === "active" ? spec : undefined;
   } catch (error) {
-    if (error instanceof ProblemError && error.problem.code === "not-found") return undefined;
+    if (hasCode(error, "not-found")) return undefined;
     throw error;
   }
 }

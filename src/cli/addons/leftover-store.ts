@@ -6,7 +6,7 @@
  * `muster remove` therefore writes a removal marker under a key that only operators can write. If the marker
  * is still the newest value at the next `muster add`, the store was not changed in between.
  */
-import { ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
+import { ignoreRefusal, ProblemError, hasCode } from "../../model/problems/problem.ts";
 import { hasEditor } from "./held-names.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import {
@@ -57,7 +57,7 @@ async function valuesOf(client: MusterClient, store: StoreKey): Promise<readonly
   try {
     return (await client.stores.values(store)).values;
   } catch (error) {
-    if (error instanceof ProblemError && error.problem.code === "not-found") return [];
+    if (hasCode(error, "not-found")) return [];
     throw error;
   }
 }

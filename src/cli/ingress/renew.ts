@@ -3,7 +3,7 @@
  * The old certificate is served until the new one is issued.
  */
 import { ingressKey } from "../../model/ingress/status.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ProblemError, hasCode } from "../../model/problems/problem.ts";
 import { namesCovering, certificateCommand } from "../../addons/ingress/certificates/served.ts";
 import { keyOf, readStored, type Kind, type Stored } from "../../addons/ingress/certificates/stored.ts";
 import type { StoreClient } from "../../client/store-client.ts";
@@ -87,8 +87,7 @@ async function update<K extends Kind>(
       await stores.put(ingressKey, keyOf(kind, host), JSON.stringify(value), conditions);
       return true;
     } catch (error) {
-      if (tries === triesMax || !(error instanceof ProblemError && error.problem.code === "changed"))
-        throw error;
+      if (tries === triesMax || !hasCode(error, "changed")) throw error;
     }
   }
 }

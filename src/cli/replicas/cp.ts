@@ -58,7 +58,7 @@ export function registerCp(program: Program, context: CliContext): void {
 }
 
 function isBroken(error: unknown): error is Error {
-  return isReset(error) || (error instanceof ProblemError && error.problem.code === "unreachable");
+  return isReset(error) || hasCode(error, "unreachable");
 }
 
 /** A copy whose connection broke exits with 125, like the other streaming commands. */

@@ -4,7 +4,7 @@
  */
 import * as v from "valibot";
 import type { Owners } from "../../model/ingress/owners.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { hasCode } from "../../model/problems/problem.ts";
 import type { StoreKey } from "../../model/storage/store.ts";
 import type { StoreClient } from "../store-client.ts";
 
@@ -81,7 +81,7 @@ export class OwnersStore {
       try {
         return ownersText(after) === ownersText(before) ? undefined : await this.write(after);
       } catch (error) {
-        const isOvertaken = error instanceof ProblemError && error.problem.code === "changed";
+        const isOvertaken = hasCode(error, "changed");
         if (!isOvertaken || attempt === attemptsMax) throw error;
       }
     }

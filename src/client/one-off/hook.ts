@@ -8,7 +8,7 @@ import type { ExecSession } from "../../model/container/exec.ts";
 import { escapeReferences } from "../../model/container/expansion.ts";
 import { deploymentName, type DeploymentSpec, type ContainerResources } from "../../model/deployment/spec.ts";
 import { mainContainer } from "../../model/deployment/template.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ProblemError, hasCode } from "../../model/problems/problem.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { CommandFailure } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
@@ -116,7 +116,7 @@ export async function attach(client: MusterClient, run: DeploymentKey): Promise<
   try {
     return await client.attach(run, {}, undefined);
   } catch (error) {
-    if (error instanceof ProblemError && error.problem.code === "conflict") return undefined;
+    if (hasCode(error, "conflict")) return undefined;
     throw error;
   }
 }

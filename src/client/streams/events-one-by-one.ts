@@ -4,7 +4,7 @@
  */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { hasCode } from "../../model/problems/problem.ts";
 import type { MusterClient } from "../muster-client.ts";
 
 /** Returns the events of a namespace's deployments, ordered by time. An undefined `namespace` means all namespaces. */
@@ -38,7 +38,7 @@ export async function historyOf(
     return await Array.fromAsync(client.events(key, { follow: false, sinceIndex: 0, signal }));
   } catch (error) {
     // The deployment has just been deleted.
-    if (error instanceof ProblemError && error.problem.code === "not-found") return [];
+    if (hasCode(error, "not-found")) return [];
     throw error;
   }
 }

@@ -2,7 +2,7 @@
 import { joined } from "../../format/counting.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { isOver, type MoveRequest, type MoveView } from "../../model/storage/volume-move.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { hasCode } from "../../model/problems/problem.ts";
 import { allKnown, isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
 import { readAll } from "../queries/known-views.ts";
@@ -100,8 +100,7 @@ async function followed(
  * and may itself be on the source node.
  */
 function ignoringAgents(error: unknown): { moves: readonly MoveView[]; unreachable: readonly string[] } {
-  if (error instanceof Interrupted || (error instanceof ProblemError && error.problem.code === "forbidden"))
-    throw error;
+  if (error instanceof Interrupted || hasCode(error, "forbidden")) throw error;
   return { moves: [], unreachable: ["the agent"] };
 }
 

@@ -1,7 +1,7 @@
 /** Polls until a write has taken effect, for `--wait`. */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { WriteResponse } from "../../api/writes.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ProblemError, hasCode } from "../../model/problems/problem.ts";
 import { problemsOf } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
@@ -162,8 +162,7 @@ export async function waitUntilGone(
       const state = stillThere(view.replicas.length);
       return { done: isGone || undefined, state, allowance: allowanceOf(view, settling) };
     } catch (error) {
-      if (error instanceof ProblemError && error.problem.code === "not-found")
-        return { done: true, state: "" };
+      if (hasCode(error, "not-found")) return { done: true, state: "" };
       throw error;
     }
   };

@@ -5,7 +5,7 @@
 import { sleep } from "../../../client/sleep.ts";
 import type { StoreClient } from "../../../client/store-client.ts";
 import type { Holding } from "../../../model/storage/lock.ts";
-import { ignoreNotFound, ProblemError } from "../../../model/problems/problem.ts";
+import { ignoreNotFound, hasCode } from "../../../model/problems/problem.ts";
 import type { StoreKey } from "../../../model/storage/store.ts";
 import { keyOf, kindOf, readStored, type Kind, type Stored } from "./stored.ts";
 
@@ -95,7 +95,7 @@ export class Mirror {
         const { version } = await this.#stores.put(this.#store, key, JSON.stringify(value), conditions);
         this.#known.set(key, { version, value });
       } catch (error) {
-        if (!(error instanceof ProblemError && error.problem.code === "changed")) throw error;
+        if (!hasCode(error, "changed")) throw error;
         const read = await this.#stores.get(this.#store, key);
         if (read === undefined) this.#known.delete(key);
         else this.#known.set(key, { version: read.version, value: readStored(key, read.bytes) });
@@ -126,8 +126,7 @@ async function retryIfRateLimited(work: () => Promise<void>): Promise<void> {
     try {
       return await work();
     } catch (error) {
-      if (tries === 10 || !(error instanceof ProblemError && error.problem.code === "too-many-requests"))
-        throw error;
+      if (tries === 10 || !hasCode(error, "too-many-requests")) throw error;
       await sleep(200);
     }
   }

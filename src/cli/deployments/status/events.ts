@@ -2,7 +2,7 @@ import { findCause } from "../../../model/causes/parse.ts";
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import type { Outcome } from "../../../model/outcome.ts";
-import { ProblemError } from "../../../model/problems/problem.ts";
+import { hasCode } from "../../../model/problems/problem.ts";
 import type { Incident } from "../../../format/timeline/incident.ts";
 import { problemsOf } from "../../../model/problems/diagnosis.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
@@ -147,7 +147,7 @@ async function showAll(
   } catch (error) {
     // If the agent rejects the watch because too many watches are open, fall back to querying each
     // deployment. Without `--follow`, nothing has been printed at this point, so no event is printed twice.
-    const isFull = !follow && error instanceof ProblemError && error.problem.code === "too-many-requests";
+    const isFull = !follow && hasCode(error, "too-many-requests");
     if (!isFull) throw error;
     if (wantsNodes) await console.writeError("machine events are omitted: the agent has too many watchers\n");
     names = isJson && timeline === undefined ? String : await nodeNames(client);

@@ -14,7 +14,7 @@ import {
 import { dirname, resolve } from "node:path";
 import type { AccessView } from "../../../model/permissions/access.ts";
 import { pinsField } from "../../../model/images/pin.ts";
-import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
+import { ProblemError, hasCode, type Problem } from "../../../model/problems/problem.ts";
 import type { NamedQuota } from "../../../model/quota/quota.ts";
 import { issuerOf, loadIdentity } from "../../../node/identity/identity.ts";
 import type { SavedDeployment } from "../../../node/identity/pending-restore.ts";
@@ -286,7 +286,7 @@ async function waitForLeaderView(
     try {
       view = await client.find(view);
     } catch (error) {
-      if (error instanceof ProblemError && error.problem.code === "not-found") return undefined;
+      if (hasCode(error, "not-found")) return undefined;
       throw error;
     }
   }
