@@ -1,19 +1,11 @@
 /** The client for configs and secrets. */
 import type { DeploymentKey } from "../api/deployments.ts";
-import type { Route } from "../api/routes.ts";
 import type { ConfigKind } from "../model/storage/config.ts";
 import { contentOfBytes } from "../model/container/file-content.ts";
 import { omitUndefined } from "../model/omit-undefined.ts";
-import type { ResponseOf, RequestOf } from "./http/calls.ts";
-import type { CallOptions } from "./http/send.ts";
+import type { JsonRequest } from "./http/send.ts";
 import { writeHeaders } from "./http/write-headers.ts";
 import type { DiscardOption } from "../model/storage/volume-move.ts";
-
-type JsonRequest = <const R extends Route>(
-  route: R,
-  sent: RequestOf<R>,
-  options?: CallOptions,
-) => Promise<ResponseOf<R>>;
 
 export class ConfigsClient {
   readonly #json: JsonRequest;

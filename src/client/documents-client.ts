@@ -1,6 +1,5 @@
 /** The client for documents. */
 import type { DeploymentKey } from "../api/deployments.ts";
-import type { Route } from "../api/routes.ts";
 import { omitUndefined } from "../model/omit-undefined.ts";
 import { ProblemError, hasCode } from "../model/problems/problem.ts";
 import {
@@ -10,15 +9,9 @@ import {
   type DocumentKey,
   type DocumentSpec,
 } from "../model/storage/document.ts";
-import type { RequestOf, ResponseOf } from "./http/calls.ts";
-import type { CallOptions } from "./http/send.ts";
+import type { ResponseOf } from "./http/calls.ts";
+import type { CallOptions, JsonRequest } from "./http/send.ts";
 import { writeHeaders } from "./http/write-headers.ts";
-
-type JsonRequest = <const R extends Route>(
-  route: R,
-  sent: RequestOf<R>,
-  options?: CallOptions,
-) => Promise<ResponseOf<R>>;
 
 /** As long as an agent retries the write of a document, which outlasts a recovery after quorum loss. */
 const confirmationMs = 15_000;
@@ -94,6 +87,16 @@ export class DocumentsClient {
   ofVersions(key: DeploymentKey) {
     return this.#json("GET /v1/deployments/:namespace/:name/documents", { key });
   }
+}
+
+/** Repeats `update`, which reads a document and writes it conditionally, while another writer comes first. */
+export async function retryOnConflict<T>(attemptsMax: number, update: () => Promise<T>): Promise<T> {
+  for (let attempt = 1; ; attempt++)
+    try {
+      return await update();
+    } catch (error) {
+      if (attempt === attemptsMax || !hasCode(error, "changed", "already-exists")) throw error;
+    }
 }
 
 function optionsOf({ ifMatch, createOnly }: DocumentConditions): CallOptions {

@@ -8,15 +8,10 @@ import type {
   SnapshotRequest,
   SnapshotView,
 } from "../model/storage/snapshot.ts";
-import type { RequestOf, ResponseOf } from "./http/calls.ts";
+import type { RequestOf } from "./http/calls.ts";
 import { brokenSave, completeBody } from "./http/responses.ts";
-import type { CallOptions } from "./http/send.ts";
+import type { CallOptions, JsonRequest } from "./http/send.ts";
 
-type JsonRequest = <const R extends Route>(
-  route: R,
-  sent: RequestOf<R>,
-  options?: CallOptions,
-) => Promise<ResponseOf<R>>;
 type StreamRequest = <const R extends Route>(
   route: R,
   sent: RequestOf<R>,

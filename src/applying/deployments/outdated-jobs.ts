@@ -8,17 +8,20 @@ import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { outdatedRunsName } from "../../model/deployment/release.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { isScheduledJob } from "../../model/deployment/workload.ts";
-import { hasCode, ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
+import { ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
 import type { DataRef } from "../../model/storage/snapshot.ts";
 import { deploymentsOf } from "../../model/storage/volumes.ts";
 import type { DeploymentView } from "../../model/views.ts";
+import { readMarker } from "../volumes/unfinished.ts";
+import { isAwaitedToEnd } from "../../manifest/compose/services/deploy/awaited-job.ts";
+import { retryOnConflict } from "../../client/documents-client.ts";
 
 const runsSchema = v.pipe(v.string(), v.parseJson(), v.array(v.string()));
 const attemptsMax = 5;
 
 /** Returns whether one of `all` waits for the deployment to complete. */
 export function isAwaitedJob(spec: DeploymentSpec, all: readonly DeploymentSpec[]): boolean {
-  return !isScheduledJob(spec) && all.some(({ after }) => after?.[deploymentName(spec)] === "ended");
+  return !isScheduledJob(spec) && isAwaitedToEnd(spec, all);
 }
 
 /** Identifies the latest run. Each way of running a job again changes the result. */
@@ -37,13 +40,7 @@ export async function readOutdatedJobs(
   namespace: string,
   views: readonly DeploymentView[],
 ): Promise<readonly DeploymentView[]> {
-  const document = await client.documents
-    .get({ namespace, name: outdatedRunsName })
-    .catch((error: unknown) => {
-      // A viewer reads no documents, and a minority of the machines cannot rule a document out.
-      if (!hasCode(error, "forbidden", "no-quorum")) throw error;
-    });
-  const runs = runsIn(document?.content);
+  const runs = runsIn(await readMarker(client, namespace, outdatedRunsName));
   return views.filter((view) => view.namespace === namespace && runs.includes(runOf(view)));
 }
 
@@ -117,16 +114,11 @@ async function updateRuns(
   change: (runs: readonly string[]) => readonly string[] | Promise<readonly string[]>,
 ): Promise<void> {
   const key = { namespace, name: outdatedRunsName };
-  for (let attempt = 1; ; attempt++) {
+  await retryOnConflict(attemptsMax, async () => {
     const { content, etag } = (await client.documents.get(key)) ?? {};
     const runs = [...new Set(await change(runsIn(content)))];
-    try {
-      const condition = { ifMatch: etag, createOnly: etag === undefined };
-      if (runs.length > 0) await client.documents.put({ ...key, content: JSON.stringify(runs) }, condition);
-      else if (etag !== undefined) await client.documents.delete(key, condition);
-      return;
-    } catch (error) {
-      if (attempt === attemptsMax || !hasCode(error, "changed", "already-exists")) throw error;
-    }
-  }
+    const condition = { ifMatch: etag, createOnly: etag === undefined };
+    if (runs.length > 0) await client.documents.put({ ...key, content: JSON.stringify(runs) }, condition);
+    else if (etag !== undefined) await client.documents.delete(key, condition);
+  });
 }

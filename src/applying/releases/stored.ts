@@ -6,7 +6,8 @@ import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { baseHash } from "../../model/deployment/spec-version.ts";
 import { pinOrigins } from "../../model/images/pin.ts";
 import { isMap } from "../../model/is-map.ts";
-import { hasCode, ProblemError } from "../../model/problems/problem.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { retryOnConflict } from "../../client/documents-client.ts";
 
 const releasesMax = 10;
 /** Older releases are dropped to stay below this size. */
@@ -124,18 +125,14 @@ export async function updateHistory(
   application: ApplicationKey,
   change: (history: History) => History | Promise<History>,
 ): Promise<History> {
-  for (let attempt = 1; ; attempt++) {
+  return retryOnConflict(attemptsMax, async () => {
     const { key, history, etag } = await readHistory(client, application);
     const releases = withinFieldLimit(trimmed(await change(history)));
     if (Bun.deepEquals(releases, history)) return history;
-    try {
-      const condition = { ifMatch: etag, createOnly: etag === undefined };
-      await client.documents.put({ ...key, content: JSON.stringify({ releases }) }, condition);
-      return releases;
-    } catch (error) {
-      if (attempt === attemptsMax || !hasCode(error, "changed", "already-exists")) throw error;
-    }
-  }
+    const condition = { ifMatch: etag, createOnly: etag === undefined };
+    await client.documents.put({ ...key, content: JSON.stringify({ releases }) }, condition);
+    return releases;
+  });
 }
 
 /** Returns the number of the first undo that went back past a release. */

@@ -3,7 +3,7 @@ import type { Route } from "../../api/routes.ts";
 import type { ExecSession } from "../../model/container/exec.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import { targetOf, type RequestOf } from "./calls.ts";
+import { targetOf, type RequestOf, type ResponseOf } from "./calls.ts";
 import { openSession } from "../exec-client.ts";
 import { idempotencyOf } from "../connection/failover.ts";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
@@ -19,6 +19,12 @@ export interface CallOptions {
   /** Called if the agent marks its response as possibly stale. */
   readonly onStale?: (() => void) | undefined;
 }
+
+export type JsonRequest = <const R extends Route>(
+  route: R,
+  sent: RequestOf<R>,
+  options?: CallOptions,
+) => Promise<ResponseOf<R>>;
 
 /** ssh queues a probe behind up to 2 MiB of an upload, which takes this long at 300 kbit/s. */
 const uploadProbeMs = 60_000;

@@ -10,8 +10,8 @@ import {
   type DataNames,
 } from "../../../applying/volumes/unfinished.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { hasCode } from "../../../model/problems/problem.ts";
 import type { DataRef } from "../../../model/storage/snapshot.ts";
+import { retryOnConflict } from "../../../client/documents-client.ts";
 
 export const volumeListName = "muster-volume-list";
 const attemptsMax = 5;
@@ -27,15 +27,10 @@ export async function readVolumeList(client: MusterClient, namespace: string): P
 
 export async function addToVolumeList({ documents }: MusterClient, data: readonly DataRef[]): Promise<void> {
   for (const [namespace, added] of Map.groupBy(data, (one) => one.namespace))
-    for (let attempt = 1; ; attempt++) {
+    await retryOnConflict(attemptsMax, async () => {
       const key = { namespace, name: volumeListName };
       const before = await documents.get(key);
       const content = JSON.stringify(namesOf([...parse(before?.content), ...added]));
-      try {
-        await documents.put({ ...key, content }, { ifMatch: before?.etag, createOnly: before === undefined });
-        break;
-      } catch (error) {
-        if (attempt === attemptsMax || !hasCode(error, "changed", "already-exists")) throw error;
-      }
-    }
+      await documents.put({ ...key, content }, { ifMatch: before?.etag, createOnly: before === undefined });
+    });
 }
