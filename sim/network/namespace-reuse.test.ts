@@ -5,7 +5,7 @@ import { defined } from "../../src/model/assert.ts";
 import { oldestProtocol } from "../../src/model/fleet/protocol.ts";
 import { namespacesRef } from "../../src/node/fleet/directory/cohort-records.ts";
 import { tombstoneLimits } from "../../src/node/fleet/directory/known-entries.ts";
-import { propagationMs } from "../../src/node/fleet/namespaces.ts";
+import { propagationMs } from "../../src/node/fleet/directory/namespace-record.ts";
 import { sweepLimits } from "../../src/node/requests/namespace-sweeper.ts";
 import { namespaceNumberOf } from "../../src/wire/encoding/digest.ts";
 import { isLong } from "../../test/rounds.ts";

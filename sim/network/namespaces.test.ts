@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import { assert, defined } from "../../src/model/assert.ts";
 import type { Reach } from "../../src/model/network/reach.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
-import { propagationMs } from "../../src/node/fleet/namespaces.ts";
+import { propagationMs } from "../../src/node/fleet/directory/namespace-record.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { templateOf } from "../workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";

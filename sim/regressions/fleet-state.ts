@@ -19,7 +19,7 @@ export const fleetState: readonly Regression[] = [
     bug: "a directory node does not publish a namespace that only its cache has",
     patches: [
       {
-        file: "node/fleet/namespaces.ts",
+        file: "node/fleet/directory/namespace-record.ts",
         original: "return this.#compare(held);",
         replacement: "return this.#learn(held);",
       },
@@ -31,7 +31,7 @@ export const fleetState: readonly Regression[] = [
     bug: "a namespace stays open on other nodes, because its creator does not repeat a lost update",
     patches: [
       {
-        file: "node/fleet/namespaces.ts",
+        file: "node/fleet/directory/namespace-record.ts",
         original: "await this.#compare(news);",
         replacement: "this.#learn(news);",
       },

@@ -148,7 +148,7 @@ export const namespaces: readonly Regression[] = [
     bug: "a stale machine opens a namespace whose tombstone was evicted",
     patches: [
       {
-        file: "node/fleet/namespaces.ts",
+        file: "node/fleet/directory/namespace-record.ts",
         original: '({ ...entry, isOpen: false, stage: "unused" })',
         replacement: "entry",
       },

@@ -46,7 +46,8 @@ import { PeerImages } from "./images/peer-images.ts";
 import { StandbyCopies } from "./promises/admission/standby-copies.ts";
 import { BlobSharing } from "./images/blob-sharing.ts";
 import { MetaGossip } from "./fleet/membership/meta-gossip.ts";
-import { Namespaces, namespacesRecord } from "./fleet/namespaces.ts";
+import { Namespaces } from "./fleet/namespaces.ts";
+import { namespaceFleetRecord } from "./fleet/directory/namespace-record.ts";
 import { Quotas } from "./fleet/quotas.ts";
 import { Meters } from "./metrics/meters.ts";
 import type { Peers } from "./peers/peers.ts";
@@ -185,7 +186,7 @@ export class Modules {
     this.blobSharing = this.#createBlobSharing(dependencies);
     this.images = this.#createImages();
     this.endpointsDriver = new EndpointsDriver(recordPorts, { self: options.id, seed: seed() });
-    this.namespaces = new Namespaces(recordPorts, namespacesRecord(recordPorts));
+    this.namespaces = new Namespaces(recordPorts, namespaceFleetRecord(recordPorts));
     this.quotas = new Quotas({ ...recordPorts, namespaces: this.namespaces });
     this.network = this.#createNetwork();
     const fetchKeys = (from: string) => this.requests.fleet.fetchKeys(from);

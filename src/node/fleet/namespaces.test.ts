@@ -11,7 +11,8 @@ import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";
 import { namespaceKeyOf, namespaceNumberOf } from "../../wire/encoding/digest.ts";
 import { indexEntryOf, namespacesRef } from "./directory/cohort-records.ts";
-import { namespacesMax, propagationMs, Namespaces } from "./namespaces.ts";
+import { namespacesMax, Namespaces } from "./namespaces.ts";
+import { propagationMs } from "./directory/namespace-record.ts";
 import { namespacesIn } from "./directory/legacy/records.ts";
 
 const self = "a".repeat(32);

@@ -1,11 +1,4 @@
-/**
- * The fleet's namespaces: their network IDs, and whether each is open (reachable from other namespaces) or closed.
- *
- * Each namespace is an entry in a single directory record. Every node keeps a copy, also on disk. An
- * entry that a directory node lacks is not treated as removed, because that directory node may just be
- * partitioned from the others. The namespace record is not a `FleetRecord`, because its RPC and stored format
- * predate that class and must stay compatible.
- */
+/** The fleet's namespaces: their network IDs, and whether each is open (reachable from other namespaces) or closed. */
 import type { NamespacesApi } from "../../api/namespaces.ts";
 import type { IndexEntry } from "../../core/directory/kinds/deployment-index.ts";
 import {
@@ -16,36 +9,23 @@ import {
   type NamespaceEntry,
 } from "../../core/directory/kinds/namespaces.ts";
 import { kinds } from "../../core/directory/kinds/table.ts";
-import { recordOf } from "../../core/directory/record.ts";
 import { namespaceReuseSince } from "../../model/fleet/protocol.ts";
 import { advise } from "../../model/problems/advice-text.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
-import type { NodeId } from "../../model/ids.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { withUnknownOutcome, type Problem } from "../../model/problems/problem.ts";
-import { methods } from "../../wire/rpc/methods.ts";
-import { sha256Hex } from "../../wire/encoding/digest.ts";
-import { knownNamespacesSchema, type KnownNamespaces } from "../../wire/cohort/directory.ts";
-import type { Peers } from "../peers/peers.ts";
-import { PersistedRecord } from "../turn/persisted-record.ts";
-import type { Directory } from "./directory/directory.ts";
-import { indexEntryOf, indexRefOf, namespacesRef } from "./directory/cohort-records.ts";
-import { KnownEntries, type RemovalRules } from "./directory/known-entries.ts";
-import { StoredHorizon, type StoredHorizonPorts } from "./directory/stored-horizon.ts";
+import { indexEntryOf, indexRefOf } from "./directory/cohort-records.ts";
+import type { KnownEntries } from "./directory/known-entries.ts";
 import { collisionLosers, namesWithIdOf, networkIdOf, withFreeId } from "./network-ids.ts";
-import type { Membership } from "./membership/membership.ts";
-import { namespacesIn } from "./directory/legacy/records.ts";
 import { isDeployment } from "../../model/deployment/workload.ts";
-import { FleetRecord, type Confirmations, type FleetRecordPorts } from "./directory/fleet-record.ts";
+import type { Confirmations, FleetRecord } from "./directory/fleet-record.ts";
 import { inBatches } from "./directory/forwarder.ts";
 import { isHolderName } from "../../format/volume-names.ts";
 import type { WaitingClient } from "../../api/writes.ts";
 import { checkClient } from "../peers/deadlines.ts";
+import { NamespaceRecord, propagationMs, type NamespaceRecordPorts } from "./directory/namespace-record.ts";
 
-/** Maximum time until all nodes have a change: one poll interval plus the response time. */
-export const propagationMs = 10_000;
-const pollIntervalMs = 8_000;
 /**
  * How long the result "no such namespace" is cached. The cache is needed because most names that replicas
  * look up in DNS are not namespaces. A new namespace is found after at most this time.
@@ -56,46 +36,20 @@ const negativeCacheMs = 2_000;
  * is freed.
  */
 const inUseMs = 600_000;
-/** Poll interval until the first response. */
-const initialPollIntervalMs = 500;
-const requestTimeoutMs = 1_000;
 const attemptsMax = 5;
 const noIds: ReadonlyMap<string, number> = new Map();
 /** Leaves room for tombstones in the record. */
 export const namespacesMax = 9_000;
 
-export interface NamespacesPorts extends StoredHorizonPorts {
-  readonly peers: Pick<Peers, "self" | "handle" | "call">;
-  readonly directory: Pick<
-    Directory,
-    "get" | "put" | "putAll" | "heldEntries" | "listen" | "directoryNodesOf"
-  >;
+export interface NamespacesPorts extends NamespaceRecordPorts {
   /** The cohorts that this node is a member of. */
   readonly cohortMembers: {
     all(): readonly { readonly record: CohortRecord }[];
     allCreated(): Promise<readonly { readonly record: CohortRecord }[]>;
   };
-  readonly membership: Pick<Membership, "isSettled">;
-}
-
-const subject = "the fleet's namespaces";
-
-/** A removed entry that returns is closed, but not freed at once, because the namespace may have cohorts. */
-const removal: RemovalRules<NamespaceEntry> = {
-  counter: ({ reopenings }) => reopenings,
-  isTombstone: isFreed,
-  supersede: (entry) => ({ ...entry, isOpen: false, stage: "unused" }),
-};
-
-/** With a partial view, a `FleetRecord` spreads and stores the entries, so that no node polls the directory. */
-export function namespacesRecord(ports: FleetRecordPorts): FleetRecord<"namespaces"> | undefined {
-  return ports.discovery.isPartial
-    ? new FleetRecord(ports, { kind: "namespaces", subject, removal })
-    : undefined;
 }
 
 interface Derived {
-  readonly entries: readonly NamespaceEntry[];
   readonly existing: readonly NamespaceEntry[];
   readonly open: readonly string[];
   readonly networkIds: ReadonlyMap<string, number>;
@@ -106,67 +60,46 @@ interface Derived {
 export class Namespaces implements NamespacesApi {
   readonly #ports: NamespacesPorts;
   readonly #fleetRecord: FleetRecord<"namespaces"> | undefined;
-  readonly #record: PersistedRecord<KnownNamespaces>;
+  readonly #record: NamespaceRecord;
   readonly #known: KnownEntries<NamespaceEntry>;
-  readonly #horizon: StoredHorizon<NamespaceEntry>;
-  /** Derived from `entries`. Undefined until this or an earlier agent run has received the directory record. */
+  /** Undefined until this or an earlier agent run has received the directory record. */
   #derived: Derived | undefined;
-  #readAt = -Infinity;
-  #reading: Promise<void> | undefined;
   /** Cached `isInUse` results, for known namespaces only. */
   readonly #uses = new Map<string, { readonly response: Promise<boolean>; until: number }>();
   readonly #listeners: (() => void)[] = [];
   readonly #idListeners: (() => void)[] = [];
-  #cancel = (): void => {};
-  #isClosed = false;
 
   constructor(ports: NamespacesPorts, fleetRecord?: FleetRecord<"namespaces">) {
     this.#ports = ports;
     this.#fleetRecord = fleetRecord;
-    this.#known = fleetRecord?.known ?? new KnownEntries(kinds.namespaces, removal);
-    this.#horizon = new StoredHorizon(ports, this.#known, { kind: "namespaces", subject });
-    fleetRecord?.listen(() => this.#refresh());
-    this.#record = new PersistedRecord(ports, {
-      key: "known-namespaces",
-      schema: knownNamespacesSchema,
-      subject,
+    this.#record = new NamespaceRecord(ports, fleetRecord, {
+      changed: (entries) => this.#entriesChanged(entries),
+      polled: () => {
+        this.#resolveCollision();
+        return this.#keepUsed(true);
+      },
     });
-    const { peers, directory } = ports;
-    peers.handle(methods.namespaces, (from, { digest }) => {
-      // The directory's copy has many more tombstones.
-      const versions = [...(this.#derived?.entries ?? directory.heldEntries(namespacesRef))];
-      return digestOfNamespaces(versions) === digest ? {} : { versions };
-    });
+    this.#known = this.#record.known;
   }
 
-  async start(): Promise<void> {
-    const { directory } = this.#ports;
-    const remembered = await this.#record.read();
-    if (remembered !== undefined) this.#learn(namespacesIn(remembered));
-    await (this.#fleetRecord?.start() ?? this.#horizon.load());
-    directory.listen(namespacesRef.key, () => {
-      if (this.#derived !== undefined) this.#learn(directory.heldEntries(namespacesRef));
-    });
-    this.#schedulePoll(this.#ports.clock.now());
+  start(): Promise<void> {
+    return this.#record.start();
   }
 
   close(): void {
-    this.#isClosed = true;
     this.#record.close();
-    this.#fleetRecord?.close();
-    this.#cancel();
   }
 
   /** Fetches the namespaces if none are known yet. */
   async ensureLoaded(): Promise<void> {
-    if (this.#derived === undefined) await this.#read().catch(() => {});
+    if (this.#derived === undefined) await this.#record.read().catch(() => {});
   }
 
   /** Reads the record if one of the namespaces is missing here. Never rejects. */
   async ensureKnown(names: readonly string[]): Promise<void> {
     // The first read may be one that began before the namespace was created.
     for (let reads = 0; reads < 2 && !names.every((name) => this.#knows(name)); reads++)
-      await this.#read().catch(() => {});
+      await this.#record.read().catch(() => {});
   }
 
   /** Calls `listener` when `networkIds` or `open` may have changed. */
@@ -186,8 +119,8 @@ export class Namespaces implements NamespacesApi {
   async has(namespace: string): Promise<boolean> {
     if (this.#knows(namespace)) return true;
     if (this.#fleetRecord?.hasCaughtUp === true) return false;
-    if (this.#derived === undefined || this.#ports.clock.now() >= this.#readAt + negativeCacheMs)
-      await this.#read().catch((error: unknown) => {
+    if (this.#derived === undefined || this.#ports.clock.now() >= this.#record.readAt + negativeCacheMs)
+      await this.#record.read().catch((error: unknown) => {
         if (this.#derived === undefined) throw error;
       });
     return this.#knows(namespace);
@@ -240,7 +173,7 @@ export class Namespaces implements NamespacesApi {
    * Returns an error if the name cannot be used. A restore passes `isOpen`, and is never refused.
    */
   async admit(namespace: string, { isOpen = false } = {}): Promise<Problem | undefined> {
-    if (!this.#knows(namespace)) await this.#read();
+    if (!this.#knows(namespace)) await this.#record.read();
     const known = this.#known.get(namespace);
     if (known !== undefined && !isFreed(known)) {
       if (known.stage !== undefined) this.#changeInBackground(this.#renewed(known));
@@ -258,7 +191,7 @@ export class Namespaces implements NamespacesApi {
   /** Resolves once the directory lists a namespace that this node knows. `admit` does not wait for that. */
   async confirm(namespace: string): Promise<void> {
     const entry = this.#known.get(namespace);
-    if (entry !== undefined) await this.#publish(entry);
+    if (entry !== undefined) await this.#record.publish(entry);
   }
 
   /** Marks or frees namespaces. Skips each entry that has changed since the caller got it from `existing`. */
@@ -266,13 +199,13 @@ export class Namespaces implements NamespacesApi {
     const unchanged = entries.filter((entry) => this.#known.get(entry.name) === entry);
     // Below the horizon, a tombstone could be evicted before it spreads.
     const lowest = stage === "freed" ? this.#known.horizon + 1 : 0;
-    await this.#changeAll(
+    await this.#record.changeAll(
       unchanged.map((entry) => ({ ...entry, stage, reopenings: Math.max(entry.reopenings, lowest) })),
     );
   }
 
   async list(): Promise<readonly NamespaceView[]> {
-    await this.#read();
+    await this.#record.read();
     const { directory, cohortMembers } = this.#ports;
     const own = (await cohortMembers.allCreated()).map(({ record }) => record);
     const views = await inBatches(
@@ -305,7 +238,7 @@ export class Namespaces implements NamespacesApi {
     isOpen: boolean,
     client: WaitingClient = {},
   ): Promise<Outcome<NamespaceChange, Problem>> {
-    await this.#read();
+    await this.#record.read();
     await checkClient(client);
     let confirmations: Confirmations | undefined;
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
@@ -323,7 +256,7 @@ export class Namespaces implements NamespacesApi {
         return ok(colliding.length === 0 ? response : { ...response, alike: colliding });
       }
       // A concurrent change may win, so the next iteration checks the result.
-      confirmations = await this.#change(toggled(entry));
+      confirmations = await this.#record.change(toggled(entry));
     }
     return refused(
       withUnknownOutcome({
@@ -369,7 +302,8 @@ export class Namespaces implements NamespacesApi {
   async #keepUsed(addsMissing: boolean): Promise<void> {
     const records = this.#ports.cohortMembers.all().map(({ record }) => record);
     const names = new Set(records.filter(({ deleted }) => !deleted).map(({ namespace }) => namespace));
-    if (addsMissing && names.values().some((name) => this.#known.get(name) === undefined)) await this.#read();
+    if (addsMissing && names.values().some((name) => this.#known.get(name) === undefined))
+      await this.#record.read();
     for (const name of names) {
       const known = this.#known.get(name);
       if (known === undefined ? !addsMissing : known.stage === undefined) continue;
@@ -398,19 +332,8 @@ export class Namespaces implements NamespacesApi {
     };
   }
 
-  async #change(entry: NamespaceEntry): Promise<Confirmations | undefined> {
-    return (await Promise.all([this.#publish(entry), this.#fleetRecord?.broadcast([entry])]))[1];
-  }
-
-  async #changeAll(entries: readonly NamespaceEntry[]): Promise<void> {
-    if (entries.length === 0) return;
-    const entered = this.#ports.directory.putAll(recordOf(namespacesRef, entries));
-    this.#learn(entries);
-    await Promise.all([entered, this.#fleetRecord?.broadcast(entries)]);
-  }
-
   #changeInBackground(entry: NamespaceEntry): void {
-    this.#change(entry).catch((error: unknown) => {
+    this.#record.change(entry).catch((error: unknown) => {
       this.#ports.logger.warn("failed to record a namespace in the fleet's directory", {
         namespace: entry.name,
         error: String(error),
@@ -418,121 +341,15 @@ export class Namespaces implements NamespacesApi {
     });
   }
 
-  async #publish(entry: NamespaceEntry): Promise<void> {
-    const entered = this.#ports.directory.put(namespacesRef, entry);
-    this.#learn([entry]);
-    this.#learn(await entered);
-  }
-
-  /** Reads the record from all directory nodes. */
-  #read(): Promise<void> {
-    this.#reading ??= this.#ports.directory
-      .get(namespacesRef)
-      .then(({ entries, isComplete }) => {
-        if (entries.length > 0 || isComplete) this.#learn(entries);
-      })
-      .finally(() => {
-        this.#readAt = this.#ports.clock.now();
-        this.#reading = undefined;
-      });
-    return this.#reading;
-  }
-
-  #learn(found: readonly NamespaceEntry[]): void {
-    if (this.#fleetRecord === undefined) this.#known.mergeAll(found);
-    else this.#fleetRecord.merge(found);
-    this.#refresh();
-  }
-
-  /** Applies a change of the known entries. */
-  #refresh(): void {
+  #entriesChanged(entries: readonly NamespaceEntry[]): void {
     const before = this.#derived;
-    if (before?.entries === this.#known.all) return;
-    this.#derived = derive(this.#known.all);
-    if (this.#fleetRecord === undefined) this.#record.saveInBackground(() => [...this.#known.all]);
+    this.#derived = derive(entries);
     for (const name of this.#uses.keys()) if (!this.#knows(name)) this.#uses.delete(name);
     this.#resolveCollision();
     void this.#keepUsed(false);
     if (this.#derived.open.join() !== before?.open.join()) for (const listener of this.#listeners) listener();
     for (const listener of this.#idListeners) listener();
   }
-
-  #schedulePoll(when: number): void {
-    const { clock, logger } = this.#ports;
-    if (this.#isClosed) return;
-    this.#cancel = clock.at(when, () => {
-      void this.#poll()
-        .catch((error: unknown) => {
-          logger.debug("failed to poll namespaces", { error: String(error) });
-          return pollIntervalMs;
-        })
-        .then((pauseMs) => this.#schedulePoll(clock.now() + pauseMs));
-    });
-  }
-
-  /**
-   * Polls once, and resolves with the delay until the next poll. To scale to a thousand nodes, each node
-   * queries a single directory node, and keeps to that one while it is alive. The response is a few bytes if
-   * nothing has changed.
-   */
-  async #poll(): Promise<number> {
-    if (!this.#ports.membership.isSettled) return initialPollIntervalMs;
-    if (this.#derived === undefined) {
-      await this.#read();
-      return initialPollIntervalMs;
-    }
-    await this.#synchronize();
-    this.#resolveCollision();
-    await this.#keepUsed(true);
-    const save = (): Promise<void> => this.#record.save([...this.#known.all]);
-    if (this.#fleetRecord === undefined && (await this.#horizon.polled(save))) this.#refresh();
-    return pollIntervalMs;
-  }
-
-  async #synchronize(): Promise<void> {
-    const { directory, peers } = this.#ports;
-    const held = directory.heldEntries(namespacesRef);
-    const directoryNodes = directory.directoryNodesOf(namespacesRef.key);
-    if ((held.length > 0 || this.#fleetRecord !== undefined) && directoryNodes.includes(peers.self))
-      return this.#compare(held);
-    if (this.#fleetRecord !== undefined) return;
-    const directoryNode = directoryNodes[Number.parseInt(peers.self.slice(0, 8), 16) % directoryNodes.length];
-    const news = await this.#fetchChanges(directoryNode);
-    if (news === undefined) await this.#read();
-    else if (news !== "none") await this.#compare(news);
-  }
-
-  /**
-   * Merges a directory node's entries (`held`), and publishes the local entries that `held` lacks. The node
-   * that first wrote such an entry may have reached no directory node, or may have died before it could.
-   */
-  async #compare(held: readonly NamespaceEntry[]): Promise<void> {
-    this.#learn(held);
-    const names = new Set(held.map(({ name }) => name));
-    // The other copy may have evicted a tombstone.
-    const missing = this.#known.missingFrom(held).filter((entry) => !isFreed(entry) || names.has(entry.name));
-    for (const entry of missing) await this.#publish(entry);
-  }
-
-  /**
-   * Fetches a directory node's entries if they differ from the known ones. Returns undefined if it does not respond.
-   */
-  async #fetchChanges(
-    directoryNode: NodeId | undefined,
-  ): Promise<readonly NamespaceEntry[] | "none" | undefined> {
-    if (directoryNode === undefined) return undefined;
-    const { peers } = this.#ports;
-    const request = { digest: digestOfNamespaces(this.existing) };
-    return peers.call(directoryNode, methods.namespaces, request, requestTimeoutMs).then(
-      ({ versions }) => (versions === undefined ? "none" : namespacesIn(versions)),
-      () => undefined,
-    );
-  }
-}
-
-/** Returns a digest that is equal on two nodes with the same namespaces, whichever tombstones they keep. */
-function digestOfNamespaces(entries: readonly NamespaceEntry[]): string {
-  return sha256Hex(withoutFreed(entries).map(kinds.namespaces.text).toSorted().join("\n")).slice(0, 32);
 }
 
 /** Returns the names of the deployments that exist according to the winning entry for each name. */
@@ -551,5 +368,5 @@ function derive(entries: readonly NamespaceEntry[]): Derived {
   // Two namespaces in use keep sharing their ID until all nodes are upgraded.
   for (const { name, stage } of losers) if (stage !== undefined) networkIds.delete(name);
   const open = existing.filter(({ isOpen }) => isOpen).map(({ name }) => name);
-  return { entries, existing, open, networkIds, losers: withoutFreed(losers) };
+  return { existing, open, networkIds, losers: withoutFreed(losers) };
 }
