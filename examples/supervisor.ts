@@ -15,12 +15,12 @@ import { SystemClock } from "../src/adapters/system/system-clock.ts";
 import { containerLabels } from "../src/core/supervisor/containers/container-ids.ts";
 import { SupervisorMachine } from "../src/core/supervisor/machine.ts";
 import type {
-  PromiseTableRecord,
   ContainerRun,
   SupervisorEffect,
   SupervisorInput,
   StepEffect,
 } from "../src/core/supervisor/protocol.ts";
+import type { PromiseTableRecord } from "../src/core/supervisor/promises/records.ts";
 import { supervisorDefaults } from "../src/core/supervisor/options.ts";
 import { replicaAddress } from "../src/model/network/address.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../src/model/cohort/promise.ts";

@@ -1,5 +1,6 @@
 import type { PromiseId } from "../../model/ids.ts";
-import type { PromiseTableRecord, SupervisorEffect, SupervisorEvent } from "./protocol.ts";
+import type { SupervisorEffect, SupervisorEvent } from "./protocol.ts";
+import type { PromiseTableRecord } from "./promises/records.ts";
 
 /**
  * Collects the supervisor's effects for one input, and places each before or after the single `persist`

@@ -5,7 +5,6 @@ import type { CohortRef, PromiseTerms } from "../../model/cohort/promise.ts";
 import { containerIdOf, containerLabels, endpointIdOf } from "./containers/container-ids.ts";
 import { SupervisorMachine } from "./machine.ts";
 import type {
-  PromiseTableRecord,
   SupervisorEffect,
   SupervisorInput,
   ObservedContainer,
@@ -13,6 +12,7 @@ import type {
   StepFailure,
   StepName,
 } from "./protocol.ts";
+import type { PromiseTableRecord } from "./promises/records.ts";
 import { supervisorDefaults } from "./options.ts";
 import { simulatedTerms } from "./testing/simulated-terms.ts";
 

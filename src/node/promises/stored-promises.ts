@@ -1,5 +1,6 @@
 /** The promise table's rows in the node's store. */
-import type { PromiseTableRecord, SupervisorEffect } from "../../core/supervisor/protocol.ts";
+import type { SupervisorEffect } from "../../core/supervisor/protocol.ts";
+import type { PromiseTableRecord } from "../../core/supervisor/promises/records.ts";
 import type { ImageStore } from "../../ports/image-store.ts";
 import type { Store, StoreWrite } from "../../ports/store.ts";
 import { encode, checkedAs, decode } from "../../wire/encoding/codec.ts";

@@ -8,7 +8,8 @@ import type { Probe } from "../../../model/container/probe.ts";
 import type { ContainerPhase, InstancePhase } from "../../../model/cohort/promise.ts";
 import type { ContainerTemplate, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import type { Instant } from "../../machine.ts";
-import type { ContainerEntry, ProbePurpose, StepName } from "../protocol.ts";
+import type { ProbePurpose, StepName } from "../protocol.ts";
+import type { ContainerEntry } from "../promises/records.ts";
 
 /** The state of the container in the runtime. A part has at most one current run. */
 export type RunState =

@@ -5,7 +5,7 @@
 import type { Cause } from "../../../model/causes/cause.ts";
 import { allVolumeMountsOf } from "../../../model/deployment/template.ts";
 import type { Instant } from "../../machine.ts";
-import type { PromiseEntry } from "../protocol.ts";
+import type { PromiseEntry } from "../promises/records.ts";
 import type { MountStepName } from "./protocol.ts";
 
 export interface Mounts {

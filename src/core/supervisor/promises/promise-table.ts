@@ -18,15 +18,8 @@ import {
   setPartMessage,
   type Instance,
 } from "./instance.ts";
-import {
-  sameCohort,
-  type PromiseEntry,
-  type PromiseTableRecord,
-  type HeldPromise,
-  type HoldReason,
-  type SupervisorInput,
-  type Tombstone,
-} from "../protocol.ts";
+import { sameCohort, type HeldPromise, type HoldReason, type SupervisorInput } from "../protocol.ts";
+import type { PromiseEntry, PromiseTableRecord, Tombstone } from "./records.ts";
 import type { SupervisorOptions } from "../options.ts";
 import { initialLease } from "./lease.ts";
 import { freshEntries } from "../containers/part.ts";

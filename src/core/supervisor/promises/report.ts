@@ -15,7 +15,8 @@ import {
   runIdOf,
   type Instance,
 } from "./instance.ts";
-import type { PromiseEntry, PromiseEntryView, ContainerEntry, HeldContainer } from "../protocol.ts";
+import type { PromiseEntryView, HeldContainer } from "../protocol.ts";
+import type { PromiseEntry, ContainerEntry } from "./records.ts";
 import type { SupervisorOptions } from "../options.ts";
 import { partPhaseOf, type Part } from "../containers/part.ts";
 import { isAsleepOrWaking } from "../../../model/deployment/sleep.ts";

@@ -1,6 +1,6 @@
 import type { PromiseId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
-import type { Tombstone } from "../protocol.ts";
+import type { Tombstone } from "./records.ts";
 import type { SupervisorOptions } from "../options.ts";
 
 /** IDs of released promises, oldest first. An award for any of these promises is a late duplicate. */

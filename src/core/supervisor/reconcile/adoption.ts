@@ -14,7 +14,8 @@ import {
   setPartMessage,
   type Instance,
 } from "../promises/instance.ts";
-import type { PromiseEntry, ObservedContainer, ObservedEndpoint, SweepTarget } from "../protocol.ts";
+import type { ObservedContainer, ObservedEndpoint, SweepTarget } from "../protocol.ts";
+import type { PromiseEntry } from "../promises/records.ts";
 import type { Part } from "../containers/part.ts";
 import { noteStart } from "./step-transitions.ts";
 import { beginProbing, resumeProbing } from "../health/probes.ts";

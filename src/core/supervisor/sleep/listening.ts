@@ -6,7 +6,7 @@ import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
 import type { Instant } from "../../machine.ts";
 import type { Instance, Sleep } from "../promises/instance.ts";
-import type { PromiseEntry } from "../protocol.ts";
+import type { PromiseEntry } from "../promises/records.ts";
 import type { ListeningPort } from "./protocol.ts";
 
 /** The start of Linux's default `ip_local_port_range`. */

@@ -8,13 +8,13 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { containerIdOf, containerLabels, endpointIdOf } from "../containers/container-ids.ts";
 import { SupervisorMachine } from "../machine.ts";
 import type {
-  PromiseTableRecord,
   SupervisorEffect,
   SupervisorInput,
   ObservedContainer,
   ProbePurpose,
   StepName,
 } from "../protocol.ts";
+import type { PromiseTableRecord } from "../promises/records.ts";
 import { supervisorDefaults } from "../options.ts";
 import { simulatedTerms } from "./simulated-terms.ts";
 

@@ -9,13 +9,13 @@ import type { CohortRef, InstanceReport, PromiseTerms } from "../../../model/coh
 import { createRng, type Rng } from "../../rng.ts";
 import { SupervisorMachine } from "../machine.ts";
 import type {
-  PromiseTableRecord,
   SupervisorEffect,
   SupervisorInput,
   ObservedContainer,
   ProbeEffect,
   StepEffect,
 } from "../protocol.ts";
+import type { PromiseTableRecord } from "../promises/records.ts";
 import { supervisorDefaults } from "../options.ts";
 import { noFaults, SimulatedMachine } from "./simulated-machine.ts";
 import { randomTemplate, simulatedTerms } from "./simulated-terms.ts";

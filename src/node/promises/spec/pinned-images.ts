@@ -4,7 +4,7 @@
  * or was loaded on a node from an archive.
  */
 import { causeText } from "../../../model/causes/cause.ts";
-import type { PromiseTableRecord } from "../../../core/supervisor/protocol.ts";
+import type { PromiseTableRecord } from "../../../core/supervisor/promises/records.ts";
 import { commandName } from "../../../model/problems/advice-text.ts";
 import type { Image } from "../../../model/images/image.ts";
 import { isTag, pinnedReference, shortDigest, type Pin } from "../../../model/images/pin.ts";
