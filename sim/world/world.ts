@@ -2,136 +2,26 @@
  * A simulated fleet in one process, in virtual time. It runs the production agent on in-memory adapters. The
  * seed determines every event, so a run is exactly reproducible.
  */
-import { basename, dirname } from "node:path";
 import { createHash } from "node:crypto";
-import { asCause } from "../../src/model/causes/cause.ts";
-import { MemoryFabric, MemoryNetwork as MachineNetwork } from "../../src/adapters/fabrics/memory-fabric.ts";
-import { MemoryOverlay, MemoryRoutes } from "../../src/adapters/fabrics/memory-overlay.ts";
-import {
-  MemoryImageStore,
-  type MemoryImages,
-  MemoryRegistry,
-} from "../../src/adapters/images/memory-image-store.ts";
-import {
-  MemoryMachine,
-  waitingProgram,
-  type MemoryMachineOptions,
-  type MemoryProgram,
-} from "../../src/adapters/runtimes/memory-machine.ts";
-import { MemoryGuard } from "../../src/adapters/runtimes/memory-guard.ts";
-import { MemoryNameServer, MemoryDnsQueries } from "../../src/adapters/names/memory-name-server.ts";
-import { MemoryProber } from "../../src/adapters/probers/memory-prober.ts";
-import { MemoryDiskHost } from "../../src/adapters/replicated-disks/memory-disk-host.ts";
-import { MemoryDisks } from "../../src/adapters/replicated-disks/memory-disks.ts";
+import { MemoryRegistry } from "../../src/adapters/images/memory-image-store.ts";
 import { MemoryLinkNetwork } from "../../src/adapters/replicated-disks/memory-link.ts";
-import { MemorySnapshots } from "../../src/adapters/volumes/snapshots/memory-snapshots.ts";
-import { MemoryCopier } from "../../src/adapters/volumes/memory-copier.ts";
-import { MemoryVolumes } from "../../src/adapters/volumes/memory-volumes.ts";
-import { MemoryRuntime } from "../../src/adapters/runtimes/memory-runtime.ts";
-import { MemoryDisk, MemoryStore } from "../../src/adapters/stores/memory-store.ts";
 import { MemoryNetwork, type LinkConditions } from "../../src/adapters/transports/memory-network.ts";
-import { MemoryTransport } from "../../src/adapters/transports/memory-transport.ts";
 import { containerLabel, promiseLabel } from "../../src/model/container/labels.ts";
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
-import { formatIpv4, type Ipv4Range } from "../../src/model/network/ipv4-range.ts";
-import { protocolVersions } from "../../src/model/fleet/protocol.ts";
 import { ProblemError } from "../../src/model/problems/problem.ts";
-import type { NodeId, PromiseId } from "../../src/model/ids.ts";
+import type { PromiseId } from "../../src/model/ids.ts";
 import type { DownView } from "../../src/model/views.ts";
-import { pause, type Clock } from "../../src/ports/clock.ts";
-import type { Entropy } from "../../src/ports/entropy.ts";
-import type { Fabric } from "../../src/ports/fabric.ts";
-import type { Overlay } from "../../src/ports/overlay.ts";
-import type { Prober } from "../../src/ports/prober.ts";
-import type { ReplicatedDisks } from "../../src/ports/replicated-disks.ts";
 import type { LogCode, LogFields, Logger } from "../../src/ports/logger.ts";
-import { InviteStore } from "../../src/node/identity/invite-store.ts";
-import { Agent } from "../../src/node/agent.ts";
 import { tokenVariable } from "../../src/node/promises/spec/fencing.ts";
-import type { LogOptions } from "../../src/node/log-options.ts";
-import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
-import type { Store } from "../../src/ports/store.ts";
-import type { Transport } from "../../src/ports/transport.ts";
-import { FileSeal } from "../../src/node/identity/file-seal.ts";
-import { Keyring } from "../../src/node/identity/keyring.ts";
-import type { KeyChain } from "../../src/model/fleet/key-chain.ts";
-import { guardedTransport } from "./guarded-transport.ts";
-import { echoSession } from "./echo.ts";
-import {
-  AgentRun,
-  MortalClock,
-  mortalOverlay,
-  mortalTransport,
-  slowRuntime,
-  type Traffic,
-} from "./agent-run.ts";
-import { DriftingClock } from "./drifting-clock.ts";
+import { AgentRun } from "./agent-run.ts";
 import { VirtualClock } from "./virtual-clock.ts";
-import type { RuntimeLabel } from "../../src/model/runtimes/advertised.ts";
-import type { NodePolicy } from "../../src/model/fleet/node-policy.ts";
-import { omitUndefined } from "../../src/model/omit-undefined.ts";
-import { MemoryRemoteVolumes } from "../../src/adapters/remote-volumes/memory-remote-volumes.ts";
-import { memoryCsiHost, type MemoryCsiOptions } from "../../src/adapters/csi/memory-csi.ts";
-import { MemoryCsiStorage } from "../../src/adapters/csi/memory-csi-storage.ts";
-import { MemoryScratch } from "../../src/adapters/scratch/memory-scratch.ts";
-import type { Resources } from "../../src/model/deployment/spec.ts";
-import { MemoryLabels } from "../../src/adapters/volumes/labels/memory-labels.ts";
-import { MemorySwaps } from "../../src/adapters/volumes/restore/memory-swaps.ts";
-import type { VolumeSwaps } from "../../src/ports/volume-swaps.ts";
-import type { ResourceReaders } from "../../src/node/containers/resource-monitor.ts";
+import { createNode, type SimulatedNode } from "./simulated-node.ts";
+import type { WorldOptions } from "./world-options.ts";
+import { composeAgent } from "./compose-agent.ts";
 
-/**
- * Test doubles that wrap or replace a node's adapters, for example to verify that the checkers detect a bug.
- */
-export interface Doubles {
-  readonly csi?: (node: SimulatedNode) => MemoryCsiOptions;
-  readonly transport?: (transport: Transport, node: SimulatedNode) => Transport;
-  readonly runtime?: (runtime: ContainerRuntime, node: SimulatedNode) => ContainerRuntime;
-  readonly store?: (store: Store, node: SimulatedNode) => Store;
-  readonly images?: (images: MemoryImageStore, node: SimulatedNode) => MemoryImageStore;
-  readonly fabric?: (fabric: Fabric, node: SimulatedNode) => Fabric;
-  readonly prober?: (prober: Prober, node: SimulatedNode) => Prober;
-  readonly overlay?: (overlay: Overlay, node: SimulatedNode) => Overlay;
-  readonly copier?: (copier: MemoryCopier) => MemoryCopier;
-  readonly disks?: (disks: ReplicatedDisks, node: SimulatedNode) => ReplicatedDisks;
-  readonly swaps?: (swaps: VolumeSwaps) => VolumeSwaps;
-  /** Accepts port-forwarded connections to containers, instead of the default echo server. */
-  readonly connect?: (port: number, node: SimulatedNode) => Promise<ReturnType<typeof echoSession>>;
-}
-
-export interface WorldOptions {
-  readonly seed: number;
-  readonly nodes: number;
-  readonly link: LinkConditions;
-  /** Probability that one runtime operation fails. */
-  readonly runtimeFailures: number;
-  readonly log: LogOptions;
-  /**
-   * The behaviour of container processes. By default `/job` exits after 2 s and all others run until stopped.
-   */
-  readonly programOf?: MemoryMachineOptions["programOf"];
-  /** How late each timer of an agent fires, as on a busy machine. */
-  readonly timersLateMs?: number;
-  readonly doubles?: Doubles;
-  /** The size of each machine. Default: 4 cores and 1 GiB. */
-  readonly capacity?: Resources | undefined;
-  /** Delay before recovery after quorum loss. Undefined disables recovery. */
-  readonly recoverAfterMs?: number;
-  readonly failureTimeoutFactor?: number;
-  readonly trace?: (line: string) => void;
-  /** Clock rates, in node order. Nodes without an entry have the rate 1. */
-  readonly clockRates?: readonly number[];
-  /** Zones, in node order. Nodes without an entry have no zone. */
-  readonly zones?: readonly string[];
-  /**
-   * The indexes of the nodes that are behind NAT. The first node cannot be one of them.
-   * With a list, even an empty one, each joining node asks for a dial-back.
-   */
-  readonly behindNat?: readonly number[] | undefined;
-  /** Gives the fleet partial views of this size. */
-  readonly viewSize?: number | undefined;
-}
+export type { SimulatedNode } from "./simulated-node.ts";
+export type { Doubles, WorldOptions } from "./world-options.ts";
 
 export const lanLink: LinkConditions = {
   latencyMs: 0.2,
@@ -147,74 +37,6 @@ export function farLink(roundTripMs: number): LinkConditions {
   return { ...lanLink, latencyMs: 0.45 * roundTripMs, jitterMs: 0.05 * roundTripMs };
 }
 
-/** A simulated machine. This object survives power loss, while its agent is replaced on each start. */
-export interface SimulatedNode {
-  /** Overrides the fleet's setting from the agent's next start. */
-  failureTimeoutFactor?: number;
-  /** Whether the next agent starts with `--recover-after never`, whatever the fleet's setting. */
-  neverRecovers?: boolean;
-  /**
-   * Set if the node has the fleet's keys but is unknown to all other nodes and knows none of them, like a
-   * node that restores a backup.
-   */
-  isApart?: true;
-  readonly index: number;
-  readonly id: NodeId;
-  readonly name: string;
-  readonly address: string;
-  /** The machine's name in the simulated network. Equal to `id`, except for a clone. */
-  readonly host: string;
-  /** Set to the original's address once this node detects that it is a clone. */
-  originalAt: string | undefined;
-  readonly disk: MemoryDisk;
-  readonly images: MemoryImages;
-  readonly volumes: MemoryVolumes;
-  readonly scratch: MemoryScratch;
-  readonly remoteVolumes: MemoryRemoteVolumes;
-  /** The copies of replicated volumes. */
-  readonly disks: MemoryDiskHost;
-  /** The fleet's keys, as stored on this node's disk. */
-  keys: KeyChain;
-  keysChangedAt?: number;
-  readonly machine: MemoryMachine;
-  /** The machine's clock, which may drift. */
-  readonly clock: Clock;
-  readonly guard: MemoryGuard;
-  readonly network: MachineNetwork;
-  readonly routes: MemoryRoutes;
-  /** The queue of DNS queries from this node's replicas. */
-  readonly questions: MemoryDnsQueries;
-  agent: Agent | undefined;
-  store: MemoryStore | undefined;
-  life: AgentRun;
-  isPowered: boolean;
-  /** The node has left the fleet or was destroyed, and never returns. */
-  isGone: boolean;
-  /** The offset of the node's wall clock. */
-  skewMs: number;
-  /** The machine's load and filesystems. By default, neither is known. */
-  readers?: Partial<ResourceReaders>;
-  /** Minimum and maximum duration of a disk sync. */
-  syncMs: readonly [number, number];
-  /** The protocol versions that the next agent on this node announces. */
-  protocolVersions: readonly [min: number, max: number];
-  /** The networks that the machine has a route to. */
-  networks: readonly Ipv4Range[];
-  /** The range from which the next agent allocates its address block. */
-  replicaRange?: Ipv4Range;
-  /** The installed runtimes. If undefined at its start, the agent advertises none and tries any. */
-  runtimes?: readonly RuntimeLabel[];
-  /** The names of the usable CDI devices. The agent reads them only if `runtimes` is set. */
-  cdiDevices?: readonly string[];
-  policy?: NodePolicy;
-  standbyImages?: "off";
-  /** Whether the next agent starts with `--outbound-only`. */
-  outboundOnly?: boolean;
-  architecture?: string;
-  /** Counts of the messages sent since the node was created. */
-  readonly traffic: Traffic;
-}
-
 export interface Running {
   readonly node: SimulatedNode;
   readonly promise: PromiseId;
@@ -225,8 +47,6 @@ export interface Running {
   /** The fencing token, if the instance runs under a lease. */
   readonly token: number | undefined;
 }
-
-const mebibyte = 1024 * 1024;
 
 export class World {
   readonly clock = new VirtualClock();
@@ -239,7 +59,8 @@ export class World {
   readonly nodes: SimulatedNode[] = [];
   readonly #hash = createHash("sha256");
   #events = 0;
-  #invitesMade = 0;
+  /** Numbers the invites of all nodes. */
+  invitesMade = 0;
   readonly failures: string[] = [];
   /** The faults and features that have taken effect, for the check of coverage. */
   readonly occurred = new Set<string>();
@@ -275,7 +96,7 @@ export class World {
         workingDirectory: "/",
         user: "",
       });
-    for (let index = 1; index <= options.nodes; index++) this.nodes.push(this.#makeNode(index));
+    for (let index = 1; index <= options.nodes; index++) this.nodes.push(createNode(this, index));
     for (const index of options.behindNat ?? []) this.setNat(this.node(index), true);
   }
 
@@ -290,7 +111,7 @@ export class World {
 
   /** Adds a new machine, without starting its agent. */
   addNode(): SimulatedNode {
-    const node = this.#makeNode(this.nodes.length + 1);
+    const node = createNode(this, this.nodes.length + 1);
     this.nodes.push(node);
     return node;
   }
@@ -298,7 +119,7 @@ export class World {
   /** Adds a clone of a node, with a copy of its disk and its own address. The clone is not started. */
   addCloneOf(node: SimulatedNode): SimulatedNode {
     const index = this.nodes.length + 1;
-    const copy = { ...this.#makeNode(index), id: node.id, host: `${node.id}/${index}` };
+    const copy = { ...createNode(this, index), id: node.id, host: `${node.id}/${index}` };
     copy.disk.restore(node.disk.image());
     this.nodes.push(copy);
     return copy;
@@ -320,180 +141,7 @@ export class World {
     node.life = life;
     node.isPowered = true;
     node.disks.isPowered = true;
-    const clock = new MortalClock(node.clock, life, () => node.skewMs, this.options.timersLateMs ?? 0);
-    const store = new MemoryStore(
-      { disk: node.disk },
-      {
-        schedule: (flush) => {
-          const [least, most] = node.syncMs;
-          clock.at(clock.now() + least + this.rng.next() * (most - least), () => {
-            flush();
-            for (const listener of this.syncListeners) listener(node);
-          });
-        },
-      },
-    );
-    node.store = store;
-    const invites = new InviteStore(store);
-    const runtime = slowRuntime(new MemoryRuntime({ machine: node.machine }), clock, life, {
-      delayMs: () => 5 + this.rng.next() * 30,
-      fails: () => {
-        const fails = this.rng.next() < this.runtimeFailures;
-        if (!fails) return false;
-        this.trace(`runtime failure on ${node.name}`);
-        this.occurred.add("runtime failure");
-        return true;
-      },
-    });
-    const keyring = new Keyring(
-      {
-        createAuthority: async () => {
-          const key = Buffer.from(this.#entropy().bytes(32)).toString("hex");
-          return { rootPem: `root ${key}`, issuingKeyPem: `key ${key}`, datagramKey: key };
-        },
-        save: async (chain) => {
-          await life.within(Promise.resolve());
-          if (node.disk.isFull) throw new Error("no space left on device");
-          node.keys = chain;
-          node.keysChangedAt = this.clock.now();
-        },
-      },
-      node.keys,
-    );
-    const network = new MemoryTransport(this.net, {
-      id: node.id,
-      addresses: [node.address],
-      machine: node.host,
-    });
-    const transport = guardedTransport(network, keyring, {
-      self: node,
-      nodes: this.nodes,
-      clock: this.clock,
-    });
-    const doubles = this.options.doubles;
-    const images = new MemoryImageStore({
-      registry: this.registry,
-      images: node.images,
-      architecture: node.architecture,
-      imagesAt: (id) => this.#imagesAt(id, node, clock),
-    });
-    const fabric = new MemoryFabric({ network: node.network, routes: node.routes, clock });
-    const watchHolds = fabric.holds.watch.bind(fabric.holds);
-    fabric.holds.watch = (listener) => watchHolds((id) => life.deliver(() => listener(id)));
-    const overlay = mortalOverlay(new MemoryOverlay({ routes: node.routes }), life);
-    const prober = new MemoryProber(({ kind }) => ({
-      isHealthy: kind !== "starting" && this.rng.next() >= this.sickness,
-      detail: asCause("asked"),
-    }));
-    const zone = this.options.zones?.[node.index - 1];
-    const mortal = mortalTransport(transport, life, node.traffic);
-    const disks = new MemoryDisks({
-      host: node.disks,
-      clock,
-      filesAt: (path) => node.volumes.filesAt(path),
-      putFiles: (path, files) => node.volumes.snapshotAt(dirname(path))?.volumes.set(basename(path), files),
-    });
-    const copier = new MemoryCopier({ volumes: node.volumes, clock });
-    const agent = new Agent(
-      {
-        transport: doubles?.transport?.(mortal, node) ?? mortal,
-        store: doubles?.store?.(store, node) ?? store,
-        runtime: doubles?.runtime?.(runtime, node) ?? runtime,
-        ...(node.runtimes === undefined ? {} : { detectRuntimes: () => node.runtimes ?? [] }),
-        detectDevices: () => ({ usable: node.cdiDevices ?? [], unusable: new Map(), invalidFiles: [] }),
-        guard: node.guard,
-        images: doubles?.images?.(images, node) ?? images,
-        fabric: doubles?.fabric?.(fabric, node) ?? fabric,
-        nameServer: new MemoryNameServer({ questions: node.questions, outside: async () => undefined }),
-        overlay: doubles?.overlay?.(overlay, node) ?? overlay,
-        machineNetwork: {
-          networks: () => node.networks,
-          interfaces: () =>
-            node.networks.map(({ base, size }) => ({
-              link: "eth0",
-              address: formatIpv4(base + 1),
-              prefixLength: 32 - Math.log2(size),
-            })),
-          addresses: () => [node.address.replace(/:\d+$/, "")],
-          lookUp: async () => undefined,
-          isLinked: () => true,
-          probeGateways: () => undefined,
-        },
-        connect: async (_addresses, port) => doubles?.connect?.(port, node) ?? echoSession(port),
-        volumes: node.volumes,
-        scratch: node.scratch,
-        logArchive: node.machine.logArchive,
-        remoteVolumes: node.remoteVolumes,
-        swaps: (doubles?.swaps ?? ((real) => real))(new MemorySwaps({ ...node, clock })),
-        labels: new MemoryLabels(node),
-        copier: doubles?.copier?.(copier) ?? copier,
-        snapshots: new MemorySnapshots({ volumes: node.volumes, clock }),
-        disks: doubles?.disks?.(disks, node) ?? disks,
-        csi: memoryCsiHost(
-          doubles?.csi?.(node) ?? {
-            storage: new MemoryCsiStorage(),
-            info: { nodeId: node.name },
-            mounts: new Set(),
-          },
-        ),
-        seal: new FileSeal(() => keyring.chain),
-        keyring,
-        prober: doubles?.prober?.(prober, node) ?? prober,
-        clock,
-        entropy: this.#entropy(),
-        logger: this.#logger(node),
-        invites: {
-          create: async ({ ttlMs, isSingle, id: chosen }) => {
-            const madeAtMs = clock.wallMs();
-            this.#invitesMade += 1;
-            const id = chosen ?? this.#invitesMade.toString(16).padStart(4, "0").padEnd(32, "0");
-            const invite = { id, madeAtMs, expiresAtMs: madeAtMs + ttlMs, once: isSingle };
-            return invites.record({ token: "simulated", expiresAtMs: invite.expiresAtMs, made: invite });
-          },
-          inviteStore: invites,
-        },
-        disown: (original) => (node.originalAt = original),
-        residentBytes: () => 0,
-        machineUsage: () => ({
-          // A constant load of half a core.
-          cpuMicros: clock.now() * 500,
-          cpuCount: 2,
-          memoryBytes: 1_024 * mebibyte,
-          memoryTotalBytes: 4_096 * mebibyte,
-        }),
-        machineLoad: () => node.readers?.machineLoad?.(),
-        filesystemUsage: async (path) => node.readers?.filesystemUsage?.(path),
-        processMetrics: () => [],
-      },
-      {
-        id: node.id,
-        name: node.name,
-        version: "sim",
-        commit: "sim",
-        architecture: node.architecture ?? "amd64",
-        ...(zone === undefined ? {} : { zone }),
-        labels: {},
-        addresses: [node.address],
-        metricsListen: `[::]:${9440 + this.nodes.indexOf(node)}`,
-        capacity: this.options.capacity ?? { cpuMillis: 4_000, memoryBytes: 1_024 * mebibyte },
-        fleetPrefix: "fd000001",
-        seeds: this.#seedsOf(node),
-        viewSize: this.options.viewSize,
-        joinAt: [],
-        outboundOnly: node.outboundOnly,
-        standbyImages: node.standbyImages ?? "on",
-        admittedBy:
-          this.options.behindNat !== undefined && node.index > 1 && node.traffic.calls === 0
-            ? { address: this.node(1).address }
-            : undefined,
-        log: this.options.log,
-        pid: node.index,
-        failureTimeoutFactor: node.failureTimeoutFactor ?? this.options.failureTimeoutFactor,
-        protocolVersions: node.protocolVersions,
-        ...omitUndefined({ replicaRange: node.replicaRange, policy: node.policy }),
-        ...(node.neverRecovers !== true && omitUndefined({ recoverAfterMs: this.options.recoverAfterMs })),
-      },
-    );
+    const agent = composeAgent(this, node, this.#logger(node));
     node.agent = agent;
     this.trace(`start ${node.name} ${node.id}`);
     const isUp = await this.settle(
@@ -672,83 +320,12 @@ export class World {
     await drain();
   }
 
-  /**
-   * Returns the peers that a starting node contacts: all other nodes that are not gone. A real node that
-   * joins through one peer also learns of all others. The first node gets no peers, and creates the fleet.
-   */
-  #seedsOf(node: SimulatedNode): { id: NodeId; addresses: string[] }[] {
-    if (node.index === 1 || node.isApart === true) return [];
-    const others = this.nodes.filter((other) => other !== node && !other.isGone && other.isApart !== true);
-    const reachable = others.filter(({ index }) => this.options.behindNat?.includes(index) !== true);
-    // With partial views, a joining node gets a few live members, and finds its neighbours by itself.
-    const seeds =
-      this.options.viewSize === undefined
-        ? reachable
-        : reachable.filter(({ agent }) => agent !== undefined).slice(-3);
-    return seeds.map(({ id, address }) => ({ id, addresses: [address] }));
-  }
-
   #endAgentRun(node: SimulatedNode): void {
     node.life.end();
     node.questions.detach();
     node.store?.crash();
     node.agent = undefined;
     node.store = undefined;
-  }
-
-  #makeNode(index: number): SimulatedNode {
-    const clock = this.#clockOf(index);
-    const machine = new MemoryMachine(
-      { clock: this.clock },
-      { programOf: this.options.programOf ?? programOf },
-    );
-    const digest = createHash("sha256").update(`${this.options.seed}/${index}`).digest("hex");
-    return {
-      index,
-      id: digest.slice(0, 32),
-      host: digest.slice(0, 32),
-      originalAt: undefined,
-      name: `n${index}`,
-      address: `10.0.${index >> 8}.${index & 255}:7440`,
-      disk: new MemoryDisk(),
-      images: new Map(),
-      volumes: new MemoryVolumes(),
-      scratch: new MemoryScratch(),
-      remoteVolumes: new MemoryRemoteVolumes(),
-      disks: new MemoryDiskHost(this.diskLinks, digest.slice(0, 32)),
-      keys: { founding: { rootPem: "root", datagramKey: "0".repeat(64) }, changes: [] },
-      machine,
-      guard: new MemoryGuard({ clock, machine }),
-      clock,
-      network: new MachineNetwork(),
-      routes: new MemoryRoutes(),
-      questions: new MemoryDnsQueries(),
-      agent: undefined,
-      store: undefined,
-      life: new AgentRun(),
-      isGone: false,
-      skewMs: 0,
-      syncMs: [0.3, 1.3],
-      protocolVersions,
-      networks: [],
-      traffic: { datagrams: 0, posts: 0, calls: 0, methods: new Set() },
-      isPowered: false,
-    };
-  }
-
-  #clockOf(index: number): Clock {
-    const rate = this.options.clockRates?.[index - 1] ?? 1;
-    return rate === 1 ? this.clock : new DriftingClock(this.clock, rate);
-  }
-
-  /** Returns the images that `reader` can copy from a node. The delay lets faults interrupt a copy. */
-  async #imagesAt(id: string, reader: SimulatedNode, clock: Clock): Promise<MemoryImages | undefined> {
-    await pause(clock, 200);
-    return this.net.isConnected(reader.id, id) ? this.live.find((one) => one.id === id)?.images : undefined;
-  }
-
-  #entropy(): Entropy {
-    return { bytes: (length) => Uint8Array.from({ length }, () => this.rng.int(256)) };
   }
 
   #logger(node: SimulatedNode): Logger {
@@ -772,12 +349,6 @@ export class World {
     };
     return logger;
   }
-}
-
-/** `/job N` exits with code N after 2 s. All other processes run until they are stopped. */
-function programOf(args: readonly string[]): MemoryProgram {
-  if (args[0] !== "/job") return waitingProgram;
-  return { ...waitingProgram, endsAfterMs: 2_000, exitCode: Number(args[1] ?? 0) };
 }
 
 function tokenOf(env: readonly string[]): number | undefined {

@@ -88,7 +88,8 @@ export class TokenHolders<Holder extends TokenHolder> {
     try {
       await holder.confirm();
     } catch (error) {
-      if (error instanceof ProblemError && error.problem.code === "unauthorized") this.#refused.set(digest, error.problem);
+      if (error instanceof ProblemError && error.problem.code === "unauthorized")
+        this.#refused.set(digest, error.problem);
       else count(-1);
       throw error;
     }

@@ -211,7 +211,8 @@ export async function existing(
     return view.status === "active" ? { view } : {};
   } catch (error) {
     if (hasCode(error, "not-found")) return {};
-    if (error instanceof ProblemError && error.problem.code === "no-quorum") return { doubts: [{ kind: "not-known", reason: error.message }] };
+    if (error instanceof ProblemError && error.problem.code === "no-quorum")
+      return { doubts: [{ kind: "not-known", reason: error.message }] };
     throw error;
   }
 }
