@@ -11,7 +11,7 @@ export interface Release {
   readonly copies: "nowhere" | "service" | "volume";
 }
 
-export const firstRelease: Release = { service: "db", hasUploads: true, copies: "nowhere" };
+const firstRelease: Release = { service: "db", hasUploads: true, copies: "nowhere" };
 const replicated = "x-muster-copies: 2, x-muster-storage: 128Mi";
 
 function composeOf({ service, hasUploads, copies }: Release): string {

@@ -16,7 +16,7 @@ import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 import type { InProcess } from "./in-process.ts";
 import type { MemoryRestic } from "./memory-restic.ts";
 
-export const namespace = "shop";
+const namespace = "shop";
 
 /** One volume as a running container sees it. */
 export interface Mounted {

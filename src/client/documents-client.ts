@@ -25,13 +25,7 @@ export class DocumentsClient {
   }
 
   list(namespace: string | undefined): Promise<ResponseOf<"GET /v1/documents">> {
-    return this.#json("GET /v1/documents", { query: omitUndefined({ namespace }) }).catch(
-      (error: unknown) => {
-        // An agent of an older release has no documents, and backups and pruning must still work with it.
-        if (error instanceof ProblemError && error.problem.isUnknownRoute === true) return [];
-        throw error;
-      },
-    );
+    return this.#json("GET /v1/documents", { query: omitUndefined({ namespace }) });
   }
 
   /** Returns undefined if the document does not exist. Rejects if it may exist but cannot be read. */

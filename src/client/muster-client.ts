@@ -289,7 +289,7 @@ export class MusterClient {
   }
 
   /** Makes a node, given by name or id prefix, leave the fleet. `forget` also removes its keys. */
-  leave(node: string, options: { readonly force?: boolean; readonly forget?: boolean } = {}) {
+  leave(node: string, options: { readonly forget?: boolean } = {}) {
     return this.#json("POST /v1/down", { body: { keep: false, node, ...options } });
   }
 
@@ -482,10 +482,6 @@ export class MusterClient {
     const { number, protocol = "tcp" } = port ?? {};
     const query = { ...ends, protocol, ...omitUndefined({ port: number }) };
     return this.#json("GET /v1/network/trace", { query });
-  }
-
-  volumes() {
-    return this.#json("GET /v1/volumes", {});
   }
 
   /** Abandons a deployment's data on a node that will not return. */

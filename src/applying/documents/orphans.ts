@@ -29,7 +29,7 @@ export async function findOrphanDocuments(
   return orphans;
 }
 
-/** A viewer may not list documents, and an older agent has none. Files of other formats do not need the list. */
+/** A viewer may not list documents. Files of other formats do not need the list. */
 function noneIfUnavailable(error: unknown, { resolved }: Declared): readonly DocumentView[] {
   const codes = ["forbidden", "not-found", "unsupported", ...(resolved === undefined ? ["no-quorum"] : [])];
   if (error instanceof ProblemError && codes.includes(error.problem.code)) return [];

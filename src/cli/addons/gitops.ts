@@ -136,7 +136,7 @@ async function instancesIn(client: MusterClient, namespace: string): Promise<rea
  */
 async function waitUntilPaused(client: MusterClient, self: Instance, options: WaitOptions): Promise<void> {
   const name = deploymentName(self);
-  const next = `the pause is still requested; muster logs ${name} shows what the add-on is doing. GitOps of version 0.2.0 cannot pause: stop it with muster stop ${name}`;
+  const next = `the pause is still requested; muster logs ${name} shows what the add-on is doing`;
   await poll({ name, lacks: "has not confirmed the pause", next }, options, async () => {
     const version = await readPause({ client, self });
     if (version === undefined)

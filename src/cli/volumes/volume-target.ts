@@ -277,6 +277,6 @@ export function isPartOf({ data, volumes }: Candidate, row: Row): boolean {
 }
 
 /** A `catch` handler. One meaning of `db/data` is in the namespace `db`, which the user may not be allowed to see. */
-export function ignoreAbsent(error: unknown): undefined {
+function ignoreAbsent(error: unknown): undefined {
   if (!hasCode(error, "not-found", "forbidden")) throw error;
 }

@@ -1,6 +1,6 @@
 /** Fetches the fleet state that is needed, besides the deployments' views, to diagnose their problems. */
 import type { NetworkView } from "../../model/network/network-views.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ignoreRefusal } from "../../model/problems/problem.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { DiagnosisContext } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView } from "../../model/views.ts";
@@ -37,8 +37,6 @@ export async function fleetNetworkView(
       isNeeded || (await client.nodes({ scope: "view" })).some(({ hasFirewall }) => hasFirewall);
     return matters ? await client.network("fleet") : undefined;
   } catch (error) {
-    // An older agent does not support the request.
-    if (error instanceof ProblemError) return undefined;
-    throw error;
+    return ignoreRefusal(error);
   }
 }

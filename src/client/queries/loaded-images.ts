@@ -1,15 +1,12 @@
 /** The list of loaded images, for commands that also work without it. */
 import { canonicalReference } from "../../model/images/image-name.ts";
 import type { LoadedImage, TagLoad } from "../../model/images/loaded-image.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ignoreRefusal } from "../../model/problems/problem.ts";
 import type { MusterClient } from "../muster-client.ts";
 
-/** Returns no images if the agent refuses the request, as an agent of an earlier release does. */
+/** Returns no images if the agent refuses the request. */
 export async function loadedImagesOf(client: MusterClient): Promise<readonly LoadedImage[]> {
-  return client.loadedImages().catch((error: unknown) => {
-    if (error instanceof ProblemError) return [];
-    throw error;
-  });
+  return (await client.loadedImages().catch(ignoreRefusal)) ?? [];
 }
 
 /** Returns the loads of a tag, newest first. */

@@ -63,7 +63,7 @@ export interface RaftOptions {
 }
 
 /** Terms stay below 2^53 for at least 2^33 elections. */
-export const termStepMax = 2 ** 20;
+const termStepMax = 2 ** 20;
 
 /**
  * The state of one Raft member and its role transitions. The message handlers for each role (follower.ts,

@@ -398,7 +398,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
 
   #tick(now: Instant): void {
     if (this.#phase === "running") {
-      this.#prober.tick(now, true);
+      this.#prober.tick(now);
       this.#memberTable.expire(now);
       this.#partial?.tick(now);
       this.#prober.beginRequested(now);

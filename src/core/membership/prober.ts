@@ -148,12 +148,12 @@ export class Prober {
     return earliest === Infinity ? undefined : earliest;
   }
 
-  /** Handles all due timers. Starts new probes only if `isProbing` is true. */
-  tick(now: Instant, isProbing: boolean): void {
+  /** Handles all due timers. */
+  tick(now: Instant): void {
     this.#nackOverdue(now);
     if (this.#probe !== undefined) this.#advance(this.#probe, now);
     for (const probe of this.#extra.values()) this.#advance(probe, now);
-    if (this.#probe === undefined && isProbing && now >= this.#nextAt) this.#begin(now);
+    if (this.#probe === undefined && now >= this.#nextAt) this.#begin(now);
   }
 
   /** Starts the requested probes. Each introduces this node to a neighbour, which may not know it yet. */

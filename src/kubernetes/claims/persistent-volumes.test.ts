@@ -128,7 +128,9 @@ test.each([
 
 test("a claim that has data keeps it when a matching volume appears", async () => {
   await send(client, object("StorageClass", "manual", "provisioner: any"), byClass, web());
-  await waitFor("the volume", async () => (await client.volumes()).length > 0);
+  await waitFor("the volume", async () =>
+    (await client.allVolumes()).nodes.some(({ volumes }) => volumes.length > 0),
+  );
   const store = openObjectStore(client, console.error);
   const { diagnostics } = await store.write(keyOf(volume()), () => ({ object: volume() }));
   await store.close();

@@ -117,7 +117,8 @@ export class Outage {
    * Returns whether one of the machines admits the replica, wherever the other replicas start.
    * The other replicas of its deployment count only if each has data of its own, because one replica is enough.
    */
-  isSure(needs: ReplicaNeeds, machines: readonly Machine[], rank = rankOf(needs.place)): boolean {
+  isSure(needs: ReplicaNeeds, machines: readonly Machine[]): boolean {
+    const rank = rankOf(needs.place);
     return this.#isSure(needs, machines, rank, (other) => other.deployment !== needs.deployment);
   }
 

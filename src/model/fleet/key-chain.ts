@@ -53,7 +53,7 @@ export function isExtension(longer: KeyChain, shorter: KeyChain): boolean {
 
 /** A chain travels in one message of at most 16 MiB, and its schema allows 4,096 changes. */
 export const keyChangesMax = 4_000;
-export const keyChainBytesMax = 15 * 1024 * 1024;
+const keyChainBytesMax = 15 * 1024 * 1024;
 
 /** Returns whether the chain has no room for another change. */
 export function isFull(chain: KeyChain): boolean {

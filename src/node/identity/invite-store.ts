@@ -18,7 +18,7 @@ export interface ExpiringInvite {
 }
 
 /** The number of revoked or expired invites that stay on the list after their expiry. */
-export const endedInvitesKept = 256;
+const endedInvitesKept = 256;
 
 export class InviteStore {
   readonly #created: StoredList<MadeInvite>;

@@ -63,7 +63,7 @@ export function originsOf(
 }
 
 /** Returns the identity of restored data. `target` is the identity of the data that it replaces. */
-export function restoredIdentity(
+function restoredIdentity(
   entropy: Entropy,
   { identity, isSameName }: Origin,
   { target, hasFiles }: { readonly target: DataIdentity | undefined; readonly hasFiles: boolean },

@@ -149,7 +149,7 @@ export interface Instance {
   forgetAt: Instant | undefined;
 }
 
-export function createInstance(entry: PromiseEntry, reported = ""): Instance {
+export function createInstance(entry: PromiseEntry): Instance {
   return {
     entry,
     isDirty: false,
@@ -173,7 +173,7 @@ export function createInstance(entry: PromiseEntry, reported = ""): Instance {
     queuedSince: undefined,
     wakeAt: undefined,
     startingReportAt: undefined,
-    reported,
+    reported: "",
     reportedEntry: undefined,
     ackedSeq: -1,
     resendAt: undefined,

@@ -113,10 +113,8 @@ export class AppArmor {
  * Runs `use` with a copy of the containers' profile, and then unloads the copy. Passes undefined if containers
  * would get no profile either.
  */
-export async function withTemporaryProfile<T>(
-  use: (name: string | undefined) => Promise<T>,
-  { enabled, parser }: AppArmorOptions = appArmorDefaults,
-): Promise<T> {
+export async function withTemporaryProfile<T>(use: (name: string | undefined) => Promise<T>): Promise<T> {
+  const { enabled, parser } = appArmorDefaults;
   const name = `muster-doctor-${process.pid}`;
   const isOn = readIfExists(enabled)?.startsWith("Y") === true;
   if (!isOn || (await loadProfile(parser, name)) !== undefined) return use(undefined);
