@@ -9,6 +9,7 @@ import { containersOf } from "../../model/storage/config.ts";
 import { byName } from "../../model/storage/own-config.ts";
 import type { SetEntry } from "../../model/storage/sources.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
+import { shortList } from "../../model/short-list.ts";
 
 const namesMax = 5;
 
@@ -37,8 +38,7 @@ export function oldValueWarnings(
   });
   const changed = [...new Set(names)];
   if (changed.length === 0) return [];
-  const more = changed.length > namesMax ? ` and ${changed.length - namesMax} more` : "";
-  const message = `the running pods get the change of ${changed.slice(0, namesMax).join(", ")}${more} only when they restart: run muster restart ${deploymentName(sealed)}`;
+  const message = `the running pods get the change of ${shortList(changed, namesMax)} only when they restart: run muster restart ${deploymentName(sealed)}`;
   return [{ severity: "warning", object: key, path: ["spec"], message }];
 }
 

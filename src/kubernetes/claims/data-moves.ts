@@ -37,11 +37,9 @@ import {
   obstacle,
   putObject,
   readGenerations,
+  stopWaitMs,
 } from "./stored-claims.ts";
 import { memberOfName } from "./template-claims.ts";
-
-/** The wait for the pods that used the data, which outlasts the default grace period. */
-const stopWaitMs = 45_000;
 
 /** Returns the reasons to reconcile again without a further write. */
 export function waitingReasons(changes: readonly DeploymentChange[]): readonly string[] {

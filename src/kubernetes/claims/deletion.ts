@@ -32,6 +32,7 @@ import {
   objectsOf,
   obstacle,
   putObject,
+  stopWaitMs,
 } from "./stored-claims.ts";
 import { claimsOfPod, claimsOfSet, deletesClaims, storeTemplateClaims } from "./template-claims.ts";
 import {
@@ -45,9 +46,6 @@ import {
 } from "./bound-data.ts";
 import { hasCustomFinalizer } from "../finalizers.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-
-/** The wait for the replicas of a deleted workload, which outlasts the default grace period. */
-const stopWaitMs = 45_000;
 
 export function isDeleted(claim: KubernetesObject): boolean {
   return bindingOf(claim).deletedAt !== undefined;

@@ -13,6 +13,9 @@ import type { NamespaceSnapshot } from "../objects/snapshot.ts";
 import { bindingOf, claimKind, heldNameOf, volumeOf, withoutDeletion } from "./binding.ts";
 import { mountedSharedVolumesOf, ownVolumesOf } from "../../model/storage/volumes.ts";
 
+/** The wait for the pods that used a claim's data to stop, which outlasts the default grace period. */
+export const stopWaitMs = 45_000;
+
 export function objectsOf({ objects }: NamespaceSnapshot, kind = claimKind): readonly KubernetesObject[] {
   return objects.map(({ object }) => object).filter((object) => object.kind === kind);
 }

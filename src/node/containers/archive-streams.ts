@@ -76,11 +76,7 @@ async function* received(
   nodeName: string,
 ): AsyncGenerator<Uint8Array> {
   try {
-    for (;;) {
-      const frame = frameOf(await messages.next());
-      if (frame.kind === "done") return;
-      if (frame.kind === "data") yield frame.data;
-    }
+    yield* dataOf(messages);
   } catch (error) {
     throw asUnreachable("the copy", nodeName, error);
   } finally {

@@ -22,6 +22,7 @@ import {
 import type { OwnRuns } from "./lease.ts";
 import { formatFailure, type Program, type Restic, type ResticResult } from "./process.ts";
 import { lacksOnlyVanishedFiles } from "./vanished-files.ts";
+import { shortList } from "../../../model/short-list.ts";
 
 export interface Backup {
   /** The ID of the restic snapshot. */
@@ -112,9 +113,8 @@ export class DamagedBackup extends CommandFailure {
   readonly canSkip: boolean;
 
   constructor(files: readonly string[], canSkip: boolean) {
-    const names = files.slice(0, 3).map((file) => sanitize(file).replace(/^(\.\.)?$/, "all volumes"));
-    const rest = files.length > 3 ? ` and ${files.length - 3} more` : "";
-    super({ code: "failed", message: `the backup is damaged: ${names.join(", ")}${rest} cannot be read` });
+    const names = files.map((file) => sanitize(file).replace(/^(\.\.)?$/, "all volumes"));
+    super({ code: "failed", message: `the backup is damaged: ${shortList(names, 3)} cannot be read` });
     this.files = files;
     this.canSkip = canSkip;
   }
