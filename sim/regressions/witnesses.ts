@@ -3,6 +3,24 @@ import type { Regression } from "./regression.ts";
 
 export const witnesses: readonly Regression[] = [
   {
+    bug: "a partition during a creation lets both sides create an exclusive deployment",
+    patches: [
+      {
+        file: "core/bootstrap/machine.ts",
+        original: "this.#needsWitnesses && !claim.isPublished",
+        replacement: "false",
+      },
+    ],
+    testFile: "./sim/cohorts/interrupted-creation.test.ts",
+    testName: "only one side creates the deployment",
+  },
+  {
+    bug: "a read denies a store that was created as a partition began",
+    patches: [{ file: "node/stores/store-route.ts", original: "voters.length > 0", replacement: "false" }],
+    testFile: "./sim/cohorts/interrupted-creation.test.ts",
+    testName: "does not deny a store",
+  },
+  {
     bug: "a side without a quorum of the witness lists creates an exclusive deployment",
     patches: [
       {

@@ -126,6 +126,7 @@ export class Agent implements NodeApi {
     modules.runtimes.refresh();
     await modules.resourceMonitor.start();
     await modules.ports.witnessList.load();
+    await modules.reservations.load();
     const handlers: TransportHandlers = {
       datagram: (from, payload) => this.#receiveDatagram(from, payload),
       post: (from, channel, payload) => this.#receivePost(from, channel, payload),
@@ -168,6 +169,7 @@ export class Agent implements NodeApi {
     modules.runtimes.close();
     for (const part of [
       modules.recovery,
+      modules.reservations,
       modules.registeredVolumes,
       modules.volumeMoves,
       modules.snapshots,

@@ -34,6 +34,7 @@ import { OwnCondition } from "./fleet/node-settings/own-condition.ts";
 import { CloneDetector, cloneCheckMethod } from "./fleet/membership/clone-detector.ts";
 import { withEffectiveStatus } from "./fleet/membership/fleet-state.ts";
 import { Ancestors } from "./bootstrap/ancestors.ts";
+import { Reservations } from "./bootstrap/reservations.ts";
 import { Recovery } from "./bootstrap/recovery.ts";
 import { EndpointsDriver } from "./endpoints/endpoints-driver.ts";
 import type { AgentOptions } from "./options.ts";
@@ -124,6 +125,7 @@ export class Modules {
   readonly network: Network | undefined;
   readonly cohortMembers: CohortMembers;
   readonly recovery: Recovery;
+  readonly reservations: Reservations;
   readonly requests: Requests;
   readonly volumeMoves: VolumeMoves;
   readonly restoreRecovery: RestoreRecovery;
@@ -156,8 +158,7 @@ export class Modules {
     const seed = (): number => new DataView(metered.entropy.bytes(4).slice().buffer).getUint32(0);
     const opened = openFleet(metered, options, seed);
     const { peers, discovery, transport, membership, witnessList } = opened;
-    this.transport = opened.relayTransport;
-    [this.membership, this.peers] = [membership, peers];
+    [this.membership, this.peers, this.transport] = [membership, peers, opened.relayTransport];
     this.routing = opened.routing;
     this.reachability = opened.reachability;
     const ports = (this.ports = { ...metered, discovery, transport, witnessList });
@@ -193,6 +194,7 @@ export class Modules {
     const parts = {
       ...recordPorts,
       ancestors: this.#ancestors,
+      reservations: (this.reservations = new Reservations({ ...recordPorts, ancestors: this.#ancestors })),
       secretKeys: (this.secretKeys = new SecretKeys({ ...recordPorts, fetchKeys })),
       turn: this.turn,
       ...this.#imageSources,

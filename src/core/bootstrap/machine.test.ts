@@ -342,3 +342,33 @@ test("F10: a cohort of an earlier epoch does not excuse an unresponsive witness,
   expect(hears(record)).toEqual([]);
   expect(hears({ ...record, ancestry: { line: [{ group: rival, specVersion: 1 }] } })).toEqual(["search"]);
 });
+
+/** Returns a bootstrap node and an elected leader of an exclusive deployment, which have both won the claim. */
+function reserving(): { readonly bootstrapNode: Harness; readonly leader: Harness } {
+  const [bootstrapNode, leader] = [new Harness(), new Harness(b)];
+  const exclusive = { ...declared, isExclusive: true };
+  bootstrapNode.feed(exclusive, { kind: "fleet-met" }, offerResults, witnessed("none"), { kind: "admitted" });
+  bootstrapNode.wait();
+  bootstrapNode.feed(durable(a), durable(b));
+  expect(bootstrapNode.claimed()).toEqual(["reserve"]);
+  const elected = { kind: "elected", record: bootstrapNode.known(), isExclusive: true } as const;
+  leader.feed(elected, witnessed("none"), { kind: "fleet-met" });
+  expect(leader.claimed()).toEqual(["reserve"]);
+  return { bootstrapNode, leader };
+}
+
+test.each([
+  [{}, "publish"],
+  [{ rivals: [{ kind: "ended" }] }, "publish"],
+  [{ missing: [d] }, "refuse unwitnessed"],
+  [{ rivals: [{ kind: "pending", silent: [d] }] }, "refuse unwitnessed"],
+  [{ rivals: [{ kind: "pending", silent: [] }] }, "refuse rival"],
+  [{ rivals: [{ kind: "published" }] }, "refuse rival"],
+] as const)("F12: a reservation with the result %j leads to %s", (result, next) => {
+  const { bootstrapNode, leader } = reserving();
+  const input = { ...witnessed("none"), ...result };
+  expect(bootstrapNode.feed(input)).toEqual(next === "publish" ? [next] : ["abandon", next]);
+  // An elected leader never gives up for a reservation, because its own cohort may have been acknowledged.
+  expect(leader.feed(input)).toEqual(next === "publish" ? [next] : []);
+  if (next !== "publish") expect(leader.wait()).toEqual(["claim"]);
+});

@@ -4,8 +4,8 @@
  * the create request. If that node never confirms the cohort, the leader that the voters elect runs another
  * instance. The voter's side is in voter.ts.
  *
- * The rules F1 to F10 are in docs/internals/protocols/bootstrap.md. This file implements F1 to F4, F6, F7 and
- * F10.
+ * The rules F1 to F10 are in docs/internals/protocols/bootstrap.md. This file implements F1 to F4, F6, F7, F10
+ * and F12.
  */
 import { assert, defined, unreachable } from "../../model/assert.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
@@ -21,7 +21,13 @@ import {
   type BootstrapOptions,
   type BootstrapFailure,
 } from "./protocol.ts";
-import { hasEarlierRival, knownCohorts, missingWitnesses, type WitnessResult } from "./witnesses.ts";
+import {
+  hasEarlierRival,
+  knownCohorts,
+  missingWitnesses,
+  obstacleIn,
+  type WitnessResult,
+} from "./witnesses.ts";
 
 type InputOf<Kind extends BootstrapInput["kind"]> = Extract<BootstrapInput, { readonly kind: Kind }>;
 
@@ -52,7 +58,7 @@ type Stage =
   | { readonly kind: "idle" | "over" }
   | { readonly kind: "calling"; readonly isAgain: boolean }
   | { readonly kind: "searching"; readonly endsAt: Instant | undefined }
-  | ({ readonly kind: "witnessing" | "admitting" } & Draft)
+  | ({ readonly kind: "witnessing" | "admitting" | "reserving" } & Draft)
   | Establishing
   /**
    * An elected leader is querying the witnesses (`hearing`) or the directory nodes (`claiming`). `againAt` is
@@ -81,6 +87,11 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
   #declared: Declared | undefined;
   /** Set on an elected leader. */
   #elected: CohortRecord | undefined;
+  /**
+   * True for the creation of an exclusive deployment. A recovery after quorum loss needs no witnesses: they may
+   * be among the lost nodes, and only a user can start the recovery of an exclusive deployment.
+   */
+  #needsWitnesses = false;
   #effects: BootstrapEffect[] = [];
 
   constructor(self: NodeId, options: BootstrapOptions = bootstrapDefaults) {
@@ -109,10 +120,12 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
       case "declared":
         assert(stage.kind === "idle", "a bootstrap machine is used only once");
         this.#declared = input;
+        this.#needsWitnesses = input.isExclusive && input.ancestry === undefined;
         return this.#search(now + this.#options.searchMs);
       case "elected":
         assert(stage.kind === "idle", "a bootstrap machine is used only once");
         this.#elected = input.record;
+        this.#needsWitnesses = input.isExclusive && input.record.ancestry === undefined;
         return input.isExclusive ? this.#queryWitnesses(input.record) : this.#search(undefined);
       case "fleet-met":
         if (stage.kind === "searching") this.#onFleetReached();
@@ -125,6 +138,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
       case "witnessed":
         if (stage.kind === "witnessing") this.#onWitnesses(stage, input);
         else if (stage.kind === "hearing") this.#onWitnessesAsLeader(stage.record, input, now);
+        else if (stage.kind === "reserving") this.#onReserved(stage, input, now);
         return;
       case "admitted":
         if (stage.kind === "admitting") this.#establish(stage, now);
@@ -192,12 +206,9 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
     if (!isPlaceable) return this.#refuse({ kind: "unplaceable" });
     const record = this.#cohortRecordOf(voters, nodes.length);
     const lead = voters.includes(this.#self) ? this.#self : first;
-    const { isExclusive, ancestry, deployment } = defined(this.#declared, "a declaration");
-    // A recovery after quorum loss (`ancestry` is set) skips the witness check. The witnesses may be among
-    // the lost nodes, and only a user can start the recovery of an exclusive deployment.
-    if (!isExclusive || ancestry !== undefined) return this.#admit({ record, lead });
+    if (!this.#needsWitnesses) return this.#admit({ record, lead });
     this.#stage = { kind: "witnessing", record, lead };
-    this.#effects.push({ kind: "ask-witnesses", deployment });
+    this.#effects.push({ kind: "ask-witnesses", deployment: record.deployment });
   }
 
   /**
@@ -206,9 +217,9 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
    */
   #onWitnesses(draft: Draft, result: WitnessResult): void {
     if (knownCohorts(result.responses).length > 0) return this.#refuse({ kind: "exists" });
-    const silent = missingWitnesses(result, this.#options.witnesses);
-    if (silent.length > 0) this.#refuse({ kind: "unwitnessed", silent });
-    else this.#admit(draft);
+    const obstacle = obstacleIn(result, this.#options.witnesses);
+    if (obstacle === undefined) this.#admit(draft);
+    else this.#refuse(obstacle);
   }
 
   #admit({ record, lead }: Draft): void {
@@ -228,7 +239,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
   #onWitnessesAsLeader(record: CohortRecord, result: WitnessResult, now: Instant): void {
     if (hasEarlierRival(record, knownCohorts(result.responses)))
       return this.#rollBack(record, { kind: "rival" });
-    if (record.ancestry === undefined && missingWitnesses(result, this.#options.witnesses).length > 0)
+    if (this.#needsWitnesses && missingWitnesses(result, this.#options.witnesses).length > 0)
       this.#stage = { kind: "hearing", record, againAt: now + this.#options.retryDelayMs };
     else this.#search(undefined);
   }
@@ -317,7 +328,8 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
     const { claim, alive, suspect } = claimed;
     const isFirst = claim?.record.group === record.group;
     const isKnownToAll = suspect.length === 0 && alive.every((node) => record.voters.includes(node));
-    if (!isFirst || !claim.isCertain || !isKnownToAll) return this.#onClaimResult(record, lead, claim, now);
+    if (!isFirst || !claim.isCertain || !isKnownToAll || this.#needsWitnesses)
+      return this.#onClaimResult(record, lead, claim, now);
     // Every directory node granted the claim, so no other record can win. Every live node is a voter, so none
     // needs the directory to find this cohort. The leader can therefore publish the record later (rule F2).
     this.#stage = { kind: "accepted", lead, at: now };
@@ -335,11 +347,35 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
   /** Publishes, rolls back or retries, depending on the result of the claim. */
   #onClaimResult(record: CohortRecord, lead: NodeId, claim: Claim | undefined, now: Instant): void {
     if (claim?.record.group === record.group) {
-      this.#stage = { kind: "publishing", record, lead };
-      this.#effects.push({ kind: "publish", record });
+      if (this.#needsWitnesses && !claim.isPublished) this.#reserve({ record, lead });
+      else this.#publish({ record, lead });
     } else if (claim !== undefined && this.#isFinal(claim)) this.#loseTo(claim.record, record);
     else if (this.#elected === undefined) this.#rollBack(record, { kind: "unanswered" });
     else this.#scheduleRetry(record, now);
+  }
+
+  #reserve({ record, lead }: Draft): void {
+    this.#stage = { kind: "reserving", record, lead };
+    this.#effects.push({ kind: "reserve", record });
+  }
+
+  /**
+   * F12: publishes only if a quorum has stored the reservation, and no other reservation is in force. An elected
+   * leader starts again with the claim, which ends one of two cohorts that wait for each other.
+   */
+  #onReserved(draft: Draft, result: WitnessResult, now: Instant): void {
+    const { record } = draft;
+    if (hasEarlierRival(record, knownCohorts(result.responses)))
+      return this.#rollBack(record, { kind: "rival" });
+    const obstacle = obstacleIn(result, this.#options.witnesses);
+    if (obstacle === undefined) this.#publish(draft);
+    else if (this.#elected === undefined) this.#rollBack(record, obstacle);
+    else this.#scheduleRetry(record, now);
+  }
+
+  #publish({ record, lead }: Draft): void {
+    this.#stage = { kind: "publishing", record, lead };
+    this.#effects.push({ kind: "publish", record });
   }
 
   /**

@@ -55,7 +55,7 @@ export type BootstrapInput =
       /** True if a replica can be scheduled, or if none is needed yet. */
       readonly isPlaceable: boolean;
     }
-  /** The response to `ask-witnesses`. */
+  /** The response to `ask-witnesses` and to `reserve`. */
   | ({ readonly kind: "witnessed" } & WitnessResult)
   /** The response to `admit`. */
   | { readonly kind: "admitted" }
@@ -110,6 +110,8 @@ export type BootstrapEffect =
   | { readonly kind: "call"; readonly isAgain: boolean }
   /** Ask the fleet's nodes, including those that seem down, which cohort of the deployment they know. */
   | { readonly kind: "ask-witnesses"; readonly deployment: DeploymentId }
+  /** Ask the witnesses to reserve the name on their disks. They respond as to `ask-witnesses`. */
+  | { readonly kind: "reserve"; readonly record: CohortRecord }
   /**
    * Check that a deployment may be created in this namespace. Nothing is written to disk before this check
    * passes.

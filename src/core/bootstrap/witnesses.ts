@@ -9,6 +9,7 @@
  */
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { epochOf, type GroupId, type NodeId } from "../../model/ids.ts";
+import type { ReservationStatus } from "./reservation.ts";
 
 export type WitnessResponse =
   /**
@@ -24,7 +25,12 @@ export interface WitnessResult {
   readonly responses: readonly WitnessResponse[];
   /** The silent machines of the witness lists, if those lists give this side no quorum. */
   readonly missing?: readonly NodeId[] | undefined;
+  /** The other cohorts for which a node has reserved the name (rule F12). */
+  readonly rivals?: readonly ReservationStatus[];
 }
+
+type WitnessObstacle =
+  { readonly kind: "unwitnessed"; readonly silent: readonly NodeId[] } | { readonly kind: "rival" };
 
 export function knownCohorts(responses: readonly WitnessResponse[]): readonly GroupId[] {
   return responses.flatMap((response) => (response.kind === "cohort" ? [response.group] : []));
@@ -36,6 +42,16 @@ export function missingWitnesses({ responses, missing }: WitnessResult, count: n
   const witnesses = responses.filter(({ kind }) => kind !== "new").slice(0, count);
   const silent = witnesses.filter(({ kind }) => kind === "silent").map(({ node }) => node);
   return 2 * silent.length < witnesses.length ? [] : silent;
+}
+
+/** Returns the reason why the witnesses do not allow a creation now, apart from the cohorts that they know. */
+export function obstacleIn(result: WitnessResult, count: number): WitnessObstacle | undefined {
+  const missing = missingWitnesses(result, count);
+  if (missing.length > 0) return { kind: "unwitnessed", silent: missing };
+  const rival = result.rivals?.find(({ kind }) => kind !== "ended");
+  if (rival === undefined) return undefined;
+  const silent = rival.kind === "pending" ? rival.silent : [];
+  return silent.length > 0 ? { kind: "unwitnessed", silent } : { kind: "rival" };
 }
 
 /**

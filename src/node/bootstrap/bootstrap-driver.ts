@@ -16,7 +16,7 @@ import { type Clock, pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
-import { queryWitnesses, type NamedWitnessResult, type WitnessPorts } from "./witnesses.ts";
+import { queryWitnesses, reserveName, type NamedWitnessResult, type WitnessPorts } from "./witnesses.ts";
 
 export interface BootstrapDriverPorts extends WitnessPorts {
   readonly directory: Directory;
@@ -28,7 +28,7 @@ export interface BootstrapDriverPorts extends WitnessPorts {
 /** The effects that a bootstrap node and an elected leader execute differently. */
 export type RoleEffect = Exclude<
   BootstrapEffect,
-  { kind: "search" | "ask-witnesses" | "claim" | "publish" | "abandon" }
+  { kind: "search" | "ask-witnesses" | "reserve" | "claim" | "publish" | "abandon" }
 >;
 
 export interface BootstrapDriverOptions {
@@ -119,11 +119,10 @@ export class BootstrapDriver {
     switch (effect.kind) {
       case "search":
         return this.#search();
-      case "ask-witnesses": {
-        const { named, ...result } = await queryWitnesses(this.#ports, effect.deployment);
-        this.witnesses = named;
-        return this.#advance({ kind: "witnessed", ...result });
-      }
+      case "ask-witnesses":
+        return this.#witnessed(await queryWitnesses(this.#ports, effect.deployment));
+      case "reserve":
+        return this.#witnessed(await reserveName(this.#ports, effect.record));
       case "claim":
         return this.#claim(effect.record);
       case "publish":
@@ -133,6 +132,11 @@ export class BootstrapDriver {
       default:
         return this.#options.runEffect(effect);
     }
+  }
+
+  #witnessed({ named, ...result }: NamedWitnessResult): void {
+    this.witnesses = named;
+    this.#advance({ kind: "witnessed", ...result });
   }
 
   async #search(): Promise<void> {

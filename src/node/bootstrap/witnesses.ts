@@ -5,20 +5,24 @@
  */
 import type { WitnessResponse, WitnessResult } from "../../core/bootstrap/witnesses.ts";
 import { nearestIds } from "../../core/directory/nearest-nodes.ts";
-import type { DeploymentId, NodeId } from "../../model/ids.ts";
+import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import { checkQuorum, type WitnessQueryPorts } from "../fleet/witnesses/queries.ts";
-import { responseTimeoutMs } from "../fleet/witnesses/survey.ts";
+import { checkQuorum, type QuorumCheck, type WitnessQueryPorts } from "../fleet/witnesses/queries.ts";
+import type { ReservationStatus } from "../../core/bootstrap/reservation.ts";
+import { responseTimeoutMs, type SurveyResponse } from "../fleet/witnesses/survey.ts";
 import { isUp, type MemberRecord } from "../../model/fleet/member.ts";
 import { nearestOnRing } from "../../model/fleet/ring.ts";
 import { forwarded } from "../fleet/directory/forwarder.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
 import type { Peers } from "../peers/peers.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
+import type { Reservations } from "./reservations.ts";
 import { bootstrapDefaults } from "../../core/bootstrap/protocol.ts";
 
 export interface WitnessPorts extends WitnessQueryPorts {
   readonly peers: Peers;
   readonly membership: Pick<Membership, "newcomer">;
+  readonly reservations: Pick<Reservations, "statusOf">;
 }
 
 /**
@@ -33,45 +37,113 @@ export interface NamedWitnessResult extends WitnessResult {
 }
 
 /** If the witnesses cannot be determined, the deployment's ID stands for them as a silent node. */
+function undetermined(deployment: DeploymentId): NamedWitnessResult {
+  return { responses: [], missing: [deployment], named: [] };
+}
+
+/** Asks whether another cohort has the name of a new one (rule F10). */
 export async function queryWitnesses(
   ports: WitnessPorts,
   deployment: DeploymentId,
 ): Promise<NamedWitnessResult> {
   const { peers, discovery, membership } = ports;
   const nearest = await discovery.nearest(deployment, queriedMax);
-  const undetermined = { responses: [], missing: [deployment], named: [] };
-  if (nearest === undefined) return undetermined;
+  if (nearest === undefined) return undetermined(deployment);
   const queried = discovery.isPartial
     ? await withRemembered(peers, deployment, nearest)
     : nearest.map(({ id }) => id);
-  const check = await checkQuorum(ports, deployment, nearest, queried);
+  const check = await checkQuorum(ports, deployment, nearest, { others: queried });
   // A dead machine counts for as long as the witness lists have it, whatever the member list says.
   const counted = [...check.listed, ...nearest.filter(isUp)].map(({ id }) => id);
-  const responded = [...check.responses].flatMap(([id, response]) => (response === undefined ? [] : id));
-  const ids = [...new Set([...counted, ...responded])].sort();
-  const near = (discovery.isPartial ? nearestOnRing : nearestIds)(deployment, ids, ids.length).map(
-    (node): WitnessResponse => {
-      const response = check.responses.get(node);
-      if (response === undefined) return { node, kind: "silent" };
-      if (response.group !== undefined) return { node, kind: "cohort", group: response.group };
-      return { node, kind: response.isNew === true ? "new" : "none" };
-    },
-  );
-  const missing = check.missing?.length === 0 ? undetermined.missing : check.missing;
-  const result = { responses: near, missing, named: [...nearest, ...check.listed] };
-  const older = near.filter(({ kind }) => kind !== "new").length;
+  const ids = [...new Set([...counted, ...respondentsOf(check)])].sort();
+  const near = (discovery.isPartial ? nearestOnRing : nearestIds)(deployment, ids, ids.length);
+  const result = await resultOf(ports, { deployment }, check, near, nearest);
+  const older = result.responses.filter(({ kind }) => kind !== "new").length;
   // New machines that have reached only each other know nothing about the fleet that they joined.
-  if (older === 0 && membership.newcomer.expectsOlderMembers) return undetermined;
+  if (older === 0 && membership.newcomer.expectsOlderMembers) return undetermined(deployment);
   const inRange = queried.filter((node) => check.responses.get(node)?.isNew !== true).length;
   const isInRange = !discovery.isPartial || inRange >= Math.min(queried.length, bootstrapDefaults.witnesses);
-  if (isInRange || missing !== undefined) return result;
+  if (isInRange || result.missing !== undefined) return result;
   // New machines have pushed the witnesses out of the lookup's range, so every node must respond.
   const all = await discovery.query(methods.cohortOf, { deployment }).catch(() => undefined);
-  if (all === undefined || all.silent > 0 || all.coverage < 1) return undetermined;
+  if (all === undefined || all.silent > 0 || all.coverage < 1) return undetermined(deployment);
   const responses = all.rows.flatMap(({ member, response: { group } }) =>
     group === undefined ? [] : { node: member.id, kind: "cohort" as const, group },
   );
-  return { responses, named: [] };
+  return { ...result, responses };
+}
+
+/** Stores a new cohort's reservation on the witnesses, and reads their other reservations (rule F12). */
+export async function reserveName(
+  ports: WitnessPorts,
+  { deployment, group, voters }: CohortRecord,
+): Promise<NamedWitnessResult> {
+  const nearest = await ports.discovery.nearest(deployment, 2 * bootstrapDefaults.witnesses);
+  if (nearest === undefined) return undetermined(deployment);
+  const check = await checkQuorum(ports, deployment, nearest, { reserve: { group, voters } });
+  return resultOf(ports, { deployment, own: group }, check, respondentsOf(check), nearest);
+}
+
+function respondentsOf({ responses }: QuorumCheck): readonly NodeId[] {
+  return [...responses].flatMap(([id, response]) => (response === undefined ? [] : id));
+}
+
+/** Returns the responses of `nodes`. `own` is the cohort that asks.  */
+async function resultOf(
+  ports: WitnessPorts,
+  { deployment, own }: { readonly deployment: DeploymentId; readonly own?: GroupId },
+  check: QuorumCheck,
+  nodes: readonly NodeId[],
+  nearest: readonly MemberRecord[],
+): Promise<NamedWitnessResult> {
+  const responses = nodes.map((node): WitnessResponse => {
+    const response = check.responses.get(node);
+    if (response === undefined) return { node, kind: "silent" };
+    if (response.group !== undefined) return { node, kind: "cohort", group: response.group };
+    return { node, kind: response.isNew === true ? "new" : "none" };
+  });
+  const rivals = await rivalsIn(ports, [...check.responses.values()], own);
+  const missing = check.missing?.length === 0 ? [deployment] : check.missing;
+  return {
+    responses,
+    missing,
+    rivals,
+    named: [...nearest, ...check.listed, ...silentVotersOf(ports, rivals)],
+  };
+}
+
+function rivalsIn(
+  { reservations }: WitnessPorts,
+  responses: readonly (SurveyResponse | undefined)[],
+  own?: GroupId,
+): Promise<readonly ReservationStatus[]> {
+  const all = responses.flatMap((response) => response?.reservations ?? []);
+  const rivals = new Map(all.flatMap((one) => (one.group === own ? [] : [[one.group, one]])));
+  return Promise.all(rivals.values().map((one) => reservations.statusOf(one)));
+}
+
+/**
+ * Asks the directory nodes of a name without a record for its reservations. Returns the names of the silent voters
+ * that may run such a cohort, whose record has not crossed a partition.
+ */
+export async function silentVotersOfReserved(
+  ports: WitnessPorts,
+  deployment: DeploymentId,
+  directoryNodes: readonly NodeId[],
+): Promise<readonly string[]> {
+  const calls = ports.peers.callEach(directoryNodes, methods.cohortOf, { deployment }, responseTimeoutMs);
+  const rivals = await rivalsIn(ports, await Promise.all(calls.map((call) => call.catch(() => undefined))));
+  return silentVotersOf(ports, rivals)
+    .map(({ name }) => name)
+    .toSorted();
+}
+
+function silentVotersOf(
+  { witnessList }: WitnessPorts,
+  rivals: readonly ReservationStatus[],
+): NamedWitnessResult["named"] {
+  const ids = new Set(rivals.flatMap((rival) => (rival.kind === "pending" ? rival.silent : [])));
+  return [...ids].map((id) => ({ id, name: witnessList.nameOf(id) }));
 }
 
 /** Adds the witnesses that the nearest nodes remember. A node that joined during a partition may not know them. */

@@ -37,7 +37,7 @@ export function noValue(store: StoreKey, key: string): Problem {
 export function unknownStore(store: StoreKey, silent: readonly string[]): Problem {
   return {
     code: "no-quorum",
-    message: `cannot determine whether the store ${storeName(store)} exists: its directory nodes cannot be reached (${silent.join(", ")})`,
+    message: `cannot determine whether the store ${storeName(store)} exists: the nodes that would know cannot be reached (${silent.join(", ")})`,
     ...advise`retry from another node, or when the listed nodes respond; if a node is gone permanently: ${brieflyForEach("forget-node", silent)}`,
   };
 }

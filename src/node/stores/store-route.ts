@@ -47,6 +47,7 @@ import {
   noResponseProblem,
   unknownStore,
 } from "./store-messages.ts";
+import { silentVotersOfReserved } from "../bootstrap/witnesses.ts";
 import { locatedView } from "../cohorts/views/located-view.ts";
 import { inBatches } from "../fleet/directory/forwarder.ts";
 import type { PendingWrites, WithDeadline, WriteDeadline } from "../cohorts/routing/write-deadline.ts";
@@ -138,8 +139,10 @@ export class StoreRoute {
     if (this.#ports.membership.newcomer.isCutOff) return refused(unknownToNewNode(subject));
     const silent = missingDirectoryNodes(this.#ports.discovery, id, read);
     if (silent.length > 0) return refused(unknownStore(store, silent));
-    const unknown = mayCreate ? undefined : await newNodeProblem(this.#ports, id, subject);
-    return refused(unknown ?? noStore(store));
+    if (mayCreate) return refused(noStore(store));
+    const voters = await silentVotersOfReserved(this.#ports, id, read.respondents);
+    if (voters.length > 0) return refused(unknownStore(store, voters));
+    return refused((await newNodeProblem(this.#ports, id, subject)) ?? noStore(store));
   }
 
   /**

@@ -2,7 +2,7 @@
 import { durationChangeSchema, loggedDurationSchema } from "../schemas/leases.ts";
 import { lockMethods } from "../stores/locks.ts";
 import * as v from "valibot";
-import { witnessListSchema } from "../membership/witnesses.ts";
+import { reservationSchema, witnessListSchema } from "../membership/witnesses.ts";
 import { nodePlacementSchema } from "../views/placement.ts";
 import { relayMethods } from "./relay.ts";
 import {
@@ -178,6 +178,8 @@ const cohortOfRequestSchema = v.object({
   deployment: idSchema,
   /** Also asks for the node's witness list, or for the dead machines in that list. */
   witnesses: v.exactOptional(v.picklist(["all", "absent"])),
+  /** The node writes this reservation to its disk before it responds. */
+  reserve: v.exactOptional(reservationSchema),
 });
 /**
  * `isNew` means that the directory node has just joined the fleet and may not have the cohort record yet.
@@ -186,6 +188,7 @@ const cohortOfResponseSchema = v.object({
   group: v.exactOptional(groupIdSchema),
   isNew: v.exactOptional(v.literal(true)),
   witnesses: v.exactOptional(witnessListSchema),
+  reservations: v.exactOptional(v.array(reservationSchema)),
 });
 
 /**

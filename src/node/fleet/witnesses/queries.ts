@@ -2,7 +2,7 @@
 import { missingFor, quorumFor, type Survey } from "../../../core/membership/witness-quorum.ts";
 import { isUp, type MemberRecord } from "../../../model/fleet/member.ts";
 import { nearestOnRing } from "../../../model/fleet/ring.ts";
-import { witnessCount, type Witness } from "../../../model/fleet/witness.ts";
+import { witnessCount, type Reservation, type Witness } from "../../../model/fleet/witness.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import type { Peers } from "../../peers/peers.ts";
@@ -13,7 +13,7 @@ import type { WitnessList } from "./witness-list.ts";
 export interface WitnessQueryPorts {
   readonly peers: Pick<Peers, "self">;
   readonly discovery: Discovery;
-  readonly witnessList: Pick<WitnessList, "absent" | "assumed" | "survey">;
+  readonly witnessList: Pick<WitnessList, "absent" | "assumed" | "nameOf" | "survey">;
 }
 
 export interface QuorumCheck {
@@ -24,14 +24,21 @@ export interface QuorumCheck {
   readonly listed: readonly Witness[];
 }
 
-/** Checks for a quorum of a key's witnesses. `nearest` comes from a lookup, and `others` are asked as well. */
+export interface QuorumOptions {
+  /** Further nodes to ask. */
+  readonly others?: readonly NodeId[];
+  /** Each node that responds has stored this reservation, unless it runs 0.4.0. */
+  readonly reserve?: Reservation;
+}
+
+/** Checks for a quorum of a key's witnesses. `nearest` comes from a lookup. */
 export async function checkQuorum(
   { peers, discovery, witnessList }: WitnessQueryPorts,
   key: string,
   nearest: readonly MemberRecord[],
-  others: readonly NodeId[] = [],
+  { others = [], reserve }: QuorumOptions = {},
 ): Promise<QuorumCheck> {
-  const survey = witnessList.survey(key);
+  const survey = witnessList.survey(key, reserve);
   const around = (nodes: readonly { readonly id: NodeId }[]): readonly NodeId[] =>
     nearestOnRing(key, [...new Set(nodes.map(({ id }) => id))].sort(), 2 * witnessCount);
   const known = [...nearest, ...discovery.sample()];

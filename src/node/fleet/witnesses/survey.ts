@@ -1,17 +1,20 @@
-/** The query for the witness lists of several nodes. The same call asks whether they know a cohort. */
+/** The query for the witness lists of several nodes. The same call asks whether they know a cohort, and can reserve its name. */
 import type { Survey } from "../../../core/membership/witness-quorum.ts";
-import type { Witness } from "../../../model/fleet/witness.ts";
+import type { Reservation, Witness } from "../../../model/fleet/witness.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import type { Peers } from "../../peers/peers.ts";
 
 export const responseTimeoutMs = 400;
+/** A reservation waits for the disk. */
+const reserveTimeoutMs = 1_500;
 
 export interface SurveyResponse {
   readonly group?: GroupId;
   readonly isNew?: true;
   /** Missing if the node runs 0.4.0, or has stored no list since its upgrade. */
   readonly witnesses?: readonly Witness[];
+  readonly reservations?: readonly Reservation[];
 }
 
 export class WitnessSurvey {
@@ -20,8 +23,10 @@ export class WitnessSurvey {
   readonly #peers: Peers;
   readonly #key: string;
   readonly #isForgotten: (id: NodeId) => boolean;
+  readonly #reserve: Reservation | undefined;
 
-  constructor(peers: Peers, key: string, isForgotten: (id: NodeId) => boolean) {
+  constructor(peers: Peers, key: string, isForgotten: (id: NodeId) => boolean, reserve?: Reservation) {
+    this.#reserve = reserve;
     this.#peers = peers;
     this.#key = key;
     this.#isForgotten = isForgotten;
@@ -30,8 +35,10 @@ export class WitnessSurvey {
   /** Asks those of the nodes that have not been asked yet. */
   async ask(ids: readonly NodeId[]): Promise<void> {
     const unasked = [...new Set(ids).difference(this.responses)];
-    const request = { deployment: this.#key, witnesses: "all" } as const;
-    const calls = this.#peers.callEach(unasked, methods.cohortOf, request, responseTimeoutMs);
+    const reserve = this.#reserve;
+    const request = { deployment: this.#key, witnesses: "all", ...(reserve && { reserve }) } as const;
+    const timeoutMs = reserve === undefined ? responseTimeoutMs : reserveTimeoutMs;
+    const calls = this.#peers.callEach(unasked, methods.cohortOf, request, timeoutMs);
     const responses = await Promise.all(calls.map((call) => call.catch(() => undefined)));
     for (const [at, id] of unasked.entries()) this.responses.set(id, responses[at]);
   }

@@ -15,7 +15,7 @@ import {
 } from "../../../core/membership/witness-list.ts";
 import { mayAdmit } from "../../../core/membership/witness-quorum.ts";
 import { isUp, type MemberRecord } from "../../../model/fleet/member.ts";
-import type { Witness } from "../../../model/fleet/witness.ts";
+import type { Reservation, Witness } from "../../../model/fleet/witness.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { witnessListSchema } from "../../../wire/membership/witnesses.ts";
 import type { Keyring } from "../../identity/keyring.ts";
@@ -28,7 +28,7 @@ import { WitnessSurvey } from "./survey.ts";
 export interface WitnessListPorts extends PersistedRecordPorts {
   readonly peers: Peers;
   readonly discovery: Pick<Discovery, "isPartial" | "sample">;
-  readonly membership: Pick<Membership, "isSettled" | "listen" | "newcomer" | "record">;
+  readonly membership: Pick<Membership, "isSettled" | "knownNodes" | "listen" | "newcomer" | "record">;
   readonly keyring: Pick<Keyring, "isForgotten" | "listen">;
 }
 
@@ -83,7 +83,7 @@ export class WitnessList {
 
   /** Returns the list to send to other nodes. Only a durable list is sent, because they act on it. */
   stored(): readonly Witness[] | undefined {
-    return this.#stored?.filter(({ id }) => !this.#isGone(id));
+    return this.#stored?.filter(({ id }) => !this.isGone(id));
   }
 
   /** Returns the listed machines that are dead. */
@@ -105,11 +105,17 @@ export class WitnessList {
     return [...new Map([...entries, ...(this.stored() ?? [])].map((one) => [one.id, one])).values()];
   }
 
-  survey(key: string): WitnessSurvey {
-    return new WitnessSurvey(this.#ports.peers, key, (id) => this.#isGone(id));
+  survey(key: string, reserve?: Reservation): WitnessSurvey {
+    return new WitnessSurvey(this.#ports.peers, key, (id) => this.isGone(id), reserve);
   }
 
-  #isGone(id: NodeId): boolean {
+  /** Returns the name of a machine, even a retired one, or its ID if this node has never met it. */
+  nameOf(id: NodeId): string {
+    return this.#ports.membership.knownNodes().find((one) => one.id === id)?.name ?? id;
+  }
+
+  /** Returns whether a machine has left the fleet or was forgotten. */
+  isGone(id: NodeId): boolean {
     const { keyring, membership, peers } = this.#ports;
     if (id === peers.self) return false;
     return keyring.isForgotten(id) || this.#left.has(id) || membership.record(id)?.status === "left";
@@ -158,7 +164,7 @@ export class WitnessList {
   async #update(mustSurvey: boolean): Promise<boolean> {
     const { clock, discovery, membership, peers } = this.#ports;
     const owner = { id: peers.self, isNew: membership.newcomer.isNew };
-    const members = discovery.sample().filter(({ id }) => !this.#isGone(id));
+    const members = discovery.sample().filter(({ id }) => !this.isGone(id));
     // Without a list, an older node goes by its member list, which may have machines that were replaced long ago.
     const isUnlisted = this.#stored === undefined && !owner.isNew;
     const seen = members.filter(({ id, status }) => status === "alive" || id === owner.id);

@@ -40,6 +40,7 @@ import type { Turn } from "../../turn/turn.ts";
 import { cohortView, deploymentView, type FleetView } from "../../cohorts/views/deployment-views.ts";
 import { serveStorageRequest } from "../../cohorts/leader/storage-requests.ts";
 import { serveAppliedRequests } from "../../cohorts/routing/applied-requests.ts";
+import type { Reservations } from "../../bootstrap/reservations.ts";
 import { localCopies } from "../../cohorts/copy-survey.ts";
 import { storedHistoryOf } from "../../../core/cohort/log/history-chain.ts";
 import { confirmationMaxMs } from "../../cohorts/leader/confirmations.ts";
@@ -53,6 +54,7 @@ export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly cohortMembers: CohortMembers;
   readonly directory: Pick<Directory, "held">;
   readonly witnessList: Pick<WitnessList, "absent" | "stored">;
+  readonly reservations: Pick<Reservations, "add" | "of">;
   readonly reporter: Reporter;
   readonly view: FleetView;
   readonly logger: Logger;
@@ -141,12 +143,15 @@ function installTableHandlers(ports: HandlerPorts): void {
 function installCohortHandlers(ports: HandlerPorts): void {
   const { peers, cohortMembers, turn, directory } = ports;
   peers.handle(methods.clock, () => ({ wallMs: Math.max(0, Math.round(ports.clock.wallMs())) }));
-  peers.handle(methods.cohortOf, (_from, { deployment, witnesses: wanted }) => {
+  peers.handle(methods.cohortOf, async (_from, { deployment, witnesses: wanted, reserve }) => {
+    if (reserve !== undefined) await ports.reservations.add(reserve);
+    const reservations = [...ports.reservations.of(deployment)];
     const record = directory.held(deployment);
     const isNew = ports.membership.newcomer.isNew ? ({ isNew: true } as const) : {};
     const known = record === undefined || record.deleted ? {} : { group: record.group };
     const witnesses = wanted && (wanted === "all" ? ports.witnessList.stored() : ports.witnessList.absent());
-    return { ...known, ...isNew, ...(witnesses && { witnesses: [...witnesses] }) };
+    const reserved = reservations.length === 0 ? {} : { reservations };
+    return { ...known, ...isNew, ...reserved, ...(witnesses && { witnesses: [...witnesses] }) };
   });
   peers.handle(methods.report, async (from, { group, reports }) => {
     const member = await cohortMembers.joined(group);
