@@ -171,3 +171,16 @@ test("a boot in 1970 does not repeat the last scheduled run, and the next one is
   await fleet.pass(dayMs);
   expect(await fleet.results()).toBe("ok,ok");
 });
+
+test("while one of three voters is down, a clock that is a day behind does not move the schedule", async () => {
+  await using fleet = await Fleet.start(3);
+  const startMs = fleet.world.clock.wallMs();
+  await fleet.declare("job", { schedule: "* * * * *" }, succeeds);
+  await fleet.world.run(minuteMs);
+  const [down, wrong] = fleet.world.nodes.filter((node) => node !== fleet.leader);
+  fleet.world.powerOff(defined(down, "a follower"));
+  defined(wrong, "a follower").skewMs = -dayMs;
+  await fleet.world.run(2 * minuteMs);
+  const minutes = fleet.begun.map(({ dueMs }) => Math.ceil((dueMs - startMs) / minuteMs));
+  expect(minutes).toEqual([1, 2, 3]);
+});

@@ -108,7 +108,7 @@ export class JobController {
       return Math.min(reading.at + clockPollMs, Math.min(...times) - reading.offsetMs);
     };
     if (now >= nextCheckAt() || this.clock.deadline() !== undefined) {
-      const nowMs = this.clock.read(step);
+      const nowMs = this.clock.read(step, (job.lastDueMs ?? -Infinity) - correctionMs);
       if (nowMs === undefined) return;
       const change =
         timeoutEntry(step, all, (one) => isOver(one) || (doubtful.includes(one) && timeOf(one) <= nowMs)) ??

@@ -40,15 +40,20 @@ export class VotersClock {
     this.#round = undefined;
   }
 
-  /** Returns the current time, or undefined while the voters are being queried. */
-  read({ now, cohort: { voters }, fleet, emit }: LeaderStep): number | undefined {
+  /**
+   * Returns the current time, or undefined while the voters are being queried. A time before `plausibleFromMs`
+   * needs more than half of the responses.
+   */
+  read({ now, cohort: { voters }, fleet, emit }: LeaderStep, plausibleFromMs: number): number | undefined {
     const round = this.#round;
     if (round !== undefined) {
       const offsets = voters.flatMap((voter) => round.offsets.get(voter) ?? []).toSorted((a, b) => a - b);
       const isComplete = voters.every((voter) => round.offsets.has(voter) || !fleet.alive.has(voter));
       // With two middle values, use the earlier one: a late run can be made up, but an early run cannot be
       // undone.
-      const offsetMs = 2 * offsets.length > voters.length ? offsets[(offsets.length - 1) >> 1] : undefined;
+      const middle = offsets.slice((offsets.length - 1) >> 1, (offsets.length >> 1) + 1);
+      const median = middle.find((offset) => now + offset >= plausibleFromMs) ?? middle[0];
+      const offsetMs = 2 * offsets.length > voters.length ? median : undefined;
       if (now < round.until && (!isComplete || offsetMs === undefined)) return undefined;
       this.#round = undefined;
       if (offsetMs !== undefined) this.#reading = { at: now, offsetMs };
