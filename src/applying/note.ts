@@ -49,6 +49,8 @@ export type Note =
   | { readonly kind: "volume-replicated" | "volume-made-plain" }
   /** A network volume replaces a local volume, or the reverse. */
   | { readonly kind: "volume-replaced"; readonly volume: string; readonly wasRemote: boolean }
+  /** The replicas get other data in place of `source`, which is `volume NAME` or a host path. */
+  | { readonly kind: "mount-replaced"; readonly source: string; readonly target: string }
   | { readonly kind: "copies-added"; readonly storageBytes: number }
   | { readonly kind: "copies-removed" | "storage-grows" }
   /** The change adds `failover: fast`, which has a price. */

@@ -28,6 +28,7 @@ import { withinQuota, type WithinQuota } from "./quota-check.ts";
 import { refuseTakenSharedNames } from "./shared-name-conflicts.ts";
 import { sequenceOf, type Sequence } from "./sequence.ts";
 import { conversionNotes, copiesNotes, nodesForCopies } from "./notes/copies.ts";
+import { replacedMountNotes } from "./notes/replaced-mounts.ts";
 import { networkVolumeNotes } from "./notes/network-volumes.ts";
 import { csiDriversFor, csiNotes } from "./notes/csi.ts";
 import { fileLockNotes } from "./notes/file-locks.ts";
@@ -128,6 +129,7 @@ export async function survey(
     ...scrapeNotes(spec),
     ...sleepNotes(spec, before(spec)),
     ...networkVolumeNotes(spec, before(spec)),
+    ...replacedMountNotes(spec, before(spec)),
     ...fileLockNotes(spec, before(spec)),
     ...conversionNotes(spec, there),
     ...copiesNotes(spec, before(spec), nodes),

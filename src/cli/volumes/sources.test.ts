@@ -37,3 +37,31 @@ test("no output has a mount's password, and a rollback restores it", async () =>
   expect(outputs.join()).not.toContain("hunter");
   expect(await node.muster("plan -f -", share("hunter1"))).toMatchObject({ code: 0 });
 });
+
+const mounting = (...mounts: readonly string[]): string =>
+  `{name: db, image: web, mounts: [${mounts.map((mount) => `{${mount}}`).join(", ")}]}`;
+
+test.each([
+  ["another volume", "volume: data, target: /d", "volume: other, target: /d", "volume data"],
+  ["a host path", "volume: data, target: /d", "bind: /tmp, target: /d", "volume data"],
+  ["a volume at another path", "volume: data, target: /d", "volume: other, target: /e", "volume data"],
+  ["a volume, after a host path", "bind: /tmp, target: /d", "volume: data, target: /d", "/tmp"],
+])("plan and apply name the data that a replica loses for %s", async (_case, before, after, source) => {
+  node = await createMemoryNode();
+  await output("apply -f - --wait", mounting(before));
+  for (const words of ["plan -f -", "apply -f - --wait"])
+    expect(await output(words, mounting(after))).toContain(`/d no longer has the files of ${source}`);
+  expect(await output("apply -f -", mounting(after))).not.toContain("no longer has");
+});
+
+test.each([
+  ["moves to another path", "volume: data, target: /d", ["volume: data, target: /e"]],
+  ["is a cache", "volume: data, target: /d, cache: true", ["volume: other, target: /d"]],
+  ["is removed without a replacement", "volume: data, target: /d", []],
+])("plan has no note about lost files for a volume that %s", async (_case, before, after) => {
+  node = await createMemoryNode();
+  await output("apply -f - --wait", mounting(before));
+  const plan = await output("plan -f -", mounting(...after));
+  expect(plan).toContain("db: change");
+  expect(plan).not.toContain("no longer has");
+});
