@@ -40,6 +40,19 @@ test("the command of muster lock keeps its own --", async () => {
   expect(await textOf("lock files --no-wait -- rm -- -old")).toBe("lock files --no-wait -- rm -- -old");
 });
 
+test.each([
+  ["run --from app npm run migrate -- --dry-run", "run --from app -- npm run migrate -- --dry-run"],
+  ["run --rm git git log -n 3 -- file", "run --rm git -- git log -n 3 -- file"],
+  ["exec web grep -w -e one -- file", "exec web -- grep -w -e one -- file"],
+  ["lab exec n1 muster exec web -- ls", "lab exec n1 -- muster exec web -- ls"],
+])("a later -- and the options before it belong to the command: %s", async (line, expected) => {
+  expect(await textOf(line)).toBe(expected);
+});
+
+test("a -- directly after the program's name only ends Muster's options", async () => {
+  expect(await textOf("exec web sh -- -c ls")).toBe("exec web sh -- -c ls");
+});
+
 test("an unambiguous command line is left unchanged", async () => {
   for (const line of [
     "exec web -c app -- ls -l",

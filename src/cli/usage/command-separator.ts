@@ -31,9 +31,11 @@ export function insertCommandSeparator(argv: readonly string[], program: Program
     }
     const [last, ...before] = command.registeredArguments.toReversed();
     if (last?.name() !== "command") return argv;
-    // As with flock, a later `--` belongs to the user's command: `muster lock files rm -- -old`.
-    if (argv.includes("--") && !["lock", "kubectl"].includes(command.name())) return argv;
-    if (isFrom || operands++ === before.length) return argv.toSpliced(index, 0, "--");
+    if (!isFrom && operands++ < before.length) continue;
+    // A later `--` belongs to the user's command, as in `npm run migrate -- --dry-run`. Directly after the
+    // program's name, as in `exec web sh -- -c ls`, it only ends Muster's options. `lock` follows flock there.
+    const endsOptions = argv[index + 1] === "--" && !["lock", "kubectl"].includes(command.name());
+    return endsOptions ? argv : argv.toSpliced(index, 0, "--");
   }
   return argv;
 }
