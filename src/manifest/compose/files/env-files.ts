@@ -4,7 +4,7 @@ import { ok } from "../../../model/outcome.ts";
 import type { FilePlace } from "../../../model/problems/problem.ts";
 import { readText } from "../../yaml/decoding.ts";
 import { referencedBy, referenceTo } from "../secrets/references.ts";
-import { parseEnvLines, parseRawLines } from "./env-lines.ts";
+import { parseEnvLines, parseRawLines, type UnsetVariable } from "./env-lines.ts";
 import type { Report } from "./report.ts";
 import type { ComposeHost } from "./compose-host.ts";
 import type { Lookup, Origin } from "./tree.ts";
@@ -58,7 +58,7 @@ export function envOfFiles(
     host,
     report,
     keepsCr,
-    onUnset = (place, variable) => report.unset(place, variable),
+    onUnset = (place, unset) => reportUnset(report, place, unset),
   }: {
     /** Variables that take precedence over the files. */
     readonly lookup: Lookup;
@@ -69,7 +69,7 @@ export function envOfFiles(
     /** See `parseEnvLines`. */
     readonly keepsCr?: boolean;
     /** Called for each variable that a line uses, and that has no value or default. */
-    readonly onUnset?: (place: FilePlace, variable: string) => void;
+    readonly onUnset?: (place: FilePlace, unset: UnsetVariable) => void;
   },
 ): ReadonlyMap<string, string> {
   const all = new Map<string, string>();
@@ -98,12 +98,22 @@ export function envOfFiles(
         : parseEnvLines(text, lookup, (variable) => all.get(variable) ?? earlier?.(variable), keepsCr);
     for (const { line, message } of faults) report.refuse({ file: name, line, column: 1 }, message);
     // In a password with a dollar sign, the name of the unset variable is a part of the password.
-    for (const { line, name: variable, usedBy } of unset)
-      if (!isSecret(usedBy)) onUnset({ file: name, line, column: 1 }, variable);
+    for (const one of unset)
+      if (!isSecret(one.usedBy)) onUnset({ file: name, line: one.line, column: 1 }, one);
     for (const [variable, value] of values) {
       all.set(variable, isSecret(variable) ? referenceTo(variable) : value);
       if (all.get(variable) !== value) report.localSecrets.push({ variable, value, source: name });
     }
   }
   return all;
+}
+
+function reportUnset(report: Report, place: FilePlace, { name, usedBy, isBare }: UnsetVariable): void {
+  report.unset(place, name);
+  // The note omits `name`, because `pa$word` would show a part of the password.
+  if (!isBare)
+    report.note(
+      place,
+      `the value of ${usedBy} uses a variable that is not set, which gives no text, as in Compose; single quotes keep a $`,
+    );
 }

@@ -12,6 +12,8 @@ export interface UnsetVariable {
   readonly name: string;
   /** The variable that the line sets. */
   readonly usedBy: string;
+  /** The line is a name without a value. */
+  readonly isBare: boolean;
 }
 
 export interface EnvValues {
@@ -47,7 +49,8 @@ export function parseEnvLines(
     if ("message" in statement) faults.push({ line, message: statement.message });
     else if (statement.value !== undefined) values.set(statement.name, statement.value);
     if ("unset" in statement)
-      unset.push(...statement.unset.map((name) => ({ line, name, usedBy: statement.name })));
+      for (const name of statement.unset)
+        unset.push({ line, name, usedBy: statement.name, isBare: statement.value === undefined });
     for (let next = at; next < statement.end; next += 1) if (source[next] === "\n") line += 1;
     at = statement.end;
   }
