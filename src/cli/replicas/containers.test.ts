@@ -505,3 +505,9 @@ describe("stats and top", () => {
     expect(JSON.parse((await muster(["top", "--json"])).out).replicas).toHaveLength(3);
   });
 });
+
+test("exec reports an invalid container name, and not an unreachable agent", async () => {
+  const { code, errors } = await muster(["exec", "web", "-c", "My_db", "--", "true"]);
+  expect(errors).toContain('container: expected a DNS label, found "My_db"');
+  expect(code).toBe(1);
+});

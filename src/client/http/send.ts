@@ -104,7 +104,8 @@ export async function openExecSession<const R extends Route>(
     const refusal = await send(through, route, sent, options).catch((cause: unknown) => cause);
     if (connection.refusalOf !== undefined && refusal instanceof AgentUnreachable) throw refusal;
     throw refusal instanceof ProblemError &&
-      ["unauthorized", "forbidden", "too-many-requests"].includes(refusal.problem.code)
+      (["unauthorized", "forbidden", "too-many-requests"].includes(refusal.problem.code) ||
+        refusal.problem.places !== undefined)
       ? refusal
       : error;
   }
