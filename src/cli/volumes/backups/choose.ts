@@ -1,4 +1,5 @@
 /** Finds the backup that `--backup` names, and explains why there is none or more than one. */
+import { conditionOf, type NamespaceState } from "../../../addons/backup/namespace-state.ts";
 import { shortBackupId, type Backup } from "../../../addons/backup/restic/repository.ts";
 import {
   backupsFor,
@@ -115,6 +116,23 @@ export function latestFailure(
     message: `latest is ambiguous, because ${reason}; the last backup of each is:${choice.candidates.slice(0, candidatesMax).map(describe).join("")}`,
     next: `repeat the command for ${name} with --backup ID${keep}; muster volume ls --backups -n ${data.namespace} lists all backups`,
   });
+}
+
+/** Throws if `data` is undeclared and has no backups, but a deployment's own volume of that name has some. */
+export function refuseOwnVolume(state: NamespaceState, { backups }: FoundCatalog, data: DataRef): void {
+  if (conditionOf(state, data) !== "undeclared" || backupsFor(backups, data).length > 0) return;
+  const volume = data.volume ?? data.name ?? "";
+  const owners = backups
+    .filter(({ of }) => of.name !== data.name)
+    .filter(({ volumes, sharedVolumes }) => volumes.includes(volume) && !sharedVolumes.includes(volume))
+    .map(({ of }) => dataArgument(of, backups));
+  const names = [...new Set(owners)];
+  if (names.length > 0)
+    throw new CommandFailure({
+      code: "not-found",
+      message: `the volume ${volume} is backed up as a part of ${joined(names)}, not under its own name`,
+      next: `name ${names.join(" or ")} instead`,
+    });
 }
 
 export function noBackup(namespace: string, what: string): CommandFailure {

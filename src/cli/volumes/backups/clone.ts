@@ -10,7 +10,7 @@ import { parseData } from "../data-name.ts";
 import { resolveData } from "../snapshots/data-argument.ts";
 import type { Invocation } from "../snapshots/progress.ts";
 import { runRestore } from "../snapshots/run-restore.ts";
-import { checkBackupOption, chooseBackup, formatSource, refuseMisfit } from "./choose.ts";
+import { checkBackupOption, chooseBackup, formatSource, refuseMisfit, refuseOwnVolume } from "./choose.ts";
 import { withDownload } from "./download.ts";
 import { checkEditors } from "./editors.ts";
 import { findAddOns, readCatalog, readState, type FoundBackup } from "./list.ts";
@@ -86,6 +86,7 @@ async function findSource(invocation: Invocation, { text, namespace, id }: Backu
     .map(({ data }) => data)
     .filter((data) => data.namespace === resolved.namespace && backupsFor(catalog.backups, data).length > 0);
   const present = canonicalData(state, resolved);
+  if (former.length === 0) refuseOwnVolume(state, catalog, present);
   const source = targetOf(
     state,
     conditionOf(state, present) === "undeclared" ? (former[0] ?? present) : present,

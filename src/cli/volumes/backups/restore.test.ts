@@ -264,3 +264,17 @@ test("a backup of a shared volume reaches the deployment that has replicated it 
   expect(await run(`volume restore volume:data --backup ${id}`)).toContain("taken/db on n1: restored");
   expect(await run("volume ls")).not.toContain("left over");
 });
+
+test("the error for a deployment's own volume names the deployment that has its backups", async () => {
+  const { run, backUp } = await setUp("owned", [service("imap", "'mail:/mail'")]);
+  const id = await backUp({ name: "imap" }, { volumes: ["mail"] });
+  for (const words of [
+    "restore volume:mail --backup latest",
+    "restore mail --backup latest",
+    "clone volume:mail copy --backup latest",
+    `restore volume:mail --backup ${id}`,
+    `restore mail --backup ${id}`,
+  ])
+    expect(await run(`volume ${words}`, 1), words).toContain("name owned/imap instead");
+  expect(await run("volume restore typo --backup latest", 1)).toContain("has no backup of owned/typo");
+});

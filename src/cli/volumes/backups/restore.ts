@@ -25,7 +25,7 @@ import { usageFailure } from "../../terminal/failure.ts";
 import { printNotes, type Invocation } from "../snapshots/progress.ts";
 import { restoreTarget } from "../snapshots/restore-target.ts";
 import { runRestore } from "../snapshots/run-restore.ts";
-import { checkBackupOption, chooseBackup, formatSource, refuseMisfit } from "./choose.ts";
+import { checkBackupOption, chooseBackup, formatSource, refuseMisfit, refuseOwnVolume } from "./choose.ts";
 import { withDownload } from "./download.ts";
 import { checkEditors } from "./editors.ts";
 import {
@@ -55,6 +55,7 @@ export async function restoreBackup(
   // An unfinished restore in place has deleted the data itself.
   if (!inPlace || missingVolumesOf(state, data).length === 0) refuseLost(state, [data], consent);
   const catalog = await readCatalog(client, context, addOns);
+  refuseOwnVolume(state, catalog, data);
   const target = targetOf(state, data);
   const backup = await chooseBackup(invocation, catalog, target, id);
   const isOwn = isBackupOf(catalog, target, backup);
