@@ -1,5 +1,7 @@
 import { expect, test } from "bun:test";
+import { parseHost } from "../../../../client/ssh/host.ts";
 import { runAgainst } from "../../../testing/cli-harness.ts";
+import { singleHostNote } from "./add-nodes.ts";
 
 /** The environment has no PATH, so these commands cannot start ssh. */
 const add = (line: string) => runAgainst("/nonexistent/muster.sock", ["node", "add", ...line.split(" ")]);
@@ -34,4 +36,19 @@ test("node add without an agent suggests --new-fleet instead of creating a fleet
   const { code, errors } = await add("N1 ssh://ann@n2:22/ root@fd00::1 [fd00::2]:22 -- --config /only/there");
   expect(errors).toMatch(/no agent is listening.*\n.*add --new-fleet/);
   expect(code).toBe(3);
+});
+
+test("node add suggests the joined machines only for a context with one machine", () => {
+  const hostsOf = (...urls: string[]) => urls.map(parseHost).flatMap((host) => (host.ok ? host.value : []));
+  const noteFor = (context: string | undefined, ...urls: string[]) =>
+    singleHostNote(
+      { hosts: hostsOf(...urls), source: "test", ...(context !== undefined && { context }) },
+      hostsOf("ssh://n2", "ssh://[fd00::3]"),
+    );
+  expect(noteFor("prod", "ssh://n1")).toContain(
+    "context add prod ssh://n1 ssh://n2 'ssh://[fd00::3]' --force",
+  );
+  expect([noteFor("prod", "ssh://n1", "ssh://n4"), noteFor("local"), noteFor(undefined, "ssh://n1")]).toEqual(
+    ["", "", ""],
+  );
 });

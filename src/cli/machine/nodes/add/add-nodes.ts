@@ -1,8 +1,12 @@
 /** The implementation of `muster node add`. Hosts are added one at a time, because ssh may prompt for each. */
 import { AgentUnreachable, CommandFailure, Interrupted } from "../../../../client/failures.ts";
+import type { Host } from "../../../../client/ssh/host.ts";
 import { shortId } from "../../../../model/ids.ts";
 import { omitUndefined } from "../../../../model/omit-undefined.ts";
+import { isHttps } from "../../../remote/any-host.ts";
 import { warnIfOverridden } from "../../../remote/context.ts";
+import { contextHostsMax } from "../../../remote/contexts-file.ts";
+import { destinationOf, type Destination } from "../../../remote/destination.ts";
 import { show, type AgentFlags } from "../../../root.ts";
 import type { CliContext } from "../../../terminal/console.ts";
 import { SeveralFailures, usageFailure } from "../../../terminal/failure.ts";
@@ -47,6 +51,7 @@ export async function addNodes(
   let fleet = flags.newFleet === true ? undefined : new FleetConnection(flags, context, context.remote);
   await fleet?.checkAccess();
   const added: AddedNode[] = [];
+  const joined: Host[] = [];
   const failures: unknown[] = [];
   const record = async (node: AddedNode): Promise<void> => {
     added.push(node);
@@ -67,8 +72,11 @@ export async function addNodes(
         await warnIfOverridden(context, flags);
         fleet = new FleetConnection({ context: contextName, ...omitUndefined({ json }) }, context);
         await fleet.checkAccess();
-      } else
-        await record(await withMachine(host, options, (machine) => joinMachine(machine, existing, options)));
+      } else {
+        const node = await withMachine(host, options, (machine) => joinMachine(machine, existing, options));
+        await record(node);
+        if (node.result === "joined") joined.push(host);
+      }
     } catch (error) {
       const errors = error instanceof SeveralFailures ? error.failures : [error];
       failures.push(...errors.map((one) => (isInterruption(one, context) ? interruptedAt(host.url) : one)));
@@ -77,7 +85,21 @@ export async function addNodes(
   }
   if (flags.newFleet === true) await fleet?.close();
   if (flags.json === true) await show(context, flags, added, () => "");
+  else if (joined.length > 0) {
+    const chosen = flags.newFleet === true ? { context: flags.contextName ?? "fleet" } : flags;
+    await context.console.writeError(singleHostNote(destinationOf(chosen, context.env), joined));
+  }
   if (failures.length > 0) throw new SeveralFailures(failures);
+}
+
+/** Returns a note if the context stops working with its only machine, and otherwise an empty string. */
+export function singleHostNote({ context, hosts }: Destination, joined: readonly Host[]): string {
+  const [only, another] = hosts;
+  if (context === undefined || only === undefined || another !== undefined || isHttps(only)) return "";
+  const urls = [...new Set([only, ...joined].map(({ url }) => url))].slice(0, contextHostsMax);
+  if (urls.length === 1) return "";
+  const words = urls.map((url) => (url.includes("[") ? `'${url}'` : url)).join(" ");
+  return `note: the context ${context} has only ${only.url}; to keep working while that machine is down, run: muster context add ${context} ${words} --force\n`;
 }
 
 function checkNewFleetFlags(flags: AddFlags, up: UpFlags): void {
