@@ -16,7 +16,7 @@ import { missingObjects, type Declared } from "../declared.ts";
 import type { ApplyOptions, Plan } from "../kind.ts";
 import type { Note } from "../note.ts";
 import type { MovedTags } from "./moved-tags.ts";
-import { survey } from "./survey.ts";
+import { survey, type Survey } from "./survey.ts";
 import { ownNetwork, portRefusals, conflictingPorts, publishedBy } from "./port-conflicts.ts";
 import { withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
@@ -37,7 +37,15 @@ export async function planDeployments(
   declared: Declared,
   options: ApplyOptions,
 ): Promise<Plan> {
-  const { specs, left, quota, sequence, tagsOf, notesOf } = await survey(client, declared, options);
+  return planFrom(client, declared, options, await survey(client, declared, options));
+}
+
+export async function planFrom(
+  client: MusterClient,
+  declared: Declared,
+  options: ApplyOptions,
+  { specs, left, quota, sequence, tagsOf, notesOf }: Survey,
+): Promise<Plan> {
   const toPrune = options.prune === true ? left : [];
   const gone = new Set(toPrune.map(deploymentName));
   const sharers = (await portHoldersOf(client, specs))

@@ -15,7 +15,7 @@ import { deletion } from "./writes.ts";
 import type { DeclaredOrder } from "../../model/deployment/update-order.ts";
 import { joined, writeEach, type SeveralWrites } from "../batch-writes.ts";
 import { OrderedWrites } from "./ordered-writes.ts";
-import { asDeclared, changeOf, isOtherVersion, removedBy } from "./plan.ts";
+import { asDeclared, changeOf, isOtherVersion, planFrom, removedBy } from "./plan.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import { composeDifferences } from "./notes/compose-differences.ts";
 import { withDowntimeAdvice } from "./notes/downtime.ts";
@@ -108,7 +108,7 @@ export async function workOfDeployments(
     return joined(done, await writeEach(rest, (view) => deletion(client, view)));
   };
   return {
-    refusals: quota.refusals,
+    refusals: await earlyRefusals(client, declared, options, found),
     pending: pendingChanges(client, found, options),
     steps: sequence
       .inOrder(quota.inOrder)
@@ -133,6 +133,17 @@ export async function workOfDeployments(
     prune,
     heldUp: blockedErrors(handover, facts),
   };
+}
+
+/** An undo cannot revert a migration, so an atomic release does not start if its plan has a refusal. */
+async function earlyRefusals(
+  client: MusterClient,
+  declared: Declared,
+  options: ApplyOptions,
+  found: Survey,
+): Promise<Work["refusals"]> {
+  const isAtomic = options.release?.isAtomic === true;
+  return (isAtomic ? await planFrom(client, declared, options, found) : found.quota).refusals;
 }
 
 /** An unchanged version keeps its images. Only a failed job gets those that its tags point to now. */

@@ -42,6 +42,6 @@ export function takenPortsProblem(
   return {
     code: "unplaceable",
     message: `${deploymentName(key)} cannot publish its ports: ${[...reasons].toSorted().slice(0, holdersShown).join("; ")}`,
-    ...advise`nothing was changed; publish another port, or free the taken port first. ${{ kind: "list-deployments" }} shows the ports of deployments`,
+    ...advise`this deployment was not changed; publish another port, or free the taken port first. ${{ kind: "list-deployments" }} shows the ports of deployments`,
   };
 }

@@ -135,6 +135,40 @@ test.each([
   expect(await outcomes()).toEqual(["succeeded", "failed", "succeeded"]);
 });
 
+test("--atomic runs no migration if a later service asks for a taken port", async () => {
+  const port = "ports: ['8080:80']";
+  await run("apply -f - -n other --wait", service("rival", 1, port));
+  await run(`${apply} --wait`, migration(1), service("web", 1, afterMigration));
+  const result = await attempt(`${apply} --atomic`, migration(2), service("web", 2, afterMigration, port));
+  expect(result).toMatchObject({ code: 1, errors: expect.stringContaining("is taken by other/rival") });
+  expect(await versionOf("migrate")).toBe("1");
+  expect(await outcomes()).toHaveLength(1);
+});
+
+test("--atomic moves a port between two services of the release", async () => {
+  const port = "ports: ['8080:80']";
+  await run(`${apply} --wait`, service("new", 1), service("old", 1, port));
+  await run(`${apply} --atomic`, service("new", 1, port), service("old", 1));
+});
+
+test("a taken port is not reported as no change if the apply has run a migration", async () => {
+  const port = "ports: ['8080:80']";
+  await run("apply -f - -n other --wait", service("rival", 1, port));
+  const { out, errors } = await attempt(`${apply} --wait`, migration(1), service("web", 1, port));
+  expect(out).toContain("migrate: job completed");
+  expect(errors).toContain("is taken by other/rival");
+  expect(errors).not.toContain("nothing was changed");
+});
+
+test.each(["history shop", "undo shop", "history shop -n shop"])(
+  "rollout %s recognizes an application without releases, as in a restored fleet",
+  async (words) => {
+    await run(`${apply} -n shop`, service("web", 1));
+    await client.documents.delete({ ...historyKey, namespace: "shop" });
+    expect((await attempt(`rollout ${words}`)).errors).toMatch(/application shop\/shop has no/);
+  },
+);
+
 test("Ctrl-C undoes an atomic release, including the writes of an attempt that was cut off", async () => {
   await run(apply, service("web", 1));
   const files = [service("web", 2), service("new", 2, "after: {absent: ready}")];

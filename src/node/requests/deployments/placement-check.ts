@@ -33,5 +33,5 @@ export async function placementProblem(
     (isStarting && !(await initialPlacement(ports, request, results)).mayWait);
   if (!isRefused || (isStarting && (await mayWaitForMachine(ports.directory, spec, results))))
     return undefined;
-  return unplaceableProblem(ports.policy, request, results, "nothing was changed");
+  return unplaceableProblem(ports.policy, request, results, "this deployment was not changed");
 }
