@@ -35,7 +35,7 @@ export async function showReleases(
     throw new CommandFailure({
       code: "not-found",
       message: `the application ${key.namespace}/${key.application} has no recorded release`,
-      next: "check the name and the namespace; each muster apply that changes an application records a release",
+      next: "check the name and the namespace; each muster apply that changes an application records a release, but a fleet backup omits them",
     });
   const rows = releases.map((one) => [
     `${one.number}`,

@@ -1,6 +1,7 @@
 /** Decides whether `rollout history` or `rollout undo` means a deployment or an application. */
 import { readHistory } from "../../../applying/releases/stored.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
+import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 import type { ApplicationKey } from "../../../model/deployment/release.ts";
 import { hasCode, ignoreNotFound, ignoreRefusal } from "../../../model/problems/problem.ts";
 import type { CliContext } from "../../terminal/console.ts";
@@ -24,6 +25,15 @@ async function hasReleases(client: MusterClient, key: ApplicationKey): Promise<b
     // A history without a leader or with invalid content exists, and the command then reports that error.
     (error: unknown) => hasCode(error, "no-steward", "conflict") || (ignoreRefusal(error) ?? false),
   );
+}
+
+/** An application has no releases after a fleet restore, or if an earlier Muster has applied it. */
+async function hasDeployments(
+  client: MusterClient,
+  { namespace, application }: ApplicationKey,
+): Promise<boolean> {
+  const listed = (await client.deployments(namespace).catch(ignoreRefusal)) ?? [];
+  return listed.filter(isKnown).some(({ spec }) => spec.application === application);
 }
 
 /** Returns the application, or the name of the deployment. */
@@ -57,9 +67,11 @@ export async function rolloutTarget(
   }
   // A Compose project is in the namespace of its own name, unless the user chose another.
   const isDefault = explicitNamespace === undefined && !name.includes("/");
-  for (const namespace of isDefault ? [key.namespace, key.name] : [key.namespace]) {
-    const found = { namespace, application: key.name };
-    if (await hasReleases(client, found)) return found;
-  }
+  const namespaces = isDefault ? [key.namespace, key.name] : [key.namespace];
+  for (const exists of [hasReleases, hasDeployments])
+    for (const namespace of namespaces) {
+      const found = { namespace, application: key.name };
+      if (await exists(client, found)) return found;
+    }
   return application === undefined ? name : { namespace: key.namespace, application: key.name };
 }
