@@ -273,7 +273,7 @@ export class WriteLedger {
     const matching = `${requestId} (${what}) was acknowledged by ${group} and`;
     // After a recovery or a merge, only the content counts (X6).
     if (this.#hasAbsorbed(last, group)) return;
-    if (last.epoch > epoch && !this.#wereCreatedInSameEpoch(group, last)) {
+    if (this.#isSuccessor(last, group, epoch)) {
       if (!this.#mayBeDeleted(name, group))
         this.violations.push(`X3: ${matching} lost to ${last.group} without a deletion`);
     } else if (!this.canTie || this.#beginnings.couldHaveKnown(last.group, group)) {
@@ -282,14 +282,15 @@ export class WriteLedger {
   }
 
   /**
-   * Returns whether two cohorts descend from separate creations in one epoch. The winner's epoch may have
-   * risen since, through a recovery or a merge.
+   * Returns whether `last` comes after `group`, which acknowledged a write in `epoch`. The epochs of
+   * their creations count too, because a recovery or a merge may have raised the epoch of either.
    */
-  #wereCreatedInSameEpoch(group: GroupId, last: CohortState): boolean {
+  #isSuccessor(last: CohortState, group: GroupId, epoch: number): boolean {
     const loser = this.#seen.get(group)?.state;
-    if (loser === undefined) return false;
+    if (loser === undefined) return last.epoch > epoch;
     const [a, b] = [recordWithDeclaration(loser), recordWithDeclaration(last)];
-    return firstOf(a).group !== firstOf(b).group && creationEpochOf(a) === creationEpochOf(b);
+    const isTie = firstOf(a).group !== firstOf(b).group && creationEpochOf(a) === creationEpochOf(b);
+    return creationEpochOf(b) > creationEpochOf(a) || (last.epoch > epoch && !isTie);
   }
 
   /** Returns whether the cohort `last` was recovered from `group` or has merged it, directly or not. */
