@@ -2,6 +2,7 @@ import { expect, test } from "bun:test";
 import { heldOn } from "../../src/client/waiting/drained.ts";
 import { assert, defined } from "../../src/model/assert.ts";
 import { isOver } from "../../src/model/storage/volume-move.ts";
+import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import { ask, copiesOf, rolesOf, settlesOn } from "./copy-commands.ts";
 import { data, key, OneVolume, plainSpec, replicatedSpec } from "./one-volume.ts";
@@ -233,4 +234,31 @@ test("removing copies exports the other copy if the primary's is missing", async
   primary.disks.copies.clear();
   await fleet.apply(plainSpec());
   expect([fleet.primary.name, fleet.files()]).toEqual([secondary.name, ["first"]]);
+});
+
+test("a former primary's port counts against it only until its old replica is removed", async () => {
+  const spec = replicatedSpec();
+  const ports = [{ container: 143, published: 143, protocol: "tcp", direct: true } as const];
+  const containers = spec.template.containers.map((container) => ({ ...container, ports }));
+  const removal = Promise.withResolvers<void>();
+  const runtime = (inner: ContainerRuntime): ContainerRuntime => {
+    const remove = inner.remove.bind(inner);
+    return Object.assign(inner, { remove: (id: string) => removal.promise.then(() => remove(id)) });
+  };
+  await using fleet = await OneVolume.start(
+    { ...spec, template: { ...spec.template, containers } },
+    { doubles: { runtime } },
+  );
+  const [primary, secondary] = rolesOf(fleet);
+  const { promise } = defined(fleet.replica, "the replica");
+  fleet.world.powerOff(primary);
+  await fleet.replaced(promise);
+  await fleet.world.run(10_000);
+  await fleet.world.startAgent(primary);
+  await fleet.shows("could not take over: port 143/tcp");
+  removal.resolve();
+  await settlesOn(fleet, [secondary, primary]);
+  await fleet.world.run(5_000);
+  const { problem, stopsWithout } = await copiesOf(fleet);
+  expect([problem, stopsWithout]).toEqual([undefined, []]);
 });

@@ -99,7 +99,11 @@ export class SecondaryWatch {
     // A swap starts the desired version, even while the update is blocked.
     const state = moveReason === undefined ? withFailoverVersion(step.state, holder) : step.state;
     this.#templateHash = state.templateHash;
-    const question = [state.specVersion, state.templateHash, node.life, maySwap].join();
+    // A former primary refuses while its old replica still has the ports or the capacity.
+    const hasOldReplica = step.state.promises
+      .values()
+      .some((promise) => promise.node === node.id && promise.replica === holder.replica);
+    const question = [state.specVersion, state.templateHash, node.life, maySwap, hasOldReplica].join();
     if (question !== this.#question)
       [this.#question, this.#response, this.#askedAt] = [question, undefined, -Infinity];
     const { kind = "pulling" } = this.#response ?? {};
