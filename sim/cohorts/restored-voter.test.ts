@@ -482,3 +482,31 @@ test("a watch follows a one-node fleet that returns with an older disk", async (
   await fleet.until("the restored state", () => desired() === 1 && client.unsure?.length === 0, 20_000);
   client.leave();
 });
+
+test("a restored former voter and one that was off do not form a majority of the old voters", async () => {
+  await using fleet = await started(7);
+  const { world } = fleet;
+  await put(world, world.node(1), "first");
+  const leaders = () => world.live.filter(({ agent }) => agent?.cohorts()[0]?.isLeader === true);
+  const isMember = ({ agent }: SimulatedNode): boolean => agent?.cohorts().length === 1;
+  const voters = world.live.filter(isMember);
+  const outsider = defined(
+    world.live.find((node) => !isMember(node)),
+    "a node",
+  );
+  const restore = snapshot(world, defined(voters[1], "a voter"));
+  for (const voter of voters) {
+    world.powerOff(voter);
+    const isReplaced = (): boolean =>
+      leaders()[0]?.agent?.cohorts()[0]?.record.voters.includes(voter.id) === false;
+    expect(await world.until(isReplaced, 600_000)).toBe(true);
+    await world.run(2_000);
+  }
+  await put(world, outsider, "later");
+  restore();
+  for (const voter of voters.slice(0, 2)) await world.startAgent(voter);
+  await world.run(25_000);
+  const states = leaders().flatMap(({ agent }) => agent?.cohorts()[0]?.state ?? []);
+  expect(states.map(keysIn)).toEqual([["first", "later"]]);
+  expect(voters.filter(isMember).map(({ name }) => name)).toEqual([]);
+});

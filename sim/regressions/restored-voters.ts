@@ -8,6 +8,18 @@ function row(bug: string, testName: string, file: string, original: string, repl
 }
 
 export const restoredVoters: readonly Regression[] = [
+  {
+    bug: "two former voters elect a second leader before their first scan",
+    patches: [
+      {
+        file: "core/bootstrap/recovery/leftover-scanner.ts",
+        original: '=== "ask-leader" ? this.#judge(member, living)',
+        replacement: '=== "ask-leader" ? this.#next()',
+      },
+    ],
+    testFile: "./sim/cohorts/restored-voter.test.ts",
+    testName: "a restored former voter and one that was off",
+  },
   row(
     "a restored voter repeats a term, and its learner mixes two logs",
     "mixes no logs",

@@ -30,6 +30,10 @@ import { isForgottenBy, anyHasLeader, countUnknownGroup } from "./voter-response
 /** Batch size: the maximum number of entries that one scan takes from each list passed to `#batchOf`. */
 const lookUpsMax = 16;
 export const scanIntervalMs = 10_000;
+/** Time to reach the fleet after a start. The delay is shorter than that of a restarted voter's first vote. */
+const startupCheckMs = 500;
+
+type Phase = "former-voters" | "members" | "promises";
 
 export class LeftoverScanner {
   readonly #context: RecoveryContext;
@@ -42,7 +46,7 @@ export class LeftoverScanner {
    * The scan phase to run when the pending survey arrives. A survey is the driver's list of local Raft
    * members and promises.
    */
-  #awaited: "members" | "promises" | undefined;
+  #awaited: Phase | undefined;
   /** The remaining steps of this scan. Each step sends a request and ends by calling `#next`. */
   #steps: (() => void)[] = [];
   /** The leaders outside this scan's batch. */
@@ -62,10 +66,14 @@ export class LeftoverScanner {
     this.#self = self;
   }
 
+  start(): void {
+    this.#context.after(startupCheckMs, () => this.#survey("former-voters"));
+  }
+
   /** Ends the current scan and schedules the next one. */
-  scheduleNextScan(): void {
+  #scheduleNextScan(delayMs = scanIntervalMs): void {
     this.#steps = [];
-    this.#context.after(scanIntervalMs, () => {
+    this.#context.after(delayMs, () => {
       this.#turn += 1;
       this.#survey("members");
     });
@@ -75,11 +83,12 @@ export class LeftoverScanner {
     const awaited = this.#awaited;
     if (awaited === undefined) return;
     this.#awaited = undefined;
-    this.#steps = awaited === "members" ? this.#stepsForMembers(survey) : this.#stepsForPromises(survey);
+    if (awaited === "former-voters") this.#steps = this.#stepsForFormerVoters(survey);
+    else this.#steps = awaited === "members" ? this.#stepsForMembers(survey) : this.#stepsForPromises(survey);
     this.#next();
   }
 
-  #survey(purpose: "members" | "promises"): void {
+  #survey(purpose: Phase): void {
     this.#awaited = purpose;
     this.#context.emit({ kind: "survey" });
   }
@@ -92,8 +101,18 @@ export class LeftoverScanner {
   #requesterFor(group: GroupId): SendRequest {
     return this.#context.requesterFor(group, (error) => {
       this.#context.emitEvent({ kind: "failed", at: "leftovers", group, error });
-      this.scheduleNextScan();
+      this.#scheduleNextScan();
     });
+  }
+
+  /** L6: drops the members that their cohorts have removed, before two of them can elect a leader. */
+  #stepsForFormerVoters({ members }: Survey): (() => void)[] {
+    const check = (member: Member, living: CohortRecord | undefined): void =>
+      judgeMember(member, living, this.#self) === "ask-leader" ? this.#judge(member, living) : this.#next();
+    return [
+      ...members.filter(({ isLeaderless }) => isLeaderless).map((kept) => () => this.#lookUp(kept, check)),
+      () => this.#scheduleNextScan(scanIntervalMs - startupCheckMs),
+    ];
   }
 
   #stepsForMembers({ members, promised }: Survey): (() => void)[] {
@@ -275,7 +294,7 @@ export class LeftoverScanner {
           reason: causeText("superseded"),
         });
     }
-    this.scheduleNextScan();
+    this.#scheduleNextScan();
   }
 
   /** Returns this scan's batch of a long list. Successive scans rotate through the batches. */

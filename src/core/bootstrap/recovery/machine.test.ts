@@ -93,9 +93,16 @@ class Harness {
     return this.feed({ kind: "timeout" });
   }
 
+  /** Starts a node that has no former voter. */
+  start(): void {
+    this.feed({ kind: "start" });
+    this.wait();
+    this.feed({ kind: "surveyed", members: [], promised: [] });
+  }
+
   /** Runs until the first request of the first scan for stale state. */
   look(): readonly string[] {
-    this.feed({ kind: "start" });
+    this.start();
     this.wait();
     return this.feed({ kind: "surveyed", members: [defined(this.member, "a member")], promised: [] });
   }
@@ -240,7 +247,7 @@ test("R8: a member with newer state requests a new epoch five times, and a node 
 function scanPromiseTwice(current: OutlineLog): readonly (readonly string[])[] {
   const node = new Harness();
   const promised = [{ cohortRef: cohortRefOf(own), stored: cohortRecordOf(current) }];
-  node.feed({ kind: "start" });
+  node.start();
   return [1, 2].map(() => {
     node.wait();
     node.feed({ kind: "surveyed", members: [], promised });
@@ -400,7 +407,7 @@ test.each([
   "a scan checks all leaders instead of a batch only if it finds a rival: %s",
   (_, first, count) => {
     const node = new Harness(memberOf(own, "leader"));
-    node.feed({ kind: "start" });
+    node.start();
     node.wait();
     const members = Array.from({ length: 40 }, () => memberOf(own, "leader"));
     let effects = node.feed({ kind: "surveyed", members, promised: [] });

@@ -51,7 +51,7 @@ export class RecoveryMachine implements Machine<RecoveryInput, RecoveryEffect> {
   #handle(input: RecoveryInput): void {
     switch (input.kind) {
       case "start":
-        return this.#scanner.scheduleNextScan();
+        return this.#scanner.start();
       case "surveyed":
         return this.#scanner.surveyed(input);
       case "fleet":
