@@ -3,7 +3,7 @@
  * that docs/reference/guarantees.md lists as unpreventable.
  */
 import type { CohortState } from "../../src/core/cohort/state.ts";
-import type { DeploymentId } from "../../src/model/ids.ts";
+import type { DeploymentId, GroupId } from "../../src/model/ids.ts";
 import type { CohortMember } from "../../src/node/cohorts/cohort-member.ts";
 import type { LogReader } from "../checkers/logs.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
@@ -48,6 +48,8 @@ export class RestoredDisk {
   /** The time of the snapshot. Earlier writes are never exempt. */
   readonly takenAt: number;
   readonly exempt: CohortState[] = [];
+  /** The snapshot's groups that had ended on all machines. The restored member cannot know their last entries. */
+  readonly revived: readonly GroupId[];
 
   /** Restores the snapshot. `powerOff` cuts the power of its machine, and possibly of others. */
   constructor(
@@ -62,6 +64,10 @@ export class RestoredDisk {
     this.takenAt = takenAt;
     this.#pending = [...positionsOf(logs, node)].flatMap(
       ([id, now]) => this.#lossOf(now, positions.get(id)) ?? [],
+    );
+    const stored = new Set(world.nodes.flatMap((one) => logs.statesOn(one)).map(({ group }) => group));
+    this.revived = [...positions.values()].flatMap(({ state: { group } }) =>
+      stored.has(group) ? [] : group,
     );
     powerOff();
     world.trace(`disk of ${node.name} is restored to ${takenAt.toFixed(0)} ms`);

@@ -296,8 +296,12 @@ class Storm {
     const isExempt = (name: string): boolean => this.#exempt.some(({ spec }) => spec.name === name);
     const names = this.#exempt.map(({ spec }) => deploymentName(spec));
     const mentions = [...names, ...this.#exempt.map(({ deployment }) => deployment)];
+    const isOfRevived = (violation: string): boolean =>
+      /\bW[27]:/.test(violation) &&
+      (this.#faults.restored?.revived ?? []).some((one) => violation.includes(one));
     const isKept = (violation: string): boolean =>
-      !followsLostEntries.test(violation) || !mentions.some((one) => violation.includes(one));
+      !isOfRevived(violation) &&
+      (!followsLostEntries.test(violation) || !mentions.some((one) => violation.includes(one)));
     for (const { spec } of this.#exempt)
       for (const writes of [this.#ledger, this.#documents])
         writes?.excuseSince(spec.name, this.#faults.restored?.takenAt ?? 0);
