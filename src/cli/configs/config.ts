@@ -23,6 +23,8 @@ import { usageFailure } from "../terminal/failure.ts";
 import { flag, parseCount } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 import { appendValue } from "../deployments/apply/file-flags.ts";
+import { impliedProject } from "../deployments/folder-project.ts";
+import { ignoreRefusal } from "../../model/problems/problem.ts";
 import { finishWrite } from "./write-results.ts";
 import { setEnvSecrets } from "./env-file-secrets.ts";
 import { readContent } from "./read-content.ts";
@@ -82,8 +84,15 @@ function registerKind(program: Program, context: CliContext, kind: ConfigKind) {
     .description(`list the ${kind}s of the namespace and the deployments that use them`)
     .action(async (_options, command) => {
       const flags = command.optsWithGlobals();
-      const views = await connect(flags, context).configs.list(kind, flags.namespace);
+      const { configs } = connect(flags, context);
+      const views = await configs.list(kind, flags.namespace);
       await show(context, flags, views, () => formatList(views));
+      // The list stays empty, because a script may read it to decide on a `set` in the same namespace.
+      const project = views.length === 0 ? impliedProject(context, command, flags) : undefined;
+      if (project !== undefined && (await configs.list(kind, project).catch(ignoreRefusal))?.length)
+        await context.console.writeError(
+          `note: the namespace ${flags.namespace} has no ${kind}s; muster ${kind} ls -n ${project} lists those of this directory's Compose project\n`,
+        );
     });
   group
     .command("history")

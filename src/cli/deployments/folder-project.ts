@@ -6,6 +6,7 @@ import { findFiles } from "../../manifest/compose/files/find.ts";
 import { readProjectName } from "../../manifest/compose/files/project.ts";
 import { labelOf } from "../../model/deployment/dns-label.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
+import { connect, explicitNamespace } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 
 interface DeployedProject {
@@ -37,4 +38,25 @@ export async function deployedFolderProject(
   const listed = (await client.deployments(namespace).catch(ignoreRefusal)) ?? [];
   const note = `note: nothing was found in the namespace ${tried}, so this shows ${namespace}, the Compose project of this directory; other commands need -n ${namespace}\n`;
   return listed.length === 0 ? undefined : { namespace, listed, note };
+}
+
+type Command = Parameters<typeof explicitNamespace>[0];
+type Flags = Parameters<typeof connect>[0] & { readonly namespace: string; readonly json?: true };
+
+/** Returns the directory's project, unless the user has chosen a namespace or `--json`. */
+export function impliedProject(context: CliContext, command: Command, flags: Flags): string | undefined {
+  if (flags.json === true || explicitNamespace(command, flags, context) !== undefined) return undefined;
+  const project = folderProject(context);
+  return project === flags.namespace ? undefined : project;
+}
+
+/** Returns the namespace for a listing: the project's, with a note, if the default namespace has no deployments. */
+export async function listedNamespace(context: CliContext, command: Command, flags: Flags): Promise<string> {
+  const { namespace } = flags;
+  if (impliedProject(context, command, flags) === undefined) return namespace;
+  const client = connect(flags, context);
+  if ((await client.deployments(namespace).catch(ignoreRefusal))?.length !== 0) return namespace;
+  const project = await deployedFolderProject(context, client, namespace);
+  if (project !== undefined) await context.console.writeError(project.note);
+  return project?.namespace ?? namespace;
 }

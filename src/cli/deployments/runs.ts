@@ -6,6 +6,7 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
+import { listedNamespace } from "./folder-project.ts";
 import { noteUnknown } from "./status/incomplete-list-note.ts";
 import { formatAge, formatRunTime } from "../../format/duration.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -39,7 +40,9 @@ export function registerRuns(program: Program, context: CliContext): void {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       if (name === undefined) {
-        const views = await client.deployments(options.allNamespaces === true ? undefined : flags.namespace);
+        const views = await client.deployments(
+          options.allNamespaces === true ? undefined : await listedNamespace(context, command, flags),
+        );
         const jobs = views.filter(isKnown).filter(({ spec }) => workloadOf(spec).kind === "job");
         const json = jobs.map(({ namespace, name: own, job }) => ({ namespace, name: own, ...job }));
         await show(context, flags, json, () => formatJobs(jobs));

@@ -2,6 +2,7 @@ import { formatBytes } from "../../format/bytes.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
+import { listedNamespace } from "../deployments/folder-project.ts";
 import { readRates, redraw } from "./usage-samples.ts";
 import { connect, type Program } from "../root.ts";
 import { formatTable } from "../terminal/table.ts";
@@ -21,17 +22,18 @@ export function registerStats(program: Program, context: CliContext): void {
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
       const target = name === undefined ? undefined : replicaTarget(name, flags.namespace);
+      const isAll = options.allNamespaces === true;
+      const namespace =
+        target !== undefined || isAll ? flags.namespace : await listedNamespace(context, command, flags);
       const isWanted = (one: ContainerRate): boolean =>
-        target === undefined
-          ? options.allNamespaces === true || one.namespace === flags.namespace
-          : isOf(one, target);
+        target === undefined ? isAll || one.namespace === namespace : isOf(one, target);
       const client = connect(flags, context);
       // Fail on an unknown name instead of printing an empty table.
       if (target !== undefined) await client.inspect(target.key);
       const follow = options.follow === true;
       const rates = readRates(client, context, {
         scope: options.node === true ? "node" : "fleet",
-        selection: target?.key ?? (options.allNamespaces === true ? {} : { namespace: flags.namespace }),
+        selection: target?.key ?? (isAll ? {} : { namespace }),
         follow,
         intervalMs: options.interval,
       });

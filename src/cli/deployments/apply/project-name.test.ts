@@ -144,7 +144,7 @@ test("two projects of one namespace cannot get the same directory from the varia
   expect((await muster("apply -n prod")).errors).toContain("would share a directory with db");
 });
 
-test("only logs and the table of ps fall back to the directory's project, and say so", async () => {
+test("logs and the table of ps fall back to the directory's project, and say so", async () => {
   write("environment: {A: b}", "my_shop");
   await muster("apply --wait");
   // Variables that only `apply` needs do not matter.
@@ -165,6 +165,35 @@ test("only logs and the table of ps fall back to the directory's project, and sa
   await node.muster("apply -f - --wait", "{name: db, image: web}");
   for (const words of ["ps", "logs db", "logs --all"])
     expect((await muster(words)).errors, words).not.toContain("my-shop");
+});
+
+test("events, runs and stats without a name fall back to the directory's project", async () => {
+  write("environment: {A: b}");
+  await muster("apply --wait");
+  await node.muster("apply -f - -n shop --wait", '{name: db-job, image: job, command: ["0"], job: {}}');
+  for (const words of ["events", "runs", "stats"]) {
+    const { out, errors } = await muster(words);
+    expect(errors, words).toContain("this shows shop");
+    expect(out, words).toContain("db");
+    for (const flag of ["--json", "-n default"])
+      expect(JSON.stringify(await muster(`${words} ${flag}`)), `${words} ${flag}`).not.toContain("shop");
+    expect((await muster(`${words} -A`)).errors, words).not.toContain("this shows");
+  }
+  await node.muster("apply -f - --wait", "{name: other, image: web}");
+  for (const words of ["events", "runs", "stats"])
+    expect(JSON.stringify(await muster(words)), words).not.toContain("shop");
+});
+
+test.each(["secret", "config"])("an empty %s ls names the directory's project", async (kind) => {
+  write("environment: {A: b}");
+  expect((await muster(`${kind} ls`)).errors).toBe("");
+  await node.muster(`${kind} set token -n shop`, "value");
+  const { out, errors } = await muster(`${kind} ls`);
+  expect(out).not.toContain("token");
+  expect(errors).toContain(`muster ${kind} ls -n shop`);
+  for (const flag of ["--json", "-n default"]) expect((await muster(`${kind} ls ${flag}`)).errors).toBe("");
+  await node.muster(`${kind} set other`, "value");
+  expect((await muster(`${kind} ls`)).errors).toBe("");
 });
 
 test.each(["name: shop\nservices: [", "name: ${STACK:?}"])(

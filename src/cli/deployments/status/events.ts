@@ -23,6 +23,7 @@ import { nodeNames, type NodeNames } from "./node-names.ts";
 import { connect, type Program } from "../../root.ts";
 import { deploymentTarget } from "../../terminal/target.ts";
 import { formatCause, formatKind, formatReason } from "../../../format/event-cause.ts";
+import { listedNamespace } from "../folder-project.ts";
 import { verifyEvents } from "../verify/verify-events.ts";
 import { parseCheckpoint } from "../../../model/history/chain.ts";
 import type { Resuming } from "../../../client/connection/failover.ts";
@@ -86,7 +87,8 @@ export function registerEvents(program: Program, context: CliContext): void {
             sinceIndex: options.since,
           }),
         );
-      const namespace = options.allNamespaces === true ? undefined : flags.namespace;
+      const namespace =
+        options.allNamespaces === true ? undefined : await listedNamespace(context, command, flags);
       await showAll(context, { ...eventsOptions, namespace, wantsNodes: options.nodes === true }).catch(
         (error: unknown) => {
           if (!context.console.interrupted.aborted) throw error;
