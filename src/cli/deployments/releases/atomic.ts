@@ -18,6 +18,8 @@ import { printWriteNotes, waitTimeoutMsDefault, type WriteFlags } from "../write
 import { failuresOf, formatUndo, recordedVersions, undoCommand, waitForReleases } from "./application.ts";
 import { deletesItself } from "../../../model/jobs/job.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
+import { formatDuration } from "../../../format/duration.ts";
+import { readyWithinMsDefault } from "../../../model/deployment/update-policy.ts";
 import { Settling } from "../../../client/waiting/settling.ts";
 
 /** The default is longer than that of `--wait`, because a timeout undoes the release. */
@@ -50,6 +52,14 @@ export async function applyAtomically(
   const timeout = context.hasTimeoutFlag === true ? flags.timeout : timeoutMsDefault;
   const settling = new Settling();
   const failures: unknown[] = [];
+  let namesDeadlines = flags.json !== true;
+  const noteDeadlines = async (): Promise<void> => {
+    if (namesDeadlines)
+      await context.console.writeError(
+        `note: the release is undone if it is not complete within ${formatDuration(timeout)} (--timeout), or if an updated replica is not ready within update.readyWithin (default: ${formatDuration(readyWithinMsDefault)})\n`,
+      );
+    namesDeadlines = false;
+  };
   const succeeds = async (wait: (options: WaitOptions) => Promise<void>): Promise<boolean> => {
     // An undo would also have to wait for a stopping replica.
     await waitWithProgress(context, timeout, (given) => wait({ ...given, excludesStops: true })).catch(
@@ -64,6 +74,7 @@ export async function applyAtomically(
         ? { ...one.key, templateHash: one.response.templateHash, expires: deletesItself(one.job) }
         : [],
     );
+    if (keys.length > 0) await noteDeadlines();
     return succeeds(async (wait) => {
       const listening = (await recordedVersions(client, keys))
         .filter((one) => one.mustListen)
@@ -84,6 +95,7 @@ export async function applyAtomically(
   );
   const { releases, refusals, writes } = applied;
   failures.push(...refusals);
+  if (failures.length === 0 && releases.length > 0) await noteDeadlines();
   if (failures.length === 0 && (await succeeds((wait) => waitForReleases(client, releases, wait, settling))))
     return applied;
   if (releases.length === 0) throw new SeveralFailures(failures);

@@ -135,6 +135,14 @@ test.each([
   expect(await outcomes()).toEqual(["succeeded", "failed", "succeeded"]);
 });
 
+test("--atomic names its deadlines once, unless nothing has changed or the output is JSON", async () => {
+  const first = await run(`${apply} --atomic`, service("web", 1));
+  expect(first.match(/not complete within 10m \(--timeout\).*readyWithin.*5m/g)).toHaveLength(1);
+  expect(await run(`${apply} --atomic`, service("web", 1))).not.toContain("--timeout");
+  expect(await run(`${apply} --atomic --timeout 90s`, service("web", 2))).toContain("within 90s");
+  expect(await run(`${apply} --atomic --json`, service("web", 3))).not.toContain("--timeout");
+});
+
 test("--atomic runs no migration if a later service asks for a taken port", async () => {
   const port = "ports: ['8080:80']";
   await run("apply -f - -n other --wait", service("rival", 1, port));
