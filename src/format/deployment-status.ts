@@ -31,6 +31,7 @@ import {
   formatSubject,
 } from "./volume-names.ts";
 import { formatFreeDisk, formatResourceSymptom } from "./resource-warnings.ts";
+import { isShortId } from "../model/ids.ts";
 import { closedPortsWarning } from "../model/deployment/closed-ports.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
@@ -412,7 +413,7 @@ export function formatHelp(key: Key, help: SuggestedFix): string {
     case "free-volume":
       return "delete files in the volume, or enlarge it";
     case "start-node":
-      return `start ${help.nodeName} again`;
+      return `start ${help.nodeName} again${isShortId(help.nodeName) ? " if it still exists" : ""}`;
     case "restore-backup":
       return `or restore its backup: muster volume restore ${help.data} --backup latest --forget-lost`;
     case "fit-node":

@@ -1,5 +1,5 @@
 /** Formats severities, causes, and the sentences that say whether applications serve. All texts are sanitized. */
-import type { DeploymentName } from "../model/ids.ts";
+import { isShortId, type DeploymentName } from "../model/ids.ts";
 import { ingressProgram } from "../model/ingress/site.ts";
 import { groupByCause, type ApplicationHealth, type CauseGroup } from "../model/problems/health-groups.ts";
 import { needsAttention, severities, type Health, type RatedDeployment } from "../model/problems/health.ts";
@@ -24,7 +24,8 @@ export function formatBlocked({ blockedBy, serving }: Health): string | undefine
 
 /** Returns the heading of a group, such as `machine n2 is down`. Names in `namespace` are shown without it. */
 export function formatCause({ cause, members, severity }: CauseGroup, namespace?: string): string {
-  if (cause.kind === "node") return `machine ${sanitize(cause.name)} is down`;
+  if (cause.kind === "node")
+    return `machine ${sanitize(cause.name)} is down${isShortId(cause.name) ? " or no longer exists" : ""}`;
   if (cause.kind === "disk") return `the disk of ${sanitize(cause.name)} is nearly full`;
   const name = shortName(cause.name, namespace);
   const root = members.find((one) => one.name === cause.name);

@@ -38,3 +38,8 @@ export function epochOf(group: GroupId): number {
 export function shortId(id: string): string {
   return id.slice(0, 8);
 }
+
+/** Returns whether a node's name has the form of a short ID, which stands in for a node that the fleet does not know. */
+export function isShortId(name: string): boolean {
+  return /^[0-9a-f]{8}$/.test(name);
+}

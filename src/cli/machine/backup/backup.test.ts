@@ -243,5 +243,8 @@ test("only data with off-site backups waits after a restore, even if it is newer
     await waitFor(`${command} suggests the restore first`, async () =>
       advice.test((await node.muster(command)).out),
     );
+  const { out: table, errors } = await node.muster("ps");
+  expect(table).toContain("start ffffffff again if it still exists; or restore its backup");
+  expect(errors).toContain("machine ffffffff is down or no longer exists");
   expect(await node.muster("scale cache 1 --wait")).toMatchObject({ code: 0 });
 });
