@@ -5,7 +5,6 @@ import type { WaitOptions } from "../client/waiting/wait.ts";
 import type { Reached } from "./kind.ts";
 import { kindOf } from "./kinds.ts";
 import type { Write } from "./changes.ts";
-import { shortList } from "../model/short-list.ts";
 
 export interface Arrived {
   readonly write: Write;
@@ -25,6 +24,12 @@ export interface Waited {
 
 const statesMax = 3;
 
+function formatStates(states: readonly string[]): string {
+  const more = states.length - statesMax;
+  const rest = more > 0 ? `; ${more} more ${more === 1 ? "change is" : "changes are"} pending` : "";
+  return `${states.slice(0, statesMax).join(", ")}${rest}`;
+}
+
 /** Waits for all writes concurrently, under one shared timeout. The progress line names those that are pending. */
 export async function waitForAll(
   client: MusterClient,
@@ -39,7 +44,7 @@ export async function waitForAll(
       if (state === undefined) states.delete(write);
       // In the joined line, the wording for a volume would also change the states that follow it.
       else states.set(write, withVolumeNames(state));
-      if (states.size > 0) options.onState?.(shortList([...states.values()], statesMax));
+      if (states.size > 0) options.onState?.(formatStates([...states.values()]));
     };
     return (): Promise<Arrived | Missed> =>
       wait({ ...within, onState })

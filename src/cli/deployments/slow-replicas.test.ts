@@ -103,6 +103,13 @@ test.each([
   if (expected === 130) expect(errors).toMatch(/replica 0 on n\d may take 9h to become ready/);
 });
 
+test("the progress line counts further deployments apart from the last state that it shows", async () => {
+  node.world.sickness = 1;
+  const files = ["a", "b", "c", "d"].map((name) => slow("").replace("db", name)).join("\n---\n");
+  const { errors } = await after(40, isStarting, `${apply} --wait --timeout 9h`, files);
+  expect(errors).toMatch(/; 1 more change is pending \(/);
+});
+
 test("a deployment gets the start time of a dependency that another command has applied", async () => {
   node.world.sickness = 1;
   await node.muster("apply -f -", slow("update: {readyWithin: 9h}"));
