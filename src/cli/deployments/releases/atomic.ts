@@ -42,6 +42,16 @@ interface AtomicApply {
   readonly onApplied: (applied: Applied) => Promise<unknown>;
 }
 
+/** Returns a function that prints the deadlines at its first call. */
+function deadlineNote({ console }: CliContext, { json }: WriteFlags, timeoutMs: number): () => Promise<void> {
+  const note = `note: the release is undone if it is not complete within ${formatDuration(timeoutMs)} (--timeout), or if an updated replica is not ready within update.readyWithin (default: ${formatDuration(readyWithinMsDefault)})\n`;
+  let isDue = json !== true;
+  return async () => {
+    if (isDue) await console.writeError(note);
+    isDue = false;
+  };
+}
+
 /** Resolves if the release has succeeded, or if nothing has changed. Otherwise undoes the release and rejects. */
 export async function applyAtomically(
   context: CliContext,
@@ -52,14 +62,7 @@ export async function applyAtomically(
   const timeout = context.hasTimeoutFlag === true ? flags.timeout : timeoutMsDefault;
   const settling = new Settling();
   const failures: unknown[] = [];
-  let namesDeadlines = flags.json !== true;
-  const noteDeadlines = async (): Promise<void> => {
-    if (namesDeadlines)
-      await context.console.writeError(
-        `note: the release is undone if it is not complete within ${formatDuration(timeout)} (--timeout), or if an updated replica is not ready within update.readyWithin (default: ${formatDuration(readyWithinMsDefault)})\n`,
-      );
-    namesDeadlines = false;
-  };
+  const noteDeadlines = deadlineNote(context, flags, timeout);
   const succeeds = async (wait: (options: WaitOptions) => Promise<void>): Promise<boolean> => {
     // An undo would also have to wait for a stopping replica.
     await waitWithProgress(context, timeout, (given) => wait({ ...given, excludesStops: true })).catch(
