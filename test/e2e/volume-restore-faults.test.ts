@@ -109,14 +109,12 @@ describe.skipIf(!isLong || !canReplicate("faults during restores"))("faults duri
       await fleet.text("n1", "volume", "snapshot", name, "--name=new");
     });
 
-    test("a stopped deployment is restored, or the refusal names a command that allows it", async () => {
+    test("a stopped deployment is restored, and stays stopped", async () => {
       await write(name, "version-old");
       await fleet.text("n1", "stop", name, "--wait");
-      const { code, errors } = await fleet.on("n1", "volume", "restore", `${name}@new`);
-      expect(code).toBe(isReplicated ? 1 : 0);
-      const start = isReplicated ? `${/run muster (.*?),/.exec(errors)?.[1]}` : `scale ${name} 1`;
-      await fleet.text("n1", ...start.split(" "), "--wait");
-      if (isReplicated) await fleet.text("n1", "volume", "restore", `${name}@new`);
+      await fleet.text("n1", "volume", "restore", `${name}@new`);
+      expect(fleet.containers(name)).toEqual([]);
+      await fleet.text("n1", "scale", name, "1", "--wait");
       expect(await exec(name, `cd /; ${readScript}`)).toBe("version-new");
     });
 
