@@ -13,8 +13,8 @@ import { startShared, usersRun } from "./shared-copies-harness.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 
-function start(nodes = 3): Promise<OneVolume> {
-  return OneVolume.start(replicatedSpec(), { seed, nodes, recoverAfterMs: 5_000 });
+function start(nodes = 3, ownSeed = seed): Promise<OneVolume> {
+  return OneVolume.start(replicatedSpec(), { seed: ownSeed, nodes, recoverAfterMs: 5_000 });
 }
 
 /** Runs a command that must succeed, and returns its output. */
@@ -82,7 +82,8 @@ test.each([0, 1])(
 );
 
 test("a replica stays on its side of a split through a restart and a deletion, also beside a later generation", async () => {
-  await using fleet = await start();
+  // The seed decides which side's log wins. With this one, the side of the restored machine does.
+  await using fleet = await start(3, 2);
   const { intact } = await startOnOutdatedCopy(fleet, 3);
   // Otherwise the deployment is recovered from the longer log of the returning machine.
   for (let hours = 1; hours < 60; hours++)
@@ -98,7 +99,8 @@ test("a replica stays on its side of a split through a restart and a deletion, a
 });
 
 test("a recovery from the intact machine's log keeps the writes of both sides", async () => {
-  await using fleet = await start();
+  // With this seed, the deployment is recovered from the log of the returning machine.
+  await using fleet = await start(3, 5);
   const { intact, outdated } = await startOnOutdatedCopy(fleet, 4);
   await fleet.world.startAgent(intact);
   await fleet.until("the intact copy", () => fleet.replica?.node === intact);

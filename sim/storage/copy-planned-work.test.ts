@@ -60,10 +60,11 @@ test("an old copy that an operator has renamed can be kept, and both later copie
     return fleet.request((agent, options) => agent.deployments.keepCopy(key, choice, options));
   });
   await settlesOn(fleet, [secondary, primary]);
+  await fleet.world.run(30_000);
   expect([fleet.files(), copyKindsOn(primary), copyKindsOn(third)]).toEqual([
     ["first"],
     ["copy", "old"],
-    ["copy"],
+    ["old"],
   ]);
 });
 

@@ -280,7 +280,9 @@ test("when the only voter is dead, the output notes its missing figures and sugg
     const api = await createApi(defined(world.node(2).agent, "n2's agent"), { socketPath });
     world.powerOff(world.node(1));
     const listed = await waitFor("n2 reports the expected state", async () =>
-      [(await runAgainst(socketPath, ["entrance"])).out].find((one) => one.includes("the machine is dead")),
+      [(await runAgainst(socketPath, ["entrance"])).out].find(
+        (one) => one.includes("the machine is dead") && one.includes("certificates cannot"),
+      ),
     ).finally(() => api.close(0));
     expect(listed).toMatch(/shop.example.org +shop\/web:80 .* 200 /);
     expect(listed).toContain("note: counters do not include n1: the machine is dead\n");
