@@ -138,7 +138,8 @@ describe.if(canRun("CDI devices", [...containerPrograms, "crun"]))("CDI devices"
         hooks: stages.map((hookName) => ({
           hookName,
           path: "/bin/sh",
-          args: ["sh", "-c", 'echo $STAGE >>"$0"', log],
+          // Like a real hook, this one reads the state that the runtime writes to its input.
+          args: ["sh", "-c", 'read -r state; echo $STAGE >>"$0"', log],
           env: [`STAGE=${hookName}`],
         })),
       });
