@@ -119,5 +119,5 @@ export interface Tombstone {
   readonly atMs: number;
 }
 
-/** One record of the promise table, keyed by promise id. */
+/** The promise table stores an entry or a tombstone under each promise ID. */
 export type PromiseTableRecord = PromiseEntry | Tombstone;
