@@ -286,8 +286,6 @@ test.each([
     ok: true,
   });
   if (writes || lost.length > 0) await put(isolated);
-  // The isolated machine's member of the old cohort hands over first.
-  await world.run(1_000);
   world.net.healAll();
   for (const node of lost) await world.startAgent(node);
   await world.run(30_000);

@@ -101,12 +101,8 @@ export class LineageMerger {
       this.#context.after(pauseMs, () => this.#yield(group, Math.min(2 * pauseMs, retryMaxMs)));
     const sendToAny = this.#requesterFor(group, again);
     sendToAny({ kind: "look" }, (first) => {
-      // Start over if the local Raft member was replaced, because earlier results do not apply to the new
-      // member.
       const send: SendRequest = (request, next) =>
-        sendToAny(request, (here, response) =>
-          here.member?.serial === first.member?.serial ? next(here, response) : again(),
-        );
+        sendToAny(request, (here, response) => (isOutdated(first, here) ? again() : next(here, response)));
       this.#begin({ group, holding, send, over, again }, first);
     });
   }
@@ -333,6 +329,14 @@ export function holdAfter(epoch: number): Hold {
  */
 export function epochAbove(tombstone: { readonly epoch: number }): number {
   return tombstone.epoch + 1;
+}
+
+/**
+ * Returns true if an attempt that began in the state `first` must start over. Its results apply neither to a new
+ * Raft member, nor to a member that has found a leader, whose cohort may still win.
+ */
+function isOutdated({ member: first }: LocalCohortState, { member }: LocalCohortState): boolean {
+  return member?.serial !== first?.serial || (first?.isLeaderless === true && member?.isLeaderless === false);
 }
 
 function isOnSideOf({ founder, voters }: CohortRecord, node: NodeId): boolean {
