@@ -328,7 +328,9 @@ describe.skipIf(!isLong || !(await canSoak()))("a fleet with every feature", () 
       const listing = await untilNone(unhealthyDeployments, fleet, machine);
       expect(listing.map(({ namespace, name }) => `${namespace}/${name}`).toSorted()).toEqual(deployments);
     }
-    summary.push(`ps showed no problem ${secondsSince(repairedMs)} s after the last repair`);
+    summary.push(
+      `ps showed no problem and no running backup ${secondsSince(repairedMs)} s after the last repair`,
+    );
     await untilNone(wrongMetrics, fleet);
   });
 
