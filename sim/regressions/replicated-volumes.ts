@@ -18,6 +18,7 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
   ],
   "./sim/replication/regressions.test.ts": [
     ["only its server sees", `${node}/secondary.ts`, "await this.#store(id, {});", ""],
+    ["the empty copy", "model/storage/replication.ts", "wasEmpty === true &&", "false &&"],
   ],
   "./sim/storage/copy-damage.test.ts": [
     [

@@ -212,3 +212,21 @@ for (const [step, state] of [
       expect(after).toEqual(before);
     },
   );
+
+test("the empty copy of a start that another node has taken over does not count as data", async () => {
+  await using fleet = new Fleet({ seed: 1, nodes: 3 });
+  const user = new User(fleet, false);
+  await fleet.world.boot();
+  let paused: SimulatedNode | undefined;
+  fleet.onDiskCall = (method, node) => {
+    if (method === "create" && paused === undefined) fleet.world.stopAgent((paused = node), 50_000);
+  };
+  await user.declare();
+  await fleet.run(60_000);
+  const copies = [...defined(paused, "the first node").disks.copies.values()];
+  expect(copies).toMatchObject([{ metadata: { generation: { number: 0 } } }]);
+  await expectConverged(fleet);
+  await deleteDeployment(fleet, user);
+  await user.declare();
+  await expectConverged(fleet);
+});

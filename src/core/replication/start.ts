@@ -3,6 +3,7 @@ import { causeText } from "../../model/causes/cause.ts";
 import type { NodeId } from "../../model/ids.ts";
 import {
   isSameGeneration,
+  isUnused,
   type CopyMetadata,
   type CopyVersion,
   type SlotCopies,
@@ -102,6 +103,10 @@ export function adoptionOf(
   ownAtMs = 0,
 ): Adoption {
   const usable = own?.state === "inconsistent" ? undefined : own;
+  if (usable !== undefined && isUnused(usable)) {
+    const adoption = adoptionOf(undefined, witnesses);
+    return adoption.kind === "create" ? { kind: "adopt", isForced: false } : adoption;
+  }
   const [later] = witnesses
     .filter((witness) => hasLaterData(witness, own))
     .toSorted((a, b) => b.atMs - a.atMs);

@@ -235,12 +235,19 @@ export interface CopyMetadata {
    * data, and the plain volumes are leftovers or incomplete. Once `exported`, the plain volumes have the data.
    */
   readonly conversion?: "importing" | "exporting" | "exported";
+  /** The copy was created without content. See `isUnused`. */
+  readonly wasEmpty?: true;
   /** While `importing`: the volumes that came from the namespace's shared volumes. */
   readonly sharedSources?: readonly string[];
   /** Wall clock when the copy entered its generation. The lower bound for the time of its directory entry. */
   readonly generationMs?: number;
   /** Wall clock when this record was written. */
   readonly writtenMs: number;
+}
+
+/** Returns whether the copy has no data. A replica starts only after its copy has entered generation 1. */
+export function isUnused({ wasEmpty, generation }: CopyMetadata): boolean {
+  return wasEmpty === true && generation.number === 0;
 }
 
 export function isDiverged({ divergedIn, generation }: CopyMetadata): boolean {

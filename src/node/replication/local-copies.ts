@@ -6,6 +6,7 @@ import {
   chosenOverMax,
   isDiverged,
   isSameGeneration,
+  isUnused,
   type CopyMetadata,
   type CopyVersion,
   type Generation,
@@ -200,7 +201,10 @@ export class LocalCopies {
     const { dataPlaces, imageOwners, peers } = this.#ports;
     const { deployment, replica, writtenMs, generationMs: atMs = writtenMs } = metadata;
     await Promise.allSettled([
-      dataPlaces.register(deployment, { node: peers.self, replica, atMs, isCopy: true }),
+      // An unused copy must not outrank the data that another node has created in its place.
+      isUnused(metadata)
+        ? undefined
+        : dataPlaces.register(deployment, { node: peers.self, replica, atMs, isCopy: true }),
       imageOwners.register(metadata),
     ]);
   }
@@ -221,8 +225,8 @@ export class LocalCopies {
   }
 
   /**
-   * Keeps a copy's last consistent state as an old copy, on which no replica starts. A copy that never had one is
-   * of no use, and is removed.
+   * Keeps a copy's last consistent state as an old copy, on which no replica starts. A copy that never had one, or
+   * never had data, is of no use, and is removed.
    */
   async setAside(slot: Slot, { expires } = { expires: false }): Promise<void> {
     const { disks, clock, logger } = this.#ports;
@@ -233,7 +237,7 @@ export class LocalCopies {
     this.revokeToken(id);
     this.diverged.delete(id);
     await disks.stopServing(id);
-    if (state === "inconsistent") return disks.remove(id);
+    if (state === "inconsistent" || isUnused(last)) return disks.remove(id);
     if ((await disks.check(id)) === undefined) await disks.undoResync(id);
     // Repeated faults must not fill the disk. The oldest copy is the most likely to predate a damage.
     if (expires) for (const old of (await this.expiring(slot, last)).slice(1)) await this.remove(old);

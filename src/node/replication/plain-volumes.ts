@@ -108,7 +108,9 @@ export class PlainVolumes {
       volumes: volumeNamesOf(this.#terms),
       generation: { lineage, number: 0 },
       state: "consistent" as const,
-      ...(content.size === 0 ? {} : { conversion: "importing" as const, sharedSources }),
+      ...(content.size === 0
+        ? { wasEmpty: true as const }
+        : { conversion: "importing" as const, sharedSources }),
     };
     await checkImport(this.#ports, this.#terms, sharedSources, sizeBytes);
     // A replica of an earlier spec reaches a shared volume under the deployment's own name too.

@@ -51,6 +51,7 @@ const metadataSchema = v.looseObject({
   isModified: v.exactOptional(v.literal(true)),
   damage: v.exactOptional(textSchema),
   conversion: v.exactOptional(v.picklist(["importing", "exporting", "exported"])),
+  wasEmpty: v.exactOptional(v.literal(true)),
   sharedSources: v.exactOptional(v.array(textSchema)),
   generationMs: v.exactOptional(millisSchema),
   writtenMs: millisSchema,
