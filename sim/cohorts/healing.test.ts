@@ -213,6 +213,35 @@ test("the quorum's last voter wins although its leader stays away for good", asy
   ]);
 });
 
+test.each([
+  { minority: "delete", isFollowerOff: true },
+  { minority: "delete", isFollowerOff: false },
+  { minority: 4, isFollowerOff: true },
+  { minority: 4, isFollowerOff: false },
+] as const)(
+  "a voter that was off during the merge does not repeat it: %j",
+  async ({ minority, isFollowerOff }) => {
+    await boot(3);
+    await fleet.write("declare");
+    const { leader, follower, isolated } = await partition();
+    await fleet.write(minority, isolated);
+    await fleet.write(2, leader);
+    await world.run(1_000);
+    world.powerOff(leader);
+    await world.run(60_000);
+    world.net.healAll();
+    await world.run(60_000);
+    if (minority !== "delete") await fleet.write(1, isolated);
+    const before = (await fleet.view(isolated))?.spec.replicas;
+    expect(before).toBe(minority === "delete" ? undefined : 1);
+    if (isFollowerOff) world.powerOff(follower);
+    await world.run(20_000);
+    await world.startAgent(leader);
+    await world.run(60_000);
+    expect((await fleet.view(isolated))?.spec.replicas).toBe(before);
+  },
+);
+
 test("the quorum's deletion wins if its leader is destroyed before it has published the tombstone", async () => {
   await boot(3);
   await fleet.write("declare");

@@ -1,5 +1,6 @@
 /** An acknowledged change that a merge discards must leave a conflict, also if a deletion or a creation is involved. */
 import { afterEach, expect, test } from "bun:test";
+import { quorumMemoryMs } from "../../src/core/bootstrap/recovery/kept-quorum.ts";
 import { defaultCohortOptions } from "../../src/core/cohort/options.ts";
 import { defined } from "../../src/model/assert.ts";
 import { agentOf, closeWorld, world } from "../storage/harness.ts";
@@ -81,7 +82,7 @@ test("a change that its voters had not applied at a power cut is reported if it 
   world.net.healAll();
   for (const node of quorum) {
     await world.startAgent(node);
-    await world.run(12_000);
+    await world.run(quorumMemoryMs + 12_000);
   }
   expect(await lostWrites()).toEqual([]);
 });

@@ -44,6 +44,20 @@ export const healing: readonly Regression[] = [
     "stays away for good",
   ),
   row(
+    "a voter that was off during the merge brings the deleted deployment back",
+    merge,
+    "member?.hasHadLeader === false",
+    "false",
+    "was off during the merge",
+  ),
+  row(
+    "a member that has found its leader during the handover is dropped",
+    merge,
+    "first?.isLeaderless === true",
+    "false",
+    "losing side reports its own writes",
+  ),
+  row(
     "a side without a change of the spec loses its cohort when its leader stalls",
     rule,
     "absence === undefined ||",

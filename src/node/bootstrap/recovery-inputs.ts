@@ -90,6 +90,7 @@ export function memberOf(member: CohortMember): Member {
   return {
     ...memberSummaryOf(member),
     isYielding: member.standing.kind === "yielding",
+    hasHadLeader: member.peers.hasHadLeader,
     voters,
     votersOutgoing,
     applied: lineageOf(member.state),

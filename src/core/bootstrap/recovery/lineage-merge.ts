@@ -31,7 +31,14 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { SendRequest, RecoveryContext } from "./context.ts";
 import type { QuorumRecovery } from "./quorum-recovery.ts";
 import { descendantsOf, type Descendant } from "./kept-quorum.ts";
-import type { Hold, LocalCohortState, LineageChange, LineageState, Member } from "./protocol.ts";
+import type {
+  Hold,
+  LocalCohortState,
+  LineageChange,
+  LineageState,
+  Member,
+  VoterResponse,
+} from "./protocol.ts";
 import { isForgottenBy, anyHasLeader, mayWin, countUnknownGroup } from "./voter-responses.ts";
 
 export const retryMinMs = 500;
@@ -147,10 +154,13 @@ export class LineageMerger {
     const descendant = asDescendant(holding, group, member);
     send({ kind: "poll", cohort: { group, voters }, descendant }, (now, { responses }) => {
       // R5: if both sides have deleted the deployment, only one tombstone remains, and this member may have missed
-      // the other. The only trace of that deletion is a voter on this side that has dropped its member.
+      // the other. The only trace of that deletion is a voter on this side that has dropped its member. While this
+      // node was off, a voter that is now silent may also have accepted the deletion.
+      const mayHaveDropped = (response: VoterResponse | undefined): boolean =>
+        response === "unknown-group" || (response === "silent" && member?.hasHadLeader === false);
       const mayBeDeleted =
         descendant?.deleted === true &&
-        voters.some((voter, at) => responses[at] === "unknown-group" && !isOnSideOf(holding, voter));
+        voters.some((voter, at) => mayHaveDropped(responses[at]) && !isOnSideOf(holding, voter));
       const isGivenUp = descendant?.deleted === true && isForgottenBy(responses);
       const hasKeptQuorum = responses[voters.indexOf(this.#self)] === "kept-quorum";
       if (hasKeptQuorum && !anyHasLeader(responses) && !mayBeDeleted && !isGivenUp)

@@ -48,7 +48,7 @@ function memberOf(log: OutlineLog, role: "leader" | "elected" | "leaderless"): M
       isCurrentLeader: role === "leader",
       isLeaderless: role === "leaderless",
     },
-    ...{ isUntouched: false, isYielding: false },
+    ...{ isUntouched: false, isYielding: false, hasHadLeader: true },
   };
 }
 

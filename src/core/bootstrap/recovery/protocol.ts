@@ -33,6 +33,8 @@ export interface Member extends KeptMember, Configuration {
   /** Identifies this Raft member object. A member that is dropped and created again gets a new serial. */
   readonly serial: number;
   readonly isYielding: boolean;
+  /** False if the member has had no leader since the agent started, and so may have been away for any time. */
+  readonly hasHadLeader: boolean;
   /** The applied state. Undefined before the member's first snapshot. */
   readonly applied: LineageState | undefined;
   /**

@@ -132,7 +132,7 @@ export class OutlineFleet {
         newest: state,
       },
       ...{ isLeader: role !== "follower", isCurrentLeader: role === "leader" && !isYielding },
-      ...{ isLeaderless: !hasLeader, isUntouched: false, isYielding },
+      ...{ isLeaderless: !hasLeader, isUntouched: false, isYielding, hasHadLeader: true },
     };
   }
 

@@ -37,10 +37,11 @@ export class GroupPeers {
   #hasLed = false;
   /** Time of the last message from the leader or to it, or of the end of quiescence. */
   #lastLeaderContactAt: number;
+  readonly #createdAt: number;
 
   constructor(ports: GroupPeersPorts) {
     this.#ports = ports;
-    this.#lastLeaderContactAt = ports.clock.now();
+    this.#lastLeaderContactAt = this.#createdAt = ports.clock.now();
   }
 
   /** All voters and learners, including this node. */
@@ -51,6 +52,11 @@ export class GroupPeers {
   /** The last time at which the group is known to have had a leader, or the member's creation time. */
   get ledAt(): number {
     return this.#isQuiescent ? this.#ports.clock.now() : this.#lastLeaderContactAt;
+  }
+
+  /** True if the group has had a leader since this agent loaded or created the member. */
+  get hasHadLeader(): boolean {
+    return this.ledAt > this.#createdAt;
   }
 
   /** True if the leader has sent nothing for `leaderTimeoutMs` although the group is not quiescent. */
