@@ -4,6 +4,7 @@ import type { Rng } from "../../src/core/rng.ts";
 import type { Outcome } from "../../src/model/outcome.ts";
 import { ProblemError, type Problem } from "../../src/model/problems/problem.ts";
 import type { Agent } from "../../src/node/agent.ts";
+import { newestOf } from "../../src/node/bootstrap/recovery-inputs.ts";
 import type { WriteLedger } from "../checkers/writes.ts";
 import { pick, randomStream } from "../world/random-stream.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
@@ -100,10 +101,13 @@ export class Users {
     void this.#awaitResponse({ requestId, name }, node, response);
   }
 
-  /** The replica count of each deployment whose version is failing, according to any cohort member. */
+  /**
+   * The replica count of each deployment whose version is failing, according to any cohort member. A restarted member
+   * has yet to apply the end of its log.
+   */
   get failing(): ReadonlyMap<string, number> {
     const states = this.#world.live.flatMap(
-      ({ agent }) => agent?.cohorts().flatMap(({ state }) => state ?? []) ?? [],
+      ({ agent }) => agent?.cohorts().flatMap((member) => newestOf(member) ?? member.state ?? []) ?? [],
     );
     const failing = states.filter(({ status, spec }) => status === "active" && isFailing(spec.template));
     return new Map(failing.map(({ spec }) => [spec.name, spec.replicas]));
