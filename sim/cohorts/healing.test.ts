@@ -1,5 +1,6 @@
 /** The side of a partition that kept its quorum wins, whatever happens to its voters as the partition heals. */
 import { afterEach, expect, test } from "bun:test";
+import { quorumMemoryMs } from "../../src/core/bootstrap/recovery/kept-quorum.ts";
 import { defined } from "../../src/model/assert.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import type { CohortMember } from "../../src/node/cohorts/cohort-member.ts";
@@ -142,6 +143,7 @@ test.each([
 test.each(
   rows([
     [3, "the leader stalls for 3 s"],
+    [3, "the leader stalls for 45 s"],
     [3, "the leader stays cut off"],
   ]),
 )("the quorum's change wins over a deletion on %d nodes if %s", async (nodes, heal) => {
@@ -237,7 +239,7 @@ test.each([
     if (isFollowerOff) world.powerOff(follower);
     await world.run(20_000);
     await world.startAgent(leader);
-    await world.run(60_000);
+    await world.run(quorumMemoryMs + 30_000);
     expect((await fleet.view(isolated))?.spec.replicas).toBe(before);
   },
 );

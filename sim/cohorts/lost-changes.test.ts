@@ -193,7 +193,9 @@ test.each([0, 1])(
     expect(await world.until(() => world.live.every((node) => !memberOn(node)), 90_000, 1_000)).toBe(true);
     if (off === 1) world.powerOff(leader);
     await world.startAgent(lagging);
-    expect(await world.until(() => memberOn(lagging) === undefined, 60_000, 1_000)).toBe(true);
+    expect(await world.until(() => memberOn(lagging) === undefined, quorumMemoryMs + 30_000, 1_000)).toBe(
+      true,
+    );
     expect(ledger.activeCohort("web")).toBeUndefined();
     expect(await lostWrites()).toEqual([]);
   },

@@ -51,6 +51,13 @@ export const healing: readonly Regression[] = [
     "was off during the merge",
   ),
   row(
+    "a follower gives up just before its stalled leader counts as dead",
+    rule,
+    "quorumMemoryMs = 60_000",
+    "quorumMemoryMs = 30_000",
+    "the leader stalls for 45 s",
+  ),
+  row(
     "a member that has found its leader during the handover is dropped",
     merge,
     "first?.isLeaderless === true",

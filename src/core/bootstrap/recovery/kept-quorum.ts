@@ -50,8 +50,11 @@ export interface Absence {
 
 /** A cohort that has just lost its quorum keeps its leader for less than this. */
 const stepDownMs = 2_000;
-/** Time without a leader after which a member gives up. Covers an election or a recovery, and a scan before it. */
-export const quorumMemoryMs = 30_000;
+/**
+ * Time without a leader after which a member gives up. Covers a scan, and an election or a recovery. A recovery
+ * waits until a stalled leader counts as dead, which takes 30 s.
+ */
+export const quorumMemoryMs = 60_000;
 const absencesMax = 256;
 
 export function hasKeptQuorum(
