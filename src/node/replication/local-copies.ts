@@ -199,12 +199,11 @@ export class LocalCopies {
   /** Registers the same time throughout a generation, so that a later clock step changes no order. Never rejects. */
   async register(metadata: CopyMetadata): Promise<void> {
     const { dataPlaces, imageOwners, peers } = this.#ports;
-    const { deployment, replica, writtenMs, generationMs: atMs = writtenMs } = metadata;
+    const { deployment, replica, writtenMs, generationMs = writtenMs } = metadata;
+    // An unused copy must not outrank the data that another node has created in its place.
+    const atMs = isUnused(metadata) ? 0 : generationMs;
     await Promise.allSettled([
-      // An unused copy must not outrank the data that another node has created in its place.
-      isUnused(metadata)
-        ? undefined
-        : dataPlaces.register(deployment, { node: peers.self, replica, atMs, isCopy: true }),
+      dataPlaces.register(deployment, { node: peers.self, replica, atMs, isCopy: true }),
       imageOwners.register(metadata),
     ]);
   }

@@ -9,7 +9,12 @@ import type { NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { removeVolumeCommand } from "../../model/problems/advice-text.ts";
-import { isSameGeneration, type CopyMetadata, type Generation } from "../../model/storage/replication.ts";
+import {
+  isUnused,
+  isSameGeneration,
+  type CopyMetadata,
+  type Generation,
+} from "../../model/storage/replication.ts";
 import { pageBytes, type CopyId, type LinkTarget } from "../../ports/replicated-disks.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { copyIdOf, trusted, type LocalCopies, type MetadataChange, type Slot } from "./local-copies.ts";
@@ -139,22 +144,25 @@ export class Secondary {
     const metadata = stored?.beforeResync ?? stored?.metadata;
     const damage = (fault?.detail ?? metadata?.damage)?.slice(0, errorLengthMax);
     const sinceMs = await plainSinceMs(this.#ports.volumes, call, call.volumes, metadata);
-    const copy = metadata && {
-      generation: metadata.generation,
-      state: metadata.state,
-      volumes: metadata.volumes,
-      writtenMs: metadata.writtenMs,
-      ...omitUndefined({
-        peer: metadata.peer,
-        nextPeer: metadata.nextPeer,
-        peerRevision: metadata.peerRevision,
-        earlierPeerRevision: metadata.earlierPeerRevision,
-        isModified: metadata.isModified,
-        difference: metadata.difference,
-        ancestry: metadata.ancestry,
-        chosenOver: metadata.chosenOver,
-      }),
-    };
+    const copy =
+      metadata === undefined || isUnused(metadata)
+        ? undefined
+        : {
+            generation: metadata.generation,
+            state: metadata.state,
+            volumes: metadata.volumes,
+            writtenMs: metadata.writtenMs,
+            ...omitUndefined({
+              peer: metadata.peer,
+              nextPeer: metadata.nextPeer,
+              peerRevision: metadata.peerRevision,
+              earlierPeerRevision: metadata.earlierPeerRevision,
+              isModified: metadata.isModified,
+              difference: metadata.difference,
+              ancestry: metadata.ancestry,
+              chosenOver: metadata.chosenOver,
+            }),
+          };
     const plainVolumes = (await plainVolumesOf(this.#ports.volumes, call, call.volumes)).names;
     return { token, isPrimary, plainVolumes, ...omitUndefined({ copy, damage, plainSinceMs: sinceMs }) };
   }
