@@ -10,8 +10,8 @@ export const copyClocks: readonly Regression[] = [
     patches: [
       {
         file: localCopies,
-        original: "generationMs: atMs = writtenMs",
-        replacement: "generationMs = 0, writtenMs: written, atMs = Math.max(written, generationMs)",
+        original: "? 0 : generationMs;",
+        replacement: "? 0 : Math.max(writtenMs, generationMs);",
       },
     ],
     testFile,
