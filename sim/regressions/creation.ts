@@ -33,6 +33,14 @@ export const creation: readonly Regression[] = [
     testName: "is refused if another record wins",
   },
   {
+    bug: "two reserved creations keep renewing their claims, and block each other (seed 904223134)",
+    patches: [
+      { file: "core/bootstrap/machine.ts", original: "now + this.#options.claimMs +", replacement: "now +" },
+    ],
+    testFile: "./src/core/bootstrap/rival-leaders.test.ts",
+    testName: "has 3 of five claims",
+  },
+  {
     bug: "a voter deletes a losing creation only after a delay, so a crash lets that creation win",
     patches: [
       {

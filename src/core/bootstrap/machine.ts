@@ -351,7 +351,16 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
       else this.#publish({ record, lead });
     } else if (claim !== undefined && this.#isFinal(claim)) this.#loseTo(claim.record, record);
     else if (this.#elected === undefined) this.#rollBack(record, { kind: "unanswered" });
-    else this.#scheduleRetry(record, now);
+    else if (claim === undefined || !this.#needsWitnesses) this.#scheduleRetry(record, now);
+    else this.#letClaimsExpire(record, now);
+  }
+
+  /**
+   * F12: this cohort's reservation may block the winner of the claim. The winner takes over the expired claims
+   * at its next attempt, which makes its victory final.
+   */
+  #letClaimsExpire(record: CohortRecord, now: Instant): void {
+    this.#scheduleRetry(record, now + this.#options.claimMs + this.#options.retryDelayMs);
   }
 
   #reserve({ record, lead }: Draft): void {

@@ -4,6 +4,7 @@
  */
 import type { Ancestry, CohortRecord, RecordDeclaration } from "../../model/cohort/cohort-record.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
+import { directoryDefaults } from "../directory/protocol.ts";
 import type { Succession } from "./succession.ts";
 import type { WitnessResult } from "./witnesses.ts";
 
@@ -141,8 +142,15 @@ export interface BootstrapOptions {
   readonly searchMs: number;
   /** Delay before an elected leader retries unresponsive directory nodes or witnesses. */
   readonly retryDelayMs: number;
+  /** Lifetime of a claim on a directory node. */
+  readonly claimMs: number;
   /** Number of witnesses. Equal to the number of directory nodes per record. */
   readonly witnesses: number;
 }
 
-export const bootstrapDefaults: BootstrapOptions = { searchMs: 1_500, retryDelayMs: 500, witnesses: 5 };
+export const bootstrapDefaults: BootstrapOptions = {
+  searchMs: 1_500,
+  retryDelayMs: 500,
+  claimMs: directoryDefaults.claimMs,
+  witnesses: 5,
+};
