@@ -43,7 +43,7 @@ export const adoption: readonly Regression[] = [
     patches: [
       {
         file: "core/cohort/scheduling/everywhere.ts",
-        original: 'one.stage === "promised"',
+        original: 'stage === "promised" && !isLost(node)',
         replacement: "false",
       },
     ],

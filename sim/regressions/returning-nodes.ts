@@ -31,6 +31,18 @@ export const returningNodes: readonly Regression[] = [
     testName: "exports no outdated metrics",
   },
   {
+    bug: "a node that is cordoned during a short partition loses its everywhere replica (seed 266086895)",
+    patches: [
+      {
+        file: "core/cohort/scheduling/everywhere.ts",
+        original: '"promised" && !isLost(node)',
+        replacement: '"promised" && fleet.suspect.has(node)',
+      },
+    ],
+    testFile: "./src/core/cohort/scheduling/everywhere.test.ts",
+    testName: "a cordoned node gets its slot back",
+  },
+  {
     bug: "a joining node takes the slot of an absent node's everywhere replica",
     patches: [
       { file: "core/cohort/scheduling/everywhere.ts", original: " || elsewhere.has(slot)", replacement: "" },

@@ -92,8 +92,12 @@ test("an adopted replica gets its slot back if the slot was removed right after 
   expect(harness.takeEffects("propose")).toMatchObject([{ command: { kind: "fitted", slots: [0, 1, 5] } }]);
 });
 
-test("a suspect node gets its slot back if an earlier leader removed the slot but not the replica", () => {
-  const harness = onTwo().members({ labelsAndTaints: { a: plain, b: plain }, suspect: ["b"] });
+test.each([
+  ["suspect", { suspect: ["b"] }],
+  ["cordoned", { closed: ["b"] }],
+  ["rebooting", { shuttingDown: ["b"] }],
+])("a %s node gets its slot back if an earlier leader removed the slot but not the replica", (_, change) => {
+  const harness = onTwo().members({ labelsAndTaints: { a: plain, b: plain }, ...change });
   const { index } = defined(harness.machine.state, "a state");
   const command = { kind: "fitted", slots: [0], atMs: 0, actor: "b", proposal: 0 } as const;
   harness.holdsLog = true;

@@ -61,10 +61,10 @@ export function slotsEverywhere(
     if (stage !== "broken" && wanted.includes(replica) && !isLost(node) && !toGo.has(id) && !slots.has(node))
       slots.set(node, replica);
   const used = new Set(slots.values());
-  // A node may return as a suspect after the removal of its slot, but before its promise is broken.
+  // A node may return after the removal of its slot, but before its promise is broken.
   const unbroken = promises
     .values()
-    .filter(({ id, node, stage }) => stage === "promised" && fleet.suspect.has(node) && !toGo.has(id));
+    .filter(({ id, node, stage }) => stage === "promised" && !isLost(node) && !toGo.has(id));
   for (const { node, replica } of [...back, ...unbroken]) {
     if (slots.has(node) || used.has(replica)) continue;
     slots.set(node, replica);
@@ -86,7 +86,7 @@ export function slotsEverywhere(
 }
 
 /**
- * Returns the slot whose data or replica is on the node, or else the lowest slot that has neither anywhere.
+ * Returns the slot whose data is on the node, or else the lowest slot without data or a replica elsewhere.
  * A lost node keeps its slot, because its replica may still run when the node returns.
  */
 function slotFor(
@@ -95,8 +95,6 @@ function slotFor(
   used: ReadonlySet<number>,
 ): number {
   for (const [slot, dataNode] of dataNodes) if (dataNode === node && !used.has(slot)) return slot;
-  for (const one of promises.values())
-    if (one.node === node && one.stage === "promised" && !used.has(one.replica)) return one.replica;
   const elsewhere = new Set(
     promises
       .values()
