@@ -58,7 +58,9 @@ export class AvailabilityChecker {
       if (this.expectsTwoCopies && fleet.intactHolders(replica).length < 2)
         checker.report(`R11: db/${replica} has fewer than two current copies without a fault`);
       const wasDamaged = now - (this.#lastDamagedAt.get(replica) ?? -Infinity) < lateResultMs;
-      if (this.#damage.unrepaired.has(replica) || (wasDamaged && difference !== undefined))
+      // A former peer may return with the later writes long after the slot has two intact copies again.
+      const isFork = difference?.kind === "history" && checker.hasForked(replica);
+      if (this.#damage.unrepaired.has(replica) || isFork || (wasDamaged && difference !== undefined))
         this.#lastDamagedAt.set(replica, now);
       else if (difference !== undefined)
         checker.report(`R12: the intact copies of db/${replica} have a difference in ${difference.kind}`);

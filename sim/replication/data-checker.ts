@@ -131,6 +131,11 @@ export class DataChecker {
     return this.#slot(replica).history.acknowledgedAt;
   }
 
+  /** Returns whether a replica has continued without its later writes after a restore. */
+  hasForked(replica: number): boolean {
+    return this.#slot(replica).abandoned.some(({ lineage }) => lineage === beforeRestore);
+  }
+
   checkConsistentCopies(node: SimulatedNode): void {
     for (const copy of node.disks.copies.values()) {
       const { state, replica } = copy.metadata;

@@ -328,11 +328,11 @@ class Storm {
   /** Runs `muster recover` for each deployment whose voters have lost too much to elect a leader. */
   async #recoverByHand(): Promise<void> {
     const world = this.#world;
-    if (world.options.recoverAfterMs !== undefined) return;
     const leaderless = (): readonly string[] => {
       this.#runChecks();
       return this.#deployments.filter((name) => this.#needsRecovery(name));
     };
+    if (world.options.recoverAfterMs !== undefined && leaderless().length === 0) return;
     // Members of superseded cohorts hide a lost cohort until the next scan removes them.
     const scannedAt = world.clock.now() + scanIntervalMs;
     await world.until(() => leaderless().length === 0 && world.clock.now() > scannedAt, electionMs, stepMs);
@@ -361,13 +361,14 @@ class Storm {
     const world = this.#world;
     if (this.#ledger.activeCohort(name) !== undefined) return false;
     const isRunning = world.running().some(({ deployment }) => deployment === `default/${name}`);
-    if (memberWithoutLeader(world, name) !== undefined) return true;
-    // Without a member, no node notices that the voters have lost the cohort.
+    if (isRunning || memberWithoutLeader(world, name) !== undefined)
+      return world.options.recoverAfterMs === undefined;
+    // Without a member or a replica, no node notices that the voters have lost the cohort.
     const configured = world.live.flatMap(({ routes }) => [
       ...routes.privateDeployments,
       ...routes.services.values().map((one) => one.name),
     ]);
-    return isRunning || configured.includes(`default/${name}`);
+    return configured.includes(`default/${name}`);
   }
 
   /**
