@@ -22,6 +22,13 @@ const rows: readonly Row[] = [
     "isLogBehind",
   ],
   [
+    "a replica never starts if the other side of a split has more revisions (seed 903736013)",
+    "more revisions of that generation",
+    `${node}/promotion.ts`,
+    " && (isCurrent || !isSplit)",
+    "",
+  ],
+  [
     "a new deployment switches to the other side of a split",
     "stays on its side",
     "core/replication/start.ts",

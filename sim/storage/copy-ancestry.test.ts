@@ -184,6 +184,30 @@ test.each(["two clean restarts", "a resync"])(
   },
 );
 
+test("a replica restarts on its side of a split although the other side has more revisions of that generation", async () => {
+  await using fleet = await start(2);
+  const { world, primary, secondary } = fleet;
+  await world.run(10_000);
+  const restore = snapshotOf(world, primary);
+  await restart(fleet);
+  await settlesOn(fleet, [primary, secondary]);
+  for (let writes = 0; writes < 20; writes++) {
+    await fleet.write("later");
+    await world.run(timing.checkpointMs);
+  }
+  world.powerOff(secondary);
+  restore();
+  await world.startAgent(primary);
+  await fleet.until("a replica", () => fleet.replica !== undefined, 120_000);
+  await fleet.write("other");
+  expect(copyOn(primary).metadata.generation).toEqual(copyOn(secondary).metadata.generation);
+  await fleet.delete();
+  await world.startAgent(secondary);
+  await fleet.apply(replicatedSpec());
+  await differs(fleet);
+  expect([fleet.files(), hasFile(secondary, "later")]).toEqual([["first", "other"], true]);
+});
+
 test("a fleet of two recovers after its voter is restored to a state from before an earlier recovery", async () => {
   await using fleet = await start(2);
   const { world } = fleet;

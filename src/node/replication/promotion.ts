@@ -211,7 +211,8 @@ export class Promotion {
       this.#silent = report.node;
     const version = versionOf(peers.self, found);
     this.#version = version;
-    const isRestored = provesRestore(report?.copy, version);
+    // Both sides of a split may use the same generation number, and count their revisions separately.
+    const isRestored = provesRestore(report?.copy, version) && (isCurrent || !isSplit);
     const isLogBehind =
       theirs?.lineage === generation.lineage && theirs.number > (record?.generation ?? generation).number;
     const isRejected = record !== undefined && isChosenOver(report?.copy, found.metadata);
