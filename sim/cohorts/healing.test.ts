@@ -244,6 +244,26 @@ test.each([
   },
 );
 
+test("a voter that returns with a change that has already lost does not replace the later ones", async () => {
+  await boot(3);
+  await fleet.write("declare");
+  const { leader, follower, isolated } = await partition();
+  await fleet.write(4, isolated);
+  await fleet.write(2, leader);
+  await world.run(1_000);
+  // After its restart, the follower has seen no node die, and starts no recovery of its own.
+  for (const node of [leader, follower]) world.powerOff(node);
+  await world.startAgent(follower);
+  await world.run(70_000);
+  world.net.healAll();
+  await world.run(30_000);
+  expect((await fleet.view(follower))?.spec.replicas).toBe(4);
+  await fleet.write(1, follower);
+  await world.startAgent(leader);
+  await world.run(30_000);
+  expect((await fleet.view(leader))?.spec.replicas).toBe(1);
+});
+
 test("the quorum's deletion wins if its leader is destroyed before it has published the tombstone", async () => {
   await boot(3);
   await fleet.write("declare");

@@ -58,6 +58,13 @@ export const healing: readonly Regression[] = [
     "the leader stalls for 45 s",
   ),
   row(
+    "a returning voter's change wins although it has already lost (years, seed 123406510)",
+    merge,
+    "descendant !== undefined && isForgottenBy",
+    "descendant?.deleted === true && isForgottenBy",
+    "has already lost",
+  ),
+  row(
     "a member that has found its leader during the handover is dropped",
     merge,
     "first?.isLeaderless === true",

@@ -161,7 +161,8 @@ export class LineageMerger {
       const mayBeDeleted =
         descendant?.deleted === true &&
         voters.some((voter, at) => mayHaveDropped(responses[at]) && !isOnSideOf(holding, voter));
-      const isGivenUp = descendant?.deleted === true && isForgottenBy(responses);
+      // A majority includes a voter of this side, so the merge has already ended, perhaps long ago.
+      const isGivenUp = descendant !== undefined && isForgottenBy(responses);
       const hasKeptQuorum = responses[voters.indexOf(this.#self)] === "kept-quorum";
       if (hasKeptQuorum && !anyHasLeader(responses) && !mayBeDeleted && !isGivenUp)
         return this.#recoverAbove(round);
