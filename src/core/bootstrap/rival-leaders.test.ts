@@ -10,12 +10,13 @@ import type { BootstrapEffect, BootstrapInput } from "./protocol.ts";
 
 const nodes = ["a", "b", "c", "d", "e"];
 const names = { deployment: "d", namespace: "default", name: "db", epoch: 1, version: 1, deleted: false };
-const [first, second] = ["a", "b"].map((founder) => ({
+const createdBy = (founder: string): CohortRecord => ({
   ...names,
   group: `d.1.${founder}`,
   founder,
   voters: [founder],
-}));
+});
+const [first, second] = [createdBy("a"), createdBy("b")];
 const recordOf = (cohort: CohortRecord): DirectoryRecord => ({
   kind: "charter",
   key: "d",
@@ -35,11 +36,11 @@ function outcomes(share: number): Record<string, string> {
     const claimant = new Claims(directoryDefaults);
     claimant.start(1, { requestId: 1, record, waitingFor: new Set(nodes) }, undefined, now);
     for (const [at, node] of nodes.entries())
-      claimant.recordResponse(1, node, tables[at].admit(record, undefined, now));
+      claimant.recordResponse(1, node, defined(tables[at], "a table").admit(record, undefined, now));
     const outcome = defined(claimant.takeFinished(now, () => undefined)[0], "an outcome");
     return {
       kind: "claimed",
-      claim: { ...outcome, record: outcome.record.entries[0] },
+      claim: { ...outcome, record: outcome.record.entries[0] as CohortRecord },
       alive: nodes,
       suspect: [],
     };
