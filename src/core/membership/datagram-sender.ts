@@ -56,10 +56,7 @@ export class DatagramSender {
   /** Like `send`, but with this node's own record in place of gossip. */
   sendWithSelf(address: string, member: NodeId, body: MessageBody): void {
     const { memberTable, outbox } = this.#parts;
-    const { id, incarnation, status } = memberTable.self;
-    const own: Update =
-      status === "left" ? { kind: status, id, incarnation } : { kind: "alive", record: memberTable.self };
-    const updates = [memberTable.noticeFor(member) ?? [], own].flat();
+    const updates = [memberTable.noticeFor(member) ?? [], memberTable.ownUpdate].flat();
     outbox.push({
       kind: "send",
       to: address,

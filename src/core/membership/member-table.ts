@@ -88,6 +88,12 @@ export class MemberTable {
     return hadChurn;
   }
 
+  /** The update that describes this node. A record that changes during a leave must not announce it as alive. */
+  get ownUpdate(): Update {
+    const { id, incarnation, status } = this.#self;
+    return status === "left" ? { kind: status, id, incarnation } : { kind: "alive", record: this.#self };
+  }
+
   announceMeta(meta: MemberMeta): void {
     this.#bumpIncarnation({ meta });
   }
@@ -103,7 +109,7 @@ export class MemberTable {
 
   announceLeave(): void {
     this.#self = { ...this.#self, status: "left" };
-    this.#parts.queue.push({ kind: "left", id: this.#self.id, incarnation: this.#self.incarnation });
+    this.#parts.queue.push(this.ownUpdate);
   }
 
   isBanned(id: NodeId): boolean {
@@ -485,7 +491,7 @@ export class MemberTable {
   ): void {
     const incarnation = Math.max(this.#self.incarnation, change.incarnation ?? 0) + 1;
     this.#self = { ...this.#self, ...change, incarnation };
-    this.#parts.queue.push({ kind: "alive", record: this.#self });
+    this.#parts.queue.push(this.ownUpdate);
   }
 
   #suspicionBounds(id: NodeId): SuspicionBounds {

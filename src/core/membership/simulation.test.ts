@@ -383,6 +383,20 @@ describe("leaving, gossip and dead members", () => {
     expect(fleet.deaths()).toEqual([]);
   });
 
+  test.each(["update-meta", "update-addresses"] as const)("%s during a leave does not cancel it", (kind) => {
+    const fleet = settled(3, 2);
+    const leaver = fleet.node(1);
+    const { addresses, meta } = leaver.machine.self;
+    // After this gossip, the leave waits for the next interval.
+    fleet.feed(leaver, { kind, addresses, meta });
+    fleet.feed(leaver, { kind: "leave" });
+    fleet.feed(leaver, { kind, addresses, meta: { ...meta, freeCpuMillis: 1 } });
+    fleet.run(1_100);
+    fleet.powerOff(leaver);
+    fleet.run(5_000);
+    expect(fleet.statusAt(fleet.node(0), leaver)).toBe("left");
+  });
+
   test("a metadata change reaches all nodes", () => {
     const fleet = settled(4, 20, lossy);
     const meta = { freeCpuMillis: 1, freeMemoryBytes: 2, protocolVersions: [1, 2] as const };
