@@ -19,21 +19,6 @@ import { binaryName } from "./binary-name.ts";
 import { checkCodeSignature } from "./code-signature.ts";
 import { buildWasmRunner } from "./wasm-runner.ts";
 
-declare module "bun" {
-  /** Options that are missing from Bun's type definitions. */
-  interface CompileBuildOptions {
-    /** Compiles ahead of time to machine code. Works only for the host's architecture. */
-    aot?: boolean;
-    /** Places the functions that this file lists next to each other, so that a process maps fewer pages. */
-    aotOrder?: string;
-    /** Makes the executable write such a file to `$BUN_AOT_ORDER_OUT`. */
-    aotRecordOrder?: boolean;
-    disallowCodeGenerationFromStrings?: "strict";
-    /** Omits the parts of Bun that the program never calls, and the parts listed in `remove`. */
-    trim?: { remove: readonly string[]; locales?: readonly string[] };
-  }
-}
-
 const root = join(import.meta.dir, "..");
 const { values } = parseArgs({
   options: {
@@ -48,7 +33,7 @@ const { values } = parseArgs({
  * Parts of Bun that neither Muster nor its dependencies use, but that Bun cannot prove unused. Removing them
  * saves 10 MiB. A call to a removed part fails with `ERR_FEATURE_REMOVED`.
  */
-const unused = [
+const unused: Bun.Build.TrimFeature[] = [
   "bundler",
   "html-rewriter",
   "http3",

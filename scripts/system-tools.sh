@@ -240,7 +240,7 @@ install_tools_for_site() { install_from_conda mdbook mdbook mdbook=0.5.2; }
 # The JavaScript client needs a newer Node.js than Debian 12 has.
 install_kubernetes_libraries() {
   local prefix=$tools/kubernetes-libraries work=$tools/conda.new
-  local packages=(python-kubernetes=35.0.0 nodejs=24) library=@kubernetes/client-node@2.0.2
+  local packages=(python-kubernetes=35.0.0 nodejs=26) library=@kubernetes/client-node@2.0.3
   [ -d /usr/lib/python3/dist-packages/kubernetes ] || install_packages python3-kubernetes
   install_from_conda stern stern stern=1.34.0
   install_from_conda leader-election kube-controller-manager "kubernetes-server=$kubernetes_version"

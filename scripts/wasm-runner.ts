@@ -7,7 +7,15 @@ import { dirname, join } from "node:path";
 const root = join(import.meta.dir, "..");
 
 /** Parts of Bun that Muster may use, but the runner does not. */
-const unusedInRunner = ["archive", "intl", "markdown", "password", "sqlite", "xml", "yaml"];
+const unusedInRunner: Bun.Build.TrimFeature[] = [
+  "archive",
+  "intl",
+  "markdown",
+  "password",
+  "sqlite",
+  "xml",
+  "yaml",
+];
 
 /** Embeds the transpiler's core modules, which jco otherwise reads from its package folder. */
 const embedCoreModules: Bun.BunPlugin = {
@@ -33,7 +41,7 @@ const embedCoreModules: Bun.BunPlugin = {
 export async function buildWasmRunner(
   directory: string,
   target: "x64" | "arm64",
-  unused: readonly string[],
+  unused: readonly Bun.Build.TrimFeature[],
 ): Promise<Bun.BunPlugin> {
   const outfile = join(directory, "wasm-runner");
   const shim = dirname(Bun.resolveSync("@bytecodealliance/preview2-shim", root));

@@ -1,6 +1,6 @@
 /** The settings of all tests. bunfig.toml has Bun load this file before each test file. */
 import { setDefaultTimeout } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { rounds, runSeed } from "./rounds.ts";
 
 // The timeout only detects hangs, so no test sets its own.

@@ -58,7 +58,7 @@ beforeEach(() => {
 afterEach(() => rmSync(clone, { recursive: true }));
 
 interface Result {
-  readonly code: number;
+  readonly code: number | null;
   readonly out: string;
   readonly errors: string;
   readonly calls: string;

@@ -31,7 +31,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(tools, { recursive: true }));
 
-function install(set: string, LACKS: string, DEBIAN = "reachable"): { code: number; out: string } {
+function install(set: string, LACKS: string, DEBIAN = "reachable"): { code: number | null; out: string } {
   const script = `set -euo pipefail; source "$0"; ${fakes}\ninstall_tools_for_${set}`;
   const { exitCode, stdout } = Bun.spawnSync(["bash", "-c", script, join(root, "scripts/system-tools.sh")], {
     env: { PATH: process.env["PATH"], tools, LACKS, DEBIAN },

@@ -17,6 +17,11 @@ test("a skipped test prints the reason", () => {
   expect([...alone, ...silent]).toEqual([]);
 });
 
+test("a property test awaits its result", () => {
+  // Otherwise the test ends before the property is checked.
+  expect(linesWith(tests, /(?<!await )\bfc\.assert\(/)).toEqual([]);
+});
+
 test("tests wait for conditions, not for time", () => {
   // A sleep is allowed between two polls of a condition, or to inject a fault if a comment above it gives the
   // reason.

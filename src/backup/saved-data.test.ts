@@ -1,6 +1,6 @@
 /** Compares the volumes that an add-on backs up with the volumes that a restored fleet waits for. */
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { coverageOf, offSiteCovered } from "../client/queries/backup-coverage.ts";
 import { withPlaceholders } from "../model/deployment/listed-deployment.ts";
 import { deploymentName, type DeploymentSpec } from "../model/deployment/spec.ts";
@@ -105,10 +105,10 @@ function addOn(of: string | undefined, except: string | undefined): DeploymentVi
   return viewOf({ namespace, name: "backup", replicas: 1, template }, false);
 }
 
-test("after a fleet restore, every deployment waits for its backed-up volumes, unless it runs everywhere", () => {
+test("after a fleet restore, every deployment waits for its backed-up volumes, unless it runs everywhere", async () => {
   const fleets = fc.tuple(...names.map((name) => deployment.map((one): Generated => ({ ...one, name }))));
   let checked = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fleets, list, list, (fleet, of, except) => {
       const views = [
         ...fleet.map((one) => {

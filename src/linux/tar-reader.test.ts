@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { type Header, pack } from "tar-stream";
 import { ArchiveError, type TarEntry, TarReader } from "./tar-reader.ts";
 
@@ -71,7 +71,7 @@ test("reads an archive written by another tar implementation", async () => {
 test("the result does not depend on chunk boundaries", async () => {
   const archive = await sample();
   const whole = read(archive);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.nat(archive.length), { maxLength: 50 }), (cuts) => {
       expect(read(archive, cuts)).toEqual(whole);
     }),
@@ -81,7 +81,7 @@ test("the result does not depend on chunk boundaries", async () => {
 
 test("corrupt input yields entries or an ArchiveError, and no other error", async () => {
   const archive = await sample();
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(fc.nat(archive.length - 1), fc.nat(255)), { maxLength: 8 }), (flips) => {
       const broken = Buffer.from(archive);
       for (const [at, value] of flips) broken[at] = value;

@@ -5,7 +5,7 @@
 import { describe, expect, test } from "bun:test";
 import { cpuMsOf } from "../../test/cpu-time.ts";
 import { rounds } from "../../test/rounds.ts";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import type { Problem } from "../model/problems/problem.ts";
@@ -227,13 +227,13 @@ describe("parsing returns a spec or an error with a position", () => {
     ),
   }));
 
-  test("for any text", () => {
-    fc.assert(fc.property(fc.string({ maxLength: 200, unit: "binary" }), check), {
+  test("for any text", async () => {
+    await fc.assert(fc.property(fc.string({ maxLength: 200, unit: "binary" }), check), {
       numRuns: rounds(80, 800),
     });
   });
 
-  test("for any YAML-like text", () => {
+  test("for any YAML-like text", async () => {
     const piece = fc.oneof(
       key,
       scalar.map(String),
@@ -259,20 +259,20 @@ describe("parsing returns a spec or an error with a position", () => {
         "%YAML 1.1\n",
       ),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(piece, { maxLength: 40 }), (pieces) => check(pieces.join(""))),
       { numRuns: rounds(80, 800) },
     );
   });
 
-  test("for any JSON document", () => {
-    fc.assert(
+  test("for any JSON document", async () => {
+    await fc.assert(
       fc.property(fc.dictionary(key, value, { maxKeys: 8 }), (document) => check(JSON.stringify(document))),
       { numRuns: rounds(80, 800) },
     );
   });
 
-  test("for a valid document with one field changed", () => {
+  test("for a valid document with one field changed", async () => {
     const good = {
       name: "web",
       image: "nginx",
@@ -285,15 +285,15 @@ describe("parsing returns a spec or an error with a position", () => {
       files: [{ path: "/etc/a", content: "" }],
       probes: { liveness: { tcp: 80 } },
     };
-    fc.assert(
+    await fc.assert(
       fc.property(key, value, (field, changed) => check(JSON.stringify({ ...good, [field]: changed }))),
       { numRuns: rounds(80, 800) },
     );
   });
 
-  test("for a valid two-container document with one container field changed", () => {
+  test("for a valid two-container document with one container field changed", async () => {
     const log = { name: "log", image: "log", probes: { liveness: { exec: ["true"] } } };
-    fc.assert(
+    await fc.assert(
       fc.property(key, value, (field, changed) =>
         check(
           JSON.stringify({
@@ -307,8 +307,8 @@ describe("parsing returns a spec or an error with a position", () => {
     );
   });
 
-  test("for any value in a probe, a mount or a file", () => {
-    fc.assert(
+  test("for any value in a probe, a mount or a file", async () => {
+    await fc.assert(
       fc.property(fc.dictionary(key, value, { maxKeys: 4 }), value, (map, other) => {
         const probes = { liveness: map, readiness: { http: map }, startup: other };
         check(JSON.stringify({ name: "web", image: "nginx", probes, preStop: map, mounts: [map, other] }));

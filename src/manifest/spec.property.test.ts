@@ -7,7 +7,7 @@ import { exactBytes } from "../format/bytes.ts";
 import { formatCpu } from "../format/cpu.ts";
 import { formatDuration } from "../format/duration.ts";
 import { describe, expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import * as v from "valibot";
 import { capabilityNames } from "../model/container/capability.ts";
 import { configNamePattern } from "../model/storage/config.ts";
@@ -426,8 +426,8 @@ function parsedOne(manifest: string): DeploymentSpec {
 const runs = { numRuns: rounds(50, 1_000) };
 
 describe("every spec", () => {
-  test("round-trips through a manifest, a request body and the wire encoding", () => {
-    fc.assert(
+  test("round-trips through a manifest, a request body and the wire encoding", async () => {
+    await fc.assert(
       fc.property(spec, (one) => {
         expect(parsedOne(JSON.stringify(writtenSpec(one)))).toEqual(one);
         const body: unknown = JSON.parse(JSON.stringify(one));
@@ -440,8 +440,8 @@ describe("every spec", () => {
     );
   });
 
-  test("round-trips through its shortest manifest", () => {
-    fc.assert(
+  test("round-trips through its shortest manifest", async () => {
+    await fc.assert(
       fc.property(spec, (one) => {
         expect(parsedOne(manifestText(shortManifest(one)))).toEqual(one);
       }),
@@ -449,9 +449,9 @@ describe("every spec", () => {
     );
   });
 
-  test("is valid for the JSON Schema in each of its notations", () => {
-    fc.assert(
-      fc.property(spec, fc.infiniteStream(fc.boolean()), (one, stream) => {
+  test("is valid for the JSON Schema in each of its notations", async () => {
+    await fc.assert(
+      fc.property(spec, fc.iterator(fc.boolean(), { minLength: Infinity }), (one, stream) => {
         const other = equivalentManifest(one, () => stream.next().value === true);
         const texts = [
           manifestText(shortManifest(one)),
@@ -464,8 +464,8 @@ describe("every spec", () => {
     );
   });
 
-  test("has an empty diff with itself and a non-empty diff with any other spec", () => {
-    fc.assert(
+  test("has an empty diff with itself and a non-empty diff with any other spec", async () => {
+    await fc.assert(
       fc.property(spec, spec, (one, other) => {
         expect(differences(one, one)).toEqual([]);
         const renamed = { ...other, namespace: one.namespace, name: one.name };
@@ -500,7 +500,7 @@ function replacedAt(value: unknown, at: { left: number }, other: unknown): unkno
   );
 }
 
-test("a spec that the API accepts is valid for peers and manifests, and a rejected one gets an error path", () => {
+test("a spec that the API accepts is valid for peers and manifests, and a rejected one gets an error path", async () => {
   const strange = fc.oneof(
     fc.constantFrom(
       0,
@@ -522,7 +522,7 @@ test("a spec that the API accepts is valid for peers and manifests, and a reject
     name,
   );
   let taken = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(spec, fc.integer({ min: 1, max: 120 }), strange, (one, left, other) => {
       const body: unknown = replacedAt(JSON.parse(JSON.stringify(one)), { left }, other);
       const parsed = v.safeParse(specSchema, body);
@@ -542,9 +542,9 @@ test("a spec that the API accepts is valid for peers and manifests, and a reject
   expect(taken).toBeGreaterThan(0);
 });
 
-test("equivalent notations give the same spec and the same hash", () => {
-  fc.assert(
-    fc.property(spec, fc.infiniteStream(fc.boolean()), (one, stream) => {
+test("equivalent notations give the same spec and the same hash", async () => {
+  await fc.assert(
+    fc.property(spec, fc.iterator(fc.boolean(), { minLength: Infinity }), (one, stream) => {
       const coins = (): boolean => stream.next().value === true;
       const other = parsedOne(JSON.stringify(equivalentManifest(one, coins)));
       expect(other).toEqual(one);
@@ -554,13 +554,13 @@ test("equivalent notations give the same spec and the same hash", () => {
   );
 });
 
-test("an exactly formatted amount parses back to the same value", () => {
-  fc.assert(
+test("an exactly formatted amount parses back to the same value", async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 2 ** 20, max: Number.MAX_SAFE_INTEGER }), (count) => {
       expect(parseMemory(exactBytes(count))).toEqual({ ok: true, value: count });
     }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 0, max: 999_999_999 }), (count) => {
       expect(parseDuration(formatDuration(count))).toEqual({ ok: true, value: count });
       expect(parseCpu(formatCpu(count))).toEqual({ ok: true, value: count });

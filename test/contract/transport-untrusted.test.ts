@@ -136,10 +136,10 @@ test("TLS below 1.3 and malformed frames close only the offending connection", a
   const { peer } = await start(await ours(), handlers);
   const port = portOf(peer.addresses[0]);
   const member = await ours();
-  const old: Bun.TLSOptions & { minVersion: number; maxVersion: number } = {
+  const old: Bun.TLSOptions = {
     ...tlsOptions(member),
-    minVersion: 0x0303,
-    maxVersion: 0x0303,
+    minVersion: "TLSv1.2",
+    maxVersion: "TLSv1.2",
   };
   expect((await attack(port, old, new Uint8Array([1]))).byteLength).toBe(0);
   const rng = createRng(runSeed);

@@ -3,7 +3,7 @@ import { afterAll, expect, test } from "bun:test";
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { sessionLimits } from "../../src/addons/kubernetes/sessions.ts";
 import { serveWithTokens } from "../../src/addons/kubernetes/token-server.ts";
 import { bodyLimits } from "../../src/addons/kubernetes/writing/request-body.ts";
@@ -242,15 +242,10 @@ test("an arbitrary body never causes an internal error", async () => {
     value,
     fc.dictionary(fc.constantFrom("metadata", "spec", "data", "kind", "$patch"), value),
   );
-  const property = fc.asyncProperty(
-    verbs,
-    paths,
-    bodies,
-    async ([method = "", type = "json"], path, body) => {
-      const { code, text } = await send(method, `${path}?dryRun=All&fieldManager=a`, body, { type });
-      expect(code, text).not.toBe(500);
-    },
-  );
+  const property = fc.property(verbs, paths, bodies, async ([method = "", type = "json"], path, body) => {
+    const { code, text } = await send(method, `${path}?dryRun=All&fieldManager=a`, body, { type });
+    expect(code, text).not.toBe(500);
+  });
   await fc.assert(property, { seed: runSeed, numRuns: rounds(40, 1_000) });
 });
 

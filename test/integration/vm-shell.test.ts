@@ -2,7 +2,7 @@ import { afterAll, describe, expect, test } from "bun:test";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { atomicCommands } from "../../src/adapters/runtimes/vm/guest/control-channel.ts";
 import {
   identityLines,
@@ -31,8 +31,8 @@ describe.skipIf(!canRun("the guest's shell", ["busybox"]))("the guest's shell", 
       Bun.spawnSync(["busybox", "sh"], { cwd: directory, stdin: Buffer.from(commands.join("")) }).stdout,
     );
 
-  test("any text arrives as one literal word, in writes that are atomic", () => {
-    fc.assert(
+  test("any text arrives as one literal word, in writes that are atomic", async () => {
+    await fc.assert(
       fc.property(texts, (text) => {
         const commands = commandsOf(sh`printf '[%s]' ${text}`);
         for (const command of commands) expect(Buffer.byteLength(command)).toBeLessThanOrEqual(4_096);
@@ -41,12 +41,12 @@ describe.skipIf(!canRun("the guest's shell", ["busybox"]))("the guest's shell", 
     );
   });
 
-  test("any bytes arrive in a file", () => {
+  test("any bytes arrive in a file", async () => {
     const contents = fc.oneof(
       fc.uint8Array({ maxLength: 30_000, size: "max" }),
       texts.map((text) => Buffer.from(text)),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(contents, (content) => {
         run(commandsOf(allOf(rewriteLines("it's a file", content))));
         expect(readFileSync(join(directory, "it's a file")).equals(content)).toBe(true);
@@ -70,7 +70,7 @@ test("a NUL character is refused", () => {
   expect(() => quote("a\0b")).toThrow("NUL");
 });
 
-test("the setup lines have no user text outside quotes", () => {
+test("the setup lines have no user text outside quotes", async () => {
   const skeleton = (text: string): string => {
     const routes = [{ to: text, via: text, source: text, isLocalTable: true }];
     const link = { name: text, tap: text, mac: text, mtuBytes: 1, addresses: [text], routes };
@@ -85,5 +85,5 @@ test("the setup lines have no user text outside quotes", () => {
     ];
     return allOf(lines).replaceAll(/'[^']*'|\\'/g, "");
   };
-  fc.assert(fc.property(texts, (text) => skeleton(text) === skeleton("")));
+  await fc.assert(fc.property(texts, (text) => skeleton(text) === skeleton("")));
 });

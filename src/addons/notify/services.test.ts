@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { messageOf, textOf, type Item } from "./message.ts";
 import { onlyFor, enqueue, dequeue, type Outbox } from "./outbox.ts";
 import { postOf, urlFault, verdictOf } from "./services.ts";
@@ -83,7 +83,7 @@ test("ntfy gets JSON at its root and Gotify at /message, with no user text in he
   }
 });
 
-test("every message fits every service, and counts the omitted items", () => {
+test("every message fits every service, and counts the omitted items", async () => {
   const text = fc
     .tuple(fc.oneof(fc.string({ unit: "binary" }), fc.constant("&<😀")), fc.nat(200))
     .map(([one, times]) => `x${one.repeat(times)}`);
@@ -103,7 +103,7 @@ test("every message fits every service, and counts the omitted items", () => {
     const { content } = JSON.parse(postOf({ service: "discord", url: discordUrl }, message, 1_000).body);
     expect(content.length).toBeLessThanOrEqual(2_000);
   });
-  fc.assert(property, { numRuns: 30 });
+  await fc.assert(property, { numRuns: 30 });
 });
 
 test("an invalid URL is rejected without being echoed", () => {

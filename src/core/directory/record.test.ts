@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import * as v from "valibot";
 import { nearestIds } from "./nearest-nodes.ts";
 import { recordSchema } from "./kinds/record-schema.ts";
@@ -12,8 +12,8 @@ const key = "0123456789abcdef0123456789abcdef";
 for (const kind of recordKinds) {
   const record = anyRecord({ kind, key });
 
-  test(`${kind}: a record passes its schema, and isChangedBy is true exactly when merging changes the hash`, () => {
-    fc.assert(
+  test(`${kind}: a record passes its schema, and isChangedBy is true exactly when merging changes the hash`, async () => {
+    await fc.assert(
       fc.property(record, record, (a, b) => {
         expect(v.parse(recordSchema, a)).toEqual(a);
         expect(validateRecord(a)).toBeUndefined();
@@ -24,12 +24,12 @@ for (const kind of recordKinds) {
     );
   });
 
-  test(`${kind}: merging is commutative, associative and idempotent`, () => {
+  test(`${kind}: merging is commutative, associative and idempotent`, async () => {
     const equal = (a: DirectoryRecord, b: DirectoryRecord): void => {
       expect(a).toEqual(b);
       expect(recordHash(a)).toBe(recordHash(b));
     };
-    fc.assert(
+    await fc.assert(
       fc.property(record, record, record, (a, b, c) => {
         equal(mergeRecords(a, b), mergeRecords(b, a));
         equal(mergeRecords(mergeRecords(a, b), c), mergeRecords(a, mergeRecords(b, c)));
@@ -107,9 +107,9 @@ test.each([
   expect(validateRecord(record)).toBe(reason);
 });
 
-test("the nearest ids by the trie are the nearest by XOR", () => {
+test("the nearest ids by the trie are the nearest by XOR", async () => {
   const hex = fc.stringMatching(/^[0-9a-f]{32}$/);
-  fc.assert(
+  await fc.assert(
     fc.property(
       hex,
       fc.uniqueArray(hex, { maxLength: 40 }),

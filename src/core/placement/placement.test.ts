@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { asCause } from "../../model/causes/cause.ts";
 import type { Offer, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
@@ -241,7 +241,7 @@ describe("admit", () => {
     expect(admit(promiseTableOf({ released: new Set(["g/1"]) }), termsOf({}))?.reason).toBe("stale-epoch");
   });
 
-  test("P1: never overcommits the node, whatever the order of admissions", () => {
+  test("P1: never overcommits the node, whatever the order of admissions", async () => {
     const resources = fc.record({ cpuMillis: fc.nat(900), memoryBytes: fc.nat(400 * mebibyte) });
     const ports = fc.array(
       fc.record({
@@ -251,7 +251,7 @@ describe("admit", () => {
       }),
       { maxLength: 1 },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.tuple(resources, ports), { maxLength: 30 }), (needs) => {
         let promiseTable = promiseTableOf({});
         needs.forEach(([amount, wanted], index) => {
@@ -327,13 +327,13 @@ describe("assign", () => {
     expect([best({ held: 1 }, []), best({ preferred: -1 }, [])]).toEqual(["a", "a"]);
   });
 
-  test("P5: respects each node's slots, assigns all it can, and ignores the order of offers", () => {
+  test("P5: respects each node's slots, assigns all it can, and ignores the order of offers", async () => {
     const offers = fc
       .array(fc.tuple(fc.nat(6), fc.nat(5), fc.nat(9)), { maxLength: 8 })
       .map((shapes) =>
         shapes.map(([slots, held, promises], index) => offerOf({ node: `n${index}`, slots, held, promises })),
       );
-    fc.assert(
+    await fc.assert(
       fc.property(offers, fc.integer({ min: 1, max: 30 }), (given, count) => {
         const chosen = assign(given, requestOf({ count }));
         const capacity = given.reduce((total, offer) => total + offer.slots, 0);

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { asCause } from "../../model/causes/cause.ts";
 import { rankOf } from "../../model/scheduling/constraints.ts";
 import { freeOf, type PromiseRow, type PromiseTableSummary } from "./promise-table.ts";
@@ -84,12 +84,12 @@ describe("preemption", () => {
     expect(displacedBy(promiseTable, full, { ...needOf(500, "high"), promise: "p" })).toEqual([]);
   });
 
-  test("always frees enough capacity, with no needless victim and no higher priority than necessary", () => {
+  test("always frees enough capacity, with no needless victim and no higher priority than necessary", async () => {
     const line = fc.record({
       cpuMillis: fc.integer({ min: 1, max: 300 }),
       priority: fc.constantFrom(...priorities),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(line, { maxLength: 12 }),
         fc.integer({ min: 1, max: 900 }),

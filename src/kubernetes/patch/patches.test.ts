@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { cpuMsOf } from "../../../test/cpu-time.ts";
 import { isLong, rounds } from "../../../test/rounds.ts";
 import { password } from "../schema/testing/invalid-objects.ts";
@@ -113,7 +113,7 @@ test.each([
   ["strategic", strategicPatch, directives],
 ] as const)(
   "a damaged %s patch leaves its input alone, and fails only with a PatchError without values",
-  (_, apply, intact) => {
+  async (_, apply, intact) => {
     const object = valid(deployment({ env: [{ name: "A", value: password }] }));
     valid(apply(object, intact));
     const property = fc.property(damaged(intact), (patch) => {
@@ -127,6 +127,6 @@ test.each([
       expect(JSON.stringify([object, patch])).toBe(before);
       expect(Object.keys(Object.prototype)).toEqual([]);
     });
-    fc.assert(property, { numRuns: rounds(100, 10_000) });
+    await fc.assert(property, { numRuns: rounds(100, 10_000) });
   },
 );

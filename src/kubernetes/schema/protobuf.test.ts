@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { rounds } from "../../../test/rounds.ts";
 import { decodeProtobuf, ProtobufError, protobufValuesMax } from "./protobuf.ts";
 import { fieldsOf } from "./type-table.ts";
@@ -58,7 +58,7 @@ test("the type table bounds the decoder's recursion", () => {
   expect(Math.max(...Object.values(table.kinds).map(depth))).toBeLessThan(20);
 });
 
-test("a damaged body gives a ProtobufError, or a value that validation can judge", () => {
+test("a damaged body gives a ProtobufError, or a value that validation can judge", async () => {
   const spliced = fc
     .tuple(fc.nat(pod.length), fc.uint8Array({ maxLength: 3 }), fc.nat(3))
     .map(([at, bytes, removed]) => Buffer.concat([pod.subarray(0, at), bytes, pod.subarray(at + removed)]));
@@ -71,5 +71,5 @@ test("a damaged body gives a ProtobufError, or a value that validation can judge
       expect(error).toBeInstanceOf(ProtobufError);
     }
   });
-  fc.assert(property, { numRuns: rounds(2_000, 50_000) });
+  await fc.assert(property, { numRuns: rounds(2_000, 50_000) });
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { rounds } from "../../../test/rounds.ts";
 import { formatPath } from "../../manifest/field-path.ts";
 import { withDefaults } from "./defaults.ts";
@@ -153,7 +153,7 @@ test("every format belongs to a field of the type table", () => {
     ).toEqual([]);
 });
 
-test("a damaged object is refused, or stays valid and stable with its defaults", () => {
+test("a damaged object is refused, or stays valid and stable with its defaults", async () => {
   const web = deployment(
     { env: [{ name: "A" }], resources: { limits: { cpu: 1 } } },
     { volumes: [{ name: "a" }] },
@@ -167,5 +167,5 @@ test("a damaged object is refused, or stays valid and stable with its defaults",
         expect(withDefaults(valid(withDefaults(object)))).toEqual(withDefaults(object));
     },
   );
-  fc.assert(property, { numRuns: rounds(200, 20_000) });
+  await fc.assert(property, { numRuns: rounds(200, 20_000) });
 });

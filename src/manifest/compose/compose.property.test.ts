@@ -3,7 +3,7 @@
  * altered.
  */
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { refused } from "../../model/outcome.ts";
 import { splitArguments } from "./amounts.ts";
 import { readCompose } from "./compose.ts";
@@ -27,7 +27,7 @@ const nowhere = {
 const read = (value: unknown) =>
   readCompose([{ name: "compose.yaml", text: JSON.stringify(value) }], {}, nowhere);
 
-test("any service becomes a deployment or is rejected with a position", () => {
+test("any service becomes a deployment or is rejected with a position", async () => {
   const scalar = fc.oneof(
     fc.constantFrom("a", "a:b", "/a:/b", "80:80", "1g", "10s", "no", "true", "[", "$X", "${X:-1}", "${"),
     fc.string({ maxLength: 6 }),
@@ -42,7 +42,7 @@ test("any service becomes a deployment or is rejected with a position", () => {
   );
   const known = [...supportedKeys, ...Object.keys(notedKeys), ...Object.keys(refusedKeys)];
   const key = fc.constantFrom(...known, "extends");
-  fc.assert(
+  await fc.assert(
     fc.property(fc.dictionary(key, value, { maxKeys: 5 }), (service) => {
       const outcome = read({ services: { a: { image: "x", ...service } } });
       if (outcome.ok) expect(outcome.value.specs.map(({ name }) => name)).toEqual(["a"]);
@@ -54,8 +54,8 @@ test("any service becomes a deployment or is rejected with a position", () => {
   );
 });
 
-test("text with doubled dollar signs survives interpolation", () => {
-  fc.assert(
+test("text with doubled dollar signs survives interpolation", async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: fc.constantFrom("$", "{", "}", "A", ":", "-", " ", "é") }), (text) => {
       const filled = interpolate(text.replaceAll("$", "$$$$"), () => "value");
       expect(filled.ok && filled.value.text).toBe(text);
@@ -64,8 +64,8 @@ test("text with doubled dollar signs survives interpolation", () => {
   );
 });
 
-test("single-quoted text is one argument, and one value in an .env file", () => {
-  fc.assert(
+test("single-quoted text is one argument, and one value in an .env file", async () => {
+  await fc.assert(
     fc.property(
       fc.string({ unit: fc.constantFrom("a", " ", "#", "$", '"', "\n", ";", "é", "=") }),
       (text) => {

@@ -1,5 +1,5 @@
 /** Generators of awkward strings and JSON values, for property tests. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Json } from "../../model/deployment/programs.ts";
 
 /** Lines that resemble YAML syntax or are blank. */

@@ -1,5 +1,5 @@
 /** Random specs with `vm` or `warm`. They are small, because both fields conflict with many others. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { vmMachines, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { singleContainer } from "../../model/deployment/template.ts";
 import { canonicalSpec, canonicalTemplate } from "../tables/spec-fields.ts";

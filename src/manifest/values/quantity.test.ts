@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { formatBytes } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
 import { parseCpu, parseMemory, parseQuantity, parseDuration } from "./quantity.ts";
@@ -66,8 +66,8 @@ describe("quantities", () => {
     expect(parsed.ok).toBe(false);
   });
 
-  test("binary and decimal notations of a number parse to the same value", () => {
-    fc.assert(
+  test("binary and decimal notations of a number parse to the same value", async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 0, max: 2 ** 30 }), (count) => {
         expect(parseQuantity(`${count}Ki`, 1n)).toEqual(parseQuantity(`${count * 1024}`, 1n));
         expect(parseQuantity(`${count}m`, 1000n)).toEqual({ ok: true, value: count });

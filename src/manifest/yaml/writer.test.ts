@@ -1,14 +1,14 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { parse } from "yaml";
 import { parseManifests } from "../../applying/manifests.ts";
 import { manifestText } from "../manifest-text.ts";
 
-test("YAML 1.1 and 1.2 parsers read back the strings that were written", () => {
+test("YAML 1.1 and 1.2 parsers read back the strings that were written", async () => {
   const pieces = String.raw`0 1 7 . - + _ : e x o b , ? # & * ! | ' " [ { = < ~ \ yes No on y null true .inf 2001-01-01`;
   const text = fc.string({ unit: fc.constantFrom(...pieces.split(" "), " ", "\n", "\t"), maxLength: 4 });
   const env = fc.dictionary(text, text, { maxKeys: 3, noNullPrototype: true });
-  fc.assert(
+  await fc.assert(
     fc.property(env, fc.array(text, { maxLength: 3 }), text, (variables, command, user) => {
       const manifest = { env: variables, command, user };
       for (const version of ["1.1", "1.2"] as const)

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { mayCrowdOut, type Amounts, type Rival } from "./contention.ts";
 
 /** Tries every assignment of the rivals to the machines. */
@@ -13,7 +13,7 @@ function hasCover(spares: readonly Amounts[], [rival, ...others]: readonly Rival
   );
 }
 
-test("the bounds and the search agree with a trial of all assignments", () => {
+test("the bounds and the search agree with a trial of all assignments", async () => {
   const amounts = fc.tuple(fc.nat(9), fc.nat(9));
   const mostly = fc.nat(5).map((roll) => roll > 0);
   const rival = fc.record({
@@ -21,7 +21,7 @@ test("the bounds and the search agree with a trial of all assignments", () => {
     conflicts: mostly.map((is) => !is),
     reaches: fc.tuple(mostly, mostly, mostly),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(amounts, { maxLength: 3 }), fc.array(rival, { maxLength: 5 }), (spares, rivals) => {
       expect(mayCrowdOut(spares, rivals)).toBe(hasCover(spares, rivals));
     }),

@@ -1,5 +1,5 @@
 import { expect, expectTypeOf, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { rounds, runSeed } from "../../../test/rounds.ts";
 import { cpuMsOf } from "../../../test/cpu-time.ts";
 import { otherDeployment, withheld } from "../permissions/redaction.ts";
@@ -110,14 +110,14 @@ const imitation = fc
   .map((pieces) => pieces.join(""));
 const runs = { seed: runSeed, numRuns: rounds(300, 5_000) };
 
-test("a program's output stays hidden and keeps the reason, whatever it imitates and wherever it is truncated", () => {
+test("a program's output stays hidden and keeps the reason, whatever it imitates and wherever it is truncated", async () => {
   const endingIn = (isKind: (kind: string) => boolean) =>
     fc.constantFrom(
       ...samples.filter(({ form }) => form.fields.some(({ kind, after }) => after === "" && isKind(kind))),
     );
   const inner = endingIn((kind) => privateKinds.includes(kind));
   const outer = fc.array(endingIn(mayQuote), { maxLength: 3 });
-  fc.assert(
+  await fc.assert(
     fc.property(inner, outer, imitation, fc.nat(400), (first, rest, imitated, length) => {
       const write = (output: string): string =>
         [first, ...rest].reduce((quoted, { text, form, fields }) => {
@@ -134,8 +134,8 @@ test("a program's output stays hidden and keeps the reason, whatever it imitates
   );
 });
 
-test("a viewer sees nothing that 0.3.0 hides, whatever text the fields have", () => {
-  fc.assert(
+test("a viewer sees nothing that 0.3.0 hides, whatever text the fields have", async () => {
+  await fc.assert(
     fc.property(fc.constantFrom(...causeCodes), imitation, fc.nat(600), (code, text, length) => {
       let count = 0;
       const cause = `${samplesOf(code, { word: text, text, error: text, cause: text })[0]?.text}${text}`

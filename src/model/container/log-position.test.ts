@@ -1,12 +1,12 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { LogLine } from "./log-line.ts";
 import { LogPosition } from "./log-position.ts";
 
 const line = (atMs: number, text: string): LogLine => ({ stream: "stdout", atMs, text });
 
-test("a read that is interrupted at arbitrary points loses and repeats no line", () => {
-  fc.assert(
+test("a read that is interrupted at arbitrary points loses and repeats no line", async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.nat(3), { maxLength: 40 }),
       fc.array(fc.nat(10), { minLength: 1, maxLength: 20 }),

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   divideAmong,
   idAt,
@@ -36,16 +36,16 @@ test("an arc across zero holds both its ends and nothing beyond them", () => {
   ]);
 });
 
-test("nearestOnRing agrees with sorting by distance", () => {
+test("nearestOnRing agrees with sorting by distance", async () => {
   const property = fc.property(anyId, anyIds, fc.nat(12), (key, ids, count) => {
     const distances = (all: Iterable<string>) => Array.from(all, (id) => ringDistance(key, id));
     const sorted = distances(ids).toSorted((a, b) => Number(a - b));
     expect(distances(new Set(nearestOnRing(key, ids, count)))).toEqual(sorted.slice(0, count));
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
-test("divideAmong gives each ID of a range to its nearest node, exactly once", () => {
+test("divideAmong gives each ID of a range to its nearest node, exactly once", async () => {
   const property = fc.property(anyId, anyId, anyIds, (a, b, ids) => {
     const range = a < b ? { first: a, last: b } : { first: b, last: a };
     let next = positionOf(range.first);
@@ -59,5 +59,5 @@ test("divideAmong gives each ID of a range to its nearest node, exactly once", (
     }
     expect(next).toBe(positionOf(range.last) + 1n);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

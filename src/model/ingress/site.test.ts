@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Json } from "../deployment/programs.ts";
 import { siteValues } from "./site-values.ts";
 import { formatSiteError, placeOfSite, readSites } from "./site.ts";
@@ -110,7 +110,7 @@ test("an invalid item blocks its path, or its whole host if the path is invalid"
   expect(JSON.stringify(read({ host: "a.org", users: ["ann:plain", "plain"] }))).not.toContain("plain");
 });
 
-test("no parsed value contains a character that is special in the proxy's configuration", () => {
+test("no parsed value contains a character that is special in the proxy's configuration", async () => {
   const pieces = fc.constantFrom(
     "a.org",
     "/",
@@ -150,5 +150,5 @@ test("no parsed value contains a character that is special in the proxy's config
       return member;
     });
   });
-  fc.assert(check, { numRuns: 5000 });
+  await fc.assert(check, { numRuns: 5000 });
 });

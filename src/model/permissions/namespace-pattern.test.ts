@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { covers } from "./access.ts";
 import {
   anySelects,
@@ -27,8 +27,8 @@ test("a pattern matches the names that begin with its prefix, but never muster",
   expect(selects("pr-*", "pr-1/../shop")).toBe(false);
 });
 
-test("an intersection matches exactly the names that both lists match", () => {
-  fc.assert(
+test("an intersection matches exactly the names that both lists match", async () => {
+  await fc.assert(
     fc.property(list, list, (a, b) => {
       const both = intersectSelectors(a, b);
       for (const name of samples)
@@ -38,9 +38,9 @@ test("an intersection matches exactly the names that both lists match", () => {
   );
 });
 
-test("intersection is commutative, associative and idempotent", () => {
+test("intersection is commutative, associative and idempotent", async () => {
   const and = intersectSelectors;
-  fc.assert(
+  await fc.assert(
     fc.property(list, list, list, (a, b, c) => {
       expect(and(a, b)).toEqual(and(b, a));
       expect(and(and(a, b), c)).toEqual(and(a, and(b, c)));
@@ -56,10 +56,10 @@ test("two selectors overlap if some name matches both", () => {
       expect(overlaps(a, b), `${a} ${b}`).toBe(samples.some((name) => selects(a, name) && selects(b, name)));
 });
 
-test("a grant covers another only if it keeps every namespace", () => {
+test("a grant covers another only if it keeps every namespace", async () => {
   const some = fc.array(selector, { minLength: 1, maxLength: 4 });
   const editor = (namespaces: readonly string[]) => ({ name: "ci", role: "editor", namespaces }) as const;
-  fc.assert(
+  await fc.assert(
     fc.property(some, some, (now, before) => {
       const keepsAll = samples.every((name) => !anySelects(before, name) || anySelects(now, name));
       expect(covers(editor(now), editor(before))).toBe(keepsAll);

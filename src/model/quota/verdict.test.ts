@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { threadCpuMs } from "../../../test/cpu-time.ts";
 import type { ContainerResources } from "../deployment/spec.ts";
 import { containerDefaults, containerResourcesDefault, templateDefaults } from "../deployment/template.ts";
@@ -113,7 +113,7 @@ test("shrinking deployments come first, and those that need a deletion's capacit
   });
 });
 
-test("no step of the returned order is refused or grows beyond the quota", () => {
+test("no step of the returned order is refused or grows beyond the quota", async () => {
   const small = fc.integer({ min: 0, max: 3 });
   const uses = fc.uniqueArray(
     fc.tuple(fc.constantFrom("a", "b", "c", "d"), small, small, small).map((facts) => use(...facts)),
@@ -121,7 +121,7 @@ test("no step of the returned order is refused or grows beyond the quota", () =>
   );
   const limit = fc.integer({ min: 0, max: 15 });
   const quotas = fc.record({ cpuMillis: limit, memoryBytes: limit, replicas: limit }, { requiredKeys: [] });
-  fc.assert(
+  await fc.assert(
     fc.property(quotas, uses, uses, (quota, held, wanted) => {
       const deleted = held.map(({ name }) => name).filter((name) => !wanted.some((one) => one.name === name));
       const order = orderOf(quota, held, { wanted, deleted });

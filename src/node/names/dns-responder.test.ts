@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { decode, encode, type OptAnswer, type Packet, type RecordType } from "dns-packet";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { createRng } from "../../core/rng.ts";
 import { defined } from "../../model/assert.ts";
 import { DnsResponder } from "./dns-responder.ts";
@@ -412,7 +412,7 @@ test("a malformed packet gets a valid response or none", async () => {
     });
   const cut = fc.nat(valid.length).map((length) => valid.subarray(0, length));
   await fc.assert(
-    fc.asyncProperty(fc.oneof(damaged, cut, fc.uint8Array({ maxLength: 600 })), async (packet) => {
+    fc.property(fc.oneof(damaged, cut, fc.uint8Array({ maxLength: 600 })), async (packet) => {
       const reply = await answers.reply({ packet, from: "10.208.4.10", isStream: false });
       if (reply.kind !== "answer") return;
       expect(reply.packet.length).toBeLessThanOrEqual(1_232);

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import * as v from "valibot";
 import { decode, decodeAs, encode } from "./codec.ts";
 import { canonicalJson, deploymentIdOf, nodeIdOf, templateHashOf } from "./digest.ts";
@@ -17,7 +17,7 @@ function codeOf(run: () => unknown): string {
 }
 
 describe("codec", () => {
-  test("round-trips every plain value", () => {
+  test("round-trips every plain value", async () => {
     const key = fc.string().filter((text) => text !== "__proto__");
     const plain = fc.letrec((tie) => ({
       value: fc.oneof(
@@ -33,7 +33,7 @@ describe("codec", () => {
         fc.dictionary(key, tie("value"), { maxKeys: 5, noNullPrototype: true }),
       ),
     })).value;
-    fc.assert(
+    await fc.assert(
       fc.property(plain, (value) => expect(decode(encode(value))).toEqual(value)),
       { numRuns: 500 },
     );
@@ -70,8 +70,8 @@ describe("codec", () => {
       expect(codeOf(() => encode(value))).toBe("unencodable");
   });
 
-  test("decodes arbitrary bytes to plain data or rejects them as malformed", () => {
-    fc.assert(
+  test("decodes arbitrary bytes to plain data or rejects them as malformed", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
         expect(["no error", "malformed"]).toContain(codeOf(() => decode(bytes)));
       }),

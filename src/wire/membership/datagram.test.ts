@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { encode } from "../encoding/codec.ts";
 import { decodeMembership, encodeMembership } from "./datagram.ts";
 import { WireError } from "../encoding/wire-error.ts";
@@ -13,8 +13,8 @@ const probes = fc.oneof(
   fc.record({ ...envelope, kind: fc.constantFrom("ack" as const, "nack" as const), sequence }),
 );
 
-test("a probe without updates round-trips in less than half the bytes of MessagePack", () => {
-  fc.assert(
+test("a probe without updates round-trips in less than half the bytes of MessagePack", async () => {
+  await fc.assert(
     fc.property(probes, (message) => {
       const bytes = encodeMembership(message);
       expect<unknown>(decodeMembership(bytes)).toEqual(message);
@@ -38,8 +38,8 @@ test("a message without a short form is encoded as MessagePack", () => {
   }
 });
 
-test("arbitrary bytes after the short marker either round-trip or are rejected", () => {
-  fc.assert(
+test("arbitrary bytes after the short marker either round-trip or are rejected", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 400 }), (tail) => {
       try {
         const message = decodeMembership(Uint8Array.of(0xc1, ...tail));

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   FrameDecoder,
   FrameError,
@@ -33,13 +33,13 @@ function recut(pieces: readonly Uint8Array[], cuts: readonly number[]): Uint8Arr
   return result;
 }
 
-test("messages of any size survive any splitting of the byte stream, in order within each lane", () => {
+test("messages of any size survive any splitting of the byte stream, in order within each lane", async () => {
   const size = fc.oneof(
     fc.nat(300),
     fc.constantFrom(fragmentBytes - 1, fragmentBytes, fragmentBytes + 1, 200_000),
   );
   const message = fc.record({ type: fc.constantFrom(...sendable), size, isBulk: fc.boolean() });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(message, { maxLength: 8 }),
       fc.array(fc.integer({ min: 1, max: 90_000 }), { maxLength: 4 }),
@@ -81,7 +81,7 @@ test("an urgent message overtakes a bulk one between its fragments", () => {
   expect([...first, ...later].map((m) => m.id)).toEqual([2, 1]);
 });
 
-test("arbitrary input yields messages or a FrameError, and never more bytes than were sent", () => {
+test("arbitrary input yields messages or a FrameError, and never more bytes than were sent", async () => {
   const feed = (chunks: readonly Uint8Array[]): number => {
     const decoder = new FrameDecoder();
     let bytes = 0;
@@ -105,7 +105,7 @@ test("arbitrary input yields messages or a FrameError, and never more bytes than
       }),
     { maxLength: 12 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(noise, nearly), (chunks) => {
       const sent = chunks.reduce((sum, chunk) => sum + chunk.byteLength, 0);
       expect(feed(chunks)).toBeLessThanOrEqual(sent);

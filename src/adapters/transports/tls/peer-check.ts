@@ -90,7 +90,7 @@ function rawPublicKey(key: KeyObject): Uint8Array {
 }
 
 /** Returns the TLS options for both listening and dialling. Each end presents a certificate. */
-export function tlsOptions(identity: TlsIdentity): TlsSettings & { readonly minVersion: number } {
+export function tlsOptions(identity: TlsIdentity): TlsSettings & { readonly minVersion: "TLSv1.3" } {
   return {
     key: identity.keyPem,
     cert: identity.certificatePem,
@@ -99,6 +99,6 @@ export function tlsOptions(identity: TlsIdentity): TlsSettings & { readonly minV
     requestCert: true,
     // The caller checks the certificate with `FleetRoots`. A machine that asks to join has none yet.
     rejectUnauthorized: false,
-    minVersion: 0x0304,
+    minVersion: "TLSv1.3",
   };
 }

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   afterSelfCheck,
   coversNames,
@@ -66,8 +66,8 @@ test("a host is ordered within 30 s of passing the self-check, regardless of ear
   expect(third).toBeWithin(5_000, 5_033);
 });
 
-test("a flapping host has at most five failed validations per hour", () => {
-  fc.assert(
+test("a flapping host has at most five failed validations per hour", async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.boolean(), { minLength: 1, maxLength: 40 }),
       fc.integer({ min: 10, max: 600 }),

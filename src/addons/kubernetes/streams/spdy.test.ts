@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { constants, createDeflate, inflateSync } from "node:zlib";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { rounds, runSeed } from "../../../../test/rounds.ts";
 import { PortForward } from "./port-forward.ts";
 import { spdyDictionary as dictionary } from "./spdy-dictionary.ts";
@@ -77,7 +77,7 @@ test("replies form one zlib stream with SPDY's dictionary", () => {
 
 test("frames decode alike wherever the messages split them", async () => {
   const headers = fc.array(fc.dictionary(fc.string(), fc.string()), { maxLength: 4 });
-  const property = fc.asyncProperty(
+  const property = fc.property(
     headers,
     fc.uint8Array(),
     fc.integer({ min: 1, max: 40 }),
@@ -120,7 +120,7 @@ test("broken input causes only SpdyError, and leaks no connection", async () => 
   const appended = fc
     .tuple(fc.nat(10), fc.uint8Array({ maxLength: 30 }))
     .map((frame) => Buffer.concat([valid, controlFrame(...frame)]));
-  const property = fc.asyncProperty(fc.oneof(mutated, appended, fc.uint8Array()), async (bytes) => {
+  const property = fc.property(fc.oneof(mutated, appended, fc.uint8Array()), async (bytes) => {
     const { acquired, released } = await forward(bytes);
     expect(released).toBe(acquired);
   });

@@ -1,6 +1,6 @@
 /** Tests the terminal dashboard by simulated keys, without a terminal. */
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { rounds } from "../../../../test/rounds.ts";
 import { specOf } from "../../../core/cohort/testing/harness.ts";
 import { manifestOf } from "./screens/manifest.ts";
@@ -249,7 +249,7 @@ test("a search starts at the newest match, even deep inside a long line", () => 
 
 const hostile = "\u001b[2J\u001b]0;x\u0007\u009b1m\r\n<b>日本語</b> \u202eשלום 👩‍👩‍👧 e\u0301";
 
-test("no key, size or text breaks the layout or sends an escape sequence to the terminal", () => {
+test("no key, size or text breaks the layout or sends an escape sequence to the terminal", async () => {
   const keys = [
     ..."jkgGlsr+-/mnNpfec?yudh:0RCM日",
     "enter",
@@ -265,7 +265,7 @@ test("no key, size or text breaks the layout or sends an escape sequence to the 
     rows: fc.integer({ min: 1, max: 60 }),
   });
   const lines = [...grouped, machine(hostile, "dead"), deployment("odd", ["n1"], failing(hostile.repeat(9)))];
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(fc.tuple(fc.constantFrom(...keys), size), { minLength: 10, maxLength: 30 }),
       (moves) => {

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { rounds } from "../../../../test/rounds.ts";
 import { stabilizationWindowMs, decide, type LoadSample, type Recommendations } from "./decide.ts";
 
@@ -45,9 +45,9 @@ test("a leader that has not polled for a long time restarts the stabilization wi
   expect(decide(look, [{ at: 0, replicas: 2 }], stabilizationWindowMs).replicas).toBe(6);
 });
 
-test("a constant load causes at most one step, to a count that can handle it", () => {
+test("a constant load causes at most one step, to a count that can handle it", async () => {
   const whole = (max: number) => fc.integer({ min: 1, max });
-  fc.assert(
+  await fc.assert(
     fc.property(whole(40), whole(200), whole(9_000), (first, cpuPercent, load) => {
       const range = { min: 1, max: 40, cpuPercent };
       const all = numbers(first, 80, (replicas) => ({ scale: range, ...spread(load + 0.5, replicas) }));

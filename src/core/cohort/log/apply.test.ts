@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { asCause } from "../../../model/causes/cause.ts";
 import { defined } from "../../../model/assert.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
@@ -463,8 +463,8 @@ const logs = fc.array(
 );
 
 describe("arbitrary logs", () => {
-  test("H1, H2: no slot is promised twice, no ID is reused, applying is deterministic, and the codec is lossless", () => {
-    fc.assert(
+  test("H1, H2: no slot is promised twice, no ID is reused, applying is deterministic, and the codec is lossless", async () => {
+    await fc.assert(
       fc.property(logs, (log) => {
         let state = initialState(3);
         let clone = initialState(3);
@@ -496,8 +496,8 @@ describe("arbitrary logs", () => {
     );
   });
 
-  test("the encoded state survives a JSON round trip", () => {
-    fc.assert(
+  test("the encoded state survives a JSON round trip", async () => {
+    await fc.assert(
       fc.property(logs, (log) => {
         const state = log.reduce(
           (before, command, i) => applyCommand(before, command, i + 2).state,

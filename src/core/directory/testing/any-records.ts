@@ -2,7 +2,7 @@
  * Generators of random records of every kind. The generators use few distinct values, so that ties are
  * common. The compiler requires a generator for each kind.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { roles } from "../../../model/permissions/caller.ts";
 import { groupIdOf } from "../../../model/ids.ts";
 import { compareText } from "../kinds/kind.ts";

@@ -1,5 +1,5 @@
 /** Small manifests for the tests of validation and patches. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { KubernetesObject } from "../../object.ts";
 import { validateObject } from "../validate.ts";
 import { isMap } from "../../../model/is-map.ts";

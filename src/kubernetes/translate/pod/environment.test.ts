@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expander } from "../../../model/container/expansion.ts";
 import { containerOf, object, placesOf, specOf, workload } from "../testing/objects.ts";
 import { translate } from "../translate.ts";
@@ -11,7 +11,7 @@ import { templateHashOf } from "../../../wire/encoding/digest.ts";
 const password = "hunter$$2$(A)";
 const secret = object("Secret", "login", { stringData: { S: password } });
 
-test("translation and expansion on the node equal an expansion in the order of env", () => {
+test("translation and expansion on the node equal an expansion in the order of env", async () => {
   const text = fc
     .array(fc.constantFrom("$", "$$", "(", ")", "x", "$(A)", "$(B)", "$(S)", "$(MUSTER_NODE)"), {
       maxLength: 5,
@@ -47,7 +47,7 @@ test("translation and expansion on the node equal an expansion in the order of e
       templateHashOf(template),
     );
   });
-  fc.assert(property, { seed: runSeed, numRuns: rounds(60, 300) });
+  await fc.assert(property, { seed: runSeed, numRuns: rounds(60, 300) });
 });
 
 test("a Secret's value is a secret config, and a ConfigMap's value is literal", () => {

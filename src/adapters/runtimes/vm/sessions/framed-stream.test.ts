@@ -1,17 +1,17 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { FramedStream } from "./framed-stream.ts";
 import { markerOf } from "./session-script.ts";
 
 const marker = markerOf("0123456789abcdef");
 
-test("the output and the exit code do not depend on how the bytes are split", () => {
+test("the output and the exit code do not depend on how the bytes are split", async () => {
   const part = fc.oneof(
     fc.uint8Array(),
     fc.nat(10).map((length) => marker.subarray(0, length)),
   );
   const bytes = fc.array(part).map((parts) => Buffer.concat(parts));
-  fc.assert(
+  await fc.assert(
     fc.property(bytes, bytes, fc.integer({ min: 1, max: 50 }), (stale, output, size) => {
       const all = Buffer.concat([stale, marker, output, marker, Buffer.from("042"), stale]);
       const stream = new FramedStream(marker);

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { IndexEntry } from "../../../../core/directory/kinds/deployment-index.ts";
 import { compareText } from "../../../../core/directory/kinds/kind.ts";
 import { mergeRecords, type DirectoryRecord, type RecordRef } from "../../../../core/directory/record.ts";
@@ -64,8 +64,8 @@ for (const ref of refs) {
   // Only fleets with partial views have index entries with `names`, and no earlier release joins such a fleet.
   const record = anyRecord(ref).filter(({ entries }) => entries.every((entry) => !("names" in entry)));
 
-  test(`${ref.kind}: both forms are equivalent, and merge as the legacy form does in 0.1.0`, () => {
-    fc.assert(
+  test(`${ref.kind}: both forms are equivalent, and merge as the legacy form does in 0.1.0`, async () => {
+    await fc.assert(
       fc.property(record, record, (a, b) => {
         expect(newFormOf(old(a))).toEqual(a);
         expect(newFormOf(a)).toBe(a);
