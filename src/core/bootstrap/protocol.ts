@@ -2,9 +2,13 @@
  * Inputs and effects of `BootstrapMachine`. The bootstrap rules (F1 and following) are in
  * docs/internals/protocols/bootstrap.md.
  */
-import type { Ancestry, CohortRecord, RecordDeclaration } from "../../model/cohort/cohort-record.ts";
+import {
+  claimMs,
+  type Ancestry,
+  type CohortRecord,
+  type RecordDeclaration,
+} from "../../model/cohort/cohort-record.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
-import { directoryDefaults } from "../directory/protocol.ts";
 import type { Succession } from "./succession.ts";
 import type { WitnessResult } from "./witnesses.ts";
 
@@ -151,6 +155,6 @@ export interface BootstrapOptions {
 export const bootstrapDefaults: BootstrapOptions = {
   searchMs: 1_500,
   retryDelayMs: 500,
-  claimMs: directoryDefaults.claimMs,
+  claimMs,
   witnesses: 5,
 };

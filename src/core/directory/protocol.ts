@@ -1,5 +1,5 @@
 /** Messages, inputs, effects and options of the directory state machine. */
-import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
+import { claimMs, type CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { EvictionState } from "./evictions.ts";
 import type { DirectoryRecord, RecordRef } from "./record.ts";
@@ -207,7 +207,7 @@ export interface DirectoryOptions {
 export const directoryDefaults: DirectoryOptions = {
   directoryNodes: 5,
   getTimeoutMs: 300,
-  claimMs: 5_000,
+  claimMs,
   putTimeoutMs: 500,
   retryMs: 1_000,
   compareIntervalMs: 10_000,

@@ -12,6 +12,9 @@ const lineageLength = 8;
 /** Index of the bootstrap snapshot: the log's first entry follows it. */
 export const bootstrapIndex = 1;
 
+/** How long a directory node reserves a name for the record that has claimed it. */
+export const claimMs = 5_000;
+
 /** Maximum number of groups in `CohortRecord.series`. */
 export const seriesMax = 9;
 
