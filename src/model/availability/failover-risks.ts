@@ -101,9 +101,9 @@ export class Failovers {
 
   /** A planned replica, or the next run of a job, may be on any machine that admits it. */
   #unplacedReasons(subject: Subject, needs: ReplicaNeeds): readonly { lost?: Machine; reason: Reason }[] {
-    const able = this.#machines.filter((machine) => this.#admissions.admits(machine, needs));
+    const able = this.#admitting(needs);
     const isJob = subject.spec.job !== undefined;
-    if (isJob && !isPlanned(subject))
+    if (isJob && (!isPlanned(subject) || able.length === 1))
       return this.#machines.flatMap((lost) => {
         const reason = this.#reasonAt(lost, subject, needs);
         return reason === undefined ? [] : { lost, reason };
@@ -116,11 +116,18 @@ export class Failovers {
     return [];
   }
 
+  #admitting(needs: ReplicaNeeds): readonly Machine[] {
+    return this.#machines.filter((machine) => this.#admissions.admits(machine, needs));
+  }
+
   /** Finds the losses after which preemption may evict all replicas, and leave none of them a place. */
   #preemptionRisks(subject: Subject): readonly Risk[] {
-    const serving = this.#servingOn(subject);
-    if (this.#withPreemption.length === 0 || serving.length === 0) return [];
+    if (this.#withPreemption.length === 0 || subject.spec.job !== undefined) return [];
     const needs = needsOfSpec(subject.spec);
+    const placed = this.#servingOn(subject);
+    // A planned replica that fits only one machine will run there. `#unplacedReasons` covers the others.
+    const serving = placed.length > 0 ? placed : this.#admitting(needs);
+    if (placed.length === 0 && serving.length !== 1) return [];
     const isFree = needs.failover === "any" && neighboursOf(needs.place).length === 0;
     const others = (isFree ? (this.#images.machinesOf(subject, serving) ?? this.#machines) : [])
       .values()
@@ -196,7 +203,8 @@ export class Failovers {
     // The neighbour chooses its machine without regard to this replica.
     const leader = needsOfSpec(first.spec);
     const secondary = this.#secondaryOf(leader);
-    const places = (this.#images.machinesOf(first, [lost]) ?? this.#machines).filter(
+    const withImages = isPlanned(first) ? undefined : this.#images.machinesOf(first, [lost]);
+    const places = (withImages ?? this.#machines).filter(
       (one) =>
         one !== lost &&
         (secondary ?? one.node.name) === one.node.name &&
@@ -214,9 +222,20 @@ export class Failovers {
         ? outage.isSure(needs, [machine])
         : outage.isSureForEach(needs, [machine]);
     if (this.#slotsOf(subject).length === 0) {
-      // Any machine with room may get the second copy.
-      const able = this.#machines.filter((machine) => machine !== lost && admissions.admits(machine, needs));
-      if (able.length === 0) return this.#placementReason(lost, subject, needs);
+      // Any machine with room may get the second copy, if it also suits the volume's other users.
+      const owners = this.#ownersOf(subject).map((owner) => ({ owner, own: needsOfSpec(owner.spec) }));
+      const suitsOwners = (machine: Machine): boolean =>
+        owners.every(({ own }) => admissions.admits(machine, own));
+      const able = this.#admitting(needs).filter((machine) => machine !== lost && suitsOwners(machine));
+      if (able.length === 0)
+        return (
+          this.#placementReason(lost, subject, needs) ??
+          owners.flatMap(({ owner, own }) => this.#placementReason(lost, owner, own) ?? [])[0] ?? {
+            cause: "capacity",
+            objects: [],
+            isUncertain: true,
+          }
+        );
       return able.every(isSure) ? undefined : { cause: "capacity", objects: [], isUncertain: true };
     }
     // data-risks.ts reports a missing second copy.
@@ -252,10 +271,12 @@ export class Failovers {
     };
   }
 
+  #ownersOf(subject: Subject): readonly Subject[] {
+    return this.#owners.getOrInsertComputed(subject, () => ownersOf(subject, this.#fleet));
+  }
+
   #slotsOf(subject: Subject): ReturnType<typeof activeCopies> {
-    const owners = this.#owners.get(subject) ?? ownersOf(subject, this.#fleet);
-    this.#owners.set(subject, owners);
-    const { view } = owners[0] ?? subject;
+    const { view } = this.#ownersOf(subject)[0] ?? subject;
     return view === undefined ? [] : activeCopies(view);
   }
 

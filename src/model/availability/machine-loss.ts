@@ -82,7 +82,13 @@ function ownRisks(subject: Subject, fleet: FleetFacts, failovers: Failovers): re
     ? own
     : [...own, ...ownersOf(subject, fleet).flatMap((owner) => pinsOf(owner, fleet).filter(isPlace))];
   const isPinned = placement.some(isPlace);
-  const failover = failovers.risksOf(subject).filter(({ cause }) => !isPinned || cause === "preemption");
+  const pins = placement.filter(isPlace).flatMap(({ nodes }) => nodes);
+  const failover = failovers.risksOf(subject).flatMap((risk) => {
+    if (!isPinned || risk.cause === "preemption") return risk;
+    // The placement risk covers the deployment's only machine, but not the loss of the others.
+    const nodes = pins.length === 0 ? [] : risk.nodes.filter((node) => !pins.includes(node));
+    return nodes.length === 0 ? [] : { ...risk, nodes };
+  });
   const isRepeated = ({ cause, nodes }: Risk): boolean =>
     // The placement rules are then the reason for the missing copy.
     (isPinned && ["one-copy", "secondary"].includes(cause)) ||

@@ -54,6 +54,8 @@ export class StandbyImages {
     if (holders === undefined) return undefined;
     const reached = known?.reached ?? new Map<string, readonly Machine[]>();
     this.#known.set(subject, { holders, reached });
+    // A planned copy needs a machine that keeps copies and admits the replica.
+    if (this.#stateOf(subject) === "planned") return holders;
     const { pins = [], imageCopies } = subject.view ?? {};
     // An image from `load --local` stays on its machine.
     if (imageCopies?.state !== "ready" && pins.some(({ origin }) => origin !== "registry")) return holders;

@@ -8,6 +8,9 @@ import { machineLossOf } from "../../../model/availability/machine-loss.ts";
 import type { FleetFacts, Subject } from "../../../model/availability/risk.ts";
 import type { NodePlacement } from "../../../model/scheduling/node-placement.ts";
 import { subtract } from "../../../model/scheduling/resources.ts";
+import { holderNameOf } from "../../../model/storage/guest-volume.ts";
+import { asGuest } from "../../../model/storage/guest.ts";
+import { holderSpec } from "../../../model/storage/volume-holder.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import { database, nodeView } from "../../testing/fleet-views.ts";
 
@@ -178,4 +181,39 @@ test("the copy on a full machine does not help a machine that shares no layers",
   expect(answer([web, full], { sharesImages: false })).toContain(
     "web may stop: a failover needs the registry",
   );
+});
+
+test("a job that has only one machine may lose its capacity to the replicas of another", () => {
+  const fields = `job: { schedule: "* * * * *" }, place: { on: [node=n2] }, ${size(500)}`;
+  const others = [on("n1", "a", `namespace: blog, ${size(600)}`)];
+  for (const job of [planned("report", fields), on("n2", "report", fields, { replicas: [] })]) {
+    const text = answer([job, ...others]);
+    expect(text).toContain("without n2, report stops: no other machine matches node=n2");
+    expect(text).toContain("without n1, report may stop: the other machines may lack the capacity");
+  }
+});
+
+test("a planned service that fits only one machine may be preempted there", () => {
+  const api = (node: string): Subject =>
+    on(node, node, `namespace: blog, place: { priority: high }, ${size(600)}`);
+  const text = answer([planned("web", size(600)), api("n1"), api("n2")]);
+  expect(text).toContain("without n3, web stops: no other machine has enough free capacity");
+  expect(text).toContain("without n1 or n2, web may stop: replicas of higher priority may need the capacity");
+});
+
+test("a plan counts on no standby copy on a machine that another new replica may close", () => {
+  const web = planned("web", 'place: { on: ["runs!=shop/api"] }');
+  const fleet = fleetOf([web, planned("api")]);
+  expect(textOf(fleet)).toBe(survives);
+  const placement = (fleet.placement ?? []).map((one, at) => ({ ...one, keepsStandbyImages: at > 0 }));
+  expect(textOf({ ...fleet, placement })).toContain("web and api may stop: a failover needs the registry");
+});
+
+test("a planned volume gets no second copy on a machine that another of its users avoids", () => {
+  const { spec } = planned("web", "mounts: [{ volume: uploads, target: /uploads, shared: true }]");
+  const web = { spec: { ...spec, template: asGuest(spec.template, ({ volume }) => holderNameOf(volume)) } };
+  // The volume has the constraints of all its users.
+  const volume = { spec: holderSpec("uploads", { namespace: "shop", place: { on: ["runs!=blog/a"] } }) };
+  const fleet = fleetOf([web, volume, ...["n2", "n3"].map((node) => on(node, "a", "namespace: blog"))]);
+  expect(textOf(fleet)).toContain("web stops: the replicas cannot share a machine with blog/a");
 });
