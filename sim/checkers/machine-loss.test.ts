@@ -4,7 +4,7 @@ import { predictionsIn, wrongPredictions } from "./machine-loss.ts";
 test.each([
   [[], "runs"],
   [[{ cause: "capacity", nodes: ["n2"] }], "runs"],
-  [[{ cause: "capacity", nodes: ["n1"], via: "shop/db" }], "runs"],
+  [[{ cause: "capacity", nodes: ["n1"], via: "shop/db" }], "runs,stops"],
   [[{ cause: "capacity", nodes: ["n1"] }], "stops"],
   [[{ cause: "capacity", nodes: ["n1"], isUncertain: true }], "runs,stops"],
 ])("L1: with the risks %j, the loss of n1 may end as: %s", (risks, allowed) => {

@@ -27,12 +27,17 @@ type Risk = v.InferOutput<typeof riskSchema>;
 export type Predictions = ReadonlyMap<string, readonly Risk[]>;
 type Verdict = "runs" | "may stop" | "stops";
 
-/** Parses the output of `ps --json` or `plan --json`. A dependency's risks stop no container of the deployment. */
+/**
+ * Parses the output of `ps --json` or `plan --json`. The loss of a `runs=` dependency stops no container, but leaves a
+ * replica without a place, so its risks count as uncertain.
+ */
 export function predictionsIn(json: string): Predictions {
   return new Map(
     v.parse(rowsSchema, json).flatMap(({ namespace, name, machineLoss }) => {
-      const own = machineLoss?.risks.filter(({ via }) => via === undefined);
-      return own === undefined ? [] : [[`${namespace}/${name}`, own] as const];
+      const risks = machineLoss?.risks.map((risk) =>
+        risk.via === undefined ? risk : { ...risk, isUncertain: true },
+      );
+      return risks === undefined ? [] : [[`${namespace}/${name}`, risks] as const];
     }),
   );
 }

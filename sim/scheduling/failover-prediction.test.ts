@@ -22,6 +22,12 @@ async function ps(namespaces: readonly string[]): Promise<Predictions> {
   return new Map(all);
 }
 
+/** A prediction counts the reservation of a job's run, although that run will end. */
+async function untilNoJobRuns(): Promise<void> {
+  const isIdle = (): boolean => world.running().every(({ deployment }) => !deployment.includes("/job"));
+  expect(await world.until(isIdle, 60_000, 500)).toBe(true);
+}
+
 test.each(seeds(2, 40))(
   "the predictions for a random fleet agree with a power loss: seed %d",
   async (seed) => {
@@ -42,12 +48,14 @@ test.each(seeds(2, 40))(
     let comparedCount = 0;
     for (const namespace of ["blog", "shop", "wiki"]) {
       const file = applications.file(namespace, world.nodes.length + rng.int(3));
+      await untilNoJobRuns();
       const plan = await muster(`plan -n ${namespace} -f - --json`, file);
       // The command refuses a deployment that fits no machine.
       const { errors } = await muster(`apply -n ${namespace} -f -`, file);
       namespaces.push(namespace);
       await world.run(30_000);
       const before = await workingDeployments(world);
+      await untilNoJobRuns();
       const predictions = { ps: await ps(namespaces), plan: predictionsIn(plan.out || "[]") };
       const table = await muster("ps -A");
 
