@@ -510,3 +510,24 @@ test("a restored former voter and one that was off do not form a majority of the
   expect(states.map(keysIn)).toEqual([["first", "later"]]);
   expect(voters.filter(isMember).map(({ name }) => name)).toEqual([]);
 });
+
+test("a machine whose snapshot is older than a store marks its answer, and creates no second store", async () => {
+  await using fleet = await started(2);
+  const { world } = fleet;
+  const [restored, other] = [world.node(1), world.node(2)];
+  const restore = snapshot(world, restored);
+  await put(world, other, "first");
+  isolate(world, restored);
+  restore();
+  await world.startAgent(restored);
+  await world.run(15_000);
+  const agent = defined(restored.agent, "an agent");
+  const read = () => world.settle(agent.stores.get(key, "first", {}), 30_000);
+  expect(await read()).toMatchObject({ error: { code: "not-found" } });
+  expect(agent.fleet.isInMinority()).toBe(true);
+  expect(await tryPut(world, restored, "second")).toMatchObject({ error: { code: "no-quorum" } });
+
+  world.net.healAll();
+  await world.run(30_000);
+  expect(await read()).toMatchObject({ ok: true });
+});

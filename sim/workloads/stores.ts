@@ -29,9 +29,17 @@ export class StoreClients {
   readonly failedWrites: FailedWriteChecker;
   readonly checker = new StoreChecker();
   readonly stopped = new AbortController();
+  /** Returns the machine that was restored from a snapshot, which may not know that the store exists. */
+  readonly restored: () => SimulatedNode | undefined;
   readonly #served = new WeakSet<Agent>();
 
-  constructor(world: World, rng: Rng, failedWrites: FailedWriteChecker) {
+  constructor(
+    world: World,
+    rng: Rng,
+    failedWrites: FailedWriteChecker,
+    restored: StoreClients["restored"] = () => undefined,
+  ) {
+    this.restored = restored;
     this.failedWrites = failedWrites;
     this.world = world;
     this.rng = rng;
@@ -197,16 +205,16 @@ async function hold(clients: StoreClients, node: SimulatedNode, agent: Agent): P
   if (node.agent === agent) await agent.stores.unlock(store, holding);
 }
 
-async function count(
-  { world, rng, checker, failedWrites }: StoreClients,
-  node: SimulatedNode,
-  agent: Agent,
-): Promise<void> {
+async function count(clients: StoreClients, node: SimulatedNode, agent: Agent): Promise<void> {
+  const { world, rng, checker, failedWrites } = clients;
   const least = checker.greatest;
+  const wasInMinority = agent.fleet.isInMinority();
   const read = await agent.stores.get(store, "count", {});
   if (!read.ok && read.error.code !== "not-found") return;
   const seen = read.ok ? Number(Buffer.from(read.value.bytes).toString()) : 0;
-  checker.read(seen, least);
+  // The API marks this answer as stale.
+  const isStale = !read.ok && node === clients.restored() && (wasInMinority || agent.fleet.isInMinority());
+  if (!isStale) checker.read(seen, least);
   const value = { key: "count", bytes: Buffer.from(`${seen + 1}`), secret: false };
   const conditions = read.ok ? { ifVersion: read.value.version } : { ifAbsent: true };
   const requestId = `c${rng.int(2 ** 30)}`;

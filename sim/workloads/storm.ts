@@ -190,7 +190,12 @@ class Storm {
     const { features } = profile;
     this.#exclusive = features.has("exclusive deployment") ? new ExclusiveChecker(world) : undefined;
     this.#store = features.has("store clients")
-      ? new StoreClients(world, randomStream(world.options.seed, "store clients"), this.#ledger.failedWrites)
+      ? new StoreClients(
+          world,
+          randomStream(world.options.seed, "store clients"),
+          this.#ledger.failedWrites,
+          () => this.#faults.restored?.node,
+        )
       : undefined;
     this.#documents = features.has("documents") ? new DocumentUsers(world, this.#ledger) : undefined;
     this.#faults = new Faults(world, this.#ledger, profile);
