@@ -62,7 +62,7 @@ async function reboot(nodes: Nodes): Promise<void> {
   for (const node of nodes) await world.startAgent(node);
 }
 
-const delays = isLong ? Array.from({ length: 24 }, (_, ms) => ms) : [0, 2, 5, 9];
+const delays = isLong ? Array.from({ length: 24 }, (_, ms) => ms) : [0, 2, 4, 5, 9];
 
 test.each([
   ...delays.map((ms) => [ms, "full", undefined] as const),
@@ -77,7 +77,8 @@ test.each([
     if ((await settled(create(outsider, "large side"))) === undefined) accepted.push("large side");
     await world.run(3_000);
     expect(accepted.length).toBeLessThan(2);
-    expect(world.running()).toHaveLength(accepted.length);
+    // A leader that the small side elects before it learns of the response waits for the witnesses (F10).
+    expect(world.running().length).toBeOneOf(accepted[0] === "small side" ? [0, 1] : [accepted.length]);
     world.net.healAll();
     await world.run(40_000);
     if (accepted.length > 0) expect(requestsOfCohorts()).toEqual(accepted);
