@@ -39,6 +39,7 @@ export const creation: readonly Regression[] = [
     ],
     testFile: "./src/core/bootstrap/rival-leaders.test.ts",
     testName: "has 3 of five claims",
+    isNameGenerated: true,
   },
   {
     bug: "a voter deletes a losing creation only after a delay, so a crash lets that creation win",

@@ -41,6 +41,7 @@ export const returningNodes: readonly Regression[] = [
     ],
     testFile: "./src/core/cohort/scheduling/everywhere.test.ts",
     testName: "a cordoned node gets its slot back",
+    isNameGenerated: true,
   },
   {
     bug: "a joining node takes the slot of an absent node's everywhere replica",

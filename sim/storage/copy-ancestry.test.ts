@@ -280,6 +280,8 @@ test.each(["removes it", "continues from it"])(
     // The exported image outlasts its week, because only its record can judge the absent copy.
     await sweep(fleet, outdated);
     world.skip(oldCopyKeptMs + 60_000);
+    // The next sweep stores the image's age, which a restart would otherwise lose.
+    await world.run(20_000);
     await sweep(fleet, outdated);
     await world.startAgent(intact);
     // An agent's first sweep may run before the agent knows the other machines, so wait for a regular one.
@@ -303,7 +305,8 @@ test.each(["removes it", "continues from it"])(
 );
 
 test("a replaced copy does not expire while the current copies lack its writes", async () => {
-  await using fleet = await start(4);
+  // With this seed, the current copies keep their lineage, so that only the ancestry shows the split.
+  await using fleet = await start(4, 2);
   const { world } = fleet;
   const [primary, secondary] = rolesOf(fleet);
   await world.run(10_000);
