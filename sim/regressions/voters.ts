@@ -3,6 +3,14 @@ import type { Regression } from "./regression.ts";
 
 export const voters: readonly Regression[] = [
   {
+    bug: "votes on slow links never outlast the short timeout after a leader's death (seed 233235086)",
+    patches: [
+      { file: "core/consensus/raft-state.ts", original: " && this.timedOutVotes < 2", replacement: "" },
+    ],
+    testFile: "./src/core/consensus/consensus-machine.test.ts",
+    testName: "although a round trip takes",
+  },
+  {
     bug: "a leaving node relies on voters whose disks are full",
     patches: [
       {

@@ -220,6 +220,21 @@ test("members that learn of the leader's death one by one elect without a timeou
   }
 });
 
+test.each([400, 700, 1_200])("a dead leader is replaced although a round trip takes %d ms", (roundTripMs) => {
+  const [, b, c] = electFirst(["a", "b", "c"]);
+  for (const member of [b, c]) member.step({ kind: "campaign", leaderDead: true }, 1);
+  const inFlight: { readonly at: number; readonly message: Message }[] = [];
+  for (let now = 1; now < 20_000 && leaderOf([b, c]).length === 0; now += 10)
+    for (const member of [b, c]) {
+      for (const { at, message } of inFlight)
+        if (at === now && message.to === member.id)
+          member.step({ kind: "message", from: message.from, message }, now);
+      if (now >= (member.machine.deadline() ?? Infinity)) member.step({ kind: "timeout" }, now);
+      for (const message of member.outgoing.splice(0)) inFlight.push({ at: now + roundTripMs / 2, message });
+    }
+  expect(leaderOf([b, c])).toHaveLength(1);
+});
+
 test("leadership is transferred to the requested member", () => {
   const [a, , c, members] = electFirst(["a", "b", "c"]);
   a.step({ kind: "transfer-leadership", to: "c" }, 1);

@@ -33,6 +33,7 @@ export function campaign(raft: RaftState, reason: CampaignReason): void {
 /** Starts the vote if a pre-vote has waited for its last voters, and otherwise a new campaign. */
 export function handleElectionTimeout(raft: RaftState): void {
   const { role, tracker, isLeaderSuspected } = raft;
+  if (role === "candidate") raft.timedOutVotes++;
   if (role === "pre-candidate" && tracker.tally(tracker.votes) === "won") requestVotes(raft, "vote");
   else campaign(raft, isLeaderSuspected ? "leader-dead" : "timeout");
 }

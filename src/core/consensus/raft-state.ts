@@ -94,6 +94,8 @@ export class RaftState {
    * since.
    */
   isLeaderSuspected = false;
+  /** The number of this member's votes that have timed out since it began to suspect the leader. */
+  timedOutVotes = 0;
   /**
    * True if this member's disk lacks entries that the member has acknowledged. Such a member neither votes
    * nor campaigns (invariant C10 in docs/internals/protocols/consensus.md).
@@ -265,7 +267,9 @@ export class RaftState {
 
   #drawElectionTimeout(): number {
     const ticks = this.options.electionTicks;
-    if (this.isLeaderSuspected) return Math.ceil(ticks / 5) + this.options.rng.int(Math.ceil(ticks / 2));
+    // On slow links or disks, a vote takes longer than the short timeout.
+    if (this.isLeaderSuspected && this.timedOutVotes < 2)
+      return Math.ceil(ticks / 5) + this.options.rng.int(Math.ceil(ticks / 2));
     return ticks + this.options.rng.int(ticks);
   }
 

@@ -162,6 +162,7 @@ export class RawNode {
     if (raft.role === "leader" || raft.isLeaderSuspected) return;
     wake(raft);
     raft.isLeaderSuspected = true;
+    raft.timedOutVotes = 0;
     raft.electionElapsed = 0;
     raft.resetElectionTimeout();
   }
