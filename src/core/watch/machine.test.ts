@@ -161,6 +161,17 @@ describe("states", () => {
     ]);
   });
 
+  test("W3: a deletion that a restored disk has caused ends when a quorum confirms the deployment", () => {
+    const harness = new Harness().tell("n1", statusUpdate({ index: 8, status: "deleted" }));
+    harness.finding = record(a, 1, true);
+    harness.feed({ kind: "source-lost", node: "n1" });
+    harness.run(1_500);
+    harness.finding = record(a, 1, false);
+    expect(harness.tell("n2", statusUpdate({ index: 20 })).run(5_000)).toEqual([]);
+    harness.finding = { ...harness.finding, confirmed: { lineage: a, index: 20 } };
+    expect(harness.run(60_000)).toEqual([`1.1.20-${a}-d20`]);
+  });
+
   test("names that only a reader knows are looked up at a limited rate and delay no deletion", () => {
     const claimed = Array.from({ length: 2_000 }, (_, at) => [`other/d${at}`, ""]);
     const harness = new Harness({ have: { deployment: Object.fromEntries(claimed) } });

@@ -226,7 +226,8 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
       if (subject.isClaim) this.#claims += 1;
       this.#lookups += 1;
       // A leader's state that is withheld may be current, after a disk rollback.
-      const isWithheld = subject.leaderlessSince !== undefined || heldBack.includes(name);
+      const isWithheld =
+        (subject.leaderlessSince ?? subject.tombstone) !== undefined || heldBack.includes(name);
       const leader = isWithheld
         ? subject.updates.findLast(({ statusUpdate }) => statusUpdate.isSteward)
         : undefined;

@@ -54,7 +54,7 @@ export class WatchedDeployment {
   #listedVoters: readonly NodeId[] = [];
   /** The status update that the current state comes from, if that update was sent by a leader. */
   #lead: MemberUpdate | undefined;
-  /** True if a leader reports a lineage other than the current one. */
+  /** True if a leader reports a lineage other than the current one, or denies the tombstone. */
   #isDisputed = false;
   #leaderlessSince: Instant;
   #silentSince: Instant;
@@ -223,6 +223,9 @@ export class WatchedDeployment {
     const old = this.#tombstone;
     if (isLiving && old !== undefined && record.lineage !== old.lineage)
       if (isMajority || !isCoveredByTombstone(record, old)) this.#tombstone = undefined;
+    // After a disk rollback, the lineage's log can fork, and the side without the deletion can win.
+    if (isLiving && confirmed?.lineage === old?.lineage && this.#isActiveSince(confirmed))
+      this.#tombstone = undefined;
     this.#decide(now);
     if (record?.isDeleted === true) this.#applyTombstone({ ...record, isMajority }, now);
     if (record !== undefined || !isMajority || this.updates.length > 0) return;
@@ -230,6 +233,14 @@ export class WatchedDeployment {
     // keep it, marked as possibly stale (`unsure`). The deployment is not sent to other clients.
     this.#shown = undefined;
     this.#requestAt = now + watchTimes.unknownRetryDelayMs;
+  }
+
+  /** Returns true if a leader reports the deployment as active at this index of the lineage, or a later one. */
+  #isActiveSince(since: Pick<Position, "lineage" | "index"> | undefined): boolean {
+    return this.#streamed.some(
+      ({ statusUpdate: { isSteward, group, index, is } }) =>
+        isSteward && lineageIn(group) === since?.lineage && index >= since.index && is.status === "active",
+    );
   }
 
   /**
@@ -262,7 +273,9 @@ export class WatchedDeployment {
     if (best !== undefined) this.#show(best.statusUpdate, now);
     this.#lead = best !== undefined && leads(best) ? best : undefined;
     const counts = this.#shown?.position.lineage ?? this.#tombstone?.lineage;
-    this.#isDisputed = updates.some((one) => leads(one) && lineageIn(one.statusUpdate.group) !== counts);
+    this.#isDisputed =
+      updates.some((one) => leads(one) && lineageIn(one.statusUpdate.group) !== counts) ||
+      this.#isActiveSince(this.#tombstone && { lineage: this.#tombstone.lineage, index: 0 });
     if (hadLeader && this.#lead === undefined) {
       this.#leaderlessSince = now;
       this.resetLookupBackoff();
