@@ -152,7 +152,9 @@ export const habits: Readonly<Record<string, (day: Day) => Promise<unknown>>> = 
     await shop.site.muster(`delete ${shop.app} --wait`);
     shop.app = shop.app === "app" ? "api" : "app";
     await shop.applyManifest(shop.app);
-    if (id !== undefined) await shop.restore(`restore ${shop.app}`, shop.app, id);
+    if (id === undefined || (await shop.restore(`restore ${shop.app}`, shop.app, id))) return;
+    // As the error advises, if the name's earlier data was on a lost disk.
+    await shop.restore(`restore ${shop.app} --forget-lost`, shop.app, id);
   },
   "delete and apply": (day) => recreate(day, false),
   "delete with volumes and apply": (day) => recreate(day, true),

@@ -1,9 +1,13 @@
 /** Tests that X7 and X8 fail if an error misreports a write of any kind, and only then. */
 import { afterEach, expect, test } from "bun:test";
+import { defined } from "../../src/model/assert.ts";
+import { groupIdOf } from "../../src/model/ids.ts";
 import { refused, type Outcome } from "../../src/model/outcome.ts";
 import { withUnknownOutcome, type Problem } from "../../src/model/problems/problem.ts";
 import { agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
 import { templateOf } from "../workloads/profile.ts";
+import { FailedWriteChecker } from "./failed-writes.ts";
+import { LogReader, type LoggedCommand } from "./logs.ts";
 import { WriteLedger } from "./writes.ts";
 
 type Response = Promise<Outcome<unknown, Problem>>;
@@ -52,6 +56,25 @@ test.each(Object.entries(writes))("X7 and X8 detect a wrong error about a %s", a
     "X7: changed",
     "X8: late",
   ]);
+});
+
+test("X8 dates a recovered creation by the cohort that first stored it", async () => {
+  await bootWorld({ seed: 7, nodes: 3 });
+  await world.settle(declare("r1"), 10_000);
+  await world.run(1_000);
+  const first = defined(agentOf(world.node(1)).cohorts()[0]?.state, "a state");
+  const listeners: Parameters<LogReader["listen"]>[0][] = [];
+  const logs = Object.assign(new LogReader(world), { listen: listeners.push.bind(listeners) });
+  const failedWrites = new FailedWriteChecker(world, logs);
+  failedWrites.follow(world.node(1), "r1", Promise.resolve(refused(withUnknownOutcome(problem))));
+  listeners[0]?.begun?.(first);
+
+  await world.run(20_000);
+  const group = groupIdOf(first.deployment, 2, "0badf00d");
+  const recovered = { ...first, group, epoch: 2, declaredMs: world.clock.wallMs() };
+  listeners[0]?.begun?.(recovered);
+  listeners[0]?.logged?.({ command: {}, before: recovered, after: recovered } as LoggedCommand);
+  expect(failedWrites.violations).toEqual([]);
 });
 
 test("X7 accepts a write that the log itself refuses", async () => {

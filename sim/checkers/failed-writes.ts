@@ -73,13 +73,21 @@ export class FailedWriteChecker {
     const first = this.#unconfirmed.get(after.group);
     this.#unconfirmed.delete(after.group);
     if (first !== undefined)
-      for (const id of first.state.requests.keys()) if (isChange(first.state, id)) this.#accept(id, first.at);
+      for (const id of first.state.requests.keys())
+        if (isChange(first.state, id)) this.#accept(id, this.#inheritedAt(first.state, id) ?? first.at);
     if (!("requestId" in command) || before.requests.has(command.requestId)) return;
     if (!isChange(after, command.requestId)) return;
     const at = this.#timeOf(after.steward, command.atMs);
     this.#accept(command.requestId, at);
     if (command.kind === "store" && command.change.kind === "put")
       this.#accept(Buffer.from(command.change.content).toString().split("\n").at(-1) ?? "", at);
+  }
+
+  /** A recovery can inherit a write from a cohort that never had a leader. Returns when that cohort began. */
+  #inheritedAt({ deployment, epoch }: CohortState, id: string): number | undefined {
+    return this.#unconfirmed
+      .values()
+      .find(({ state }) => state.deployment === deployment && state.epoch < epoch && isChange(state, id))?.at;
   }
 
   #accept(id: string, at: number): void {
