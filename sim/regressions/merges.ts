@@ -3,7 +3,7 @@ import type { Regression } from "./regression.ts";
 
 export const merges: readonly Regression[] = [
   {
-    bug: "a leader repeats an old write after a pause, and silently loses a later one",
+    bug: "a node repeats an old write after a pause, and silently loses a later one",
     patches: [
       {
         file: "node/peers/peers.ts",
@@ -11,8 +11,8 @@ export const merges: readonly Regression[] = [
         replacement: "Infinity",
       },
     ],
-    testFile: "./sim/storage/documents.test.ts",
-    testName: "a leader that was paused",
+    testFile: "./sim/cohorts/late-changes.test.ts",
+    testName: "a paused follower does not forward",
   },
   {
     bug: "a cohort loses the writes that it accepts while it yields",

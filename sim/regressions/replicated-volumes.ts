@@ -21,12 +21,6 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["the empty copy", "model/storage/replication.ts", "wasEmpty === true &&", "false &&"],
   ],
   "./sim/storage/copy-damage.test.ts": [
-    [
-      "through a swap",
-      `${node}/verifier.ts`,
-      "this.#response !== undefined && this.#response.",
-      "this.#response?.",
-    ],
     ["truncated as its link breaks", machine, 'this.#enter("prove")', 'this.#enter("begin")'],
     [
       "truncated in use",

@@ -205,12 +205,18 @@ test("a new agent that finds the only current copy's disk hung restarts the repl
   expect([container?.status.phase, fleet.files()]).toEqual(["exited", ["alone", "first"]]);
 });
 
-test.each([0, 1])("a disk that hangs while the container is created hands over, after %d calls", async (calls) => {
-  let hung: SimulatedNode | undefined;
-  // The first call follows the mount, and the second one is for the container.
-  const options = withDiskHook("directory", async (node) => void (node.disks.isDiskHung = node === hung && calls-- <= 0));
-  await using fleet = await OneVolume.start(replicatedSpec(), options);
-  const [primary, secondary] = rolesOf(fleet);
-  await whileStopped(fleet, () => (hung = primary));
-  await settlesOn(fleet, [secondary]);
-});
+test.each([0, 1])(
+  "a disk that hangs while the container is created hands over, after %d calls",
+  async (calls) => {
+    let hung: SimulatedNode | undefined;
+    // The first call follows the mount, and the second one is for the container.
+    const options = withDiskHook(
+      "directory",
+      async (node) => void (node.disks.isDiskHung = node === hung && calls-- <= 0),
+    );
+    await using fleet = await OneVolume.start(replicatedSpec(), options);
+    const [primary, secondary] = rolesOf(fleet);
+    await whileStopped(fleet, () => (hung = primary));
+    await settlesOn(fleet, [secondary]);
+  },
+);
