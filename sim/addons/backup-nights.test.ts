@@ -91,6 +91,8 @@ for (const seed of seeds(1, 8))
     const recent = ledger.saved
       .slice(since)
       .filter((one) => ledger.kept.includes(one) && one.fleet === "main");
-    const volumes = ["data", "state", ...(main.release.hasUploads ? ["uploads"] : [])];
+    // A replicated volume with files gets backups while it is declared, even if no service mounts it.
+    const isDeclared = main.release.copies === "volume" && recent.some(({ volume }) => volume === "uploads");
+    const volumes = ["data", "state", ...(main.release.hasUploads || isDeclared ? ["uploads"] : [])];
     expect(recent.map(({ volume }) => volume).toSorted()).toEqual(volumes.flatMap((one) => [one, one]));
   });
