@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { isAlive, killProcess } from "../../src/lab/processes.ts";
-import { waitFor } from "../wait-for.ts";
+import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, run } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 import { isLong } from "../rounds.ts";
@@ -59,8 +59,11 @@ describe.skipIf(missing.length > 0)("chaos in a fleet of three", () => {
       expect(wholeAfterMs).toBeGreaterThan(5_000);
     }
     await fleet.untilExactly("n1", "web", 3);
-    const events = await fleet.text("n1", "events", "web");
-    expect(events.match(/ recovered .* after quorum loss/g)?.length).toBe(faults.length);
+    // A machine that has just returned may still answer from the cohort that the recovery replaced.
+    await waitFor("an event for each recovery", async () => {
+      const events = await fleet.text("n1", "events", "web");
+      return events.match(/ recovered .* after quorum loss/g)?.length === faults.length || notYet(events);
+    });
   });
 });
 
