@@ -44,6 +44,9 @@ async function growingFiles(round: () => Promise<void>, allowed: Record<string, 
 test("services, replicated volumes, stores and documents with new names leave only tables with a limit", async () => {
   await bootWorld({ seed: 1, nodes: 3 });
   const { deployments, stores, documents, network } = agent();
+  // A node without replicas keeps its expired tombstones of promises until its next one.
+  const idle = { namespace: "default", name: "idle", replicas: 3, template: templateOf("idle", 0) };
+  await done(deployments.declare(idle, options()));
   const round = async (): Promise<void> => {
     const keyOf = (kind: string) => ({ namespace: "default", name: `${kind}-${requests}` });
     const [store, document] = [keyOf("store"), keyOf("document")];
@@ -52,12 +55,12 @@ test("services, replicated volumes, stores and documents with new names leave on
     await done(stores.put(store, { key: "k", bytes: Buffer.from("v"), secret: false }, {}, options()));
     await done(documents.put({ ...document, content: "text" }, options()));
     for (const spec of [service, database]) await done(deployments.declare(spec, options()));
-    expect(await world.until(() => world.running().length === 2, 30_000)).toBe(true);
+    expect(await world.until(() => world.running().length === idle.replicas + 2, 30_000)).toBe(true);
     await done(network.resolve(service.name, "default"));
     for (const spec of [service, database]) await done(deployments.delete(spec, options()));
     await done(stores.delete(store, options()));
     await done(documents.delete(document, options()));
-    expect(await world.until(() => world.running().length === 0, 30_000)).toBe(true);
+    expect(await world.until(() => world.running().length === idle.replicas, 30_000)).toBe(true);
     await world.run(3_000);
   };
   const allowed = {
