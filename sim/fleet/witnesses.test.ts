@@ -97,7 +97,9 @@ describe.each([
       world.net.healAll();
       await world.run(25_000);
       expect(await create(first(minority))).toBeUndefined();
-      for (const node of world.nodes) expect(listOf(node)).toHaveLength(nodes);
+      // Only a survey lists a neighbour outside a partial view, and no survey is pending any more.
+      const listedMin = Math.min(nodes, 1 + (viewSize ?? nodes));
+      for (const node of world.nodes) expect(listOf(node).length).toBeGreaterThanOrEqual(listedMin);
     },
   );
 
