@@ -3,6 +3,7 @@
  * that docs/reference/guarantees.md lists as unpreventable.
  */
 import type { CohortState } from "../../src/core/cohort/state.ts";
+import { bootstrapIndex } from "../../src/model/cohort/cohort-record.ts";
 import type { DeploymentId, GroupId } from "../../src/model/ids.ts";
 import type { CohortMember } from "../../src/node/cohorts/cohort-member.ts";
 import type { LogReader } from "../checkers/logs.ts";
@@ -130,8 +131,11 @@ function positionsOf(logs: LogReader, node: SimulatedNode): Positions {
   return new Map(
     stored.flatMap((state) => {
       const member = node.agent?.cohorts().find(({ id }) => id === state.group);
-      if (member === undefined) return [];
-      const { voters, commitIndex } = member.status();
+      // A voter creates the member of a new cohort up to 250 ms after it has stored the first snapshot.
+      const initial = state.index === bootstrapIndex ? { ...state, commitIndex: state.index } : undefined;
+      const status = member?.status() ?? initial;
+      if (status === undefined) return [];
+      const { voters, commitIndex } = status;
       return [[state.deployment, { state, voters, commitIndex }]];
     }),
   );
