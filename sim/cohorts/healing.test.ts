@@ -264,6 +264,29 @@ test("a voter that returns with a change that has already lost does not replace 
   expect((await fleet.view(leader))?.spec.replicas).toBe(1);
 });
 
+test("a voter that returns with a deletion that the winner's predecessor has merged stops its replica", async () => {
+  await boot(7);
+  const [minority, majority] = [world.nodes.slice(0, 3), world.nodes.slice(3)];
+  cut(world, minority);
+  await world.run(12_000);
+  await fleet.write("declare", minority[0], withImage("minority"));
+  await fleet.write("declare", majority[0], withImage("majority"));
+  await world.run(3_000);
+  const absent = defined(leaderAmong(minority), "a leader");
+  await fleet.write("delete", absent);
+  world.powerOff(absent);
+  world.net.healAll();
+  await world.run(20_000);
+  expect(await fleet.history()).toContainEqual(expect.objectContaining({ kind: "conflict" }));
+  await fleet.write("delete");
+  await world.run(5_000);
+  await fleet.write("declare");
+  await world.startAgent(absent);
+  await fleet.settled();
+  await fleet.whole(3, 30_000);
+  expect(await fleet.history()).not.toContainEqual(expect.objectContaining({ kind: "conflict" }));
+});
+
 test("the quorum's deletion wins if its leader is destroyed before it has published the tombstone", async () => {
   await boot(3);
   await fleet.write("declare");

@@ -65,6 +65,13 @@ export const healing: readonly Regression[] = [
     "has already lost",
   ),
   row(
+    "a new deployment refuses for good the deletion that its predecessor has merged (seed 784344192)",
+    "node/bootstrap/recovery-queries.ts",
+    " || isRepeatAfterDeletion(response.value.error)",
+    "",
+    "the winner's predecessor has merged",
+  ),
+  row(
     "a member that has found its leader during the handover is dropped",
     merge,
     "first?.isLeaderless === true",

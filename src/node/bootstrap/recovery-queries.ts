@@ -5,6 +5,7 @@
 import { machineHosts } from "../../model/fleet/websocket-address.ts";
 import type { UserChange } from "../../core/cohort/log/commands.ts";
 import { restoreChangeOf } from "../../core/cohort/lineages/declared-state.ts";
+import { isRepeatAfterDeletion } from "../../core/cohort/lineages/inherited-requests.ts";
 import type {
   RecoveryResponse,
   CohortAddress,
@@ -172,6 +173,7 @@ export async function proposeTo(
   const response = await callLeader(ports, cohort, clock.now() + queryTimeoutMs, (node, timeoutMs) =>
     requestChange(peers, node, request, timeoutMs),
   );
-  if (response.ok) return response.value.ok ? "taken" : "not-taken";
-  return response.error.isStale ? "forgotten" : "not-taken";
+  if (!response.ok) return response.error.isStale ? "forgotten" : "not-taken";
+  // A deleted predecessor of the cohort may have applied the same request from another member.
+  return response.value.ok || isRepeatAfterDeletion(response.value.error) ? "taken" : "not-taken";
 }
