@@ -85,6 +85,27 @@ test("when all voters fail together, the directory nodes recover the declaration
   });
 });
 
+test("each of two recoveries takes the change that only the cohort record has", async () => {
+  await inFleet(9, async (fleet) => {
+    const { world } = fleet;
+    await fleet.write("declare");
+    for (const replicas of [2, 1]) {
+      await world.run(30_000);
+      const members = world.live.filter(({ agent }) => agent?.cohorts().length === 1);
+      const behind = defined(
+        members.find(({ agent }) => agent?.cohorts()[0]?.isLeader === false),
+        "a follower",
+      );
+      const lost = members.filter((node) => node !== behind);
+      for (const { id } of lost) world.net.cut(id, behind.id);
+      await fleet.write(replicas, lost[0]);
+      await world.run(200);
+      for (const node of lost) world.powerOff(node);
+      expect((await fleet.settled()).spec.replicas).toBe(replicas);
+    }
+  });
+});
+
 test("a write on a partitioned node survives the merge, and surplus replicas stop immediately", async () => {
   await inFleet(3, async (fleet) => {
     const { world } = fleet;

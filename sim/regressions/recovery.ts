@@ -3,6 +3,18 @@ import type { Regression } from "./regression.ts";
 
 export const recovery: readonly Regression[] = [
   {
+    bug: "a second recovery skips the change that only the cohort record has",
+    patches: [
+      {
+        file: "node/bootstrap/recover-cohort.ts",
+        original: "`${name}/${group.slice(-12)}`",
+        replacement: "name",
+      },
+    ],
+    testFile: "./sim/cohorts/recovery.test.ts",
+    testName: "each of two recoveries",
+  },
+  {
     bug: "a node mistakes a promise with a reused ID for the one that it has",
     patches: [
       {

@@ -139,22 +139,25 @@ function forkOf({ ancestors }: RecoverCohortPorts, { newest, record, lost }: Sur
   };
 }
 
+/**
+ * Returns the stamp of a command that only the recovering node applies. The request ID names the lost group, because
+ * a state keeps the IDs of earlier recoveries, and skips a command with a known ID.
+ */
+function stampOf({ group, declaredMs }: CohortState, name: string, actor: NodeId) {
+  return { atMs: declaredMs, actor, proposal: 0, requestId: `${name}/${group.slice(-12)}` };
+}
+
 /** Returns the state with the `hold` entry that the lost leader would have committed (rule R4). */
 function withEpoch(state: CohortState, { hold }: SurvivingState): CohortState {
   if (hold === undefined) return state;
-  const stamp = {
-    atMs: state.declaredMs,
-    actor: state.founder,
-    proposal: 0,
-    requestId: `hold/${hold.epoch}`,
-  };
+  const stamp = stampOf(state, `hold/${hold.epoch}`, state.founder);
   return applyCommand(state, { ...hold, ...stamp }, state.index + 1, sha256Hex).state;
 }
 
 /** Returns the state, updated with any newer spec from the cohort record. */
 function withDeclared(state: CohortState, record: CohortRecord, node: NodeId): CohortState {
   if (!lacksDeclared(state, record)) return state;
-  const stamp = { atMs: state.declaredMs, actor: node, proposal: 0, requestId: "declared" } as const;
+  const stamp = stampOf(state, "declared", node);
   // Only this node applies the command, so `comparesSettings` can be set even if other nodes run a release
   // without that field.
   const restoreCommand = { ...restoreChangeOf(record, node), ...stamp, comparesSettings: true } as const;
@@ -173,7 +176,7 @@ function withAdoptedReplicas(state: CohortState, remains: readonly NodeRemains[]
   let next = state;
   for (const { node, held } of remains) {
     const from = { group: state.group, specVersion: 0, line: [] };
-    const stamp = { atMs: state.declaredMs, actor: node, proposal: 0, requestId: `held/${node}` } as const;
+    const stamp = stampOf(state, `held/${node}`, node);
     if (held.length > 0)
       next = applyCommand(
         next,
