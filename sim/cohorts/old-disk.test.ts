@@ -158,9 +158,17 @@ test.each(seeds(2, 12))(
   "seed %d: two machines keep their store and their exclusive replicas when one is restored",
   async (seed) => {
     const features = new Set(["restored machine", "store clients", "exclusive deployment"] as const);
-    const { problems, occurred } = await storm({ seed, profile: { features, nodes: 2 } });
-    expect(problems).toEqual([]);
-    expect(occurred).toContain("restored machine");
+    // A few storms end before their restore, so those seeds get further storms.
+    let isRestored = false;
+    for (let attempt = 0; attempt < 5 && !isRestored; attempt++) {
+      const { problems, occurred } = await storm({
+        seed: seed + 100 * attempt,
+        profile: { features, nodes: 2 },
+      });
+      expect(problems).toEqual([]);
+      isRestored = occurred.includes("restored machine");
+    }
+    expect(isRestored).toBe(true);
   },
 );
 
