@@ -269,3 +269,48 @@ test("the stated wait for a lease follows the failure timeout factor", async () 
   expect(countOf("mail")).toBe(0);
   expect(await world.until(() => countOf("mail") === 1, 20_000)).toBe(true);
 });
+
+const memory = (mebibytes: number): string => `resources: { memory: ${mebibytes}Mi }`;
+const preempted = /without n1.*, web may stop: replicas of higher priority/;
+
+async function applyInBlog(...manifests: readonly string[]): Promise<void> {
+  const { code, errors } = await muster("apply -n blog -f -", manifests.join("\n---\n"));
+  expect(code, errors).toBe(0);
+  await world.run(20_000);
+}
+
+/** Takes the room on a machine with a replica that cannot be evicted. */
+const fillerOn = (node: string, mebibytes: number): string =>
+  `{ name: on-${node}, image: web, mounts: [data:/data], place: { on: [node=${node}] }, ${memory(mebibytes)} }`;
+
+test("ps counts the next run of another namespace's job, if that run can preempt a service", async () => {
+  await boot(3);
+  await apply(`{ name: web, image: web, place: { on: [node=n2] }, ${memory(600)} }`);
+  const report = (priority: string): string =>
+    `{ name: report, image: job, job: { schedule: "0 0 1 6 *" }, place: { priority: ${priority} }, ${memory(500)} }`;
+  await applyInBlog(fillerOn("n3", 800), report("normal"));
+  expect(await ps()).not.toMatch(preempted);
+  await applyInBlog(report("high"));
+  expect(await ps()).toMatch(preempted);
+  await muster("scale -n blog report 0");
+  expect(await ps()).not.toMatch(preempted);
+});
+
+test("ps counts another namespace's replica that waits for room beside its replicated volume", async () => {
+  await boot(3);
+  await applyInBlog(fillerOn("n3", 800));
+  await apply(`{ name: web, image: web, place: { on: [node=n2] }, ${memory(600)} }`);
+  const mounts = "mounts: [{ volume: rows, target: /rows, shared: true }]";
+  const db = `{ name: db, image: web, ${mounts}, place: { priority: high }, ${memory(600)} }`;
+  await applyInBlog(db, "{ volume: rows, copies: 2 }");
+  expect(world.running().find(({ deployment }) => deployment === "blog/db")?.node.name).toBe("n1");
+  await muster("scale -n blog db 0 --wait");
+  await applyInBlog(fillerOn("n1", 600));
+  expect(await ps()).not.toMatch(preempted);
+  await muster("scale -n blog db 1");
+  await world.run(20_000);
+  expect(countOf("db")).toBe(0);
+  expect(await ps()).toMatch(preempted);
+  world.powerOff(world.node(1));
+  expect(await world.until(() => countOf("db") === 1 && countOf("/web") === 0, 60_000)).toBe(true);
+});

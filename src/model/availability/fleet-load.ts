@@ -1,7 +1,9 @@
 /** The replicas and the free capacity of each machine, as they are or as a plan leaves them. */
 import { leaseMs } from "../cohort/lease.ts";
+import { isStopped } from "../deployment/replica-count.ts";
 import { deploymentName, type DeploymentSpec, type Resources } from "../deployment/spec.ts";
 import { canOverlap, usesData } from "../deployment/template.ts";
+import { isScheduledJob } from "../deployment/workload.ts";
 import { isUp } from "../fleet/member.ts";
 import { standbyImagesSince } from "../fleet/protocol.ts";
 import type { DeploymentName } from "../ids.ts";
@@ -13,7 +15,7 @@ import { ownersOf } from "./data-risks.ts";
 import { suitableNodes } from "./machines.ts";
 import type { FleetFacts, Subject } from "./risk.ts";
 
-export interface Machine extends Omit<NodePlacement, "node"> {
+export interface Machine extends Omit<NodePlacement, "node" | "nextRuns" | "pending"> {
   readonly node: NodeView;
   /** The reservations that belong to no known replica, on a machine that sent no report. */
   readonly unknown: Resources;
@@ -24,6 +26,9 @@ export interface FleetLoad {
   readonly machines: ReadonlyMap<string, Machine>;
   /** The planned replicas, which may start on any machine that fits. */
   readonly unplaced: readonly ReplicaNeeds[];
+  /** As in `NodePlacement`, for the whole fleet. */
+  readonly nextRuns: readonly ReplicaNeeds[];
+  readonly pending: readonly ReplicaNeeds[];
   /** The planned deployments whose present replicas say nothing about the future ones. */
   readonly rescheduled: ReadonlySet<DeploymentName>;
 }
@@ -55,8 +60,8 @@ export function loadOf(fleet: FleetFacts): FleetLoad {
   const removed = new Set([...changed.map(({ spec }) => deploymentName(spec)), ...(fleet.deleted ?? [])]);
   const planned = changed.flatMap((subject) => plannedReplicas(subject, fleet));
   const added = Map.groupBy(planned, ({ nodeName }) => nodeName);
+  const isRemoved = ({ deployment = "" }: ReplicaNeeds): boolean => removed.has(deployment);
   const machines = presentMachines(fleet).map((machine): Machine => {
-    const isRemoved = ({ deployment = "" }: ReplicaNeeds): boolean => removed.has(deployment);
     const gone = machine.replicas.filter(isRemoved);
     const come = (added.get(machine.node.name) ?? []).map(({ needs }) => needs);
     return {
@@ -70,6 +75,8 @@ export function loadOf(fleet: FleetFacts): FleetLoad {
   return {
     machines: new Map(machines.map((machine) => [machine.node.name, machine])),
     unplaced,
+    nextRuns: nextRunsOf(fleet).filter((one) => !isRemoved(one)),
+    pending: (fleet.placement ?? []).flatMap(({ pending }) => pending).filter((one) => !isRemoved(one)),
     rescheduled: removed,
   };
 }
@@ -104,6 +111,16 @@ function presentMachines({ nodes, subjects, placement = [] }: FleetFacts): reado
     };
     return { ...defaults, node, free: node.free, replicas, unknown };
   });
+}
+
+/** A planned job replaces the one that its leader reports. */
+function nextRunsOf({ subjects, placement = [] }: FleetFacts): readonly ReplicaNeeds[] {
+  const planned = subjects.filter(isPlanned).map(({ spec }) => spec);
+  const names = new Set(planned.map(deploymentName));
+  return [
+    ...placement.flatMap(({ nextRuns }) => nextRuns).filter(({ deployment = "" }) => !names.has(deployment)),
+    ...planned.filter((spec) => isScheduledJob(spec) && !isStopped(spec)).map((spec) => needsOfSpec(spec)),
+  ];
 }
 
 function isRescheduled(subject: Subject): boolean {

@@ -97,7 +97,10 @@ export class Outage {
     this.#admissions = admissions;
     this.#lost = lost;
     const displaced = lost.replicas.filter(({ failover }) => failover !== "none");
-    this.#rivals = new Rivals([...displaced, ...admissions.load.unplaced]);
+    const { unplaced, pending, nextRuns } = admissions.load;
+    // A job's next run counts only if it can evict a replica. Otherwise the replica just waits for that run to end.
+    const runs = nextRuns.filter(({ place }) => rankOf(place) > admissions.lowestRank);
+    this.#rivals = new Rivals([...displaced, ...unplaced, ...pending, ...runs]);
     this.#addEvictions();
   }
 

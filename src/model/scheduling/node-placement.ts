@@ -41,6 +41,10 @@ export interface NodePlacement {
   /** The duration of the leases of the node's exclusive replicas. */
   readonly leaseMs: number;
   readonly replicas: readonly ReplicaNeeds[];
+  /** The next run of each scheduled job that the node leads, unless a run is in progress. */
+  readonly nextRuns: readonly ReplicaNeeds[];
+  /** The unscheduled replicas of deployments that the node leads, if they follow a replicated volume in a failover. */
+  readonly pending: readonly ReplicaNeeds[];
 }
 
 export interface PlacementView {

@@ -97,7 +97,7 @@ export function filterPlacement(caller: Caller, { nodes, unreachable }: Placemen
     };
   };
   return {
-    nodes: nodes.map(({ policy, replicas, ...node }) => ({
+    nodes: nodes.map(({ policy, replicas, nextRuns, pending, ...node }) => ({
       ...node,
       ...(policy && {
         policy: {
@@ -106,6 +106,8 @@ export function filterPlacement(caller: Caller, { nodes, unreachable }: Placemen
         },
       }),
       replicas: replicas.map(shown),
+      nextRuns: nextRuns.map(shown),
+      pending: pending.map(shown),
     })),
     unreachable,
   };

@@ -287,7 +287,12 @@ test("an editor's prediction counts the reservations of other teams, and shows n
   };
   await succeeds(editor, apply, manifest("modest"));
   await succeeds(root, apply, manifest("hidden-rival", rival));
+  const job = { job: { schedule: "0 0 1 6 *" }, namespace: "blog", resources: { memory: "7Mi" } };
+  await succeeds(root, apply, manifest("hidden-job", job));
   const placement = await editor.client.placement();
+  expect(placement.nodes.flatMap(({ nextRuns }) => nextRuns)).toContainEqual(
+    expect.objectContaining({ images: [], resources: expect.objectContaining({ memoryBytes: 7 * 2 ** 20 }) }),
+  );
   expect(JSON.stringify(placement)).not.toMatch(/hidden|blog/);
   const rivals = placement.nodes
     .flatMap(({ replicas }) => replicas)

@@ -55,4 +55,6 @@ export const nodePlacementSchema: Checked<NodePlacement> = v.object({
   sharesImages: v.boolean(),
   leaseMs: countSchema,
   replicas: v.array(replicaNeedsSchema),
+  nextRuns: v.array(replicaNeedsSchema),
+  pending: v.array(replicaNeedsSchema),
 });

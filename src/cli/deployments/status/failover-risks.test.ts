@@ -46,6 +46,8 @@ function fleetOf(subjects: readonly Subject[], others: Partial<NodePlacement> = 
       sharesImages: true,
       leaseMs: 10_000,
       replicas,
+      nextRuns: [],
+      pending: [],
       ...(index > 0 && others),
     };
   });
@@ -216,4 +218,17 @@ test("a planned volume gets no second copy on a machine that another of its user
   const volume = { spec: holderSpec("uploads", { namespace: "shop", place: { on: ["runs!=blog/a"] } }) };
   const fleet = fleetOf([web, volume, ...["n2", "n3"].map((node) => on(node, "a", "namespace: blog"))]);
   expect(textOf(fleet)).toContain("web stops: the replicas cannot share a machine with blog/a");
+});
+
+test("the next run of a planned job may preempt a service, once a loss has taken the job's room", () => {
+  const others = [
+    on("n2", "web", size(600)),
+    on("n3", "db", `namespace: blog, mounts: [data:/data], ${size(800)}`),
+  ];
+  const report = (fields: string): Subject =>
+    planned("report", `job: { schedule: "* * * * *" }, ${fields}, ${size(500)}`);
+  const preempted = "without n1, web may stop: replicas of higher priority may need the capacity";
+  expect(answer([report("place: { priority: high }"), ...others])).toContain(preempted);
+  for (const fields of ["place: { priority: normal }", "place: { priority: high }, replicas: 0"])
+    expect(answer([report(fields), ...others])).not.toContain(preempted);
 });
