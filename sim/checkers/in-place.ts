@@ -5,6 +5,7 @@
  *
  * The checker declares these deployments itself, and no simulated user changes them.
  */
+import { writeDeadlineMs } from "../../src/api/writes.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
@@ -17,7 +18,8 @@ const specs: readonly Omit<DeploymentSpec, "namespace">[] = [
   { name: "each", replicas: 1, template, place: { everywhere: true } },
   { name: "pinned", replicas: 1, template, place: { on: ["node=n1"] } },
 ];
-const responseTimeoutMs = 10_000;
+/** With partial views, relays and long round trips, a creation takes about 10 s. */
+const responseTimeoutMs = writeDeadlineMs;
 const startMs = 2_000;
 
 export class InPlaceChecker {
