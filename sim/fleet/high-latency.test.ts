@@ -1,9 +1,11 @@
 /** High-latency fleets. Everything must work as on a LAN, only more slowly. */
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
+import { claimMs } from "../../src/model/cohort/cohort-record.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
+import { pause } from "../../src/ports/clock.ts";
 import { templateOf } from "../workloads/profile.ts";
-import { farLink, World } from "../world/world.ts";
+import { farLink, lanLink, World } from "../world/world.ts";
 
 const key = { namespace: "default", name: "web" };
 
@@ -53,6 +55,36 @@ test.each([
       `${nodes} machines, ${roundTripMs} ms: whole ${Math.round(world.clock.now() - lostAt)} ms after the steward's loss`,
     );
     expect(world.failures).toEqual([]);
+  } finally {
+    await world.close();
+  }
+});
+
+test("with partial views, a slow lookup does not count against the lifetime of a claim", async () => {
+  const world = new World({
+    seed: 1,
+    nodes: 5,
+    viewSize: 10,
+    link: lanLink,
+    runtimeFailures: 0,
+    log: logDefaults,
+  });
+  try {
+    await world.boot();
+    await world.run(13_000);
+    for (const { agent } of world.nodes) {
+      const { discovery } = defined(agent, "an agent");
+      const nearest = discovery.nearest.bind(discovery);
+      spyOn(discovery, "nearest").mockImplementation(async (...request) => {
+        await pause(world.clock, 0.6 * claimMs);
+        return nearest(...request);
+      });
+    }
+    const { deployments } = defined(world.node(1).agent, "an agent");
+    const spec = { ...key, replicas: 1, template: templateOf("web", 0) };
+    const declared = deployments.declare(spec, { requestId: "declare", createOnly: true });
+    expect(await world.settle(declared, 30_000)).toMatchObject({ ok: true });
+    expect(await world.until(() => world.running().length === 1, 10_000)).toBe(true);
   } finally {
     await world.close();
   }

@@ -3,6 +3,20 @@ import type { Regression } from "./regression.ts";
 
 export const creation: readonly Regression[] = [
   {
+    bug: "a slow lookup makes every claim late, so a new cohort never gets a leader (seed 244256611)",
+    patches: [
+      {
+        file: "node/fleet/directory/directory.ts",
+        original:
+          "    const route = discovery.isPartial ? await routeTo(this.#ports, ref.key) : undefined;\n    const requestedAt = clock.now();",
+        replacement:
+          "const requestedAt = clock.now(); const route = discovery.isPartial ? await routeTo(this.#ports, ref.key) : undefined;",
+      },
+    ],
+    testFile: "./sim/fleet/high-latency.test.ts",
+    testName: "a slow lookup does not count",
+  },
+  {
     bug: "a directory node grants a second claim, so a later creation replaces an acknowledged one",
     patches: [
       {

@@ -212,16 +212,15 @@ export class Directory {
     ref: RecordRef<K>,
     own: Entries[K],
   ): Promise<Claimed<Entries[K]> | undefined> {
-    const { clock } = this.#ports;
+    const { clock, discovery } = this.#ports;
+    const route = discovery.isPartial ? await routeTo(this.#ports, ref.key) : undefined;
     const requestedAt = clock.now();
     const claim = recordOf<RecordKind>(ref, [own]);
     const {
       record,
       isCertain,
       isPublished = true,
-    } = await (this.#ports.discovery.isPartial
-      ? forward(this.#ports, await routeTo(this.#ports, ref.key), forwarded.claim, claim)
-      : this.#claimHere(claim));
+    } = await (route ? forward(this.#ports, route, forwarded.claim, claim) : this.#claimHere(claim));
     const [entry] = entriesIn(ref.kind, record);
     // A claim expires after `claimMs`. If the response is late, the directory nodes may already have granted
     // another claim.
