@@ -1,4 +1,5 @@
 /** Users who write documents and a config, and a storm with partitions that last long enough for recovery on each side. */
+import { scanIntervalMs } from "../../src/core/bootstrap/recovery/leftover-scanner.ts";
 import type { CohortState } from "../../src/core/cohort/state.ts";
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
@@ -69,7 +70,9 @@ export class DocumentUsers {
         spec.name === cohort && storedDocumentOf(spec)?.content.endsWith(padding) === true;
       const hasCopy = ({ agent }: SimulatedNode): boolean =>
         agent?.cohorts().some(({ state }) => state?.spec.name === cohort) === true;
-      if (!lost.some(isLarge) || world.live.some(hasCopy)) continue;
+      if (!lost.some(isLarge)) continue;
+      // The member of a failed creation hides the loss until a scan removes it.
+      if (!(await world.until(() => !world.live.some(hasCopy), 2 * scanIntervalMs, 250))) continue;
       const { documents } = defined(world.live[0]?.agent, "an agent");
       await world.settle(documents.delete({ namespace, name }, { requestId: `lost-${name}` }), 30_000);
     }
