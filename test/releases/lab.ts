@@ -37,6 +37,10 @@ const volumesSchema = v.array(
   v.object({ name: v.optional(v.string()), volume: v.string(), node: v.string() }),
 );
 const releasesSchema = v.array(v.object({ number: v.number(), atMs: v.number(), changed: v.unknown() }));
+const identitiesSchema = v.array(
+  v.object({ namespace: v.string(), volume: v.string(), identity: v.optional(v.string()) }),
+);
+const changesSchema = v.array(v.object({ changes: v.unknown() }));
 const eventSchema = v.object({ kind: v.string(), index: v.number() });
 const chainedEventSchema = v.object({ number: v.number(), hash: v.string() });
 
@@ -160,6 +164,7 @@ export class Lab {
       ...(protocol < 3 ? {} : await this.#addedInVersion3()),
       ...(protocol < 4 ? {} : await this.#addedInVersion4()),
       ...(protocol < 5 ? {} : await this.#addedInVersion5()),
+      ...(protocol < 6 ? {} : await this.#addedInVersion6()),
     };
   }
 
@@ -198,6 +203,23 @@ export class Lab {
     return {
       releases: v.parse(releasesSchema, JSON.parse(await text("rollout history paper --json"))),
       snapshots,
+    };
+  }
+
+  /** Returns the identities of the volumes' data, a pattern's quota, and the fields that each release changed. */
+  async #addedInVersion6() {
+    const json = async (command: string): Promise<unknown> =>
+      JSON.parse(await this.on("n1", ...command.split(" "), "--json"));
+    const volumes = v.parse(identitiesSchema, await json("volume ls"));
+    return {
+      // A replicated volume has its identity only on the mounted copy, which may be on either machine.
+      identities: Object.fromEntries(
+        volumes.flatMap(({ namespace, volume, identity }) =>
+          identity === undefined ? [] : [[`${namespace}/${volume}`, identity]],
+        ),
+      ),
+      sharedQuota: await json("namespace quota pr-*"),
+      changes: v.parse(changesSchema, await json("rollout history paper")),
     };
   }
 

@@ -38,7 +38,7 @@ export async function record(release: Release, program: string): Promise<void> {
     });
     await writeList(release, "offers.txt", "What the program offers", offers);
 
-    await fill(lab, release, await makeImage(scratch));
+    await fill(lab, release, scratch);
     const state = fileOf(release, "fleet.json");
     await Bun.write(state, JSON.stringify(await lab.state(release)));
     await mustRun([process.execPath, "fmt", "--no-script", state]);
@@ -76,7 +76,8 @@ async function makeImage(scratch: string): Promise<string> {
 }
 
 /** Gives the fleet a history. The manifest describes its final state. */
-async function fill(lab: Lab, release: Release, layout: string): Promise<void> {
+async function fill(lab: Lab, release: Release, scratch: string): Promise<void> {
+  const layout = await makeImage(scratch);
   const muster = (words: string, ...more: readonly string[]) => lab.on("n1", ...words.split(" "), ...more);
   for (const machine of machines) await lab.on(machine, "image", "load", layout, "--name", image);
   await muster("node label n2 disk=fast");
@@ -99,6 +100,7 @@ async function fill(lab: Lab, release: Release, layout: string): Promise<void> {
   if (release.protocol >= 3) await fillVersion3(lab);
   if (release.protocol >= 4) await fillVersion4(lab);
   if (release.protocol >= 5) await fillVersion5(lab);
+  if (release.protocol >= 6) await fillVersion6(lab, scratch);
 }
 
 /** Adds a secret's second version, a moved volume, a job's run, a store, grants and a quota. */
@@ -145,19 +147,21 @@ async function fillVersion4(lab: Lab): Promise<void> {
   await lab.on("n1", "exec", "ledger", "--", "busybox", "sync", "-f", "/kept/rows");
 }
 
+/** Returns the manifest of a deployment that only sleeps. */
+function service(name: string, fields: object, ...mounts: readonly object[]): string {
+  const command = ["sh", "-c", "trap 'exit 0' TERM; sleep 86400 & wait"];
+  return JSON.stringify({
+    name,
+    image,
+    command,
+    mounts: ["/bin/busybox:/bin/busybox:ro", ...mounts],
+    ...fields,
+  });
+}
+
 /** Adds an undone release, ordered replicas, a shared replicated volume, a storage quota and snapshots. */
 async function fillVersion5(lab: Lab): Promise<void> {
   const muster = (words: string) => lab.on("n1", ...words.split(" "));
-  const service = (name: string, fields: object, ...mounts: readonly object[]): string => {
-    const command = ["sh", "-c", "trap 'exit 0' TERM; sleep 86400 & wait"];
-    return JSON.stringify({
-      name,
-      image,
-      command,
-      mounts: ["/bin/busybox:/bin/busybox:ro", ...mounts],
-      ...fields,
-    });
-  };
   const manifests = [
     "{volume: photos, copies: 2, storage: 64Mi, failover: fast}",
     service("gallery", {}, { volume: "photos", target: "/kept/photos", shared: true }),
@@ -178,6 +182,31 @@ async function fillVersion5(lab: Lab): Promise<void> {
   await muster("namespace quota office --storage 1Gi");
   await muster("exec gallery -- busybox sync -f /kept/photos");
   for (const data of ["office/desk", "volume:photos"]) await muster(`volume snapshot ${data} --name kept`);
+}
+
+/**
+ * Adds a grant and a quota for a pattern, an imported volume, a preview with its clone and forward
+ * authentication, a deleted preview, and a name that is used again.
+ */
+async function fillVersion6(lab: Lab, scratch: string): Promise<void> {
+  const muster = (words: string, ...more: readonly string[]) => lab.on("n1", ...words.split(" "), ...more);
+  await muster("access add previews --role editor -n pr-* --token");
+  await muster("namespace quota pr-* --replicas 4");
+  await Bun.write(join(scratch, "seed/word"), "imported\n");
+  await muster("volume import seed/volume:pages", join(scratch, "seed"));
+  for (const preview of ["pr-1", "pr-2"]) await muster("volume clone --all seed", preview);
+  await muster("delete --all --volumes --yes -n pr-2");
+  const manifests = [
+    service("login", { hosts: [{ host: "login.example.org", port: 80 }] }),
+    service(
+      "wiki",
+      { hosts: [{ host: "wiki.example.org", port: 80, auth: { service: "login", port: 80 } }] },
+      { volume: "pages", target: "/kept/pages", shared: true },
+      { tmpfs: "1Mi", target: "/scratch", exec: true },
+    ),
+  ];
+  await lab.withInput(manifests.join("\n---\n"), "apply", "--wait", "-n", "pr-1", "-f", "-");
+  await muster(`run --name gone --replicas 0 ${image}`);
 }
 
 /**

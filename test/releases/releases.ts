@@ -39,10 +39,20 @@ export const baseRelease: Release = {
 };
 
 /** The newest release. Its protocol version is closed. */
-export const lastRelease: Release = baseRelease;
+export const lastRelease: Release = {
+  version: "0.5.0",
+  commit: "2215df7a9056159df9a754b3045ecdac03fe614f",
+  protocol: 6,
+};
 
 /** All releases, oldest first. */
-export const releases: readonly Release[] = [firstRelease, secondRelease, outdatedRelease, baseRelease];
+export const releases: readonly Release[] = [
+  firstRelease,
+  secondRelease,
+  outdatedRelease,
+  baseRelease,
+  lastRelease,
+];
 
 export function nameOf({ commit }: Release): string {
   return commit.slice(0, 8);

@@ -37,7 +37,7 @@ export const baseSpecProtocol = 4;
 
 /**
  * The lowest and highest protocol versions that this release supports. Each node gossips its own range.
- * Version 5 is frozen (test/releases), so additions belong to version 6.
+ * Version 6 is frozen (test/releases), so additions belong to version 7.
  */
 export const protocolVersions: readonly [min: number, max: number] = [oldestProtocol, 6];
 
