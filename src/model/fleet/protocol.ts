@@ -27,7 +27,10 @@ import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../depl
 import { cdiDevicesOf } from "../container/cdi.ts";
 
 /** The oldest protocol version that can share a fleet with this release. */
-export const oldestProtocol = 5;
+export const oldestProtocol = 6;
+
+/** The first release with `oldestProtocol`. An older fleet must upgrade to this release first. */
+export const oldestRelease = "0.5.0";
 
 /**
  * The protocol version of a spec or log entry that has no field of a later version. Earlier clients write only
@@ -137,7 +140,7 @@ export function isBehind(protocol: number, version: number): boolean {
 
 /** Returns the message about an outdated machine. The same text is shown on that machine and on its peers. */
 export function formatOutdated(machine: string): string {
-  return `${machine} runs a release that is too old for this fleet: upgrade it to 0.4.0 or later; it keeps its data. A fleet of an earlier release must be upgraded one release at a time, on all machines`;
+  return `${machine} runs a release that is too old for this fleet: upgrade it to ${oldestRelease} or later; it keeps its data. A fleet of an earlier release must be upgraded one release at a time, on all machines`;
 }
 
 /** Returns the newest protocol version that any field set in `part` requires. */
