@@ -1,11 +1,14 @@
 import { afterEach, expect, test } from "bun:test";
-import { nextVersions, simulateNewHostnameField } from "../../src/core/cohort/testing/next-version.ts";
+import {
+  nextVersions,
+  simulateAddition,
+  simulateNewHostnameField,
+} from "../../src/core/cohort/testing/next-version.ts";
 import { assert, defined } from "../../src/model/assert.ts";
-import { protocolVersions } from "../../src/model/fleet/protocol.ts";
+import { oldestProtocol, protocolVersions } from "../../src/model/fleet/protocol.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { templateOf } from "../workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
-import { addOutdatedNode } from "./outdated-node.ts";
 
 const key = { namespace: "default", name: "web" };
 const spec = { ...key, replicas: 3, template: templateOf("web", 0) };
@@ -113,7 +116,7 @@ test("an upgraded node that stays off after a power loss does not block new feat
   for (const node of back) expect(await declare(newSpec, node)).toMatchObject({ ok: true });
 });
 
-test("a node of 0.2.0 counts as dead and blocks no features, and rejoins once it is upgraded", async () => {
+test("an outdated node counts as dead and blocks no features, and rejoins once it is upgraded", async () => {
   using _field = simulateNewHostnameField();
   await fleet(4);
   const old = world.node(2);
@@ -126,9 +129,9 @@ test("a node of 0.2.0 counts as dead and blocks no features, and rejoins once it
       .find(({ id }) => id === old.id);
   expect(await holders()).toContain(old.id);
 
-  await restartAs(old, [2, 3]);
+  await restartAs(old, [oldestProtocol - 2, oldestProtocol - 1]);
   await world.run(15_000);
-  expect(seen()).toMatchObject({ status: "dead", protocol: 3 });
+  expect(seen()).toMatchObject({ status: "dead", protocol: oldestProtocol - 1 });
   expect(await holders()).toHaveLength(4);
   expect(await holders()).not.toContain(old.id);
   expect(await declare({ ...newSpec, name: "new" })).toMatchObject({ ok: true });
@@ -142,24 +145,18 @@ test("a node of 0.2.0 counts as dead and blocks no features, and rejoins once it
   expect(await holders()).toContain(old.id);
 });
 
-test("a node of 0.3.0 counts as dead, but keeps version 5 out of the logs until it runs 0.4.0", async () => {
-  await fleet(3);
-  const old = await addOutdatedNode(world);
-  const { fleet: view, deployments } = agentOf(world.node(1));
-  const status = () => view.nodes().find(({ id }) => id === old.id)?.status;
-  const newer = { ...spec, template: { ...spec.template, shareProcesses: true as const } };
-  const refusal = { error: { message: "n4 runs an earlier release that does not support this" } };
-  expect(status()).toBe("dead");
+test("the leader refuses a new kind of change until every node supports it", async () => {
+  using _entry = simulateAddition({ change: ({ kind }) => kind === "pause" });
+  await fleet(3, { hasOld: true });
+  const pause = () =>
+    world.settle(agentOf(world.node(1)).deployments.change(key, options(), { kind: "pause" }), 10_000);
   expect(await declare(spec)).toMatchObject({ ok: true });
-  expect(await declare(newer)).toMatchObject(refusal);
-  // Only the leader checks this change.
-  const change = deployments.change(key, options(), { kind: "verify-copies", replicas: [0] });
-  expect(await world.settle(change, 10_000)).toMatchObject(refusal);
+  const message = "n2 runs an earlier release that does not support this";
+  expect(await pause()).toMatchObject({ error: { code: "unsupported", message } });
 
-  await restartAs(old, [4, 5]);
+  await restartAs(world.node(2), nextVersions);
   await world.run(5_000);
-  expect(status()).toBe("alive");
-  expect(await declare(newer)).toMatchObject({ ok: true });
+  expect(await pause()).toMatchObject({ ok: true });
 });
 
 test("a node that joins late gets no vote while a former version needs a newer protocol", async () => {

@@ -5,7 +5,6 @@ import { parseManifests } from "../../src/applying/manifests.ts";
 import { assert, defined } from "../../src/model/assert.ts";
 import { parseVersionTag, versionTag } from "../../src/model/deployment/spec-version.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
-import { protocolOfSpec } from "../../src/model/fleet/protocol.ts";
 import type { Outcome } from "../../src/model/outcome.ts";
 import { withheldSpec } from "../../src/model/permissions/redaction.ts";
 import { isolate } from "../workloads/exclusive.ts";
@@ -78,7 +77,6 @@ test("equal declarations store equal specs, which hide their contents and can be
   expect([await declare(specOf()), await declare(spec, { isConfined: true })]).toEqual([false, false]);
   expect(JSON.stringify([spec, differences(spec, other)])).not.toContain("hunter");
   expect(JSON.stringify(withheldSpec(spec))).not.toMatch(/first|muster-sealed/);
-  expect(protocolOfSpec(spec)).toBe(4);
   await expect(declare({ ...spec, name: "other" }, { isConfined: true })).rejects.toThrow("forbidden");
 });
 

@@ -221,9 +221,7 @@ function nextOf({ cause, objects, edits, needs }: Risk, sourceOf: SourceOf): str
     case "plain-volume": {
       if (edit === undefined)
         return `keep the data on a network volume, or see ${manualCommand("guides/replicated-volumes")}`;
-      const first =
-        needs && { machines: "add a third machine, and ", upgrade: "upgrade every machine, and " }[needs];
-      return `${first ?? ""}${edit}`;
+      return needs === undefined ? edit : `add a third machine, and ${edit}`;
     }
     case "one-copy":
       return needs && "add a machine with enough disk space, or free that space";

@@ -4,7 +4,7 @@
  */
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
-import { hostSince } from "../../model/fleet/protocol.ts";
+import { oldestProtocol } from "../../model/fleet/protocol.ts";
 import { hostItemsOf, withHosts } from "../../model/ingress/claims.ts";
 import { unverifiedFields } from "../../model/ingress/verifiers.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
@@ -18,7 +18,7 @@ export async function withSupportedAuth(
   spec: DeploymentSpec,
 ): Promise<{ readonly spec: DeploymentSpec; readonly notes: readonly Note[] }> {
   const nodes = hasAuth(spec) ? await client.reachableNodes({ scope: "view" }) : [];
-  const old = nodes.find(({ status, protocol = Infinity }) => status !== "left" && protocol < hostSince.auth);
+  const old = nodes.find(({ status, protocol = Infinity }) => status !== "left" && protocol < oldestProtocol);
   const view = old && (await client.inspect(spec).catch(ignoreRefusal));
   if (old === undefined || (view?.status === "active" && hasAuth(view.spec))) return { spec, notes: [] };
   const items = hostItemsOf(spec).map(({ auth, ...item }) =>

@@ -9,12 +9,35 @@ import type { Document } from "../../model/storage/document.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
 import type { Before, ChangedObject } from "./stored.ts";
-import { deploymentSince } from "../../model/deployment/field-versions.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { closedPortsWarning } from "../../model/deployment/closed-ports.ts";
 
 const objectBytesMax = 128 * 1024;
-const settingNames = ["replicas", ...Object.keys(deploymentSince)];
+/** The fields outside the template. The type requires every field, so that an undo restores a new one too. */
+const settingNames = Object.keys({
+  replicas: true,
+  scale: true,
+  sleep: true,
+  allow: true,
+  private: true,
+  aliases: true,
+  aliasMaps: true,
+  allowPorts: true,
+  programs: true,
+  application: true,
+  after: true,
+  update: true,
+  ordinals: true,
+  disruption: true,
+  place: true,
+  guarantee: true,
+  storageBytes: true,
+  syncEveryMs: true,
+  verifyEveryMs: true,
+  failover: true,
+  job: true,
+  holder: true,
+} satisfies Record<Exclude<keyof DeploymentSpec, "namespace" | "name" | "template">, true>);
 
 type Settings = Before["settings"];
 

@@ -1,7 +1,6 @@
 import { expect, test } from "bun:test";
 import * as v from "valibot";
 import { checked } from "../../cli/deployments/run/flags-to-spec.ts";
-import { protocolOfSpec } from "../../model/fleet/protocol.ts";
 import type { WrittenFields } from "../tables/field.ts";
 import { specSchema } from "../../server/requests/spec-body.ts";
 
@@ -11,9 +10,9 @@ test.each<WrittenFields>([
   { ordinals: "stable", update: { partition: "2" } },
   { update: { maxUnavailable: "10%" } },
   { disruption: { minAvailable: "50%", evictUnready: "true", with: ["other"] } },
-])("%j needs protocol 5, and passes the API unchanged", (fields) => {
+])("%j passes the API unchanged", (fields) => {
   const spec = specOf(fields);
-  expect([protocolOfSpec(spec), v.parse(specSchema, spec)]).toEqual([5, spec]);
+  expect(v.parse(specSchema, spec)).toEqual(spec);
 });
 
 test.each<[WrittenFields, string]>([

@@ -10,7 +10,6 @@ import { asGuest, guestConflict } from "../storage/guest.ts";
 import { heldVolumeOf } from "../storage/volume-holder.ts";
 import { distinct, machinesForQuorum } from "./machines.ts";
 import type { Edit, FleetFacts, Risk } from "./risk.ts";
-import { deploymentSince } from "../deployment/field-versions.ts";
 import type { DeploymentSpec } from "../deployment/spec.ts";
 
 export function editOf(field: Edit["field"], spec: DeploymentSpec): Edit {
@@ -31,7 +30,7 @@ export function copiesEdits(
   const edits = own.length > 0 ? own : sharedCopiesEdits(users);
   if (edits.length === 0) return { edits };
   if (fleet.nodes.length < machinesForQuorum) return { edits, needs: "machines" };
-  return own.length > 0 || supports(fleet, deploymentSince.holder) ? { edits } : { edits, needs: "upgrade" };
+  return { edits };
 }
 
 function ownCopiesEdit(spec: DeploymentSpec): readonly Edit[] {
@@ -70,14 +69,8 @@ function sharedCopiesEdits(users: readonly DeploymentSpec[]): readonly Edit[] {
 }
 
 /** Returns an edit for each of the specs, or none if one of them would still wait for its lease. */
-export function failoverEdits(leased: readonly DeploymentSpec[], fleet: FleetFacts): readonly Edit[] {
+export function failoverEdits(leased: readonly DeploymentSpec[]): readonly Edit[] {
   const canBeFast = (spec: DeploymentSpec): boolean =>
     failoverConflict({ ...spec, failover: "fast" }) === undefined;
-  return supports(fleet, deploymentSince.failover) && leased.every(canBeFast)
-    ? leased.map((spec) => editOf("failover", spec))
-    : [];
-}
-
-function supports({ nodes }: FleetFacts, version: number): boolean {
-  return nodes.every(({ protocol = 0 }) => protocol >= version);
+  return leased.every(canBeFast) ? leased.map((spec) => editOf("failover", spec)) : [];
 }

@@ -5,7 +5,6 @@ import { deploymentName, type DeploymentSpec, type Resources } from "../deployme
 import { canOverlap, usesData } from "../deployment/template.ts";
 import { isScheduledJob } from "../deployment/workload.ts";
 import { isUp } from "../fleet/member.ts";
-import { standbyImagesSince } from "../fleet/protocol.ts";
 import type { DeploymentName } from "../ids.ts";
 import { isEverywhere, placeText } from "../scheduling/constraints.ts";
 import { templateNeeds, type NodePlacement, type ReplicaNeeds } from "../scheduling/node-placement.ts";
@@ -101,12 +100,11 @@ function presentMachines({ nodes, subjects, placement = [] }: FleetFacts): reado
     // The free disk space also shrinks without reservations.
     const { cpuMillis, memoryBytes } = subtract(subtract(node.capacity, node.free), totalOf(replicas));
     const unknown = { cpuMillis: Math.max(0, cpuMillis), memoryBytes: Math.max(0, memoryBytes) };
-    const isCurrent = (node.protocol ?? 0) >= standbyImagesSince;
     const defaults = {
       freeSlots: Infinity,
       recovers: true,
-      keepsStandbyImages: isCurrent,
-      sharesImages: isCurrent,
+      keepsStandbyImages: true,
+      sharesImages: true,
       leaseMs,
     };
     return { ...defaults, node, free: node.free, replicas, unknown };

@@ -41,10 +41,7 @@ export function machineLossOf(fleet: FleetFacts): readonly MachineLoss[] {
     const leased = [subject, ...ownersOf(subject, fleet)].filter((one) => waitsForLease(one.spec));
     const lease = leased.length > 0 && {
       waitMs: Math.max(...leased.map((one) => failovers.leaseWaitMs(one))),
-      edits: failoverEdits(
-        leased.map((one) => one.spec),
-        fleet,
-      ),
+      edits: failoverEdits(leased.map((one) => one.spec)),
     };
     return {
       spec,

@@ -73,7 +73,7 @@ export interface Risk {
   /** Together, these edits remove the risk. */
   readonly edits: readonly Edit[];
   /** The fleet needs this change before the edits help. */
-  readonly needs?: "machines" | "upgrade";
+  readonly needs?: "machines";
 }
 
 export interface MachineLoss {

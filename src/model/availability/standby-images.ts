@@ -2,7 +2,6 @@
 import { deploymentName } from "../deployment/spec.ts";
 import { imagesOf, usesData } from "../deployment/template.ts";
 import { isScheduledJob } from "../deployment/workload.ts";
-import { standbyImagesSince } from "../fleet/protocol.ts";
 import { imageCopyStates } from "../images/image-copies.ts";
 import { ownImage } from "../images/own-image.ts";
 import { pinFor, tagsToResolve } from "../images/pin.ts";
@@ -12,10 +11,10 @@ import { distinct } from "./machines.ts";
 import type { FleetFacts, Risk, Subject } from "./risk.ts";
 
 /**
- * `planned`: the apply will make a copy, on a machine that keeps copies. `unsupported`: the leader runs 0.4.0.
+ * `planned`: the apply will make a copy, on a machine that keeps copies.
  * `resolved`: each run of a scheduled job resolves a tag at its registry.
  */
-type CopyState = (typeof imageCopyStates)[number] | "planned" | "unsupported" | "resolved";
+type CopyState = (typeof imageCopyStates)[number] | "planned" | "resolved";
 
 export class StandbyImages {
   readonly #load: FleetLoad;
@@ -25,13 +24,9 @@ export class StandbyImages {
     Subject,
     { readonly holders: readonly Machine[]; readonly reached: Map<string, readonly Machine[]> }
   >();
-  readonly #oldNodes: ReadonlySet<string>;
 
-  constructor({ subjects, nodes }: FleetFacts, load: FleetLoad) {
+  constructor({ subjects }: FleetFacts, load: FleetLoad) {
     this.#load = load;
-    this.#oldNodes = new Set(
-      nodes.flatMap(({ id, protocol = 0 }) => (protocol < standbyImagesSince ? id : [])),
-    );
     for (const { view } of subjects) {
       if (view === undefined) continue;
       const current = view.replicas.filter((one) => one.ready && one.templateHash === view.templateHash);
@@ -95,9 +90,8 @@ export class StandbyImages {
       copying: "the images are still being copied to another machine",
       missing: `no other machine has the images${why === undefined ? "" : ` (${why})`}`,
       off: "the other machines have --standby-images off",
-      planned: "the other machines have --standby-images off, or run an earlier release",
+      planned: "the other machines have --standby-images off",
       resolved: "each run has pull: always",
-      unsupported: "the leader runs an earlier release, which keeps no standby copies of images",
     }[state];
     const pending = state === "copying" && { isPending: true as const };
     return { cause: "image", objects: [], detail, isUncertain: true, ...pending };
@@ -109,9 +103,8 @@ export class StandbyImages {
     const copies = view?.imageCopies;
     const state = copies && (imageCopyStates.find((one) => one === copies.state) ?? "missing");
     if (isScheduledJob(spec) && tagsToResolve(spec.template, true).length > 0) return "resolved";
-    // A secondary keeps the images whatever its release and its settings.
+    // A secondary keeps the images whatever its settings.
     if (usesData(spec.template)) return isPlanned(subject) ? undefined : state;
-    if (this.#oldNodes.has(view?.steward ?? "")) return "unsupported";
     if (!isPlanned(subject)) return state;
     const isSame =
       view !== undefined && imagesOf(view.spec.template).join() === imagesOf(spec.template).join();

@@ -6,25 +6,9 @@
  * only when every node supports that version.
  */
 import type { Problem } from "../problems/problem.ts";
-import { isMap } from "../is-map.ts";
-import { runtimeOf } from "../runtimes/runtime-table.ts";
-import { heldVolumesOf } from "../storage/guest.ts";
-import { anyTaint, cordonTaint } from "../scheduling/place.ts";
-import { jobSince, type JobSpec } from "../jobs/job.ts";
-import {
-  containerSince,
-  deploymentSince,
-  fileSince,
-  mountSince,
-  portSince,
-  probesSince,
-  replicaSince,
-  resourcesSince,
-  ownConfigSince,
-  updateSince,
-} from "../deployment/field-versions.ts";
-import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
-import { cdiDevicesOf } from "../container/cdi.ts";
+import { omitUndefined } from "../omit-undefined.ts";
+import type { JobSpec } from "../jobs/job.ts";
+import type { DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
 
 /** The oldest protocol version that can share a fleet with this release. */
 export const oldestProtocol = 6;
@@ -32,10 +16,7 @@ export const oldestProtocol = 6;
 /** The first release with `oldestProtocol`. An older fleet must upgrade to this release first. */
 export const oldestRelease = "0.5.0";
 
-/**
- * The protocol version of a spec or log entry that has no field of a later version. Earlier clients write only
- * such specs, and the last release still replicates its logs to nodes of this version.
- */
+/** Only src/server/requests/older-clients.ts still reads this version. */
 export const baseSpecProtocol = 4;
 
 /**
@@ -43,6 +24,28 @@ export const baseSpecProtocol = 4;
  * Version 6 is frozen (test/releases), so additions belong to version 7.
  */
 export const protocolVersions: readonly [min: number, max: number] = [oldestProtocol, 6];
+
+/** A feature that is newer than `oldestProtocol`, with a function that returns whether the feature is used. */
+export interface Addition {
+  readonly since: number;
+  /** Use `template` and `job` for their fields, because a cohort also keeps both apart from its spec. */
+  readonly template?: (template: ReplicaTemplate) => boolean;
+  readonly job?: (job: JobSpec) => boolean;
+  readonly spec?: (spec: DeploymentSpec) => boolean;
+  /** A change that a user or a node asks the leader to log. */
+  readonly change?: (change: { readonly kind: string }) => boolean;
+}
+
+/**
+ * The spec fields, field values and log entries that some supported release lacks. For example:
+ *
+ *     { since: 7, template: ({ containers }) => containers.some((one) => one.newField !== undefined) },
+ *     { since: 7, change: ({ kind }) => kind === "new-entry" },
+ *
+ * Agents and leaders refuse an addition until all nodes support it. A node that joins later without the version
+ * gets neither a replica nor a vote of such a deployment. Delete a row once `oldestProtocol` reaches its version.
+ */
+export const additions: Addition[] = [];
 
 /** The protocol version that added `isExact` in a `job-timeout` entry. */
 export const exactTimeoutsSince = 6;
@@ -104,9 +107,6 @@ export const evictionSince = 6;
 /** The protocol version that added namespace patterns in grants and quotas. */
 export const namespacePatternsSince = 6;
 
-/** The protocol version that added CDI names in `devices`. An older agent would take such a name for a path. */
-export const cdiSince = 6;
-
 /** The protocol version that added standby copies of images. */
 export const standbyImagesSince = 6;
 
@@ -122,20 +122,11 @@ export function isOutdated(protocol: number): boolean {
 }
 
 /**
- * Returns whether some member may replicate a cohort's log to a node whose newest protocol version is `protocol`.
- * That includes an outdated node of 0.3.0, which a leader of 0.4.0 still uses as a voter. Such a voter would drop
- * the newer fields of an entry, and could later promote a stale copy of a volume.
- */
-export function mayReceiveLogs(protocol: number): boolean {
-  return protocol >= baseSpecProtocol;
-}
-
-/**
  * Returns whether a node whose newest protocol version is `protocol` prevents the fleet from using the
- * features of `version`.
+ * features of `version`. An outdated node does not, because it receives no logs and no replicas.
  */
 export function isBehind(protocol: number, version: number): boolean {
-  return protocol < version && mayReceiveLogs(protocol);
+  return protocol < version && !isOutdated(protocol);
 }
 
 /** Returns the message about an outdated machine. The same text is shown on that machine and on its peers. */
@@ -143,93 +134,36 @@ export function formatOutdated(machine: string): string {
   return `${machine} runs a release that is too old for this fleet: upgrade it to ${oldestRelease} or later; it keeps its data. A fleet of an earlier release must be upgraded one release at a time, on all machines`;
 }
 
-/** Returns the newest protocol version that any field set in `part` requires. */
-function newestIn(part: object, since: Readonly<Record<string, number>>): number {
-  const given = Object.entries(part).filter(([, value]) => value !== undefined);
-  return Math.max(baseSpecProtocol, ...given.map(([field]) => since[field] ?? baseSpecProtocol));
+/** Returns the newest version among the additions in use, or `oldestProtocol`. */
+function newestOf(isUsed: (addition: Addition) => boolean | undefined): number {
+  return Math.max(oldestProtocol, ...additions.filter(isUsed).map(({ since }) => since));
 }
 
 /** Returns the protocol version that a node must support to run this template. */
 export function protocolOfTemplate(template: ReplicaTemplate): number {
-  const all = [...template.initContainers, ...template.containers];
-  return Math.max(
-    newestIn(template, replicaSince),
-    runtimeOf(template).since,
-    cdiDevicesOf(template).length > 0 ? cdiSince : baseSpecProtocol,
-    ...(template.ownConfigs ?? []).map((config) => newestIn(config, ownConfigSince)),
-    ...all.map(protocolOfContainer),
-  );
-}
-
-/**
- * Returns the protocol version that a node must support to run one replica, including the replica's
- * guarantee, job and sleep settings.
- */
-export function protocolOfReplica({ template, guarantee, job, sleep }: DeploymentSpec): number {
-  return Math.max(
-    protocolOfTemplate(template),
-    newestIn({ guarantee, job, sleep }, deploymentSince),
-    protocolOfJob(job),
-  );
+  return newestOf((addition) => addition.template?.(template));
 }
 
 export function protocolOfJob(job: JobSpec | undefined): number {
-  return newestIn(job ?? {}, jobSince);
-}
-
-function hasNewAction({ preStop, probes: { startup, readiness, liveness } }: ContainerTemplate): boolean {
-  const actions = [preStop, startup?.action, readiness?.action, liveness?.action];
-  return (
-    (startup?.stopTimeoutMs ?? liveness?.stopTimeoutMs) !== undefined ||
-    actions.some((one) => one?.kind === "sleep" || (one?.kind === "http" && one.followRedirects === true))
-  );
-}
-
-function protocolOfContainer(container: ContainerTemplate): number {
-  const { ports, files, mounts, resources, probes } = container;
-  return Math.max(
-    newestIn(container, containerSince),
-    newestIn(resources, resourcesSince),
-    newestIn(probes, probesSince),
-    hasNewAction(container) ? podLifecycleSince : baseSpecProtocol,
-    ...ports.map((port) => newestIn(port, portSince)),
-    ...files.map((file) => newestIn(file, fileSince)),
-    ...mounts.map((mount) => newestIn(mount, mountSince[mount.kind])),
-  );
-}
-
-/** The version that added each newer field of `hosts`. An older ingress responds with 503 for an item that has one. */
-export const hostSince = { exact: 5, cors: 5, certificate: 5, backends: 5, errorPercent: 5, auth: 6 };
-
-function protocolOfHosts({ programs }: DeploymentSpec): number {
-  const items: unknown = programs?.["muster/entrance"];
-  const maps = Array.isArray(items) ? items.filter(isMap) : [];
-  const used = Object.entries(hostSince).filter(([field]) => maps.some((item) => field in item));
-  return Math.max(baseSpecProtocol, ...used.map(([, version]) => version));
+  return newestOf((addition) => job && addition.job?.(job));
 }
 
 /** Returns the protocol version that a node must support to lead a deployment with this spec. */
 export function protocolOfSpec(spec: DeploymentSpec): number {
-  const place = spec.place?.tolerate?.some((one) => one === anyTaint || one === cordonTaint)
-    ? podLifecycleSince
-    : baseSpecProtocol;
-  const aliases = spec.aliasMaps?.some(
-    ({ local, ports }) => local ?? ports?.some(({ published }) => published),
-  )
-    ? podLifecycleSince
-    : baseSpecProtocol;
-  const held = heldVolumesOf(spec.template).length > 0 ? deploymentSince.holder : baseSpecProtocol;
-  return Math.max(
-    protocolOfTemplate(spec.template),
-    newestIn(spec, deploymentSince),
-    protocolOfHosts(spec),
-    protocolOfJob(spec.job),
-    place,
-    aliases,
-    newestIn(spec.update ?? {}, updateSince),
-    held,
-    spec.holder?.userDevices === undefined ? baseSpecProtocol : cdiSince,
-  );
+  const own = newestOf((addition) => addition.spec?.(spec));
+  return Math.max(own, protocolOfTemplate(spec.template), protocolOfJob(spec.job));
+}
+
+/** Returns the protocol version that a node must support to run one replica. Such a node reads only these fields. */
+export function protocolOfReplica(spec: DeploymentSpec): number {
+  const { namespace, name, replicas, template, guarantee, job, sleep } = spec;
+  return protocolOfSpec({ namespace, name, replicas, template, ...omitUndefined({ guarantee, job, sleep }) });
+}
+
+/** Returns the protocol version that all nodes must support before this change may be logged. */
+export function protocolOfChange(change: { readonly kind: string; readonly spec?: DeploymentSpec }): number {
+  const own = newestOf((addition) => addition.change?.(change));
+  return change.spec === undefined ? own : Math.max(own, protocolOfSpec(change.spec));
 }
 
 /** Returns the problem that names the machines whose older release blocks a feature. */

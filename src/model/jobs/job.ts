@@ -52,21 +52,6 @@ export interface JobSpec {
 
 export const completionModes = ["indexed", "queue"] as const;
 
-/** The protocol version that added each of the later fields. */
-export const jobSince = {
-  paused: 5,
-  concurrentRuns: 5,
-  backoffMs: 5,
-  retryInPlace: 5,
-  failureLimit: 5,
-  failedCompletions: 5,
-  completionMode: 5,
-  deadlineMs: 5,
-  expireAfterMs: 5,
-  waitForImage: 5,
-  updateRun: 5,
-} satisfies Partial<Record<keyof JobSpec, number>>;
-
 export const jobDefaults: JobSpec = {
   timeZone: "UTC",
   tries: 3,

@@ -32,8 +32,6 @@ interface Limitation {
 
 export interface Runtime {
   readonly adapter: AdapterName;
-  /** The protocol version that added the runtime. An older agent would execute the name as an OCI runtime. */
-  readonly since: number;
   /** Whether the runtime is known to isolate a replica from the host. Only operators may choose the others. */
   readonly isConfining: boolean;
   readonly lacks: readonly Operation[];
@@ -66,11 +64,10 @@ const noSocket: Limitation = {
 };
 
 export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
-  runc: { adapter: "oci", since: 2, isConfining: true, lacks: [], unsupported: [] },
-  crun: { adapter: "oci", since: 2, isConfining: true, lacks: [], unsupported: [] },
+  runc: { adapter: "oci", isConfining: true, lacks: [], unsupported: [] },
+  crun: { adapter: "oci", isConfining: true, lacks: [], unsupported: [] },
   runsc: {
     adapter: "oci",
-    since: 2,
     isConfining: true,
     lacks: [],
     unsupported: [{ ...ownKernel, features: [...ownKernel.features, "sysctls"] }, onlyRuncOrCrun],
@@ -78,7 +75,6 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
   /** Any other executable that implements the OCI runtime command line. */
   executable: {
     adapter: "oci",
-    since: 2,
     isConfining: false,
     lacks: [],
     unsupported: [],
@@ -86,7 +82,6 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
   },
   process: {
     adapter: "process",
-    since: 2,
     isConfining: false,
     lacks: ["copy", "rewrite"],
     unsupported: [
@@ -120,7 +115,6 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
   },
   vm: {
     adapter: "vm",
-    since: 4,
     isConfining: true,
     lacks: [],
     unsupported: [ownKernel, ownVm, onlyRuncOrCrun, noSocket],
@@ -128,7 +122,6 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
   /** `runtime: vm` with `vm.boot`. */
   unikernel: {
     adapter: "vm",
-    since: 4,
     isConfining: true,
     lacks: ["exec", "copy", "rewrite"],
     unsupported: [
@@ -181,7 +174,6 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
   },
   containerd: {
     adapter: "containerd",
-    since: 4,
     isConfining: true,
     lacks: [],
     unsupported: [onlyRuncOrCrun, noCdi],
@@ -189,7 +181,6 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
   /** A containerd shim, named as `io.containerd.NAME.vN`. */
   shim: {
     adapter: "containerd",
-    since: 4,
     isConfining: false,
     lacks: [],
     unsupported: [
@@ -207,7 +198,6 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
   },
   docker: {
     adapter: "docker",
-    since: 4,
     isConfining: true,
     lacks: [],
     unsupported: [
@@ -221,7 +211,6 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
   },
   wasm: {
     adapter: "wasm",
-    since: 4,
     isConfining: true,
     lacks: [],
     unsupported: [

@@ -56,7 +56,7 @@ import { listMembers, type ListingPorts } from "../fleet/listings.ts";
 import { type NodeSelection } from "../../model/fleet/listing.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { withUniqueNames } from "../fleet/membership/unique-names.ts";
-import { baseSpecProtocol, protocolVersions } from "../../model/fleet/protocol.ts";
+import { oldestProtocol, protocolVersions } from "../../model/fleet/protocol.ts";
 import type { WitnessList } from "../fleet/witnesses/witness-list.ts";
 import { censusOf } from "../../model/fleet/census.ts";
 import { servePlacement, type PlacementReportsPorts } from "./placement-reports.ts";
@@ -167,8 +167,7 @@ export class FleetRequests implements FleetApi {
     const { counts: counted, coverage } = discovery.isPartial ? discovery.census() : censusOf(this.#listed());
     const lost = this.#ports.witnessList.dropped().length;
     const size = this.#options.viewSize;
-    const protocol =
-      protocolVersions.findLast((one) => discovery.behind(one).length === 0) ?? baseSpecProtocol;
+    const protocol = protocolVersions.findLast((one) => discovery.behind(one).length === 0) ?? oldestProtocol;
     const { id, name, version, commit, pid, fleetPrefix, admittedBy } = this.#options;
     return {
       id,

@@ -4,7 +4,6 @@ import * as v from "valibot";
 import { manifestText, shortManifest } from "../../manifest/manifest-text.ts";
 import { deploymentSchema } from "../../manifest/schemas/deployment-schema.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
-import { protocolOfSpec } from "../../model/fleet/protocol.ts";
 import { specSchema } from "./spec-body.ts";
 
 const parse = (fields: object): DeploymentSpec =>
@@ -67,20 +66,18 @@ test.each([
   ["1.5s", 1_500],
   ["off", 0],
   ["false", 0],
-])("syncEvery: %s survives the API and an export, and needs protocol 5", (syncEvery, syncEveryMs) => {
+])("syncEvery: %s survives the API and an export", (syncEvery, syncEveryMs) => {
   const spec = parse({ copies: "2", syncEvery });
   expect(spec).toEqual({ ...parse({ copies: "2" }), syncEveryMs });
   expect(v.parse(specSchema, spec)).toEqual(spec);
   expect(parse(shortManifest(spec))).toEqual(spec);
-  expect([spec, parse({ copies: "2" })].map(protocolOfSpec)).toEqual([5, 4]);
 });
 
-test("writeThrough survives the API and an export, and needs protocol 5", () => {
+test("writeThrough survives the API and an export", () => {
   const spec = parse({ copies: "2", writeThrough: "true" });
   expect(spec.template.writeThrough).toBe(true);
   expect(v.parse(specSchema, spec)).toEqual(spec);
   expect(parse(shortManifest(spec))).toEqual(spec);
-  expect(protocolOfSpec(spec)).toBe(5);
   expect(parse({ copies: "2", writeThrough: "false" })).toStrictEqual(parse({ copies: "2" }));
 });
 
@@ -104,11 +101,10 @@ test.each([
   ["36h", 129_600_000],
   ["30d1ms", 2_592_000_001],
   ["off", 0],
-])("verifyEvery: %s survives the API and an export, and needs protocol 5", (verifyEvery, verifyEveryMs) => {
+])("verifyEvery: %s survives the API and an export", (verifyEvery, verifyEveryMs) => {
   const spec = parse({ copies: "2", verifyEvery });
   expect(spec).toEqual({ ...parse({ copies: "2" }), verifyEveryMs });
   expect([v.parse(specSchema, spec), parse(shortManifest(spec))]).toEqual([spec, spec]);
-  expect(protocolOfSpec(spec)).toBe(5);
 });
 
 test("verifyEvery is refused outside its limits, and without copies", () => {
@@ -119,12 +115,11 @@ test("verifyEvery is refused outside its limits, and without copies", () => {
   expect(() => v.parse(specSchema, { ...parse({}), verifyEveryMs: 0 })).toThrow("requires copies: 2");
 });
 
-test("failover: fast survives the API and an export, and needs protocol 5", () => {
+test("failover: fast survives the API and an export", () => {
   const spec = parse({ copies: "2", failover: "fast" });
   expect(spec).toStrictEqual({ ...parse({ copies: "2", failover: "lease" }), failover: "fast" });
   expect(v.parse(specSchema, spec)).toEqual(spec);
   expect(parse(shortManifest(spec))).toEqual(spec);
-  expect(protocolOfSpec(spec)).toBe(5);
 });
 
 const withSecondMount = (fields: object) => ({

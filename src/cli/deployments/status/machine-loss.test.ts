@@ -104,14 +104,6 @@ test("the user of two volumes with different secondaries stops with their primar
   );
 });
 
-test("beside a 0.3.0 agent, no new field is suggested without the upgrade", () => {
-  const mixed = { nodes: nodes.with(2, nodeView("n3", { protocol: 4 })) };
-  expect(answer([running("db", replicated)], mixed)).not.toContain("fast");
-  expect(answer([running("web", `replicas: 2, mounts: [${shared("a")}]`)], mixed)).toContain(
-    "upgrade every machine",
-  );
-});
-
 test("a service with host names depends on the ingress and its address", () => {
   const web = running("web", "hosts: [shop.example.com], ports: [80]");
   const ingress = (place: string) => running("entrance", `namespace: muster, place: { ${place} }`);

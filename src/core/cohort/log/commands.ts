@@ -8,7 +8,7 @@ import type { Discarded } from "../lineages/discarded-changes.ts";
 import type { Generation } from "../../../model/storage/replication.ts";
 import type { Cause } from "../../../model/causes/cause.ts";
 import type { LoggedDuration } from "../../../model/cohort/lease.ts";
-import { jobSince, type RunChange } from "../../../model/jobs/job.ts";
+import type { RunChange } from "../../../model/jobs/job.ts";
 import type { LocksChange } from "../locks/apply-locks.ts";
 import type { DueChange, JobTimeout } from "../jobs/commands.ts";
 import type { Advice } from "../../../model/problems/advice.ts";
@@ -19,13 +19,6 @@ import type { Dependencies } from "../../../model/deployment/start-order.ts";
 import type { Pin } from "../../../model/images/pin.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
-import {
-  copyChecksSince,
-  snapshotsSince,
-  baseSpecProtocol,
-  protocolOfSpec,
-  podLifecycleSince,
-} from "../../../model/fleet/protocol.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { SpecVersion } from "../../../model/deployment/spec-version.ts";
 import type { Branch, Handover, HeldInstance } from "../../../model/cohort/ancestry.ts";
@@ -156,15 +149,6 @@ type RequestedChange =
   | { readonly kind: "hold"; readonly epoch: number; readonly discarded?: Discarded }
   /** With `documentDigest`, refused with `changed` unless the template's document has that digest. */
   | { readonly kind: "delete"; readonly documentDigest?: string };
-
-/** Returns the protocol version that all nodes must support before this change may be logged. */
-export function protocolOfChange(change: UserChange): number {
-  if (change.kind === "verify-copies" || change.kind === "keep-copy") return copyChecksSince;
-  if (change.kind === "end-run" && change.expires === true) return jobSince.expireAfterMs;
-  if (change.kind === "replace-replica" || change.kind === "reserve-stop") return podLifecycleSince;
-  if (change.kind === "restore-data") return snapshotsSince;
-  return change.kind === "declare" ? protocolOfSpec(change.spec) : baseSpecProtocol;
-}
 
 /** See `number-gap.ts`. Users see versions and tokens, so `all` is used only while a member is absent. */
 export type NumberGap = "fences" | "all";

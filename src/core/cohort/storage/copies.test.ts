@@ -5,7 +5,7 @@ import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
 import type { CopiesRequest } from "../../../model/storage/replication.ts";
 import { applyCommand } from "../log/apply.ts";
-import { protocolOfChange, type LeaderChange, type UserChange } from "../log/commands.ts";
+import type { LeaderChange, UserChange } from "../log/commands.ts";
 import { decodeState, encodeState } from "../state-codec.ts";
 import { Harness, specOf } from "../testing/harness.ts";
 import { needsEntry, storageResponse } from "./slot-storage.ts";
@@ -238,8 +238,7 @@ describe("volume verify", () => {
   const difference = { kind: "blocks", nodes: ["b", "c"], bytes: 4_096, files: [] } as const;
   const verified = (round: number) => ({ kind: "verified", basis, node: "c", round, difference }) as const;
 
-  test("needs protocol 5, and the primary receives verifyEvery", () => {
-    expect([verify, keep("b")].map(protocolOfChange)).toEqual([5, 5]);
+  test("the primary receives verifyEvery", () => {
     const poll = { kind: "storage", node: "b", promise: "g/1", request: { kind: "status" } } as const;
     expect(storageResponse(new Cohort().state, poll).verifyEveryMs).toBe(60_000);
   });

@@ -6,7 +6,7 @@ import type { Candidate, Members, NamedNode } from "../../../core/cohort/message
 import type { NodeId } from "../../../model/ids.ts";
 import type { MemberCondition, MemberMeta, MemberRecord } from "../../../model/fleet/member.ts";
 import { labelsAndTaintsBytesMax, type LabelsAndTaints } from "../../../model/fleet/labels-and-taints.ts";
-import { isBehind, mayReceiveLogs } from "../../../model/fleet/protocol.ts";
+import { isBehind, isOutdated } from "../../../model/fleet/protocol.ts";
 import type { Resources } from "../../../model/deployment/spec.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { AgentOptions } from "../../options.ts";
@@ -76,7 +76,7 @@ export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): 
     const node = {
       id,
       name,
-      ...(mayReceiveLogs(protocol) ? { protocol } : {}),
+      ...(isOutdated(protocol) ? {} : { protocol }),
       ...zone,
       ...omitUndefined({ keepsCopies, shutdown }),
     };
