@@ -41,9 +41,9 @@ test.each<[string, Change, Change]>([
 
 test.each<[string, Change, boolean]>([
   ["the majority ignores a minority", { ...reaching(2, 3), ...claimOf(reaching(1, 3)) }, true],
-  ["the majority ignores 0.3.0 during a partition", { ...reaching(2, 3), ...withoutPriority }, true],
-  ["a minority respects 0.3.0", { ...fresh, ...reaching(1, 3), ...withoutPriority }, false],
-  ["a holder in a healthy fleet yields to 0.3.0", withoutPriority, false],
+  ["the majority yields to a foreign host", { ...reaching(2, 3), ...withoutPriority }, false],
+  ["a minority respects a foreign host", { ...fresh, ...reaching(1, 3), ...withoutPriority }, false],
+  ["a holder in a healthy fleet yields to a foreign host", withoutPriority, false],
   ["one lost announcement does not bring the address back", { isHeld: false, ...claimOf({}, 1_010) }, false],
   ["the address comes back when the announcements end", { isHeld: false, ...claimOf({}, 2_000) }, true],
   ["without an agent, the address stays until a successor announces it", { sinceAgentMs: 600_000 }, true],

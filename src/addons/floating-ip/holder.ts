@@ -22,7 +22,7 @@ export interface HolderState {
   readonly sinceStartMs: number;
   /** The time since the replica last added the address. */
   readonly sinceTakenMs: number;
-  /** The last claim of each other host. Release 0.3.0 and foreign hosts send no priority. */
+  /** The last claim of each other host. A host outside the fleet sends no priority. */
   readonly rivals: readonly { readonly priority: number | undefined; readonly ageMs: number }[];
   /** The time since this machine's agent last responded. */
   readonly sinceAgentMs: number;
@@ -46,10 +46,8 @@ export function shouldHold(state: HolderState): boolean {
   const own = priorityOf(state);
   const isMajority = own === majorityPriority;
   const isNew = state.sinceStartMs < takeoverMs;
-  // While members are dead, a claim without a priority may come from an outdated machine, which counts as dead.
-  const assumed = state.members.dead > 0 ? majorityPriority - 1 : majorityPriority;
   const isBeaten = state.rivals.some(
-    ({ priority = assumed, ageMs }) =>
+    ({ priority = majorityPriority, ageMs }) =>
       ageMs < silenceMs[isMajority ? "majority" : "minority"] && priority >= own,
   );
   if (isBeaten) return isMajority && isNew;
