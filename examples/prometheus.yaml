@@ -184,9 +184,8 @@ files:
               annotations:
                 summary: "{{ $labels.namespace }}/{{ $labels.deployment }} has no leader, so it cannot replace replicas or be updated: muster cohort show {{ $labels.namespace }}/{{ $labels.deployment }}"
             - alert: MusterDeploymentUntold
-              # Stores are excluded: a 0.2.0 agent lists them as deployments, but they have no other series.
               expr: |
-                max by (namespace, deployment) (muster_deployment_declared{deployment!~"store:.*"})
+                max by (namespace, deployment) (muster_deployment_declared)
                   unless on (namespace, deployment) muster_deployment_well
               for: 3m
               labels: { severity: warning }

@@ -240,12 +240,6 @@ const stories: Readonly<Record<string, Timeline>> = {
     series: certificate("a", always(-2 * day), always(-day)),
     fires: { CertificateExpiring: [2, minutes] },
   },
-  "an agent of 0.2.0 lists a store": {
-    series: {
-      'muster_deployment_declared{namespace="shop",deployment="store:web",instance="n1"}': always(1),
-    },
-    fires: {},
-  },
   "a replica finds no place": {
     series: { [well]: always(0), [problem("no-place", "attention")]: always(1) },
     fires: { DeploymentUnwell: [15, minutes] },
