@@ -151,14 +151,6 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["without a superblock", `${qemu}/image/ext4.ts`, "exitCode !== 0 &&", "false &&"],
     ["a hung daemon", `${qemu}/qemu-disks.ts`, "await primary.daemon.ping();", ""],
   ],
-  "./test/contract/guard.process.test.ts": [
-    [
-      "disk is mounted",
-      "adapters/runtimes/guard/process-guard.ts",
-      "${options.pathPrefix}leases",
-      "${options.legacyDirectory}/leases",
-    ],
-  ],
   "./test/contract/store.sqlite.test.ts": [
     ["every freed block", "adapters/stores/sqlite-store.ts", '"r+"', '"w"'],
   ],

@@ -32,7 +32,7 @@ export function taskLimitFinding(properties: string): Finding {
     check,
     `${uses.join("; ")}; at that limit, no container can start a process`,
     withCommands(
-      "an agent of this release removes the limit at each start. To remove it now, run as root",
+      "to remove the limit, run as root",
       limited.map(({ unit }) => `systemctl set-property --runtime ${unit} TasksMax=infinity`),
     ),
   );

@@ -24,10 +24,7 @@ export interface LabUpOptions {
   readonly metricsListen?: string | undefined;
   /** The absolute path of a prepared guest that all machines share. */
   readonly vmDir?: string | undefined;
-  /**
-   * Passed to every agent. If undefined, the flag is omitted, so that older releases without the flag can
-   * run.
-   */
+  /** Passed to every agent. If undefined, the agents use their default. */
   readonly failureTimeoutFactor?: number | undefined;
   readonly viewSize?: number | undefined;
   /** The transports of every agent. */

@@ -306,7 +306,6 @@ function openGuard(
     { log: logger },
     {
       pathPrefix: `/run/muster-${shortId(identity.id)}.`,
-      legacyDirectory: join(dataDirectory, "leases"),
       copiesDirectory: join(realpathSync(dataDirectory), "copies"),
       command: [...selfCommand, "internal-guard"],
       cgroupParent,

@@ -2,7 +2,6 @@ import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "bun:test";
 import { ProcessGuard } from "../../src/adapters/runtimes/guard/process-guard.ts";
-import { readLeases, writeLeases } from "../../src/adapters/runtimes/guard/lease-file.ts";
 import { pidExists } from "../../src/linux/processes.ts";
 import { canRun } from "../integration/machine-needs.ts";
 import { silentLogger } from "../integration/oci-rig.ts";
@@ -14,7 +13,6 @@ import { guardedSpec, runGuardSuite } from "./guard-suite.ts";
 
 async function setup() {
   const rig = makeProcessRig();
-  const legacyDirectory = join(rig.directory, "leases");
   const pathPrefix = join(rig.directory, "run.");
   const { cgroupParent } = rig.options;
   const command = [...musterCommand, "internal-guard"];
@@ -23,10 +21,7 @@ async function setup() {
     for (const one of opened) await one.close();
   };
   const open = (): ProcessGuard => {
-    const guard = new ProcessGuard(
-      { log: silentLogger },
-      { pathPrefix, legacyDirectory, command, cgroupParent },
-    );
+    const guard = new ProcessGuard({ log: silentLogger }, { pathPrefix, command, cgroupParent });
     opened.push(guard);
     return guard;
   };
@@ -35,14 +30,7 @@ async function setup() {
     ...{ guard: open(), runtime, args: shellArgs({ kind: "ignore-term" }), layers: [] },
     /** Returns the PID of the guard process. */
     pid: () => Number(readFileSync(`${pathPrefix}guard`, "utf8")),
-    ...{ legacyDirectory, pathPrefix },
-    /** Starts a guard as an agent of release 0.3.0 does. */
-    startLegacyGuard: async () => {
-      const paths = ["leases", "guard"].map((name) => join(legacyDirectory, name));
-      const child = Bun.spawn([...command, ...paths, cgroupParent]);
-      await child.stdout.getReader().read();
-      return child;
-    },
+    pathPrefix,
     reopen: async () => {
       await closeAll();
       return open();
@@ -94,42 +82,12 @@ if (canRun("guard contract: process", processPrograms)) {
     }
   });
 
-  test.each(["nr_inodes=1", "ro"])("a lease is held although the disk is mounted with %s", async (option) => {
-    const { guard, legacyDirectory, pathPrefix, dispose } = await setup();
-    mkdirSync(legacyDirectory);
-    await Bun.$`mount -t tmpfs -o ${option} tmpfs ${legacyDirectory}`;
-    try {
-      const until = guard.now() + 10_000;
-      await guard.hold("web-0-a", until);
-      expect(readLeases(`${pathPrefix}leases`).get("web-0-a")?.until).toBe(until);
-    } finally {
-      await Bun.$`umount ${legacyDirectory}`;
-      await dispose();
-    }
-  });
-
   test("if the lease file cannot be written, hold rejects and release does not throw", async () => {
     const { guard, pathPrefix, dispose } = await setup();
     try {
       mkdirSync(`${pathPrefix}leases.new`);
       await expect(guard.hold("web-0-a", guard.now() + 10_000)).rejects.toThrow("EISDIR");
       expect(() => guard.release("web-0-a")).not.toThrow();
-    } finally {
-      await dispose();
-    }
-  });
-
-  test("leases pass from a guard of release 0.3.0 to a new guard", async () => {
-    const { guard, legacyDirectory, pathPrefix, reopen, startLegacyGuard, dispose } = await setup();
-    try {
-      const path = join(legacyDirectory, "leases");
-      const until = guard.now() + 3_600_000;
-      mkdirSync(legacyDirectory);
-      writeLeases(path, new Map([["web-0-a", { until, stopAt: until }]]));
-      const legacy = await startLegacyGuard();
-      await reopen();
-      await waitFor("the old guard has exited", () => legacy.exitCode === 0);
-      expect(readLeases(`${pathPrefix}leases`).get("web-0-a")?.until).toBe(until);
     } finally {
       await dispose();
     }

@@ -120,7 +120,6 @@ for (const program of isLong ? ["crun", "runc", "runsc"] : ["crun"])
           { log: silentLogger },
           {
             pathPrefix: join(rig.directory, "run."),
-            legacyDirectory: join(rig.directory, "leases"),
             command: [...musterCommand, "internal-guard"],
             cgroupParent: rig.options.cgroupParent,
           },

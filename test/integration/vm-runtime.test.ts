@@ -375,7 +375,6 @@ describe.skipIf(!canRun("the VM runtime", [...vmPrograms, "catatonit"]))("the VM
         { log: silentLogger },
         {
           pathPrefix: onHost("run."),
-          legacyDirectory: onHost("leases"),
           command,
           cgroupParent: rig.options.cgroupParent,
         },

@@ -20,7 +20,7 @@ export interface Message {
   /** Unix time in milliseconds. */
   readonly atMs: number;
   readonly title: string;
-  /** The worst severity of all items. Absent in a message that release 0.3.0 has queued. */
+  /** The worst severity of all items. May be unknown in a stored message. */
   readonly severity?: Severity;
   /** Says whether the affected applications serve. */
   readonly summary?: string;

@@ -10,7 +10,7 @@ import { sinceBootMs } from "../../../linux/since-boot.ts";
 /** Times are in milliseconds since boot, including suspend. */
 export interface GuardedLease {
   readonly until: number;
-  /** The third column, which release 0.3.0 neither writes nor reads. */
+  /** The time at which the guard sends the stop signals. */
   readonly stopAt: number;
 }
 
@@ -37,7 +37,7 @@ export function readLeases(path: string): LeaseTimes {
   if (boot !== bootId()) return new Map();
   return new Map(
     lines.map((line) => {
-      const [instance = "", until, stopAt = until] = line.split(" ");
+      const [instance = "", until, stopAt] = line.split(" ");
       return [instance, { until: Number(until), stopAt: Number(stopAt) }];
     }),
   );

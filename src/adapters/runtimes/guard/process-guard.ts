@@ -3,8 +3,6 @@
  * the guard, restarts it if it exits, and writes the lease file. The lease file and the guard's pid file are
  * on a tmpfs, so that a lease does not depend on the disk.
  */
-import { rmSync } from "node:fs";
-import { join } from "node:path";
 import type { Guard } from "../../../ports/guard.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { sinceBootMs } from "../../../linux/since-boot.ts";
@@ -14,8 +12,6 @@ import { StopFiles } from "./stop-files.ts";
 export interface ProcessGuardOptions {
   /** The start of the paths of the lease file and the pid file. */
   readonly pathPrefix: string;
-  /** The directory on disk in which releases before 0.4.0 kept both files. */
-  readonly legacyDirectory: string;
   /** Command line that runs `guardMain`. */
   readonly command: readonly string[];
   /** The parent cgroup of the containers. */
@@ -41,11 +37,7 @@ export class ProcessGuard implements Guard {
     this.#options = options;
     this.#leasesPath = `${options.pathPrefix}leases`;
     this.#stopFiles = new StopFiles(this.#leasesPath);
-    const known = [this.#leasesPath, join(options.legacyDirectory, "leases")].flatMap((path) => [
-      ...readLeases(path),
-    ]);
-    // The later expiry of an instance wins.
-    this.#leases = new Map(known.toSorted(([, a], [, b]) => a.until - b.until));
+    this.#leases = new Map(readLeases(this.#leasesPath));
     // The previous agent's guard may have died with that agent.
     if (this.#isNeeded) void this.#ensure().catch(() => undefined);
   }
@@ -132,13 +124,6 @@ export class ProcessGuard implements Guard {
       this.#guard = undefined;
       if (this.#isNeeded) this.#restart(child.signalCode ?? child.exitCode);
     });
-    try {
-      // A guard of an earlier release exits without its pid file. The new guard has taken over its leases.
-      for (const name of ["guard", "leases"])
-        rmSync(join(this.#options.legacyDirectory, name), { force: true });
-    } catch (error) {
-      this.#log.warn("cannot remove the lease files of an earlier release", { error: String(error) });
-    }
   }
 
   get #isNeeded(): boolean {

@@ -319,7 +319,7 @@ export function currentPace(
   { placedMs, pause }: Pick<Stored["pace"], "placedMs" | "pause">,
   nowMs: number,
 ): Pick<Stored["pace"], "placedMs" | "pause"> {
-  // 0.4.0 does not store the start of a pause.
+  // The start of a stored pause may be unknown.
   const isPaused =
     pause !== undefined &&
     nowMs < pause.untilMs &&

@@ -71,8 +71,6 @@ export function haltUnitCommand(options: HaltUnitOptions): readonly string[] {
   const properties = [
     // Units stop in reverse start order, so all of these still run while the halt unit stops.
     `After=${service} ${scopes.containers} ${scopes.helpers} network-online.target docker.service containerd.service`,
-    // The halt unit of release 0.3.0 can exist too, and must not run at the same time.
-    "Before=muster-halt.service",
     ...[`BindsTo=${scopes.helpers}`, "RemainAfterExit=yes", "IgnoreOnIsolate=yes", "TasksMax=infinity"],
     // systemd does not expand % specifiers in the properties of a transient unit, so undo the escaping of
     // `quoted`.

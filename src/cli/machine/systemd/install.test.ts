@@ -177,7 +177,7 @@ test("a repeated install replaces and drops the entries of a list by key, except
   );
 });
 
-test("the flags of a unit that node add 0.4.0 wrote are kept, except for the invite", async () => {
+test("the flags of a unit with quoted and repeated flags are kept, except for the invite", async () => {
   const unit = join(directory, "old.service");
   const start = `"/opt/my bin/muster" up --data-dir /srv/m --join 10.0.0.1:7440 --invite-file /run/muster-invite --data-dir "/srv/a \\"b\\" 5%% $$x"`;
   writeFileSync(unit, `${unitMark}\n[Service]\nExecStart=${start}\n`);

@@ -60,8 +60,8 @@ export async function openCgroupParent(
 }
 
 /**
- * Returns the parent cgroup used without systemd. Containers created by earlier Muster releases are in this
- * cgroup even under systemd.
+ * Returns the parent cgroup used without systemd. Under systemd, it holds the containers that were created while
+ * the node had no scope.
  */
 function defaultParent({ node }: CgroupParentOptions): string {
   return `/muster/${node}`;

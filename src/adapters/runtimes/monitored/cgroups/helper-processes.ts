@@ -1,6 +1,6 @@
 /**
  * Recognises a node's helper processes: those that outlive the agent outside the containers' cgroups. Everything is
- * read from /proc, so the helpers of an agent of any earlier release are found too. VMs and virtiofsd are no helpers,
+ * read from /proc, so the helpers of an earlier agent are found too. VMs and virtiofsd are no helpers,
  * because they run in their container's cgroup.
  */
 import { readdirSync, readlinkSync, realpathSync } from "node:fs";

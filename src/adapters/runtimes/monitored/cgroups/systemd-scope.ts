@@ -62,8 +62,6 @@ export class SystemdScope {
     if (group !== undefined) {
       const scope = new SystemdScope(group);
       await scope.#ensurePlaceholder();
-      // Release 0.3.0 left the default limit. If this call fails, `doctor` reports the limit.
-      await runProgram([options.controlProgram, "set-property", "--runtime", scope.unit, noTaskLimit]);
       // The scope's last process may have exited before the placeholder arrived.
       if ((await groupOfUnit(unit, options)) !== undefined) return scope;
       scope.release();
