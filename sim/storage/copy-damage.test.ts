@@ -145,25 +145,6 @@ test("an outdated copy becomes an old copy when the only current one needed a re
   await fleet.shows("was repaired at this start");
 });
 
-test("a repaired image is not sent to a secondary of 0.3.0, which would overwrite its copy", async () => {
-  await using fleet = await OneVolume.start();
-  const [primary, secondary] = rolesOf(fleet);
-  fleet.world.powerOff(secondary);
-  await fleet.write("alone");
-  await whileStopped(fleet, () => damages["without an inode"](copyOn(primary).image));
-  // Release 0.3.0 reports no time of a copy's last write.
-  const { peers } = defined(primary.agent, "the primary's agent");
-  const call = peers.call.bind(peers);
-  peers.call = async (...args) => {
-    const response = await call(...args);
-    delete Object(response).value?.copy?.writtenMs;
-    return response;
-  };
-  await fleet.world.startAgent(secondary);
-  await fleet.shows("upgrade the secondary");
-  expect([copyKindsOn(secondary), hasFile(secondary, "first")]).toEqual([["copy"], true]);
-});
-
 test.each(["dies", "is truncated"])(
   "a copy keeps its earlier state when the source of its resync %s",
   async (fault) => {

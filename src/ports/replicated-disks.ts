@@ -17,7 +17,7 @@ export interface StoredCopy {
   readonly id: CopyId;
   readonly metadata: CopyMetadata;
   readonly sizeBytes: number;
-  /** Rises with each write of the metadata, and is also stored in the image. Copies of 0.3.0 have none. */
+  /** Rises with each write of the metadata, and is also stored in the image. An old copy record can lack it. */
   readonly revision?: number;
   /** The metadata that `undoResync` restores. */
   readonly beforeResync?: CopyMetadata;

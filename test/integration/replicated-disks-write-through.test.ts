@@ -1,5 +1,5 @@
 /** Write-through on the real replicated disks: power cuts, flushes, and machines that cannot provide it. */
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { basename } from "node:path";
 import { expect, spyOn, test } from "bun:test";
 import { setSynchronous } from "../../src/adapters/replicated-disks/qemu/image/sync-attribute.ts";
@@ -97,10 +97,15 @@ if (canRun("write-through", diskPrograms)) {
     expect(await attributes()).toHaveLength(0);
   });
 
-  test("a write-through mount lacks the marker by which 0.3.0 would adopt it", async () => {
+  test("a new agent adopts a mount with the marker mounted-write-through", async () => {
     await using pair = await qemuPair();
     pair.writeThrough = true;
     await pair.mount();
-    expect(pair.a.primary.has("mounted")).toBe(false);
+    const { a } = pair;
+    renameSync(a.primary.at("mounted"), a.primary.at("mounted-write-through"));
+    a.restartAgent();
+    const status = await a.disks.status(id);
+    expect([status?.isWriteThrough, status?.failure]).toEqual([true, undefined]);
+    expect(await a.disks.directory(id, "data")).toBe(pair.data);
   });
 }

@@ -13,7 +13,7 @@ import { isChosenOver, provesRestore, type ReportedCopy } from "./start.ts";
 
 export type Descendant = Pick<CopyMetadata, "generation" | "ancestry" | "unconfirmedStarts">;
 
-/** Returns undefined if 0.4.0, which keeps the field unchanged, has moved the copy to another generation. */
+/** Returns undefined if the copy has no ancestry, or a stored one that was not updated with its generation. */
 export function ancestryOf({ ancestry, generation }: Descendant): Ancestry | undefined {
   return isSameGeneration(ancestry?.generation, generation) ? ancestry : undefined;
 }

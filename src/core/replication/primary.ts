@@ -87,7 +87,6 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
   /** The node of the other current copy, according to the last response. */
   #other: NodeId | undefined;
   #hasDifference = false;
-  #isFleetBehind = false;
   #awaitsVerification = false;
   #sizeBytes: number | undefined;
   readonly #dueAt: Record<Activity, Instant>;
@@ -189,7 +188,6 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
       case "observed":
         return this.#observed(input.status, this.#end("observe", timing.observeMs));
       case "response":
-        this.#isFleetBehind = input.isFleetBehind === true;
         this.#awaitsVerification = input.awaitsVerification === true;
         return this.#responded(input.response);
       case "checked":
@@ -472,10 +470,8 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
       this.#inFlight.delete("checkpoint");
       this.#rest();
     } else if (stage === "inspect") this.#enter("confirm");
-    else if (stage === "prepare") {
-      if (this.#former !== undefined && this.#isFleetBehind) this.#loseAll(movingCause);
-      else this.#run({ kind: "link" });
-    } else if (stage === "link") this.#run({ kind: "finish" });
+    else if (stage === "prepare") this.#run({ kind: "link" });
+    else if (stage === "link") this.#run({ kind: "finish" });
     else if (stage === "finish") this.#enter(this.#former === undefined ? "propose" : "switch");
     else if (stage === "advance") this.#enter("propose");
     else if (stage === "store") {

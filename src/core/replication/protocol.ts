@@ -90,8 +90,6 @@ export type PrimaryInput =
   | {
       readonly kind: "response";
       readonly response: CopiesResponse | undefined;
-      /** The log cannot yet move the second copy without outdating it, because a node runs 0.3.0. */
-      readonly isFleetBehind?: boolean;
       /** The second copy must not move until the two copies are compared. */
       readonly awaitsVerification?: boolean;
     }

@@ -9,7 +9,7 @@ import type { CopyId } from "../../ports/replicated-disks.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { queryTimeoutMs } from "./link.ts";
 import { copyIdOf } from "./local-copies.ts";
-import { isFleetBehind, type ReplicationPorts } from "./replication-ports.ts";
+import type { ReplicationPorts } from "./replication-ports.ts";
 import { errorLengthMax } from "./secondary.ts";
 
 export interface PeerReport {
@@ -72,7 +72,7 @@ export class Handovers {
     const node = record === undefined ? twin : record.current.find((one) => one !== peers.self);
     const mayRecover = record === undefined || kind === "hung" || kind === "failed" || kind === "metadata";
     if (mayRecover && node !== undefined && !(await this.#mayHandOver(terms, node))) return false;
-    const stays = mayRecover && !isFleetBehind(this.#ports) ? ({ staysCurrent: true } as const) : {};
+    const stays = mayRecover ? ({ staysCurrent: true } as const) : {};
     const cause = detail.slice(0, errorLengthMax);
     if (record !== undefined)
       await request(terms.id, { kind: "unusable", basis: record.generation, cause, ...stays });
@@ -87,8 +87,7 @@ export class Handovers {
     dropUntil(this.#failedAt, now - timing.repeatedFailureMs);
     const isRepeated = this.#failedAt.has(id);
     this.#failedAt.set(id, now);
-    // While a node runs 0.3.0, a handover would outdate this copy before the other one has mounted.
-    return isRepeated && !isFleetBehind(this.#ports) ? { kind: "failed", detail } : undefined;
+    return isRepeated ? { kind: "failed", detail } : undefined;
   }
 
   async #mayHandOver(terms: PromiseTerms, node: NodeId): Promise<boolean> {

@@ -60,7 +60,6 @@ export function discardAfterExport(ports: ReplicationPorts, exported: CopyMetada
     if (!report.ok) throw new Error(report.error);
     const { copy } = report.value;
     if (copy === undefined || splitOf(exported, copy) === undefined) return false;
-    // A node of 0.4.0 lacks the method, and so stays unchecked until its upgrade.
     const marked = { deployment, replica, generation: copy.generation };
     await ports.peers.call(node, methods.markDiverged, marked, queryTimeoutMs);
     return true;
@@ -89,8 +88,6 @@ export class Link {
   readonly #report: LinkOptions["report"];
   readonly #begunAt: number;
   #isPending = false;
-  /** The secondary has a copy and runs 0.3.0, which ignores `isRepaired`. A leader of 0.4.0 may choose it. */
-  #hasCopyOfOldRelease = false;
   #token = "";
   /** The branch of the secondary's last consistent state. */
   #peerBranch: string | undefined;
@@ -149,10 +146,6 @@ export class Link {
     if (report.isPrimary) throw new Error(`an earlier replica on ${name} is still stopping`);
     this.#token = report.token;
     this.#peerBranch = report.copy?.ancestry?.branch.id;
-    this.#hasCopyOfOldRelease =
-      report.copy !== undefined &&
-      report.copy.state !== "inconsistent" &&
-      report.copy.writtenMs === undefined;
     this.#isPending = true;
     return difference;
   }
@@ -172,7 +165,7 @@ export class Link {
     }
     const split = splitOf(metadata, report.copy);
     if (split === undefined || report.copy === undefined) return { report };
-    const { generation, writtenMs: laterMs = 0 } = report.copy;
+    const { generation, writtenMs: laterMs } = report.copy;
     const difference = {
       kind: "history",
       nodes: [peers.self, node],
@@ -202,10 +195,6 @@ export class Link {
     const { checkpoints = [], isWriteThrough } = (await this.#step(disks.status(this.#id))) ?? {};
     const image = { volumes: metadata.volumes, mounted: volumeNamesOf(this.#terms), sizeBytes, checkpoints };
     const doubts = { isRepaired: isInDoubt(metadata), hasDifference };
-    if (doubts.isRepaired && this.#hasCopyOfOldRelease)
-      throw new Error(
-        "the primary's image was repaired; upgrade the secondary, so that it keeps its own image as an old copy",
-      );
     const source = { ...image, ...doubts, ...omitUndefined({ ancestry: metadata.ancestry }) };
     const open = { ...this.#call, token: this.#token, group, namespace, name, ...source };
     const opened = await this.#result(peers.call(this.node, methods.openResync, open, diskTimeoutMs));

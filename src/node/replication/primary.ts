@@ -22,7 +22,7 @@ import { Link } from "./link.ts";
 import { copyIdOf, type LocalCopies } from "./local-copies.ts";
 import { PeriodicSync } from "./periodic-sync.ts";
 import { volumeNamesOf } from "./plain-volumes.ts";
-import { isFleetBehind, type MountedImage, type ReplicationPorts } from "./replication-ports.ts";
+import type { MountedImage, ReplicationPorts } from "./replication-ports.ts";
 import { errorLengthMax } from "./secondary.ts";
 import { Verifier } from "./verifier.ts";
 import { warningsOf } from "./warnings.ts";
@@ -258,26 +258,23 @@ export class Primary {
       if (status?.failure !== undefined) this.#feed({ kind: "observed", status });
       if (this.#isStopped) return;
     }
-    const isBehind = isFleetBehind(this.#ports);
     const { ownFault, slowNode, secondaries } = this.#machine;
-    const warnings = isBehind
-      ? []
-      : warningsOf(this.#ports, {
-          ownFault,
-          slowNode,
-          secondaries,
-          usage: this.#usage,
-          wasRepaired: this.#wasRepaired,
-          lacksWriteThrough: this.#lacksWriteThrough,
-        });
+    const warnings = warningsOf(this.#ports, {
+      ownFault,
+      slowNode,
+      secondaries,
+      usage: this.#usage,
+      wasRepaired: this.#wasRepaired,
+      lacksWriteThrough: this.#lacksWriteThrough,
+    });
     const facts = {
       ...(warnings.length > 0 && { warnings }),
       ...omitUndefined({ imageBytes: this.#imageBytes }),
     };
-    const sent = request.kind === "status" && !isBehind ? { ...request, ...facts } : request;
+    const sent = request.kind === "status" ? { ...request, ...facts } : request;
     const response = await this.#ports.request(this.terms.id, sent);
     const awaitsVerification = response !== undefined && this.#verifier.awaitsVerification(response);
-    this.#feed({ kind: "response", response, isFleetBehind: isBehind, awaitsVerification });
+    this.#feed({ kind: "response", response, awaitsVerification });
   }
 
   async #run(task: Task): Promise<void> {

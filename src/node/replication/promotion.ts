@@ -34,7 +34,7 @@ import { discardAfterExport, newCheckpoint } from "./link.ts";
 import { copyIdOf, trusted, type LocalCopies } from "./local-copies.ts";
 import { PlainVolumes, volumeNamesOf } from "./plain-volumes.ts";
 import type { MountOptions } from "./primary.ts";
-import { isFleetBehind, type ReplicationPorts } from "./replication-ports.ts";
+import type { ReplicationPorts } from "./replication-ports.ts";
 import { defined } from "../../model/assert.ts";
 
 export interface PromotionPorts extends ReplicationPorts {
@@ -99,10 +99,7 @@ export class Promotion {
     const isClosed = before.state === "closed" && !wasRepaired;
     // The replica waits for the short resync of a closed copy, so this generation need not outdate that copy.
     const keepsCurrent =
-      isClosed &&
-      this.#other?.health === "healthy" &&
-      this.#other.copy?.isModified !== true &&
-      !isFleetBehind(this.#ports);
+      isClosed && this.#other?.health === "healthy" && this.#other.copy?.isModified !== true;
     const { generation, current } = await this.#begin(record, { ...before, volumes }, keepsCurrent);
     const kept = current.find((node) => node !== peers.self);
     return {
@@ -367,7 +364,7 @@ export class Promotion {
       checkpoint: undefined,
       state: "consistent",
     } as const;
-    // A kept copy may take over, and must then know this copy's branch. Two copies of 0.4.0 have none yet.
+    // A kept copy may take over, and must then know this copy's branch. Both copies may still lack one.
     const hasBranch = [before, this.#other?.copy].some((copy) => copy && ancestryOf(copy));
     // Three commands start a lineage. Only `volume verify --keep` leaves a `verification`.
     const isChoice = generation.lineage !== stored.lineage && after.verification !== undefined;

@@ -2,7 +2,6 @@
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import type { ListedDeployment } from "../../model/deployment/listed-deployment.ts";
-import { copyChecksSince } from "../../model/fleet/protocol.ts";
 import type { DeploymentId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { CopiesRequest, CopiesResponse } from "../../model/storage/replication.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -47,7 +46,7 @@ export interface ReplicationPorts extends MounterHost {
   readonly imageOwners: ImageOwners;
   readonly volumeLocations: Pick<VolumeLocations, "of" | "abandon">;
   readonly keyring: Pick<Keyring, "isForgotten">;
-  readonly discovery: Pick<Discovery, "subscribe" | "behind" | "known">;
+  readonly discovery: Pick<Discovery, "subscribe" | "known">;
   readonly membership: Pick<Membership, "packetLoss">;
   readonly peers: Peers;
   readonly clock: Clock;
@@ -67,9 +66,4 @@ export interface ReplicationPorts extends MounterHost {
   readonly nameOf: (node: NodeId) => string;
   /** Returns this machine's address in the overlay, if it has one, and the host of its peer address. */
   readonly addresses: () => Promise<{ readonly overlay: string | undefined; readonly peer: string }>;
-}
-
-/** Returns whether an outdated node keeps the log from using the additions of `copyChecksSince`. */
-export function isFleetBehind({ discovery }: ReplicationPorts): boolean {
-  return discovery.behind(copyChecksSince).length > 0;
 }

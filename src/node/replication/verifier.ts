@@ -14,7 +14,7 @@ import { pause } from "../../ports/clock.ts";
 import { pageBytes, type CopyId } from "../../ports/replicated-disks.ts";
 import type { Link } from "./link.ts";
 import { copyIdOf, type LocalCopies } from "./local-copies.ts";
-import { isFleetBehind, type ReplicationPorts } from "./replication-ports.ts";
+import type { ReplicationPorts } from "./replication-ports.ts";
 import { errorLengthMax } from "./secondary.ts";
 
 type Result = { readonly difference?: CopiesDifference } | { readonly error: string };
@@ -74,7 +74,7 @@ export class Verifier {
   awaitsVerification({ copies, verifyEveryMs }: CopiesResponse): boolean {
     const { current = [], secondary, verification: { round = 0, isRequested = false } = {} } = copies ?? {};
     const isMoving = current.length > 1 && secondary !== undefined && !current.includes(secondary);
-    const compares = isMoving && verifyEveryMs !== verifyOff && !isFleetBehind(this.#ports);
+    const compares = isMoving && verifyEveryMs !== verifyOff;
     this.#moveRound = compares ? (this.#moveRound ?? round) : undefined;
     return compares && (round === this.#moveRound || isRequested);
   }
@@ -86,7 +86,7 @@ export class Verifier {
 
   /** Records a difference that a resync has found, unless the log has one. Returns whether the log has it. */
   async reportDifference(link: Link, difference: CopiesDifference): Promise<boolean> {
-    const isNew = this.#response?.copies?.difference === undefined && !isFleetBehind(this.#ports);
+    const isNew = this.#response?.copies?.difference === undefined;
     const { isHolder, copies } = (isNew ? await this.#report(link, { difference }) : this.#response) ?? {};
     return isHolder === true && copies?.difference?.nodes.join() === difference.nodes.join();
   }
@@ -105,7 +105,7 @@ export class Verifier {
     const waitMs =
       endedMs === undefined || error !== undefined ? Math.min(verifyEveryMs, retryMs) : verifyEveryMs;
     const isScheduled = verifyEveryMs !== verifyOff && this.#msSince(endedMs) >= waitMs;
-    return isHolder && (this.#isAwaited || isScheduled) && !isFleetBehind(this.#ports);
+    return isHolder && (this.#isAwaited || isScheduled);
   }
 
   /** Returns the time since the last comparison, or without one, since the mount. */

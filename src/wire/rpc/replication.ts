@@ -81,7 +81,7 @@ export const replicationMethods = {
           ),
           difference: v.exactOptional(differenceSchema),
           isModified: v.exactOptional(v.literal(true)),
-          writtenMs: v.exactOptional(millisSchema),
+          writtenMs: millisSchema,
           ...originEntries,
         }),
       ),

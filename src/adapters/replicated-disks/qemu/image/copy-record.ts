@@ -15,7 +15,6 @@ import {
 import { countSchema, idSchema, millisSchema, textSchema } from "../../../../wire/schemas/scalars.ts";
 import type { Stamp } from "./stamp.ts";
 
-/** 0.3.0 drops the optional fields when it writes the record, so none of them can be stale. */
 export interface CopyRecord {
   readonly metadata: CopyMetadata;
   readonly sizeBytes: number;
@@ -74,7 +73,7 @@ export async function readRecord(directory: string): Promise<CopyRecord> {
       `${path} is damaged or missing; restore it, or move its directory out of ${dirname(directory)}`,
     );
   if (record.stamp !== undefined) return record;
-  // 0.3.0 keeps these fields without updating them.
+  // The writer of a record without a stamp has kept these fields without updating them, so they may be stale.
   const {
     peerRevision: _revision,
     earlierPeerRevision: _earlier,
@@ -101,7 +100,7 @@ export async function writeRecord(directory: string, record: CopyRecord): Promis
   await using file = await open(spare, constants.O_WRONLY | constants.O_CREAT, 0o600);
   const text = JSON.stringify(record).padEnd((await file.stat()).size);
   await file.writeFile(text);
-  // A shorter file of 0.4.0 cannot grow on a full disk, and works without the padding.
+  // An existing shorter file cannot grow on a full disk, and works without the padding.
   await file.writeFile(" ".repeat(Math.max(0, paddedBytes - text.length))).catch((error: unknown) => {
     if (!isErrno(error, "ENOSPC")) throw error;
   });

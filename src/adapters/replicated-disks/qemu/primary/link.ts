@@ -211,7 +211,7 @@ export class Link {
 
 /**
  * Sends the writes to every link that has a block node, except one. QEMU completes the requests in flight, and
- * then changes all nodes in one step. The quorum for two links is added on demand, so a mount of 0.3.0 gets it too.
+ * then changes all nodes in one step. The quorum for two links is added on demand.
  */
 export async function attachLinks(qmp: Qmp, spanBytes: number, except?: string): Promise<void> {
   const nodes = await blockNodes(qmp);

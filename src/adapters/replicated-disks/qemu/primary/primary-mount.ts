@@ -3,10 +3,9 @@
  *
  * The marker `running` exists while the daemon and nbdfuse should run. `mounted` exists while the file system
  * is ready for use, and has the error count of ext4 at the start. Until the first use, that marker has the name
- * `unused`, so that 0.3.0 does not adopt the mount either. `size` has the file system's size.
+ * `unused`. `size` has the file system's size.
  *
- * `no-barriers` exists while the file system may omit flushes. Such a mount has `mounted-write-through` in place of
- * `mounted`, because 0.3.0 would adopt it and link it to any server.
+ * `no-barriers` exists while the file system may omit flushes.
  */
 import { renameSync } from "node:fs";
 import { dirname } from "node:path";
@@ -30,6 +29,7 @@ import { Links } from "./links.ts";
 import { StorageDaemon } from "./storage-daemon.ts";
 
 const usageTimeoutMs = 5_000;
+/** An adopted mount can have `mounted-write-through`, which means the same as `mounted`. */
 const readyMarkers = ["mounted", "mounted-write-through", "unused"];
 
 export interface MountRequest {
@@ -115,8 +115,7 @@ export class PrimaryMount {
   async directory(volume: string): Promise<string> {
     const path = childPath(this.#root, volume);
     this.checkUsable();
-    const marker = this.run.has("no-barriers") ? "mounted-write-through" : "mounted";
-    if (this.run.has("unused")) renameSync(this.run.at("unused"), this.run.at(marker));
+    if (this.run.has("unused")) renameSync(this.run.at("unused"), this.run.at("mounted"));
     if (!(await isMountPoint(this.#root))) throw new Error("the file system was unmounted");
     await runTool("mkdir", "--parents", "--mode=777", path);
     if ((await runTool("stat", "--format=%F", path)).trim() !== "directory")

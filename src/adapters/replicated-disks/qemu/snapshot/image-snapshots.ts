@@ -67,7 +67,7 @@ export class ImageSnapshots {
     this.#active?.abort(new InterruptedError(reason));
   }
 
-  /** Waits briefly for the cleanup, because no agent may follow, or one of an older release. */
+  /** Waits briefly for the cleanup, because no agent may follow. */
   async close(): Promise<void> {
     this.interrupt("the agent is stopping");
     await waitForRelease(() => this.#active === undefined);
