@@ -77,6 +77,11 @@ describe("a backup file", () => {
     );
   });
 
+  test.each([1, 2])("of format %d is read", (version) => {
+    const unchanged = withContent((content) => content, version);
+    expect(readBackup(unchanged, "f", undefined)).toEqual(backup);
+  });
+
   test("can be decrypted only with its passphrase", () => {
     expect(refusal(encrypted)).toBe("f is encrypted");
     expect(refusal(encrypted, "correct horse ")).toBe("wrong passphrase for f");

@@ -26,7 +26,6 @@ import { savedStoreSchema } from "../node/identity/saved-store.ts";
 import type { SavedDocument } from "../model/storage/document.ts";
 import { savedDocumentEntries } from "../wire/views/documents.ts";
 import { storedSpecSchema } from "../server/requests/spec-body.ts";
-import { isSecretKeyRotated } from "../model/fleet/key-chain.ts";
 
 /** The keys and certificates with which a fleet's machines and invites authenticate each other. */
 export type FleetKeys = Pick<
@@ -44,14 +43,11 @@ export interface Backup {
   readonly deployments: readonly SavedDeployment[];
   /** `NAMESPACE/NAME` of the deployments whose spec no node could provide. */
   readonly missing: readonly string[];
-  /**
-   * The users' access grants. Omitted if no user was ever granted access, because version 0.1.0 rejects a
-   * backup with a field that it does not know.
-   */
+  /** The users' access grants. Absent if no user was ever granted access. */
   readonly people?: AccessView;
-  /** The namespace quotas. Omitted if there are none, so that version 0.1.0 can restore the backup. */
+  /** The namespace quotas. Absent if there are none. */
   readonly quotas?: readonly NamedQuota[];
-  /** The key-value stores. Omitted if there are none, so that version 0.1.0 can restore the backup. */
+  /** The key-value stores. Absent if there are none. */
   readonly stores?: readonly SavedStore[];
   readonly documents?: readonly SavedDocument[];
 }
@@ -64,7 +60,7 @@ export interface BackupMember {
 const format = "muster-backup";
 /** The version of the file format. Increment it for every change that an older release would misread. */
 const version = 2;
-/** The version of a backup whose key for secrets was never rotated, which 0.3.0 can restore. */
+/** A file of this version has the same content, but never a rotated key for secrets. */
 const firstVersion = 1;
 /**
  * Maximum size of a backup file. This holds thousands of typical documents, yet is small enough to read
@@ -114,8 +110,7 @@ export function writeBackup(backup: Backup, passphrase: string | undefined, save
   const { fleet, members, deployments, missing, people: users, quotas, stores, documents } = backup;
   const datagramKey = Buffer.from(fleet.datagramKey).toString("hex");
   const { rootPem, issuingKeyPem, chain } = fleet;
-  // `chain` is the history of key rotations. It is omitted when empty, so that older releases, which do not
-  // know the field, can restore the backup.
+  // `chain` is the history of key rotations. Without a rotation, it follows from the other keys.
   const changes = chain === undefined || chain.changes.length === 0 ? {} : { chain };
   const keys = { rootPem, issuingKeyPem, datagramKey, ...changes, viewSize: fleet.viewSize };
   const content = Buffer.from(
@@ -124,14 +119,7 @@ export function writeBackup(backup: Backup, passphrase: string | undefined, save
   const { bytes, ...encryption } =
     passphrase === undefined ? { bytes: content } : encrypt(content, passphrase);
   const savedAt = new Date(savedAtMs).toISOString();
-  const needed = chain !== undefined && isSecretKeyRotated(chain) ? version : firstVersion;
-  const header = JSON.stringify({
-    format,
-    version: needed,
-    savedAt,
-    sha256: sha256Hex(bytes),
-    ...encryption,
-  });
+  const header = JSON.stringify({ format, version, savedAt, sha256: sha256Hex(bytes), ...encryption });
   const file = Buffer.concat([Buffer.from(`${header}\n`), bytes]);
   if (file.byteLength <= backupBytesMax) return file;
   throw new ProblemError({
