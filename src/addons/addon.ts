@@ -113,11 +113,6 @@ export interface Addon {
    * or undefined.
    */
   readonly fault?: (context: InstallContext) => string | undefined;
-  /**
-   * Returns the values that a machine of 0.4.0 gets instead of the given ones. An add-on runs the code of its machine,
-   * which ignores unknown parameters.
-   */
-  readonly forEarlierRelease?: (values: Values) => Values;
   /** Validates the parameters against the fleet, before anything is written. Rejects with a ProblemError. */
   readonly check?: (context: InstallContext, client: MusterClient, checking: CheckContext) => Promise<void>;
   /**

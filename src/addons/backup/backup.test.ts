@@ -283,19 +283,24 @@ test("changed data is a problem until an acceptance, which causes a backup at on
   expect([await roundAt(14), problemsAt(14)]).toEqual(["open force expire", []]);
 });
 
-test("a request during a round gets a new version, also from the CLI of 0.4.0", async () => {
+test("a request during a round gets a new version", async () => {
   const client = new MusterClient(node.socketPath);
   const store = { ...self, name: "requests" };
-  for (const request of [
-    () => requestBackup(client, store, "run:a"),
-    () => client.stores.put(store, "run:a", ""),
-  ]) {
-    await request();
-    const [{ version = 0 } = {}] = await readRequests(client, store);
-    await request();
-    expect(await client.stores.remove(store, "run:a", { ifVersion: version }).catch(String)).toBeString();
-    expect(await client.stores.get(store, "run:a")).toBeDefined();
-  }
+  await requestBackup(client, store, "run:a");
+  const [{ version = 0 } = {}] = await readRequests(client, store);
+  await requestBackup(client, store, "run:a");
+  expect(await client.stores.remove(store, "run:a", { ifVersion: version }).catch(String)).toBeString();
+  expect(await client.stores.get(store, "run:a")).toBeDefined();
+});
+
+test("the abandonments of data include the single time that an old store has", async () => {
+  const client = new MusterClient(node.socketPath);
+  const store = { ...self, name: "abandonments" };
+  const data = { namespace: "default", name: "absent" };
+  await client.stores.put(store, "lost:new:default.absent", "5");
+  await client.stores.put(store, "losses:new:default.absent", "7,9");
+  const context = { client, self: store, signal: new AbortController().signal };
+  expect(await abandonmentsOf(context, data, "new")).toEqual([5, 7, 9]);
 });
 
 test("the acceptance of a restore names the restored identities", async () => {

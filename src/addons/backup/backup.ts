@@ -1,16 +1,9 @@
 /** The backup add-on, which backs up the volumes of its namespace. Documented in docs/reference/volume-backups.md. */
 import { CommandFailure } from "../../client/failures.ts";
 import { coverageOf } from "../../client/queries/backup-coverage.ts";
-import { joined } from "../../format/counting.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { mainContainer } from "../../model/deployment/template.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import {
-  behindProblem,
-  isBehind,
-  retentionRulesSince,
-  sftpBackupsSince,
-} from "../../model/fleet/protocol.ts";
 import { isTimeZone } from "../../model/jobs/calendar.ts";
 import { parseSchedule } from "../../model/jobs/schedule.ts";
 import type { Outcome } from "../../model/outcome.ts";
@@ -64,9 +57,6 @@ function sftpFault({ values, secrets }: InstallContext): string | undefined {
     ? `host-key= has no key for ${host} on port ${port}; pass the server's .pub file, or the verified output of ${scan}`
     : undefined;
 }
-
-const hasNewRules = (values: Values): boolean =>
-  values["keep"] === "all" || periodParameters.some((name) => Number(values[name]) > 0);
 
 export const backup: Addon = {
   name: "backup",
@@ -181,8 +171,6 @@ export const backup: Addon = {
       ? "password=, keys= and ca= require repository="
       : undefined;
   },
-  // 0.4.0 would ignore the periods, and with `all` it would keep only one backup. This count makes it delete none.
-  forEarlierRelease: (values) => (hasNewRules(values) ? { keep: "Infinity" } : {}),
   async check({ self, values }, client, { spec, signal, note }) {
     // The agent refuses the installation itself with a better message.
     if ((await client.self()).role !== "operator") return;
@@ -196,21 +184,7 @@ export const backup: Addon = {
         message: formatUnmatched(self, unmatched),
         next: "muster volume ls lists the volumes; -n selects the namespace",
       });
-    const earlier = (hasNewRules(values) ? await client.reachableNodes() : []).filter(
-      ({ status, protocol }) => status !== "left" && isBehind(protocol ?? Infinity, retentionRulesSince),
-    );
-    if (earlier.length > 0)
-      await note(
-        `warning: the add-on removes no old backups while it runs on an earlier release; upgrade ${joined(earlier.map(({ name }) => name))}`,
-      );
     if (values["repository"] === undefined) return;
-    // The add-on may run on any machine, and an earlier release would ignore both keys.
-    const nodes = isSftp(values["repository"]) ? await client.reachableNodes() : [];
-    const behind = nodes.filter(
-      ({ status, protocol }) =>
-        status !== "left" && protocol !== undefined && isBehind(protocol, sftpBackupsSince),
-    );
-    if (behind.length > 0) throw new ProblemError(behindProblem(behind.map(({ name }) => name)));
     await note(`checking the repository ${values["repository"]}`);
     const access = { self, values, files: mainContainer(spec.template).files };
     const isNew = await withRepository(client, access, { signal }, (repository) =>

@@ -88,7 +88,7 @@ export function changeProblem(
     volumes.length === 1
       ? `the volume ${volumes[0]} of ${name} has`
       : `the volumes ${joined(volumes)} of ${name} have`;
-  // A machine of 0.4.0 reports no identities.
+  // The last backup may have no identities.
   const isCertain = volumes.every((volume) => last?.identities?.[volume] !== undefined);
   const argument = dataArgument(of, data);
   const restore = hasRepository ? `${argument} --backup ${since}` : `${argument}@${since}`;

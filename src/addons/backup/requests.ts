@@ -28,10 +28,11 @@ export const runKey = (data: DataRef): string => runPrefix + suffixOf(data);
 export const acceptKey = (data: DataRef, lineage: string): string =>
   `${acceptPrefix}${lineage}:${suffixOf(data)}`;
 
-/** The add-on itself writes this key, when it finds that the data was abandoned. */
-export const abandonedKey = (data: DataRef, lineage: string): string => `lost:${lineage}:${suffixOf(data)}`;
+/** Holds the time of a single abandonment. Nothing writes this key, but an existing store can have it. */
+export const singleAbandonmentKey = (data: DataRef, lineage: string): string =>
+  `lost:${lineage}:${suffixOf(data)}`;
 
-/** Like `abandonedKey`, but with the times of all recent abandonments. 0.4.0 knows only the highest time. */
+/** Holds the times of the recent abandonments of the data. The add-on itself writes this key. */
 export const abandonmentsKey = (data: DataRef, lineage: string): string =>
   `losses:${lineage}:${suffixOf(data)}`;
 
@@ -68,10 +69,7 @@ export async function readRequests(
     await sleep(gatherMs);
   }
   for (const { key, version, bytes } of values)
-    if (isRun({ key }) && bytes === 0)
-      // The CLI of 0.4.0 always writes an empty value, so its next request must differ from the stored one.
-      requests.push({ key, version: await requestBackup(client, self, key) });
-    else if (key.startsWith(acceptPrefix) && bytes > 0) {
+    if (key.startsWith(acceptPrefix) && bytes > 0) {
       const text = new TextDecoder().decode((await client.stores.get(self, key))?.bytes);
       requests.push({ key, version, restored: text.split(" ").slice(1) });
     } else requests.push({ key, version });

@@ -149,7 +149,7 @@ function seriesOf(backups: readonly Retained[], added: ReadonlySet<Retained>, us
   return [...Map.groupBy(parts, (part) => keys.get(part)).values()];
 }
 
-/** A machine of 0.4.0 reports only the size of the whole snapshot. */
+/** A backup without identities may also lack `emptyVolumes`. Only its total size then shows that it is empty. */
 function isEmpty({ backup: { emptyVolumes, bytes, volumes }, volume, identity }: Part): boolean {
   if (emptyVolumes?.includes(volume) === true) return true;
   return identity === undefined && bytes <= directoryBytes * (volumes.length + 1);

@@ -96,12 +96,9 @@ export function buildAddonDeclaration(
   const declaring = { self, values: { ...defaultsOf(program), ...given }, secrets: Object.keys(secrets) };
   const validationError = program.fault?.(declaring);
   if (validationError !== undefined) throw usageFailure(validationError, helpHintOf(program));
-  const earlier = program.forEarlierRelease?.(declaring.values) ?? {};
-  // Even a default must be in the command, because this release would otherwise read the value for 0.4.0.
-  for (const name of Object.keys(earlier)) given[name] = declaring.values[name] ?? "";
   const container = {
     image: "muster",
-    command: launchCommand({ program: program.name, self, given }, earlier),
+    command: launchCommand({ program: program.name, self, given }),
     user: "65534:65534",
     readOnlyRoot: true,
     capabilities: { drop: ["ALL"] },

@@ -17,14 +17,15 @@ export interface Launch {
   readonly given: Values;
 }
 
-/** If a name occurs twice, this release reads the first value, and 0.4.0 reads the last, which is from `earlier`. */
-export function launchCommand({ program, self, given }: Launch, earlier: Values = {}): readonly string[] {
-  const pairsOf = (values: Values) => Object.entries(values).map(([name, value]) => `${name}=${value}`);
-  const deployment = `${self.namespace}/${self.name}`;
-  return [launchSubcommand, program, deployment, ...pairsOf(given).toSorted(), ...pairsOf(earlier)];
+export function launchCommand({ program, self, given }: Launch): readonly string[] {
+  const pairs = Object.entries(given).map(([name, value]) => `${name}=${value}`);
+  return [launchSubcommand, program, `${self.namespace}/${self.name}`, ...pairs.toSorted()];
 }
 
-/** Parses the container command of an add-on. Returns undefined for any other command. */
+/**
+ * Parses the container command of an add-on. Returns undefined for any other command. A stored command of the backup
+ * add-on can end with a second `keep`, so the first value of a name counts.
+ */
 export function parseLaunchCommand(command: readonly string[]): Launch | undefined {
   const [argument, program, deployment = "", ...pairs] = command;
   const [namespace, name] = deployment.split("/");

@@ -31,11 +31,11 @@ export interface Backup {
   readonly atMs: number;
   /** Orders the backups of a namespace in one repository, whatever the clocks showed. */
   readonly order: number;
-  /** The times of the abandonments of the data before this backup. Undefined in a backup of 0.4.0. */
+  /** The times of the abandonments of the data before this backup. Undefined without an `order` tag. */
   readonly abandonments: readonly number[] | undefined;
   readonly bytes: number;
   readonly volumes: readonly string[];
-  /** Absent or empty in a backup of 0.4.0. */
+  /** Absent or empty in a backup from before its volumes had identities. */
   readonly identities?: DataIdentities;
   /** The subset of `volumes` that had no files. */
   readonly emptyVolumes?: readonly string[];
