@@ -12,7 +12,7 @@ export const labelAttribute = "trusted.muster.identity";
 
 export interface VolumeLabel {
   readonly identity: DataIdentity;
-  /** The `DEPLOYMENT/VOLUME` keys under which the label is valid, because a clone by 0.4.0 copies it too. */
+  /** The `DEPLOYMENT/VOLUME` keys under which the label is valid, because an old clone can have its source's label. */
   readonly keys: readonly string[];
 }
 

@@ -62,9 +62,6 @@ export const discardedChangesSince = 6;
 /** The protocol version that added `gap` in a `steward` entry. */
 export const numberGapsSince = 6;
 
-/** The protocol version whose backup add-on has `keep=all`, and the daily, weekly and monthly rules. */
-export const retentionRulesSince = 6;
-
 /** The protocol version that added the horizon of the access record. */
 export const accessHorizonSince = 6;
 
@@ -80,15 +77,6 @@ export const longLeasesSince = 5;
 /** The protocol version that added the log entry `restore-data`. */
 export const snapshotsSince = 5;
 
-/** The protocol version that added the removal of another node's old copies. */
-export const remoteOldCopiesSince = 6;
-
-/** The protocol version that added uploads of live files, and restores in place. */
-export const liveFilesSince = 6;
-
-/** The version that added the import and export of volumes as tar archives, and temporary snapshots. */
-export const volumeArchivesSince = 6;
-
 /** The protocol version that added resource warnings to gossip and to status reports. */
 export const resourceWarningsSince = 5;
 
@@ -97,9 +85,6 @@ export const podLifecycleSince = 5;
 
 /** The protocol version that added `stage` and `skippedIds` to a namespace's entry. */
 export const namespaceReuseSince = 6;
-
-/** The protocol version of the first release whose backup add-on can log in to an SFTP server. */
-export const sftpBackupsSince = 6;
 
 /** The protocol version that added the eviction of tombstones from the records that every node holds. */
 export const evictionSince = 6;

@@ -3,7 +3,7 @@
 /** 16 random hexadecimal digits, with a prefix if the volume already had data when it got its identity. */
 export type DataIdentity = string;
 
-/** By the volume's name in the mounts. A volume on a machine of 0.4.0 has no entry. */
+/** By the volume's name in the mounts. A volume without an identity has no entry. */
 export type DataIdentities = Readonly<Record<string, DataIdentity>>;
 
 export const dataIdentityPattern = /^(adopted-)?[0-9a-f]{16}$/;

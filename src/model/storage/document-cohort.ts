@@ -17,7 +17,7 @@ const flagNames = ["secret", "byEditor"] as const;
 /** The content of a secret document must already be sealed. */
 export function cohortSpecOf(stored: DocumentSpec, cohortName: string): DeploymentSpec {
   const { namespace, name, application = "", content, alias } = stored;
-  // 0.3.0 searches the flags for substrings, so the alias is in upper case.
+  // `storedDocumentOf` searches the flags for substrings, so the alias is in upper case.
   const aliasFlag = alias === undefined ? [] : [`@${alias.toUpperCase()}`];
   const document = [
     name,

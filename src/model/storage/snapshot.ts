@@ -45,7 +45,7 @@ export interface SnapshotRecord {
 export interface Snapshot extends SnapshotRecord {
   /** Disk usage, in which extents that are shared with a volume count in full. */
   readonly bytes: number;
-  /** The volumes that have nothing but directories. A node of 0.4.0 does not report them. */
+  /** The volumes that have nothing but directories. */
   readonly emptyVolumes?: readonly string[];
 }
 

@@ -141,7 +141,7 @@ export interface EndedBackups {
   /** The names of the data that the add-on covered last. */
   readonly data: readonly string[];
   readonly hasRepository: boolean;
-  /** The arguments of `muster add`. Absent for a viewer, and for an add-on of 0.4.0. */
+  /** The arguments of `muster add`. Absent for a viewer, and if the add-on has not stored them. */
   readonly arguments?: readonly string[];
 }
 

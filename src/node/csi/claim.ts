@@ -130,7 +130,7 @@ function describeVolume(
     return { ...common, volume: before.volume, ...omitUndefined({ creation: before.creation }) };
   if (!info.creates) throw new Error(`the CSI driver ${spec.name} cannot create volumes: set csi.id`);
   let name = before?.creation?.name ?? `muster-${digestOf(fleetPrefix, at.namespace, at.key)}`;
-  // Release 0.3.0 marks a record before it knows the ID. Its removal may still run, and must miss the new volume.
+  // An old record can be marked without an ID. The driver may still delete the volume of that name.
   if (before?.isDeleting === true) {
     warnOfOrphan(logger, before);
     name = `muster-${digestOf(name)}`;

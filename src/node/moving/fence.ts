@@ -88,7 +88,7 @@ export class Fence {
 
   /**
    * Refuses the award of a replica that runs once, while its volumes are held by a move or have just moved. A
-   * refusal uses up none of a job's tries, even while a node runs 0.4.0.
+   * refusal uses up none of a job's tries.
    * This method is synchronous, so a move cannot hold the volumes between this check and the admission.
    */
   postponed(terms: PromiseTerms): Refusal | undefined {

@@ -1,11 +1,5 @@
 /** The API for snapshots. The node that receives a request forwards it to the node with the data. */
 import type { ArchiveKey, SnapshotRequester, SnapshotsApi, SnapshotSelection } from "../../api/snapshots.ts";
-import {
-  behindProblem,
-  liveFilesSince,
-  snapshotsSince,
-  volumeArchivesSince,
-} from "../../model/fleet/protocol.ts";
 import { rangeOfPrefix } from "../../model/fleet/ring.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -50,9 +44,8 @@ export class SnapshotRequests implements SnapshotsApi {
     const { discovery } = this.#ports;
     const selection = { range: rangeOfPrefix(node), timeoutMs: queryTimeoutMs };
     const result = await discovery.query(methods.listSnapshots, omitUndefined({ namespace }), selection);
-    const selected = result.rows.flatMap(({ response }) => response.roomBytes ?? []);
     return {
-      ...omitUndefined({ roomBytes: node === "" ? undefined : selected[0] }),
+      ...omitUndefined({ roomBytes: node === "" ? undefined : result.rows[0]?.response.roomBytes }),
       snapshots: result.rows
         .flatMap(({ response }) => response.snapshots)
         .toSorted((a, b) => a.atMs - b.atMs),
@@ -85,8 +78,6 @@ export class SnapshotRequests implements SnapshotsApi {
     const { peers, view } = this.#ports;
     const data = await findData(this.#ports, request.of);
     const node = request.empty === undefined ? nodeOf(view, data) : (data.node ?? peers.self);
-    if (request.live === true) this.#refuseEarlierRelease(node, liveFilesSince);
-    if (request.temporary === true) this.#refuseEarlierRelease(node, volumeArchivesSince);
     return this.#change(
       node,
       peers.call(node, methods.takeSnapshot, { ...request, ...requester }, beginTimeoutMs, { isGivenUp }),
@@ -97,10 +88,7 @@ export class SnapshotRequests implements SnapshotsApi {
     { node: wanted, ...request }: RestoreRequest,
     { isGivenUp, ...requester }: SnapshotRequester,
   ): Promise<SnapshotOperation> {
-    const { peers, view, discovery } = this.#ports;
-    // The leader would refuse `restore-data` only after the restore has begun.
-    const behind = discovery.behind(snapshotsSince);
-    if (behind.length > 0) throw new ProblemError(behindProblem(behind));
+    const { peers, view } = this.#ports;
     const snapshot = selectedPart(await this.find(request.snapshot), request);
     checkReader(snapshot, requester);
     if (request.consume === true) checkRemover(snapshot, requester);
@@ -114,7 +102,6 @@ export class SnapshotRequests implements SnapshotsApi {
         preferred: snapshot.node,
         isConsumed: request.consume === true,
       }));
-    if (request.volumes !== undefined) this.#refuseEarlierRelease(node, liveFilesSince);
     return this.#change(
       node,
       peers.call(node, methods.restoreSnapshot, { ...request, ...requester }, beginTimeoutMs, { isGivenUp }),
@@ -132,9 +119,6 @@ export class SnapshotRequests implements SnapshotsApi {
     const preferred = request.archive && this.#ports.peers.self;
     const source = { bytes: request.bytes, wanted, ...omitUndefined({ preferred }) };
     const node = data.node ?? (await chooseNode(this.#ports, data, source));
-    if ((request.inPlace ?? request.perReplica) !== undefined)
-      this.#refuseEarlierRelease(node, liveFilesSince);
-    if (request.archive !== undefined) this.#refuseEarlierRelease(node, volumeArchivesSince);
     return this.#change(
       node,
       this.#ports.peers.call(
@@ -170,7 +154,6 @@ export class SnapshotRequests implements SnapshotsApi {
         code: "not-found",
         message: `${formatSnapshot(snapshot)} has no volume ${key.volume}`,
       });
-    this.#refuseEarlierRelease(key.node, volumeArchivesSince);
     return this.#archives.read(key);
   }
 
@@ -191,21 +174,12 @@ export class SnapshotRequests implements SnapshotsApi {
   }
 
   async remove(key: SnapshotKey, { isGivenUp, ...requester }: SnapshotRequester): Promise<void> {
-    // The snapshot's node checks too, unless it runs 0.4.0.
-    if (requester.isConfined === true) checkRemover(await this.find(key), requester);
     await this.#change(
       key.node,
       this.#ports.peers.call(key.node, methods.removeSnapshot, { ...key, ...requester }, beginTimeoutMs, {
         isGivenUp,
       }),
     );
-  }
-
-  /** An earlier release would ignore the request's newer fields. */
-  #refuseEarlierRelease(node: NodeId, since: number): void {
-    const { discovery, view } = this.#ports;
-    const name = nodeNameOf(view, node);
-    if (discovery.behind(since).includes(name)) throw new ProblemError(behindProblem([name]));
   }
 
   async #change<T>(node: NodeId, call: Promise<Outcome<T, Problem>>): Promise<T> {

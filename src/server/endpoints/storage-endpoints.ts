@@ -201,8 +201,6 @@ export const storageEndpoints = [
       return {};
     },
   }),
-  // This is a separate URL path instead of a query parameter, so that an older agent cannot mistake the
-  // request for a deletion of the volume itself.
   endpoint({
     method: "DELETE",
     path: "/v1/volumes/old",

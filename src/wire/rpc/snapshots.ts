@@ -105,7 +105,7 @@ export const snapshotMethods = {
     response: v.object({
       snapshots: v.array(snapshotViewOf(peerViewRules)),
       operations: v.array(operation),
-      roomBytes: optional(v.number()),
+      roomBytes: v.number(),
     }),
   },
   snapshotRoom: { name: "snapshots.room", request: v.object({}), response: v.object({ bytes: v.number() }) },

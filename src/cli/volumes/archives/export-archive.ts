@@ -13,7 +13,7 @@ import { withSteps } from "../../terminal/progress-line.ts";
 import { printNotes, runOperation, type Invocation } from "../snapshots/progress.ts";
 import { findTarget, formatTarget, type ArchiveTarget } from "./archive-target.ts";
 import { CheckedArchive } from "./checked-archive.ts";
-import { explainOldAgent, OperationWatch } from "./operation-watch.ts";
+import { OperationWatch } from "./operation-watch.ts";
 
 export interface ExportSource extends ArchiveTarget {
   /** Without this, the export takes a temporary snapshot. */
@@ -103,9 +103,7 @@ async function download(
     const snapshot =
       source.snapshot ??
       (await runOperation(invocation, async ({ snapshots }) => {
-        const begun = await snapshots
-          .take({ of, name, withinMs, temporary: true })
-          .catch(explainOldAgent("temporary"));
+        const begun = await snapshots.take({ of, name, withinMs, temporary: true });
         watch.add(begun);
         return begun;
       }));

@@ -15,7 +15,7 @@ import { addToVolumeList } from "../namespaces/volume-list.ts";
 import { formatCopied, resultOf, runOperation, type Invocation } from "../snapshots/progress.ts";
 import { awaitUsers, formatUndo, restoreData } from "../snapshots/run-restore.ts";
 import { findImportTarget, formatTarget, type ArchiveTarget } from "./archive-target.ts";
-import { explainOldAgent, OperationWatch } from "./operation-watch.ts";
+import { OperationWatch } from "./operation-watch.ts";
 import { decompressed, type Source } from "./sources.ts";
 
 export interface ImportSource extends Source {
@@ -125,10 +125,7 @@ function begin(
     atMs: Date.now(),
     bytes: source.bytes ?? 0,
   };
-  return client
-    .uninterrupted()
-    .snapshots.beginImport({ ...request, archive, ...omitUndefined({ node }) })
-    .catch(explainOldAgent("archive"));
+  return client.uninterrupted().snapshots.beginImport({ ...request, archive, ...omitUndefined({ node }) });
 }
 
 async function upload(

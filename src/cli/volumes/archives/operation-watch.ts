@@ -50,17 +50,3 @@ export class OperationWatch implements Disposable {
     clearInterval(this.#timer);
   }
 }
-
-/** A `catch` handler for a request with a field that the API of 0.4.0 refuses. */
-export function explainOldAgent(field: string): (error: unknown) => never {
-  return (error) => {
-    if (!(error instanceof ProblemError && error.problem.places?.some(({ path }) => path === field)))
-      throw error;
-    throw new ProblemError({
-      code: "unsupported",
-      message:
-        "the agent runs an earlier release, which cannot import or export a volume, or clone a namespace",
-      next: "upgrade the fleet with muster node upgrade",
-    });
-  };
-}

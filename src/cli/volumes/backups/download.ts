@@ -57,12 +57,7 @@ export async function withDownload<T>(
     ...(inPlace && { inPlace: "discard" as const }),
   };
   if (inPlace) await checkInPlace(invocation, backup, request, restoreOptions.skipDamaged === true);
-  const begun = await snapshots.beginImport({ ...request, identities }).catch((error: unknown) => {
-    // The API of 0.4.0 refuses the field.
-    if (!(error instanceof ProblemError && error.problem.places?.some(({ path }) => path === "identities")))
-      throw error;
-    return snapshots.beginImport(request);
-  });
+  const begun = await snapshots.beginImport({ ...request, identities });
   const progress = new Progress(invocation);
   const step = `${begun.nodeName}: downloading the backup of ${formatData(backup.of)}`;
   // The node ends an import that fills its disk, but cannot stop restic.

@@ -120,7 +120,7 @@ async function removeMarked(
   const { items, unreachable, responded } = await listContents(client, namespace);
   const cleared = responded.map(shortId);
   const refs = data.map((one) => ({ namespace, ...one }));
-  // Only the directory knows a machine that has been dead for over an hour. An agent of 0.4.0 offers no lookup.
+  // Only the directory knows a machine that has been dead for over an hour.
   const remains =
     items.length > 0 ? undefined : await findElsewhere(client, refs, cleared).catch(ignoreRefusal);
   const left = remains?.map((one) => `the data of ${one}`) ?? items.map((item) => `the ${formatItem(item)}`);

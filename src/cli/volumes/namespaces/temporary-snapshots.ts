@@ -17,7 +17,6 @@ import {
 } from "../../../model/storage/snapshot.ts";
 import { waitWithProgress } from "../../deployments/wait-with-progress.ts";
 import { withSteps, type SetStep } from "../../terminal/progress-line.ts";
-import { explainOldAgent } from "../archives/operation-watch.ts";
 import { formatCopied, formatStage, type Invocation } from "../snapshots/progress.ts";
 import type { Source } from "./sources.ts";
 
@@ -66,7 +65,7 @@ export class TemporarySnapshots {
     const name = `clone-${crypto.randomUUID().slice(0, 8)}`;
     const begun = await whenIdle(client, of.namespace, wait, () => {
       setStep(`${formatData(of)}: waiting for its snapshot`);
-      return this.#snapshots.take({ of, name, temporary: true }).catch(explainOldAgent("temporary"));
+      return this.#snapshots.take({ of, name, temporary: true });
     });
     this.#begun.push(begun);
     const onPoll = (one: SnapshotOperation): void =>

@@ -29,7 +29,6 @@ import type { ForgottenView } from "../../../api/fleet.ts";
 import { forgetAttachments, type CsiVolumesApi } from "./with-csi.ts";
 import { unknownReachProblem, viewProblem } from "../../../model/permissions/confinement.ts";
 import { formatPlainLoss } from "../../../format/volume-loss.ts";
-import { podLifecycleSince } from "../../../model/fleet/protocol.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { replicaOf } from "../../../model/storage/volume-users.ts";
 
@@ -178,7 +177,7 @@ export class DataAbandonment {
    */
   async volumeRemoved(removed: NamedVolume, left: readonly NamedVolume[]): Promise<void> {
     const { namespace, name } = removed;
-    const { peers, clock, logger, discovery } = this.#ports;
+    const { peers, clock, logger } = this.#ports;
     const records =
       name === undefined
         ? await this.#ports.records(namespace)
@@ -190,9 +189,7 @@ export class DataAbandonment {
       const replicated = await this.#replicatedView(record);
       const hasOtherData = hasDataAmong(spec, left);
       const onlyReplica =
-        hasOtherData && replicated !== undefined && discovery.behind(podLifecycleSince).length === 0
-          ? replicaOf(removed.volume.split(",")[0] ?? "")
-          : undefined;
+        hasOtherData && replicated !== undefined ? replicaOf(removed.volume.split(",")[0] ?? "") : undefined;
       if (hasOtherData && onlyReplica === undefined) continue;
       const outcome = await (replicated === undefined
         ? this.#ports.change(record, { requestId }, { kind: "forget-data", node: peers.self })

@@ -3,7 +3,6 @@ import { volumeKey } from "../../../core/moving/move-records.ts";
 import type { RemovalKey, VolumesApi, VolumeKey, VolumeNodes } from "../../../api/volumes.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
-import { behindProblem, remoteOldCopiesSince } from "../../../model/fleet/protocol.ts";
 import { shortId, type DeploymentId, type NodeId } from "../../../model/ids.ts";
 import { outcomeOf, ProblemError } from "../../../model/problems/problem.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
@@ -195,7 +194,6 @@ export class NodeVolumes implements VolumesApi {
   async #removeOldOn(node: NodeId, key: VolumeKey, volume: string): Promise<void> {
     const { peers, discovery } = this.#ports;
     const name = discovery.known(node)?.name ?? shortId(node);
-    if (discovery.behind(remoteOldCopiesSince).includes(name)) throw new ProblemError(behindProblem([name]));
     const { refusal } = await peers
       .call(node, methods.removeOldCopies, { ...key, volume }, listTimeoutMs)
       .catch((error: unknown) => {
