@@ -59,6 +59,7 @@ const arrows: Readonly<Record<string, readonly string[]>> = {
   "adapters/*": ["ports", "model", "linux", "wire", "core"],
   api: ["model"],
   format: ["model"],
+  migrations: ["ports", "wire", "core/*", "model"],
   node: ["api", "ports", "wire", "core", "core/*", "format", "model"],
   manifest: ["api", "wire", "format", "model"],
   server: ["manifest", "node", "api", "ports", "wire", "format", "model"],
@@ -89,6 +90,7 @@ const arrows: Readonly<Record<string, readonly string[]>> = {
 /** Imports that are allowed although the layer rules forbid them, each with its reason. */
 const exceptions: readonly { readonly from: string; readonly to: string; readonly why: string }[] = [
   { from: "src/node/compose.ts", to: "src/adapters/", why: "the one composition root" },
+  { from: "src/node/compose.ts", to: "src/migrations/migrate.ts", why: "it opens the database" },
   {
     from: "src/core/directory/kinds/",
     to: "src/wire/",

@@ -5,7 +5,8 @@ import { entriesIn } from "../../src/core/directory/record.ts";
 import { joinRows } from "../../src/core/directory/rows.ts";
 import { defined } from "../../src/model/assert.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
-import { oldFormOf } from "../../src/node/fleet/directory/testing/old-form.ts";
+import { migrate } from "../../src/migrations/migrate.ts";
+import { oldFormOf } from "../../src/migrations/testing/old-form.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import type { StoreWrite } from "../../src/ports/store.ts";
 import { decodeAs, encode } from "../../src/wire/encoding/codec.ts";
@@ -25,7 +26,7 @@ const spec = {
 test.each([
   ["one row for each entry", false],
   ["one row for a whole index, as in format 1", true],
-])("legacy rows with %s are rewritten at the next start", async (_what, isComplete) => {
+])("old rows with %s keep their meaning after the migration", async (_what, isComplete) => {
   const world = new World({ seed: 1, nodes: 1, link: lanLink, runtimeFailures: 0, log: logDefaults });
   const node = world.node(1);
   const store = () => defined(node.store, "a store");
@@ -48,8 +49,8 @@ test.each([
     const kinds = new Set(current.map(({ record }) => record.kind));
     expect(kinds).toEqual(new Set(["charter", "data-places", "index", "namespaces", "volume-home"]));
 
-    const legacy = joinRows(current.map(({ record }) => record)).flatMap((record): readonly StoreWrite[] => {
-      const old = defined(oldFormOf(record), "a legacy form");
+    const oldRows = joinRows(current.map(({ record }) => record)).flatMap((record): readonly StoreWrite[] => {
+      const old = defined(oldFormOf(record), "an old form");
       if (old.kind === "charter" || isComplete) return [put(`${old.kind}:${old.key}`, old)];
       return old.entries.map((entry) => put(`index:${old.key}:${entry.name}`, { ...old, entries: [entry] }));
     });
@@ -58,7 +59,7 @@ test.each([
     );
     const writes: readonly StoreWrite[] = [
       ...current.map(({ key }): StoreWrite => ({ kind: "delete", table: "directory", key })),
-      ...legacy,
+      ...oldRows,
       {
         kind: "put",
         table: "node",
@@ -67,12 +68,13 @@ test.each([
       },
     ];
     await world.settle(store().commit(writes), 1_000);
+    await world.settle(migrate(store()), 1_000);
     world.killAgent(node);
     await world.startAgent(node);
     await world.run(100);
     expect((await rows()).map(({ key }) => key)).toEqual(current.map(({ key }) => key));
     await world.run(10_000);
-    // The legacy pair says that the namespace was opened after the directory's entry.
+    // The old pair says that the namespace was opened after the directory's entry.
     const namespaces = await world.settle(agent().namespaces.list(), 5_000);
     expect(namespaces).toEqual([{ name: "shop", isOpen: true, deployments: 1 }]);
     const isOther = ({ key }: { readonly key: string }): boolean => !key.startsWith("namespaces:");

@@ -53,8 +53,6 @@ export interface AgentPorts extends ResourceReaders {
   readonly snapshots: SnapshotStore;
   readonly swaps: VolumeSwaps;
   readonly labels: VolumeLabels;
-  /** An agent of 0.4.0 or earlier was the last to open the store. */
-  readonly followsEarlierRelease?: boolean;
   readonly logArchive: LogArchive;
   readonly scratch: ScratchStore;
   readonly remoteVolumes: RemoteVolumes;

@@ -44,6 +44,7 @@ import { parseAddress } from "../adapters/transports/tls/address.ts";
 import { requestJoin } from "../adapters/transports/tls/tls-join.ts";
 import { TlsTransport } from "../adapters/transports/tls/tls-transport.ts";
 import { logsToJournal } from "../linux/journal.ts";
+import { migrate } from "../migrations/migrate.ts";
 import { fleetPrefix } from "../model/network/address.ts";
 import { advise } from "../model/problems/advice-text.ts";
 import { parseIpv4Range } from "../model/network/ipv4-range.ts";
@@ -79,7 +80,7 @@ import type { NodeOptions } from "./options.ts";
 import { logDefaults } from "./log-options.ts";
 import { StoredPort } from "../adapters/fabrics/host/wireguard/wireguard-port.ts";
 import { wireguardProblem } from "../adapters/fabrics/host/wireguard/preflight.ts";
-import { startProblem } from "./start-problem.ts";
+import { startProblem, storeProblem } from "./start-problem.ts";
 import { runtimeDetector } from "../adapters/runtimes/detect-runtimes.ts";
 import { KernelRemoteVolumes } from "../adapters/remote-volumes/kernel-remote-volumes.ts";
 import { localCsiHost } from "../adapters/csi/local-csi-host.ts";
@@ -151,8 +152,8 @@ export async function startNode(options: NodeOptions, fleet?: PendingFleet): Pro
   const store = openStore(options.dataDirectory);
   let logArchive: FileLogArchive | undefined;
   try {
+    await migrate(store);
     const { isFounder, ...own } = await identityFor({ dial: requestJoin, logger }, options, fleet);
-    if (own.identity.viewSize !== undefined) store.excludeEarlierReleases();
     const processMetrics = new ProcessMetrics();
     const groups = await openCgroups(logger, options, shortId(own.identity.id));
     logArchive = openLogArchive({ clock, logger, store }, options, shortId(own.identity.id));
@@ -360,7 +361,6 @@ function compose(options: NodeOptions, parts: Parts): Agent {
         ),
       csi: localCsiHost(dataDirectory),
       ...volumesOf(options),
-      followsEarlierRelease: store.followsEarlierRelease,
       scratch: new LocalScratch(join(dataDirectory, "scratch")),
       remoteVolumes: new KernelRemoteVolumes({
         dataDirectory,
@@ -423,7 +423,6 @@ function compose(options: NodeOptions, parts: Parts): Agent {
   return agent;
 }
 
-/** The archive is below `containers`, because earlier releases refuse a data directory with an unknown entry. */
 function openLogArchive(
   ports: Pick<Parts, "clock" | "logger" | "store">,
   options: NodeOptions,
@@ -566,18 +565,7 @@ function openStore(dataDirectory: string): SqliteStore {
   try {
     return SqliteStore.open(dataDirectory);
   } catch (error) {
-    if (!(error instanceof StoreError)) throw error;
-    const isLocked = error.info.code === "locked";
-    throw new ProblemError(
-      {
-        code: isLocked ? "conflict" : "internal",
-        message: error.message,
-        ...(isLocked
-          ? advise`stop that agent first (${{ kind: "stop-agent" }}), or give this agent its own --data-dir`
-          : { next: `check ${dataDirectory}` }),
-      },
-      { cause: error },
-    );
+    throw error instanceof StoreError ? storeProblem(error, dataDirectory) : error;
   }
 }
 

@@ -1,8 +1,9 @@
 /** Maps agent startup errors to problems with a suggested fix. */
 import { advise } from "../model/problems/advice-text.ts";
-import { ProblemError } from "../model/problems/problem.ts";
+import { ProblemError, type Problem } from "../model/problems/problem.ts";
 import { RuntimeError } from "../ports/container-runtime.ts";
 import { FabricError } from "../ports/fabric.ts";
+import { StoreError } from "../ports/store.ts";
 import { WireError } from "../wire/encoding/wire-error.ts";
 import { IdentityError } from "./identity/identity-error.ts";
 import { identityProblem } from "./identity/identity-problem.ts";
@@ -14,6 +15,7 @@ export function startProblem(
   options: Pick<NodeOptions, "listen" | "webSocket" | "dataDirectory">,
 ): unknown {
   if (error instanceof IdentityError) return identityProblem(error);
+  if (error instanceof StoreError) return storeProblem(error, options.dataDirectory);
   if (error instanceof FabricError)
     return new ProblemError(
       {
@@ -67,6 +69,21 @@ export function startProblem(
     );
   }
   return error;
+}
+
+export function storeProblem(error: StoreError, dataDirectory: string): ProblemError {
+  const { message, info } = error;
+  const problem: Problem =
+    info.code === "locked"
+      ? {
+          code: "conflict",
+          message,
+          ...advise`stop that agent first (${{ kind: "stop-agent" }}), or give this agent its own --data-dir`,
+        }
+      : info.code === "newer-format"
+        ? { code: "unsupported", message, next: "install that release again; the data is unchanged" }
+        : { code: "internal", message, next: `check ${dataDirectory}` };
+  return new ProblemError(problem, { cause: error });
 }
 
 /** Returns whether listening failed because the address is not local, does not resolve, or is malformed. */

@@ -11,12 +11,17 @@
  *   groups on a node share one database.
  * - Reads see only durable data, never a pending commit.
  *
- * Methods reject with StoreError: `locked` (from `open`), `full` (nothing was written, and the database
- * remains usable), `corrupt`, `closed` or `failed`.
+ * Methods reject with StoreError: `locked` or `newer-format` (from `open`), `full` (nothing was written, and
+ * the database remains usable), `corrupt`, `closed` or `failed`.
  */
 import type { GroupId } from "../model/ids.ts";
 
+/** The format of stored data that this release writes. src/migrations converts all earlier ones. */
+export const currentFormat = 6;
+
 export type StoreTable =
+  /** One record with an empty key: the format number, in decimal digits. */
+  | "format"
   /** Node-wide singleton records. The fleet's secrets are stored elsewhere. */
   | "node"
   /** The promise table, by promise ID. */
@@ -74,6 +79,15 @@ export type StoreWrite =
   /** Deletes the Raft group's log. The group's records in the tables must be deleted with separate writes. */
   | { readonly kind: "drop-log"; readonly group: GroupId };
 
+/** Returns the number in the record of the table `format`, or 0 without a record. */
+export function formatIn(record: Uint8Array | undefined): number {
+  return Number(new TextDecoder().decode(record));
+}
+
+export function formatWrite(format: number): StoreWrite {
+  return { kind: "put", table: "format", key: "", value: new TextEncoder().encode(String(format)) };
+}
+
 export interface Store {
   commit(writes: readonly StoreWrite[]): Promise<void>;
   get(table: StoreTable, key: string): Promise<Uint8Array | undefined>;
@@ -100,6 +114,8 @@ export type StoreErrorInfo =
       readonly path: string;
       readonly holderPid?: number;
     }
+  /** A later release has written the database. Opening it has changed nothing. */
+  | { readonly code: "newer-format" }
   | { readonly code: "closed" }
   | { readonly code: "failed"; readonly detail: string };
 

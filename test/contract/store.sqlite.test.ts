@@ -1,3 +1,4 @@
+import { Database } from "bun:sqlite";
 import { afterAll, beforeAll, describe, expect, spyOn, test } from "bun:test";
 import {
   cpSync,
@@ -16,7 +17,10 @@ import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { SqliteStore, storeFileName } from "../../src/adapters/stores/sqlite-store.ts";
-import { StoreError } from "../../src/ports/store.ts";
+import { migrate } from "../../src/migrations/migrate.ts";
+import { defined } from "../../src/model/assert.ts";
+import { currentFormat, formatIn, StoreError } from "../../src/ports/store.ts";
+import { decode, encode } from "../../src/wire/encoding/codec.ts";
 import { rounds } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { runStoreSuite } from "./store-suite.ts";
@@ -109,16 +113,51 @@ describe("sqlite store", () => {
     await SqliteStore.open(directory).close();
   });
 
-  test("a store shows whether an agent of 0.4.0 has opened it last", async () => {
+  test.each([
+    ["format number", `INSERT INTO records VALUES ('format', '', CAST('${currentFormat + 1}' AS BLOB))`],
+    ["schema", "PRAGMA user_version = 3; DROP TABLE records"],
+  ])("a database with a newer %s is refused, and no file changes", async (_what, change) => {
     const directory = newDirectory();
-    const follows = async (): Promise<boolean> => {
-      const store = SqliteStore.open(directory);
-      await store.close();
-      return store.followsEarlierRelease;
-    };
-    expect([await follows(), await follows()]).toEqual([false, false]);
-    await Bun.write(join(directory, "muster.pid"), "123\n");
-    expect([await follows(), await follows()]).toEqual([true, false]);
+    await SqliteStore.open(directory).close();
+    const database = new Database(join(directory, storeFileName));
+    database.run(change);
+    database.close();
+    writeFileSync(join(directory, "muster.pid"), "123");
+    const files = () => fs.readdirSync(directory).map((name) => [name, readFileSync(join(directory, name))]);
+    const before = files();
+    expect(refusal(directory).info).toEqual({ code: "newer-format" });
+    expect(files()).toEqual(before);
+  });
+
+  test("a power cut at any point of a migration leaves the old format or the new one", async () => {
+    const [directory, names] = [newDirectory(), Array.from({ length: 400 }, (_, at) => `space-${at}`)];
+    const old = SqliteStore.open(directory);
+    const pairs = encode(names.map((name) => [name, 1]));
+    await old.commit([{ kind: "put", table: "node", key: "known-namespaces", value: pairs }]);
+    await old.close();
+    const store = SqliteStore.open(directory);
+    await migrate(store);
+    const database = readFileSync(join(directory, storeFileName));
+    const wal = readFileSync(join(directory, `${storeFileName}-wal`));
+    await store.close();
+
+    const states = new Map<number, unknown>();
+    for (let length = 0; length < wal.length + 1_000; length += 1_000) {
+      const copy = newDirectory();
+      mkdirSync(copy);
+      writeFileSync(join(copy, storeFileName), database);
+      writeFileSync(join(copy, `${storeFileName}-wal`), wal.subarray(0, length));
+      const opened = SqliteStore.open(copy);
+      const known = async () => decode(defined(await opened.get("node", "known-namespaces"), "the record"));
+      const [format, found] = [formatIn(await opened.get("format", "")), await known()];
+      expect(found).toEqual(states.getOrInsert(format, found));
+      await migrate(opened);
+      expect(await known()).toEqual(names.map((name) => ({ name, isOpen: false, reopenings: 0 })));
+      await opened.close();
+      rmSync(copy, { recursive: true });
+    }
+    expect([...states.keys()]).toEqual([0, currentFormat]);
+    expect(states.get(0)).toEqual(decode(pairs));
   });
 
   test("a store opens on a full disk while another process takes every freed block", async () => {

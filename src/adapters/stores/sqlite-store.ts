@@ -27,14 +27,12 @@ import {
   keepWalIfLowOnSpace,
   availableBytes,
 } from "./disk-reserve.ts";
-import { partialViewVersion, SqliteTables } from "./sqlite-tables.ts";
+import { SqliteTables } from "./sqlite-tables.ts";
 import { wipeWal } from "./wal-wipe.ts";
 
 export const storeFileName = "muster.db";
 /** Contains the PID of the process that has the database open. Meaningless while the database is closed. */
 const pidFileName = "muster.pid";
-/** Releases up to 0.4.0 end the file with a single newline, which shows that such an agent has run last. */
-const pidEnding = "\n\n";
 /**
  * Delay between a commit and the wiping of the old data from the WAL (wal-wipe.ts). Commits within the delay
  * share one wipe, so a busy node pays a few fsyncs per interval, and an idle node none.
@@ -59,24 +57,15 @@ export class SqliteStore implements Store {
   #isStale = true;
   #wipeTimer: ReturnType<typeof setTimeout> | undefined;
 
-  /** An agent of 0.4.0 or earlier was the last to open the database. */
-  readonly followsEarlierRelease: boolean;
-
-  private constructor(
-    path: string,
-    database: Database,
-    tables: SqliteTables,
-    followsEarlierRelease: boolean,
-  ) {
-    this.followsEarlierRelease = followsEarlierRelease;
+  private constructor(path: string, database: Database, tables: SqliteTables) {
     this.#path = path;
     this.#database = database;
     this.#tables = tables;
   }
 
   /**
-   * Opens the database, creating the directory and file if needed. Throws StoreError `locked`, `corrupt` or
-   * `failed`.
+   * Opens the database, creating the directory and file if needed. Throws StoreError `locked`, `newer-format`,
+   * `corrupt` or `failed`.
    */
   static open(directory: string): SqliteStore {
     const path = join(directory, storeFileName);
@@ -92,10 +81,9 @@ export class SqliteStore implements Store {
       const pidPath = join(directory, pidFileName);
       // The PID file is written only after the directory's fsync. If the PID file exists, the database file's
       // directory entry is therefore already durable.
-      const previous = existsSync(pidPath) ? readFileSync(pidPath, "utf8") : undefined;
-      if (previous === undefined) syncDirectory(directory);
+      if (!existsSync(pidPath)) syncDirectory(directory);
       writePid(pidPath);
-      return new SqliteStore(path, database, tables, /^\d+\n$/.test(previous ?? ""));
+      return new SqliteStore(path, database, tables);
     } catch (error) {
       database?.close();
       if (error instanceof SQLiteError && error.code?.startsWith("SQLITE_BUSY"))
@@ -114,11 +102,6 @@ export class SqliteStore implements Store {
 
   availableBytes(): number {
     return availableBytes(dirname(this.#path));
-  }
-
-  /** Makes releases without partial views refuse to open this database. */
-  excludeEarlierReleases(): void {
-    this.#database.run(`PRAGMA user_version = ${partialViewVersion}`);
   }
 
   hasFreeSpace(): boolean {
@@ -220,9 +203,12 @@ export class SqliteStore implements Store {
   }
 }
 
-/** Overwrites the file in place, because on a full disk another process could take a freed block. */
+/**
+ * Overwrites the file in place, because on a full disk another process could take a freed block. The text must not
+ * end with a newline: after a downgrade, the last release would then discard its record of the node's volumes.
+ */
 function writePid(path: string): void {
-  const text = `${process.pid}${pidEnding}`;
+  const text = String(process.pid);
   writeFileSync(path, text, { flag: existsSync(path) ? "r+" : "w" });
   truncateSync(path, text.length);
 }

@@ -1,11 +1,10 @@
 import type { Database, Statement } from "bun:sqlite";
 import { assert } from "../../model/assert.ts";
 import type { GroupId } from "../../model/ids.ts";
-import { StoreError, type StoreTable, type StoreWrite } from "../../ports/store.ts";
+import { currentFormat, formatIn, StoreError, type StoreTable, type StoreWrite } from "../../ports/store.ts";
 
-const schemaVersion = 1;
-/** The version in a fleet with partial views. The tables are the same, but earlier releases refuse them. */
-export const partialViewVersion = 2;
+/** SQLite's `user_version`. The values 1 and 2 mean the same tables. */
+const schemaVersion = 2;
 
 interface RecordRow {
   readonly key: string;
@@ -43,7 +42,7 @@ export class SqliteTables {
     // Specs contain secrets, so deleted data is overwritten instead of only being marked as free.
     database.run("PRAGMA secure_delete = ON");
     database.run("BEGIN EXCLUSIVE");
-    migrate(database);
+    prepareTables(database);
     database.run("COMMIT");
     this.#begin = database.prepare("BEGIN IMMEDIATE");
     this.#commit = database.prepare("COMMIT");
@@ -132,17 +131,19 @@ export class SqliteTables {
   }
 }
 
-function migrate(database: Database): void {
+/** Creates the tables of a new database. Throws StoreError `newer-format`. */
+function prepareTables(database: Database): void {
   const found = database.query<{ user_version: number }, []>("PRAGMA user_version").get()?.user_version ?? 0;
-  if (found === schemaVersion || found === partialViewVersion) return;
-  if (found !== 0)
-    throw new StoreError(
-      `the node's database has schema version ${found}, but this version of Muster supports only ${schemaVersion} and ${partialViewVersion}`,
-      {
-        code: "failed",
-        detail: `format ${found}`,
-      },
-    );
+  if (found === 0) return createTables(database);
+  const format = "SELECT value FROM records WHERE kind = 'format'";
+  if (found <= schemaVersion && formatIn(database.query<RecordRow, []>(format).get()?.value) <= currentFormat)
+    return;
+  throw new StoreError(`${database.filename} was written by a newer release of Muster`, {
+    code: "newer-format",
+  });
+}
+
+function createTables(database: Database): void {
   database.run(
     "CREATE TABLE records (kind TEXT NOT NULL, key TEXT NOT NULL, value BLOB NOT NULL, PRIMARY KEY (kind, key)) WITHOUT ROWID",
   );

@@ -29,7 +29,7 @@ export class MissingData implements VolumeMounter {
     this.#self = self;
   }
 
-  /** After an agent of 0.4.0, which keeps no record, only the replicas that were running show which volumes existed. */
+  /** Without a stored record, only the replicas that were running show which volumes existed. */
   async inherit(running: readonly PromiseTerms[]): Promise<void> {
     const { identities, volumes } = this.#ports;
     if (!identities.isFirstRun) return;

@@ -21,8 +21,6 @@ import { PersistedRecord, type PersistedRecordPorts } from "../turn/persisted-re
 export interface VolumeIdentitiesPorts extends PersistedRecordPorts {
   readonly labels: VolumeLabels;
   readonly entropy: Entropy;
-  /** An agent of 0.4.0 has run last, and may have changed the volumes without their record. */
-  readonly followsEarlierRelease?: boolean;
 }
 
 export interface DataState {
@@ -80,9 +78,8 @@ export class VolumeIdentities {
   /** Must resolve before any other call. */
   async start(): Promise<void> {
     const stored = await this.#record.read();
-    this.isFirstRun = stored === undefined || this.#ports.followsEarlierRelease === true;
-    if (!this.isFirstRun) for (const entry of stored ?? []) this.#entries.set(volumeKey(entry), entry);
-    else if (stored !== undefined) await this.#persist();
+    this.isFirstRun = stored === undefined;
+    for (const entry of stored ?? []) this.#entries.set(volumeKey(entry), entry);
   }
 
   close(): void {

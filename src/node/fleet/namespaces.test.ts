@@ -13,7 +13,6 @@ import { namespaceKeyOf, namespaceNumberOf } from "../../wire/encoding/digest.ts
 import { indexEntryOf, namespacesRef } from "./directory/cohort-records.ts";
 import { namespacesMax, Namespaces } from "./namespaces.ts";
 import { propagationMs } from "./directory/namespace-record.ts";
-import { namespacesIn } from "./directory/legacy/records.ts";
 
 const self = "a".repeat(32);
 const clock: Clock = { now: () => 0, wallMs: () => 0, at: () => () => {} };
@@ -36,7 +35,12 @@ function diskOf(records: Map<string, Uint8Array>): Pick<Store, "get" | "commit">
 function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())) {
   const web = { name: "web", id: self, epoch: 1, version: 0, lineage: "a", isPresent: true };
   const state = { index, shop: [web], cohorts: new Array<CohortRecord>(), directoryNode: self };
-  const known = (): readonly NamespaceEntry[] => namespacesIn([...(state.index ?? [])]);
+  const known = (): readonly NamespaceEntry[] =>
+    Array.from(state.index ?? [], ([name, version]) => ({
+      name,
+      isOpen: version % 2 === 0,
+      reopenings: Math.floor(version / 2),
+    }));
   const entries = <K extends RecordKind>({ kind, key }: RecordRef<K>) =>
     entriesIn(
       kind,
@@ -51,7 +55,7 @@ function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())
       self,
       handle: quiet,
       call: async (_to, { response }) =>
-        v.parse(response, { versions: [...defined(state.index, "a response")] }),
+        v.parse(response, { versions: defined(state.index && known(), "a response") }),
     },
     membership: { isSettled: true },
     discovery: { behind: () => ["old"] },
@@ -141,7 +145,7 @@ test.each([
     state.index = new Map([["shop", 0]]);
     poll();
     await new Promise(setImmediate);
-    expect(namespacesIn([...state.index])).toMatchObject([{ name: "shop", isOpen: false }]);
+    expect(defined(state.index.get("shop"), "the entry") % 2).toBe(1);
   },
 );
 

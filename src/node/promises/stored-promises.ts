@@ -3,23 +3,17 @@ import type { SupervisorEffect } from "../../core/supervisor/protocol.ts";
 import type { PromiseTableRecord } from "../../core/supervisor/promises/records.ts";
 import type { ImageStore } from "../../ports/image-store.ts";
 import type { Store, StoreWrite } from "../../ports/store.ts";
-import { encode, checkedAs, decode } from "../../wire/encoding/codec.ts";
+import { decodeAs, encode } from "../../wire/encoding/codec.ts";
 import { promiseTableRecordSchema } from "../../wire/cohort/promise-table.ts";
 import { withPins } from "./spec/pinned-images.ts";
 import { fitted } from "../../wire/encoding/fit.ts";
-import type * as v from "valibot";
 
 export async function loadRecords(
   store: Pick<Store, "scan">,
   images: ImageStore,
 ): Promise<PromiseTableRecord[]> {
   const stored = await store.scan("promises");
-  return Promise.all(stored.map(({ value }) => withPins(images, recordIn(value))));
-}
-
-/** Earlier releases stored error messages of any length. */
-function recordIn(bytes: Uint8Array): v.InferOutput<typeof promiseTableRecordSchema> {
-  return checkedAs(promiseTableRecordSchema, fitted(promiseTableRecordSchema, decode(bytes)));
+  return Promise.all(stored.map(({ value }) => withPins(images, decodeAs(promiseTableRecordSchema, value))));
 }
 
 export function writesOf(effect: Extract<SupervisorEffect, { readonly kind: "persist" }>): StoreWrite[] {

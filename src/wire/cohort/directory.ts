@@ -11,14 +11,8 @@ export const namespaceEntrySchema = v.object({
   skippedIds: v.exactOptional(countSchema),
 });
 
-/**
- * A node's list of the fleet's namespaces, as sent and stored. An entry is an object, or a legacy tuple of
- * name and version counter, which releases up to 0.2.0 stored.
- */
-export const knownNamespacesSchema = v.pipe(
-  v.array(v.union([namespaceEntrySchema, v.tuple([nameSchema, countSchema])])),
-  v.maxLength(10_000),
-);
+/** A node's list of the fleet's namespaces, as sent and stored. */
+export const knownNamespacesSchema = v.pipe(v.array(namespaceEntrySchema), v.maxLength(10_000));
 
 export type KnownNamespaces = v.InferOutput<typeof knownNamespacesSchema>;
 

@@ -132,12 +132,7 @@ export class Directory {
   }
 
   async start(): Promise<void> {
-    const { turn } = this.#ports;
-    const { start, writes } = await loadDirectory(this.#ports);
-    // Write through the turn, which retries a failed commit and orders it before the state machine's own
-    // writes. A legacy row therefore cannot remain on disk after its record is deleted.
-    if (writes.length > 0) turn.enqueue(() => turn.runEffects(this.#lane, [{ kind: "write", writes }]));
-    this.#lane.feed(start);
+    this.#lane.feed(await loadDirectory(this.#ports));
   }
 
   close(): void {

@@ -19,7 +19,6 @@ import { namespacesRef } from "./cohort-records.ts";
 import { KnownEntries, type RemovalRules } from "./known-entries.ts";
 import { StoredHorizon, type StoredHorizonPorts } from "./stored-horizon.ts";
 import type { Membership } from "../membership/membership.ts";
-import { namespacesIn } from "./legacy/records.ts";
 import { FleetRecord, type Confirmations, type FleetRecordPorts } from "./fleet-record.ts";
 
 /** Maximum time until all nodes have a change: one poll interval plus the response time. */
@@ -102,7 +101,7 @@ export class NamespaceRecord {
   async start(): Promise<void> {
     const { directory } = this.#ports;
     const remembered = await this.#record.read();
-    if (remembered !== undefined) this.#learn(namespacesIn(remembered));
+    if (remembered !== undefined) this.#learn(remembered);
     await (this.#fleetRecord?.start() ?? this.#horizon.load());
     directory.listen(namespacesRef.key, () => {
       if (this.#entries !== undefined) this.#learn(directory.heldEntries(namespacesRef));
@@ -228,7 +227,7 @@ export class NamespaceRecord {
     const { peers } = this.#ports;
     const request = { digest: digestOfNamespaces(this.#entries ?? []) };
     return peers.call(directoryNode, methods.namespaces, request, requestTimeoutMs).then(
-      ({ versions }) => (versions === undefined ? "none" : namespacesIn(versions)),
+      ({ versions }) => versions ?? "none",
       () => undefined,
     );
   }

@@ -1,32 +1,30 @@
 /** The directory's state in the local database: one row for each entry, and how far tombstones are evicted. */
 import * as v from "valibot";
+import { recordSchema } from "../../../core/directory/kinds/record-schema.ts";
 import type { Copy, DirectoryEffect, DirectoryInput } from "../../../core/directory/protocol.ts";
-import { rowsOf, storedCopyOf, storedRowsOf } from "../../../core/directory/rows.ts";
+import { joinRows, rowsOf, storedCopyOf, storedRowsOf } from "../../../core/directory/rows.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Store, StoreWrite } from "../../../ports/store.ts";
 import { evictionStateSchema } from "../../../wire/cohort/directory.ts";
 import { decodeAs, encode } from "../../../wire/encoding/codec.ts";
 import { countSchema } from "../../../wire/schemas/scalars.ts";
 import { readableRecords } from "../../turn/stored-records.ts";
-import { eitherRecordSchema } from "./legacy/records.ts";
-import { migrateRows } from "./legacy/rows.ts";
 
 const evictionsKey = "evicted-tombstones";
-const rowSchema = v.intersect([eitherRecordSchema, v.object({ serial: v.exactOptional(countSchema) })]);
+const rowSchema = v.intersect([recordSchema, v.object({ serial: v.exactOptional(countSchema) })]);
 
 export type WriteEffect = Extract<
   DirectoryEffect,
   { readonly kind: "persist" | "unpersist" | "persist-evictions" }
 >;
 
-/** Returns the state machine's first input, and the writes that migrate legacy rows. */
+/** Returns the state machine's first input. */
 export async function loadDirectory(ports: {
   readonly store: Store;
   readonly logger: Logger;
-}): Promise<{ readonly start: DirectoryInput; readonly writes: readonly StoreWrite[] }> {
+}): Promise<DirectoryInput> {
   const rows = await readableRecords(ports, "directory", rowSchema);
-  const { records, rewritten, obsoleteKeys } = migrateRows(rows);
-  const copies = records.map((record) => storedCopyOf(record, rows));
+  const copies = joinRows([...rows.values()]).map((record) => storedCopyOf(record, rows));
   const bytes = await ports.store.get("node", evictionsKey);
   let evictions: v.InferOutput<typeof evictionStateSchema> | undefined;
   try {
@@ -36,15 +34,13 @@ export async function loadDirectory(ports: {
       error: String(error),
     });
   }
-  return {
-    start: { kind: "start", copies, evictions },
-    writes: [...obsoleteKeys.map(deletionOf), ...rewritten.flatMap((record) => putsOf({ record, gone: [] }))],
-  };
+  return { kind: "start", copies, evictions };
 }
 
 export function writesOf(effect: WriteEffect): readonly StoreWrite[] {
   if (effect.kind === "persist") return putsOf(effect);
-  if (effect.kind === "unpersist") return rowsOf(effect.record).map(({ key }) => deletionOf(key));
+  if (effect.kind === "unpersist")
+    return rowsOf(effect.record).map(({ key }) => ({ kind: "delete", table: "directory", key }));
   return [{ kind: "put", table: "node", key: evictionsKey, value: encode(effect.evictions) }];
 }
 
@@ -55,8 +51,4 @@ function putsOf(copy: Copy): readonly StoreWrite[] {
     key,
     value: encode(row),
   }));
-}
-
-function deletionOf(key: string): StoreWrite {
-  return { kind: "delete", table: "directory", key };
 }

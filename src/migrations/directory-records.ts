@@ -1,28 +1,25 @@
 /**
- * The legacy form of directory records, which has only the kinds `charter` and `index`. A volume's location
- * is stored as a `charter`, and namespaces and data locations as an `index`. Keys are the same in the legacy
- * and the current form, and the translation is lossless. This release reads the legacy form and never writes
- * it.
+ * The old form of directory records, from 0.1.0, which has only the kinds `charter` and `index`. A volume's location
+ * is stored as a `charter`, and namespaces and data locations as an `index`. Keys are the same in both forms, and the
+ * conversion is lossless.
  */
 import * as v from "valibot";
-import type { DataPlaceEntry } from "../../../../core/directory/kinds/data-locations.ts";
-import type { IndexEntry } from "../../../../core/directory/kinds/deployment-index.ts";
-import type { NamespaceEntry } from "../../../../core/directory/kinds/namespaces.ts";
-import { recordSchema } from "../../../../core/directory/kinds/record-schema.ts";
-import { reachMax, type VolumeLocation } from "../../../../core/directory/kinds/volume-location.ts";
-import type { DirectoryRecord } from "../../../../core/directory/record.ts";
-import type { CohortRecord } from "../../../../model/cohort/cohort-record.ts";
-import { volumeIdOf } from "../../../../wire/encoding/digest.ts";
-import type { KnownNamespaces } from "../../../../wire/cohort/directory.ts";
-import { cohortRecordSchema } from "../../../../wire/schemas/domain.ts";
-import { idSchema } from "../../../../wire/schemas/scalars.ts";
-import { namespacesRef } from "../cohort-records.ts";
+import type { DataPlaceEntry } from "../core/directory/kinds/data-locations.ts";
+import type { IndexEntry } from "../core/directory/kinds/deployment-index.ts";
+import type { NamespaceEntry } from "../core/directory/kinds/namespaces.ts";
+import { recordSchema } from "../core/directory/kinds/record-schema.ts";
+import { reachMax, type VolumeLocation } from "../core/directory/kinds/volume-location.ts";
+import type { DirectoryRecord } from "../core/directory/record.ts";
+import type { CohortRecord } from "../model/cohort/cohort-record.ts";
+import { namespaceKeyOf, volumeIdOf } from "../wire/encoding/digest.ts";
+import { cohortRecordSchema } from "../wire/schemas/domain.ts";
+import { idSchema } from "../wire/schemas/scalars.ts";
 
 export type OldRecord =
   | { readonly kind: "charter"; readonly key: string; readonly charter: CohortRecord }
   | DirectoryRecord<"index">;
 
-/** A record in either form. A legacy index has the same shape as a current one. */
+/** A record in either form. An old index has the same shape as a current one. */
 export const eitherRecordSchema: v.GenericSchema<unknown, OldRecord | DirectoryRecord> = v.union([
   recordSchema,
   v.object({ kind: v.literal("charter"), key: idSchema, charter: cohortRecordSchema }),
@@ -38,7 +35,7 @@ export function newFormOf(record: OldRecord | DirectoryRecord): DirectoryRecord 
   }
   if (record.kind !== "index") return record;
   const { entries } = record;
-  if (key === namespacesRef.key)
+  if (key === namespaceKeyOf(""))
     return {
       kind: "namespaces",
       key,
@@ -49,16 +46,11 @@ export function newFormOf(record: OldRecord | DirectoryRecord): DirectoryRecord 
   return isOfPlaces ? { kind: "data-places", key, entries: entries.map(placeIn) } : record;
 }
 
-/** Returns the entries of a stored or received list of namespaces, whose items may be legacy pairs. */
-export function namespacesIn(known: KnownNamespaces): readonly NamespaceEntry[] {
-  return known.map((one) => (Array.isArray(one) ? namespaceOf(one[0], one[1]) : one));
-}
-
 /**
- * Converts a legacy namespace entry, which is a name and a counter. An even `version` means that the
+ * Converts an old namespace entry, which is a name and a counter. An even `version` means that the
  * namespace is open to other namespaces.
  */
-function namespaceOf(name: string, version: number): NamespaceEntry {
+export function namespaceOf(name: string, version: number): NamespaceEntry {
   return { name, isOpen: version % 2 === 0, reopenings: Math.floor(version / 2) };
 }
 

@@ -1,15 +1,16 @@
 import { expect, test } from "bun:test";
 import * as fc from "fast-check";
-import type { IndexEntry } from "../../../../core/directory/kinds/deployment-index.ts";
-import { compareText } from "../../../../core/directory/kinds/kind.ts";
-import { mergeRecords, type DirectoryRecord, type RecordRef } from "../../../../core/directory/record.ts";
-import { anyRecord } from "../../../../core/directory/testing/any-records.ts";
-import { defined } from "../../../../model/assert.ts";
-import type { CohortRecord } from "../../../../model/cohort/cohort-record.ts";
-import { deploymentIdOf, namespaceKeyOf, volumeIdOf } from "../../../../wire/encoding/digest.ts";
-import { namespacesRef } from "../cohort-records.ts";
-import { newFormOf, type OldRecord } from "./records.ts";
-import { oldFormOf } from "../testing/old-form.ts";
+import type { IndexEntry } from "../core/directory/kinds/deployment-index.ts";
+import { compareText } from "../core/directory/kinds/kind.ts";
+import { mergeRecords, type DirectoryRecord, type RecordRef } from "../core/directory/record.ts";
+import { anyRecord } from "../core/directory/testing/any-records.ts";
+import { defined } from "../model/assert.ts";
+import type { CohortRecord } from "../model/cohort/cohort-record.ts";
+import { deploymentIdOf, namespaceKeyOf, volumeIdOf } from "../wire/encoding/digest.ts";
+import { newFormOf, type OldRecord } from "./directory-records.ts";
+import { oldFormOf } from "./testing/old-form.ts";
+
+const namespacesRef = { kind: "namespaces", key: namespaceKeyOf("") } as const;
 
 // The merge rules of 0.1.0. They are released, so do not update them when the production code changes.
 
@@ -64,7 +65,7 @@ for (const ref of refs) {
   // Only fleets with partial views have index entries with `names`, and no earlier release joins such a fleet.
   const record = anyRecord(ref).filter(({ entries }) => entries.every((entry) => !("names" in entry)));
 
-  test(`${ref.kind}: both forms are equivalent, and merge as the legacy form does in 0.1.0`, async () => {
+  test(`${ref.kind}: both forms are equivalent, and merge as the old form does in 0.1.0`, async () => {
     await fc.assert(
       fc.property(record, record, (a, b) => {
         expect(newFormOf(old(a))).toEqual(a);

@@ -1,16 +1,16 @@
-/** Writes directory records in the legacy form, for tests of their migration. */
-import type { DataPlaceEntry } from "../../../../core/directory/kinds/data-locations.ts";
-import type { IndexEntry } from "../../../../core/directory/kinds/deployment-index.ts";
-import type { NamespaceEntry } from "../../../../core/directory/kinds/namespaces.ts";
-import { kinds } from "../../../../core/directory/kinds/table.ts";
-import { reachMax, type VolumeLocation } from "../../../../core/directory/kinds/volume-location.ts";
-import type { DirectoryRecord } from "../../../../core/directory/record.ts";
-import type { CohortRecord } from "../../../../model/cohort/cohort-record.ts";
-import { groupIdOf } from "../../../../model/ids.ts";
-import { namespaceKeyOf } from "../../../../wire/encoding/digest.ts";
-import type { OldRecord } from "../legacy/records.ts";
+/** Writes directory records in the old form, for tests of their migration. */
+import type { DataPlaceEntry } from "../../core/directory/kinds/data-locations.ts";
+import type { IndexEntry } from "../../core/directory/kinds/deployment-index.ts";
+import type { NamespaceEntry } from "../../core/directory/kinds/namespaces.ts";
+import { kinds } from "../../core/directory/kinds/table.ts";
+import { reachMax, type VolumeLocation } from "../../core/directory/kinds/volume-location.ts";
+import type { DirectoryRecord } from "../../core/directory/record.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
+import { groupIdOf } from "../../model/ids.ts";
+import { namespaceKeyOf } from "../../wire/encoding/digest.ts";
+import type { OldRecord } from "../directory-records.ts";
 
-/** Returns a record's legacy form, or undefined for a kind without one. */
+/** Returns a record's old form, or undefined for a kind without one. */
 export function oldFormOf(record: DirectoryRecord): OldRecord | undefined {
   const { key } = record;
   if (record.kind === "index") return record;
@@ -46,7 +46,7 @@ function entryOfPlace(place: DataPlaceEntry): IndexEntry {
 }
 
 /**
- * Converts a volume's location to the legacy form. The `version` field starts at 1, and is incremented when
+ * Converts a volume's location to the old form. The `version` field starts at 1, and is incremented when
  * the volume is created on disk and when it is abandoned.
  */
 function cohortRecordOfLocation(
