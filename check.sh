@@ -25,7 +25,7 @@ sample_files=(./sim/{cohorts/voters,deployments/rollout,fleet/join,network/dns,s
 # Parts group the contract, integration and e2e files by subject. A file belongs to the first part that matches its path.
 parts=(upgrade ingress failover data network vm runtime soak mediawiki compose commands)
 declare -A part_pattern=(
-  [upgrade]='/(upgrade|upgrade-partition|replicated-volume-upgrade|kubernetes-fleet-upgrade|outdated|old-tombstone|stored-fleet|packages)\.'
+  [upgrade]='/(upgrade|upgrade-partition|replicated-volume-upgrade|kubernetes-fleet-upgrade|outdated|stored-fleet|packages)\.'
   [ingress]='/(ingress|floating-ip|token-proxy|routes)'
   [failover]='/(death|short-outage|agent-kill|agent-process|chaos|machine-loss|forget|application|lab)\.'
   [data]='/(store|volume|replicated|moving|backup|nightly-copy|full-disk|bootstrap|secrets)'

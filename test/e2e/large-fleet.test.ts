@@ -4,17 +4,14 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { defined } from "../../src/model/assert.ts";
 import { loadIdentity } from "../../src/node/identity/identity.ts";
-import { secondRelease } from "../releases/releases.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";
 import { Fleet, stretchedTimers } from "./fleet.ts";
-import { buildRelease, missingRelease } from "./release-programs.ts";
 import { drainOnTerm } from "./requests.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
-const hasRelease = isLong && (await missingRelease(secondRelease)) === undefined;
 
 let fleet: Fleet;
 const identityOf = (machine: string) => loadIdentity(fleet.dataDirectory(machine));
@@ -26,10 +23,10 @@ describe.skipIf(missing.length > 0)("the view size", () => {
   afterAll(async () => fleet?.down());
 
   /** Starts an agent without the lab's settings, and returns its output or its error. */
-  const up = (machine: string, flags: readonly string[], program = "muster"): Promise<string> =>
+  const up = (machine: string, flags: readonly string[]): Promise<string> =>
     fleet
       .lab(
-        ...["exec", machine, "--", program, "up", "--detach", "--config", "/dev/null", "--name", machine],
+        ...["exec", machine, "--", "muster", "up", "--detach", "--config", "/dev/null", "--name", machine],
         ...[
           "--data-dir",
           fleet.dataDirectory(machine),
@@ -55,19 +52,6 @@ describe.skipIf(missing.length > 0)("the view size", () => {
     await up("n2", joining);
     expect(await fleet.client("n2").status()).toMatchObject({ view: { size: 10 } });
   });
-
-  test.if(hasRelease)(
-    "a release without partial views can neither use the data directory nor join",
-    async () => {
-      const program = await buildRelease(secondRelease);
-      await fleet.lab("kill-agent", "n2");
-      expect(await up("n2", [], program)).toContain("has format 2, and this program reads 1");
-      await up("n2", []);
-      await erase("n2");
-      expect(await up("n2", await invite(), program)).toContain("too old for this fleet");
-      await up("n2", await invite());
-    },
-  );
 
   test.if(isLong)(
     "a restore keeps the size, and a restore with another size excludes former machines",

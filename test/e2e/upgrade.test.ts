@@ -17,7 +17,7 @@ import { Fleet, registryHost } from "./fleet.ts";
 import { buildRelease, missingRelease } from "./release-programs.ts";
 import { Requests } from "./requests.ts";
 import { Writes } from "./steady-writes.ts";
-import { baseRelease, outdatedRelease } from "../releases/releases.ts";
+import { baseRelease } from "../releases/releases.ts";
 import { isLong } from "../rounds.ts";
 
 const withoutRelease = await missingRelease();
@@ -31,8 +31,6 @@ const isSkipped = missing.length > 0 && process.env["CI"] !== "true";
 
 const port = 8080;
 const wait = "trap 'exit 0' TERM; while :; do sleep 3600 & wait $!; done";
-/** Fields introduced by the base release's protocol version. */
-const newest = { ordinals: "ordered" };
 const stateCommands = [
   "store set notes colour blue",
   "access add ann --role viewer",
@@ -44,7 +42,7 @@ const gossipBytes = 180;
 /** Longer than the interval between full state exchanges, in which members learn how others see them. */
 const quietMs = 17_000;
 
-/** A Compose project with keys that the base release ignored. */
+/** A Compose project with a shared volume, and a migration that must run only once. */
 function composeFile(image: string): string {
   const healthcheck = { test: "true", interval: "1m", retries: 9, start_period: "10m" };
   const common = { image, healthcheck, volumes: ["files:/files"], tmpfs: "/run", mem_limit: "64m" };
@@ -356,12 +354,9 @@ describe.skipIf(isSkipped)("an upgrade", () => {
 
     test("allows every feature that a machine of the base release supports", async () => {
       await expectRestarts("turned", second, [release, binaryPath]);
-      expect(
-        await apply(binaryPath, second, "newest", { ...newest, place: { on: [`node=${last}`] } }),
-      ).toMatchObject({
-        code: 0,
-      });
-      expect(fleet.containers("newest").map(({ machine }) => machine)).toEqual([last, last]);
+      const placed = await apply(binaryPath, second, "placed", { place: { on: [`node=${last}`] } });
+      expect(placed).toMatchObject({ code: 0 });
+      expect(fleet.containers("placed").map(({ machine }) => machine)).toEqual([last, last]);
       await by(binaryPath, fleet, second, "runs", "begin", "report", "--wait");
     });
 
@@ -392,10 +387,6 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       expect(said.changed).toBe(false);
       await applyProject(binaryPath, last);
       expect(containers()).toEqual(before);
-    });
-
-    test.if(isLong)(`supports every read-only command of the CLI of ${outdatedRelease.version}`, async () => {
-      await expectReads(await buildRelease(outdatedRelease), last);
     });
 
     test("causes no unexpected agent warnings or exits", async () => {
@@ -430,7 +421,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         ...["--join", addressOf.get(first) ?? "", "--invite", token],
       );
       await fleet.untilAllAlive();
-      const pinned = { ...newest, place: { on: [`node=${second}`] } };
+      const pinned = { place: { on: [`node=${second}`] } };
       expect(await apply(binaryPath, first, "pinned", pinned)).toMatchObject({ code: 0 });
       expect(fleet.containers("pinned").map(({ machine }) => machine)).toEqual([second, second]);
       await waitFor(`${second} votes`, async () => {

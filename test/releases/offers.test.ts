@@ -2,7 +2,7 @@ import { afterAll, expect, test } from "bun:test";
 import { runAgainst } from "../../src/cli/testing/cli-harness.ts";
 import { createMemoryNode } from "../memory-node.ts";
 import { offersOf } from "./offers.ts";
-import { fileOf, nameOf, readList, releases } from "./releases.ts";
+import { fileOf, lastRelease, readList } from "./releases.ts";
 
 const node = await createMemoryNode();
 afterAll(() => node.close());
@@ -10,9 +10,8 @@ afterAll(() => node.close());
 const { socketPath } = node;
 const prints = async (...words: readonly string[]) => (await runAgainst(socketPath, words)).out;
 
-for (const release of releases)
-  test(`the public interface of ${nameOf(release)} is still supported`, async () => {
-    const today = new Set(await offersOf({ prints, socketPath }));
-    const lost = (await readList(fileOf(release, "offers.txt"))).filter((line) => !today.has(line));
-    expect(lost, "Scripts and programs rely on these: keep them, with their meaning.").toEqual([]);
-  });
+test(`the public interface of ${lastRelease.version} is still supported`, async () => {
+  const today = new Set(await offersOf({ prints, socketPath }));
+  const lost = (await readList(fileOf(lastRelease, "offers.txt"))).filter((line) => !today.has(line));
+  expect(lost, "Scripts and programs rely on these: keep them, with their meaning.").toEqual([]);
+});

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import * as v from "valibot";
 import { protocolVersions } from "../../src/model/fleet/protocol.ts";
 import { folded, isBelow, linesOf, protocolIn, unfolded } from "./protocol.ts";
-import { baseRelease, fileOf, lastRelease, readList } from "./releases.ts";
+import { fileOf, lastRelease, readList } from "./releases.ts";
 
 const closed = lastRelease.protocol;
 const open = closed + 1;
@@ -35,17 +35,12 @@ and name them in test/releases/open-version.txt. The end of a line names a field
   expect(topmost(added.filter((line) => !named.some((name) => covers(name, line)))), hint).toEqual([]);
 });
 
-test.each([...new Set([baseRelease, lastRelease])])(
-  "all of version $protocol is still read",
-  async (release) => {
-    const hint = `Machines of version ${release.protocol} send and store these: keep them in the schemas.
+test(`all of version ${closed} is still read`, () => {
+  const hint = `Machines of version ${closed} send and store these: keep them in the schemas.
 Where only a schema's name has changed, give the new name a row in test/releases/protocol.ts.`;
-    const lines = new Set(today.lines);
-    const recorded = unfolded(await readList(fileOf(release, "protocol.txt")));
-    const dropped = topmost(recorded.filter((line) => !lines.has(line)));
-    expect(dropped, hint).toEqual([]);
-  },
-);
+  const lines = new Set(today.lines);
+  expect(topmost([...released].filter((line) => !lines.has(line))), hint).toEqual([]);
+});
 
 test("every schema of src/wire is covered", () => {
   const hint =

@@ -11,8 +11,7 @@ import { Glob } from "bun";
 
 /**
  * The schemas that decode a complete message or record, by their export name in src/wire or src/node, with
- * the prefix of their lines. Names that exist only in a release stay, so that the release can be recorded
- * again. Request schemas come from `methods`.
+ * the prefix of their lines. Request schemas come from `methods`.
  */
 const wholes = {
   csiRecordSchema: "csi-record",
@@ -24,25 +23,18 @@ const wholes = {
   queryRowSchema: "query-row",
   groupMessagesSchema: "consensus",
   heartbeatBatchSchema: "beats",
-  beatsSchema: "beats",
   directoryMessageSchema: "directory",
-  eitherMessageSchema: "directory",
   endpointsMessageSchema: "following",
   timedRequestSchema: "timed-request",
   timedResponseSchema: "timed-response",
   relayRequestSchema: "detour",
-  detourSchema: "detour",
   relayResponseSchema: "detour-answer",
-  detourAnswerSchema: "detour-answer",
   relayedMessageSchema: "detour-passed-on",
-  passedOnSchema: "detour-passed-on",
   cohortCommandSchema: "log-entry",
   cohortStateSchema: "snapshot",
   hardStateSchema: "stored-hard-state",
   promiseTableRecordSchema: "stored-promise",
-  bookRecordSchema: "stored-promise",
   storedCrashOutputSchema: "stored-last-words",
-  keptWordsSchema: "stored-last-words",
   keptOutputSchema: "stored-run-output",
   attachHeaderSchema: "attach-header",
   copyHeaderSchema: "copy-header",
@@ -61,7 +53,6 @@ const wholes = {
   historyItemsSchema: "log-history-items",
   logLinesSchema: "log-lines",
   statusUpdatesFrameSchema: "bulletins-frame",
-  bulletinsFrameSchema: "bulletins-frame",
   cohortViewSchema: "cohort-view",
   deploymentViewSchema: "deployment-view",
   knownInvitesSchema: "invites-view",

@@ -31,7 +31,7 @@ export async function record(release: Release, program: string): Promise<void> {
       throw new Error(`give these a row in test/releases/protocol.ts: ${unreached.join(", ")}`);
     await writeList(release, "protocol.txt", `Version ${release.protocol} of the protocol`, folded(lines));
 
-    await using lab = await Lab.up(program, release.protocol >= 5 ? 1 : 0);
+    await using lab = await Lab.up(program, 1);
     const offers = await offersOf({
       prints: (...words) => lab.on("n1", ...words),
       socketPath: lab.socketPath("n1"),
@@ -82,11 +82,9 @@ async function fill(lab: Lab, release: Release, scratch: string): Promise<void> 
   for (const machine of machines) await lab.on(machine, "image", "load", layout, "--name", image);
   await muster("node label n2 disk=fast");
   await muster("node taint n2 loud");
-  if (release.protocol >= 3) {
-    await lab.withInput("first", "secret", "set", "password", "-n", "office");
-    await lab.withInput("colour = blue\n", "config", "set", "desk.conf", "-n", "office");
-  }
-  if (release.protocol >= 5) await lab.forget("n4");
+  await lab.withInput("first", "secret", "set", "password", "-n", "office");
+  await lab.withInput("colour = blue\n", "config", "set", "desk.conf", "-n", "office");
+  await lab.forget("n4");
   await muster("apply --wait -f", fileOf(release, "fleet.yaml"));
   await muster("scale web 5 --wait");
   await muster("scale web 3 --wait");
@@ -97,10 +95,10 @@ async function fill(lab: Lab, release: Release, scratch: string): Promise<void> 
   await lab.inReplicas(
     'for volume in /kept/*/; do [ ! -d "$volume" ] || echo "written by $HOSTNAME" >"$volume/word"; done',
   );
-  if (release.protocol >= 3) await fillVersion3(lab);
-  if (release.protocol >= 4) await fillVersion4(lab);
-  if (release.protocol >= 5) await fillVersion5(lab);
-  if (release.protocol >= 6) await fillVersion6(lab, scratch);
+  await fillVersion3(lab);
+  await fillVersion4(lab);
+  await fillVersion5(lab);
+  await fillVersion6(lab, scratch);
 }
 
 /** Adds a secret's second version, a moved volume, a job's run, a store, grants and a quota. */

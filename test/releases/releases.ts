@@ -11,28 +11,8 @@ export interface Release {
   readonly protocol: number;
 }
 
-const firstRelease: Release = {
-  version: "0.1.0",
-  commit: "06ab7e343904ddb23bc612cb2a392a95df1d87f2",
-  protocol: 2,
-};
-
-/** The last release without partial views. */
-export const secondRelease: Release = {
-  version: "0.2.0",
-  commit: "2bc311de063c9d72c16b3e633d248331ae8c6852",
-  protocol: 3,
-};
-
-/** A release too old for a direct upgrade: its fleets must be upgraded through `baseRelease`. */
+/** The newest release that is refused. Its fleets must be upgraded through `baseRelease`. */
 export const outdatedRelease: Release = {
-  version: "0.3.0",
-  commit: "f441e462a6cc843c7b1e3746c89254c0261b5a09",
-  protocol: 4,
-};
-
-/** The oldest release that can share a fleet with the current build. The upgrade tests start from it. */
-export const baseRelease: Release = {
   version: "0.4.0",
   commit: "5cea9f2301d998e981a67b4cdf0cb698c303738a",
   protocol: 5,
@@ -45,12 +25,15 @@ export const lastRelease: Release = {
   protocol: 6,
 };
 
-/** All releases, oldest first. */
+/** The oldest release that can share a fleet with the current build. The upgrade tests start from it. */
+export const baseRelease: Release = lastRelease;
+
+/** All releases, oldest first. The stored fleet of each must open. */
 export const releases: readonly Release[] = [
-  firstRelease,
-  secondRelease,
+  { version: "0.1.0", commit: "06ab7e343904ddb23bc612cb2a392a95df1d87f2", protocol: 2 },
+  { version: "0.2.0", commit: "2bc311de063c9d72c16b3e633d248331ae8c6852", protocol: 3 },
+  { version: "0.3.0", commit: "f441e462a6cc843c7b1e3746c89254c0261b5a09", protocol: 4 },
   outdatedRelease,
-  baseRelease,
   lastRelease,
 ];
 
