@@ -194,6 +194,15 @@ test("the workflow schedules every part of the long run", () => {
   expect([...parts, "servers"].filter((part) => !workflow.includes(`"${part}"`))).toEqual([]);
 });
 
+test.each(["check", "release"])("the %s workflow installs the Node.js that package.json requires", (name) => {
+  const major = defined(
+    /"node": ">=(\d+)"/.exec(readFileSync(join(root, "package.json"), "utf8"))?.[1],
+    "the version",
+  );
+  const workflow = readFileSync(join(root, `.github/workflows/${name}.yml`), "utf8");
+  expect(workflow).toContain(`node-version: ${major}\n`);
+});
+
 test.each(["npm", "curl", "wget"])(
   "%s downloads the pinned Bun once, if PATH has another version",
   async (name) => {

@@ -25,13 +25,17 @@ jobs:
           && '["unit", "simulation", "fleets", "years", "upgrade", "ingress", "failover", "data", "network", "vm", "runtime", "soak", "mediawiki", "compose", "commands", "servers"]'
           || '[""]') }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The upgrade tests build earlier releases from their commits.
           fetch-depth: 0
           persist-credentials: false
+      # check.sh downloads Bun with npm, and builds the npm package with it.
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 26
       # check.sh installs kubectl, Helm and kube-apiserver with micromamba.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - run: sudo env "PATH=$PATH" .ci/run ${PART:+long build "$PART"}
         env:
           PART: ${{ matrix.part }}
