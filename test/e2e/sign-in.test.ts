@@ -27,7 +27,8 @@ const application = `frontend web
  bind :80
  http-request return status 200 content-type text/plain lf-string "%[pathq] for %[req.fhdr(x-auth-request-user)]"`;
 const images: Readonly<Record<string, Image>> = {
-  "oauth2-proxy/oauth2-proxy:v7.15.1": {
+  // The image has the tag of the guide, and the program on PATH, which may be older.
+  "oauth2-proxy/oauth2-proxy:v7.15.6": {
     files: { "bin/oauth2-proxy": verifierProgram ?? "" },
     // The program needs the dynamic loader, although ldd lists nothing for it.
     mounted: ["/bin/true"],
