@@ -190,7 +190,7 @@ describe.skipIf(isSkipped)("packages", () => {
     expect(debian.exists("/usr/local/bin/muster")).toBe(false);
     await mustRun(["git", "clone", "--quiet", "--depth=1", `file://${project}`, join(work, "clone")]);
     await debian.copy(join(work, "clone"), "/root/clone");
-    await debian.install("npm", "install", "--global", "git+file:///root/clone");
+    await debian.install("npm", "install", "--global", "--allow-git=root", "git+file:///root/clone");
     await rm(join(work, "clone"), { recursive: true });
     await debian.mustRun("rm", "-r", "/root/clone");
     expect(await missingManualFiles("/usr/local/lib/node_modules/muster")).toEqual([]);
