@@ -116,7 +116,7 @@ export const gitops: Addon = {
       help: "for ssh: the server's public keys, as ssh-keyscan prints them",
       fault: expecting(new RegExp(hostKeyPattern.source), "a line such as ssh-ed25519 AAAA..."),
     },
-    { name: "git-image", help: "an image with sh, git and ssh", default: "alpine/git:2.49.1" },
+    { name: "git-image", help: "an image with sh, git and ssh", default: "alpine/git:2.54.0" },
   ],
   fault({ values, secrets }) {
     if (!isHttps(values["repository"]) && secrets.includes("token"))
