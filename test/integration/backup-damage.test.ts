@@ -2,8 +2,10 @@
 import { describe, expect, test } from "bun:test";
 import { randomBytes } from "node:crypto";
 import { linkSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { basename } from "node:path";
 import { Checks } from "../../src/addons/backup/checks.ts";
-import type { Repository } from "../../src/addons/backup/restic/repository.ts";
+import type { Restic } from "../../src/addons/backup/restic/process.ts";
+import { Repository } from "../../src/addons/backup/restic/repository.ts";
 import type { BackupStatus } from "../../src/client/queries/backup-status.ts";
 import { isLong } from "../rounds.ts";
 import { canRun } from "./machine-needs.ts";
@@ -33,6 +35,26 @@ function checked(repository: Repository, spentBytes = 0) {
 }
 
 describe.skipIf(!canRun("damaged backups", ["restic"]))("a damaged repository", () => {
+  test("an unreadable snapshot file hides no other backup, and no other damage", async () => {
+    const { root, files, restic, save, objects } = await setUp();
+    // restic 0.20 stops at a snapshot file that earlier versions skip with a warning.
+    const strict: Restic = async (args, idleMs) => {
+      const result = await restic(args, idleMs);
+      const [, error] = /^Ignoring "\w+": (.*)/m.exec(result.stderr) ?? [];
+      return error === undefined ? result : { ...result, exitCode: 1, stdout: "", stderr: error };
+    };
+    const repository = new Repository(strict, `${root}/data`, { signal: new AbortController().signal });
+    writeFileSync(`${files}/table`, randomBytes(1_000_000));
+    const [lost, kept] = [await save(), await save()];
+    await restic(["backup", files], 0);
+    corrupt(`${root}/repository/snapshots/${lost.id}`);
+    expect(await repository.list("shop")).toEqual([kept]);
+    const findings = await repository.check();
+    expect(findings.snapshots).toEqual([lost.id.slice(0, 10)]);
+    const pack = basename(objects("data")[0] ?? "");
+    expect(await repository.damagedAmong([kept], findings, [pack])).toEqual([kept]);
+  });
+
   test("a restore names the damaged files, and with consent restores all others", async () => {
     const { files, repository, save, objects } = await setUp();
     const odd = "ph*to: [1]\n\\é";

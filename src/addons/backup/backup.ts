@@ -156,7 +156,7 @@ export const backup: Addon = {
     {
       name: "restic-image",
       help: "an image with sh and restic 0.14 or later, and with ssh for SFTP",
-      default: "restic/restic:0.18.1",
+      default: "restic/restic:0.20.0",
     },
   ],
   fault(context) {

@@ -1,4 +1,4 @@
-/** Finds the signs of damage in the output of restic 0.14 to 0.19. A failed connection is never such a sign. No I/O. */
+/** Finds the signs of damage in the output of restic 0.14 to 0.20. A failed connection is never such a sign. No I/O. */
 import * as v from "valibot";
 import { formatFailure, type ResticResult } from "./process.ts";
 
@@ -53,7 +53,7 @@ export function corruptPacksOf(errors: string): readonly string[] {
       String.raw`^pack (\w+) contains \d+ errors: .*(?:${corrupt}|unexpected pack id|header)`,
       String.raw`^pack (\w+): unexpected file size`,
       String.raw`^Pack ID does not match, want (\w+)`,
-      String.raw`^(?!check successful).*decrypting blob <\S+> from (\w+) failed`,
+      String.raw`^(?!check successful).*decrypting blob <\S+> from (?:pack )?(\w+) failed`,
     ].join("|"),
   );
 }
@@ -62,6 +62,12 @@ export function corruptPacksOf(errors: string): readonly string[] {
 export function isUnreadable(stderr: string): boolean {
   const lacking = String.raw`not found in (?:index|repository)|blob \S+ not found|ReadFull\(<data.*(?:${absent})`;
   return new RegExp(`^(?!pack |check successful|Load\\().*(?:${corrupt}|${lacking})`, "m").test(stderr);
+}
+
+/** Returns the abbreviated ID of the corrupt or missing snapshot file at which a command has stopped. */
+export function unreadableSnapshotOf({ exitCode, stderr }: ResticResult): string | undefined {
+  const pattern = String.raw`failed to load snapshot (\w+): .*(?:${corrupt}|${absent})`;
+  return exitCode === 1 ? idsOf(stderr, pattern)[0] : undefined;
 }
 
 export function findingsOf(result: ResticResult): Findings {
@@ -73,7 +79,10 @@ export function findingsOf(result: ResticResult): Findings {
   const isIndexDamaged = new RegExp(
     `error loading index .*(?:${corrupt}|${absent})|has different data in indexes`,
   ).test(stderr);
-  const snapshots = idsOf(stderr, String.raw`^error: .*<snapshot/(\w+)>.*(?:${corrupt}|${absent})`);
+  const snapshots = idsOf(
+    stderr,
+    String.raw`^(?:error|snapshot error \w+): .*<snapshot/(\w+)>.*(?:${corrupt}|${absent})`,
+  );
   const isBroken =
     hasTruncatedPacks || isIndexDamaged || missingPacks.length + snapshots.length > 0 || isUnreadable(stderr);
   const isExplained = isBroken || corruptPacks.length > 0;

@@ -16,6 +16,7 @@ import {
   lacksBlob,
   matchesOf,
   missingBlobsOf,
+  unreadableSnapshotOf,
   type Findings,
   type Match,
 } from "./damage.ts";
@@ -79,6 +80,8 @@ const lockPattern = /already locked(?:.* by PID \d+ on |)(\S*)/;
 /** The agent accepts a command line of 64 KiB. */
 const argumentBytesMax = 60_000;
 const idsMax = 800;
+/** This many `--snapshot` flags fit into a command line beside `idsMax` IDs. */
+const snapshotFlagsMax = 80;
 /** The size at which restic completes a pack. */
 const packBytes = 16 * 1024 * 1024;
 
@@ -87,8 +90,9 @@ const snapshotSchema = v.object({
   time: v.string(),
   hostname: v.optional(v.string(), ""),
   paths: v.array(v.string()),
-  tags: v.array(v.string()),
+  tags: v.optional(v.array(v.string()), []),
 });
+type Snapshot = v.InferOutput<typeof snapshotSchema>;
 const listSchema = v.pipe(v.string(), v.parseJson(), v.nullable(v.array(snapshotSchema), []));
 
 export interface RepositoryOptions {
@@ -153,12 +157,30 @@ export class Repository {
 
   /** Returns the namespace's backups, newest first. */
   async list(namespace: string): Promise<readonly Backup[]> {
-    const result = await this.#restic(["snapshots", "--json", "--no-lock", "--tag", "muster"], idleMs);
-    return v
-      .parse(listSchema, outputOf(result))
+    return (await this.#snapshots())
       .flatMap((snapshot) => backupOf(snapshot) ?? [])
       .filter(({ of }) => of.namespace === namespace)
       .toSorted((a, b) => b.order - a.order);
+  }
+
+  /** Returns the readable snapshots that have the tag `muster`. */
+  async #snapshots(): Promise<readonly Snapshot[]> {
+    const list = (args: readonly string[]) =>
+      this.#restic(["snapshots", "--json", "--no-lock", ...args], idleMs);
+    const all = await list(["--tag", "muster"]);
+    if (unreadableSnapshotOf(all) === undefined) return v.parse(listSchema, outputOf(all));
+    // From 0.20, restic stops at a snapshot file that is corrupt, or that another process has just deleted.
+    const readable: Snapshot[] = [];
+    for (let ids of batchesOf(await this.#idsOf("snapshots")))
+      while (ids.length > 0) {
+        const result = await list(ids);
+        const unreadable = unreadableSnapshotOf(result);
+        const at = unreadable === undefined ? -1 : ids.findIndex((id) => id.startsWith(unreadable));
+        if (at === -1) readable.push(...v.parse(listSchema, outputOf(result)));
+        ids = at === -1 ? [] : ids.toSpliced(at, 1);
+      }
+    // restic refuses a filter together with IDs.
+    return readable.filter(({ tags }) => tags.includes("muster"));
   }
 
   /** `confirm` rejects if the uploaded files must not become a complete backup. */
@@ -293,7 +315,7 @@ export class Repository {
   async size(): Promise<number> {
     const { stdout } = await this.#restic(["stats", "--json", "--no-lock", "--mode=raw-data"], idleMs);
     const bytes = /"total_size":(\d+)/.exec(stdout)?.[1];
-    return bytes === undefined ? (await this.#packs()).length * packBytes : Number(bytes);
+    return bytes === undefined ? (await this.#idsOf("packs")).length * packBytes : Number(bytes);
   }
 
   /** Checks the structure, and reads the packs in `subset`. Takes no lock, so a concurrent prune can cause findings. */
@@ -312,11 +334,11 @@ export class Repository {
   async existingPacks(ids: readonly string[]): Promise<readonly string[]> {
     if (ids.length === 0) return [];
     const wanted = new Set(ids);
-    return (await this.#packs()).filter((id) => wanted.has(id) || wanted.has(id.slice(0, 8)));
+    return (await this.#idsOf("packs")).filter((id) => wanted.has(id) || wanted.has(id.slice(0, 8)));
   }
 
-  async #packs(): Promise<readonly string[]> {
-    const output = outputOf(await this.#restic(["list", "packs", "--no-lock"], idleMs));
+  async #idsOf(kind: "packs" | "snapshots"): Promise<readonly string[]> {
+    const output = outputOf(await this.#restic(["list", kind, "--no-lock"], idleMs));
     return output.match(/^[\da-f]{64}$/gm) ?? [];
   }
 
@@ -336,13 +358,16 @@ export class Repository {
   /** Returns the backups that cannot be restored whole, given the findings of a check and the corrupt packs. */
   async damagedAmong(
     backups: readonly Backup[],
-    { isBroken, isIndexDamaged, missingPacks }: Findings,
+    { isBroken, isIndexDamaged, missingPacks, snapshots }: Findings,
     packs: readonly string[],
   ): Promise<readonly Backup[]> {
     if (isIndexDamaged) return backups;
-    const users = new Set(
-      (await this.#find(["--pack"], [...packs, ...missingPacks])).map((one) => one.snapshot),
-    );
+    // From 0.20, a search of all snapshots stops at an unreadable snapshot file.
+    const selected = backups.map(({ id }) => `--snapshot=${id}`);
+    const users = new Set<string>();
+    for (const flags of snapshots.length === 0 ? [[]] : batchesOf(selected, snapshotFlagsMax))
+      for (const { snapshot } of await this.#find(["--pack", ...flags], [...packs, ...missingPacks]))
+        users.add(snapshot);
     // The backups of one data share their damage, so a search by halves is shortest if they are adjacent.
     const others = [...Map.groupBy(backups, ({ of }) => formatData(of)).values()]
       .flat()
@@ -435,9 +460,9 @@ function outputOf(result: ResticResult, command?: string): string {
   return result.exitCode === 0 ? result.stdout : fail(formatFailure(result, command));
 }
 
-function batchesOf(ids: readonly string[]): readonly (readonly string[])[] {
-  const length = Math.ceil(ids.length / idsMax);
-  return Array.from({ length }, (_, at) => ids.slice(at * idsMax, (at + 1) * idsMax));
+function batchesOf(ids: readonly string[], size = idsMax): readonly (readonly string[])[] {
+  const length = Math.ceil(ids.length / size);
+  return Array.from({ length }, (_, at) => ids.slice(at * size, (at + 1) * size));
 }
 
 /** Returns the pattern that matches only this path and its content. */
@@ -445,13 +470,7 @@ const literal = (path: string): string => path.replaceAll(/[\\*?[]/g, "\\$&");
 
 const isWithin = (path: string, directory: string): boolean => `${path}/`.startsWith(join(directory, "/"));
 
-function backupOf({
-  id,
-  time,
-  hostname,
-  paths,
-  tags,
-}: v.InferOutput<typeof snapshotSchema>): Backup | undefined {
+function backupOf({ id, time, hostname, paths, tags }: Snapshot): Backup | undefined {
   const [, namespace, volume, name = "", replica = 0] =
     /^([\w-]+)\/(?:volume:([\w-]+)|([\w-]+)(?:\/(\d+))?)$/.exec(hostname) ?? [];
   const values = (key: string) =>
