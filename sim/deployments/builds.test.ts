@@ -12,7 +12,6 @@ import { pinnedReference, type Pin } from "../../src/model/images/pin.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { pushBuild } from "../workloads/moving-tags.ts";
 import { lanLink, World } from "../world/world.ts";
-import { addOutdatedNode } from "../fleet/outdated-node.ts";
 
 const key = { namespace: "shop", name: "web" };
 let world: World;
@@ -88,15 +87,6 @@ test.each([
   expect(await done(agent().deployments.inspect(key))).toMatchObject({
     value: { rollout: { former: [{}] } },
   });
-});
-
-test("in a fleet with an outdated node, a new secret still finds the build", async () => {
-  await fleet(3);
-  await setSecret("first");
-  await declare(withSecret, { pins: [await load(1)] });
-  await addOutdatedNode(world);
-  await setSecret("second");
-  expect(await builds()).toBe("1");
 });
 
 test.each(["missing", "always"] as const)(

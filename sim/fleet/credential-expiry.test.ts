@@ -195,11 +195,3 @@ test("old names are dropped, and a stale machine brings back neither a revoked g
   await add(stale, "stays", { role: "editor" });
   expect(inForce()).toEqual(["again,new-there,stays"]);
 });
-
-test("no name is dropped while a machine runs 0.4.0", async () => {
-  await fleet(2);
-  world.node(2).protocolVersions = [4, 5];
-  await reboot([world.node(2)], 0);
-  await churn(world.node(1));
-  expect(await settled(agentOf(world.node(1)).access.list())).toHaveLength(12);
-});

@@ -2,7 +2,6 @@
 import { afterEach, expect, test } from "bun:test";
 import { refText } from "../../src/core/directory/record.ts";
 import { defined } from "../../src/model/assert.ts";
-import { oldestProtocol } from "../../src/model/fleet/protocol.ts";
 import { namespacesRef } from "../../src/node/fleet/directory/cohort-records.ts";
 import { tombstoneLimits } from "../../src/node/fleet/directory/known-entries.ts";
 import { propagationMs } from "../../src/node/fleet/directory/namespace-record.ts";
@@ -71,25 +70,6 @@ test("colliding names from both sides of a partition get different IDs, and the 
   await world.run(propagationMs);
   expect([world.running().length, fleet.isolationFault()]).toEqual([2, undefined]);
   expect(world.node(3).routes.networkIds.get(rival)).toBe(namespaceNumberOf(rival));
-});
-
-test("beside an earlier release, a colliding name is refused and no namespace is freed", async () => {
-  await using fleet = new Previews(3);
-  const old = fleet.world.node(3);
-  const { protocolVersions } = old;
-  old.protocolVersions = [oldestProtocol - 1, oldestProtocol];
-  await fleet.boot();
-  await fleet.must(fleet.declare(shop));
-  await fleet.must(fleet.delete(shop));
-  await fleet.free();
-  expect(await fleet.ask(fleet.declare(rival))).toMatchObject({
-    error: { code: "conflict", next: `choose another name for the namespace, or upgrade ${old.name}` },
-  });
-  expect(fleet.existing()).toEqual([shop]);
-  old.protocolVersions = protocolVersions;
-  await restart(fleet, [old]);
-  await fleet.world.run(5_000);
-  await fleet.must(fleet.declare(rival));
 });
 
 test("only a closed namespace without deployments, stores, documents and quota is freed", async () => {

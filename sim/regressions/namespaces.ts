@@ -3,28 +3,16 @@ import type { Regression } from "./regression.ts";
 
 export const namespaces: readonly Regression[] = [
   {
-    bug: "a new namespace is refused because another has its network ID",
+    bug: "a new namespace takes the network ID of another",
     patches: [
       {
         file: "node/fleet/namespaces.ts",
-        original: "this.isFleetUpgraded ? withFreeId(wanted, this.#known.all) : wanted",
+        original: "withFreeId(wanted, this.#known.all)",
         replacement: "wanted",
       },
     ],
     testFile: "./sim/network/namespace-reuse.test.ts",
-    testName: "beside an earlier release, a colliding name",
-  },
-  {
-    bug: "a namespace skips a network ID although a machine of an earlier release would not",
-    patches: [
-      {
-        file: "node/fleet/namespaces.ts",
-        original: " && discovery.behind(namespaceReuseSince).length === 0",
-        replacement: "",
-      },
-    ],
-    testFile: "./sim/network/namespace-reuse.test.ts",
-    testName: "beside an earlier release, a colliding name",
+    testName: "has its own ID from its first replica on",
   },
   {
     bug: "a replica starts before its node knows the namespace's network ID",
@@ -51,7 +39,7 @@ export const namespaces: readonly Regression[] = [
     patches: [
       {
         file: "node/fleet/namespaces.ts",
-        original: "loser !== undefined && this.isFleetUpgraded",
+        original: "loser !== undefined && this.isSettled",
         replacement: "false",
       },
     ],
@@ -203,18 +191,6 @@ export const namespaces: readonly Regression[] = [
     ],
     testFile: "./src/node/fleet/directory/known-entries.test.ts",
     testName: "lost its stored entries",
-  },
-  {
-    bug: "tombstones are evicted although an earlier release sends them back",
-    patches: [
-      {
-        file: "node/fleet/directory/stored-horizon.ts",
-        original: "behind(evictionSince).length > 0",
-        replacement: "behind(evictionSince).length < 0",
-      },
-    ],
-    testFile: "./src/node/fleet/directory/known-entries.test.ts",
-    testName: "beside an earlier release",
   },
   {
     bug: "a removal from a clock a year ahead removes a later quota",

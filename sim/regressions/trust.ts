@@ -183,18 +183,6 @@ export const trust: readonly Regression[] = [
     testName: "old names are dropped",
   },
   {
-    bug: "the access record gets a horizon that 0.4.0 ignores",
-    patches: [
-      {
-        file: "node/fleet/trust/access.ts",
-        original: "this.#ports.discovery.behind(accessHorizonSince).length > 0",
-        replacement: "false",
-      },
-    ],
-    testFile: "./sim/fleet/credential-expiry.test.ts",
-    testName: "while a machine runs 0.4.0",
-  },
-  {
     bug: "a horizon drops a revocation and keeps the grant that it cancels",
     patches: [
       {

@@ -1,6 +1,5 @@
 /** Grants and quotas for a pattern of namespaces, with requests to many nodes, partitions and mixed releases. */
 import { expect, test } from "bun:test";
-import { oldestProtocol } from "../../src/model/fleet/protocol.ts";
 import { caughtUpWithinMs } from "../../src/node/fleet/directory/fleet-record.ts";
 import { agentOf, Previews } from "../network/previews.ts";
 import { musterIn } from "../storage/command-line.ts";
@@ -8,19 +7,6 @@ import { isLong } from "../../test/rounds.ts";
 
 const grant = (namespaces: readonly string[]) => ({ name: "ci", role: "editor", namespaces }) as const;
 const byRoot = { by: "root" };
-
-test("patterns are refused until every node supports them", async () => {
-  await using fleet = new Previews(3);
-  const old = fleet.world.node(3);
-  old.protocolVersions = [oldestProtocol - 1, oldestProtocol];
-  await fleet.boot();
-  const { access, quotas } = agentOf(fleet.world.node(1));
-  const refusal = { error: { code: "unsupported", message: expect.stringContaining(old.name) } };
-  expect(await fleet.ask(access.add(grant(["pr-*"]), byRoot))).toMatchObject(refusal);
-  expect(await fleet.ask(quotas.set("pr-*", { replicas: 1 }))).toMatchObject(refusal);
-  await fleet.must(access.add(grant(["pr-1"]), byRoot));
-  await fleet.must(quotas.set("pr-1", { replicas: 1 }));
-});
 
 test("after a partition, grants intersect and the widest quota applies", async () => {
   await using fleet = new Previews(3);

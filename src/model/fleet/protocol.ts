@@ -62,9 +62,6 @@ export const discardedChangesSince = 6;
 /** The protocol version that added `gap` in a `steward` entry. */
 export const numberGapsSince = 6;
 
-/** The protocol version that added the horizon of the access record. */
-export const accessHorizonSince = 6;
-
 /** The protocol version that added loads of builds, and `keepsLoaded` in a `configs` entry. */
 export const buildLoadsSince = 5;
 
@@ -82,15 +79,6 @@ export const resourceWarningsSince = 5;
 
 /** The protocol version that added ordered replicas, disruption budgets, sidecars and related fields. */
 export const podLifecycleSince = 5;
-
-/** The protocol version that added `stage` and `skippedIds` to a namespace's entry. */
-export const namespaceReuseSince = 6;
-
-/** The protocol version that added the eviction of tombstones from the records that every node holds. */
-export const evictionSince = 6;
-
-/** The protocol version that added namespace patterns in grants and quotas. */
-export const namespacePatternsSince = 6;
 
 /** The protocol version that added standby copies of images. */
 export const standbyImagesSince = 6;

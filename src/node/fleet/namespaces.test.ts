@@ -58,7 +58,6 @@ function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())
         v.parse(response, { versions: defined(state.index && known(), "a response") }),
     },
     membership: { isSettled: true },
-    discovery: { behind: () => ["old"] },
     cohortMembers: {
       all: () => state.cohorts.map((record) => ({ record })),
       allCreated: async () => state.cohorts.map((record) => ({ record })),
@@ -96,16 +95,12 @@ test("a new namespace is registered as closed, and an existing one is unchanged"
   expect(namespaces.open).toEqual(["shop"]);
 });
 
-test("a namespace whose network number collides with another's is refused beside an earlier release", async () => {
+test("a namespace whose network number collides with another's gets the next one", async () => {
   const names = ["shop", "team-8134"];
   expect(new Set(names.map(namespaceNumberOf)).size).toBe(1);
-  const { namespaces, state } = fleet(new Map([["shop", 1]]));
-  expect(await namespaces.admit("team-8134")).toMatchObject({
-    code: "conflict",
-    message: expect.stringContaining("shop"),
-    next: "choose another name for the namespace, or upgrade old",
-  });
-  expect(state.index?.size).toBe(1);
+  const { namespaces } = fleet(new Map([["shop", 1]]));
+  expect(await namespaces.admit("team-8134")).toBeUndefined();
+  expect(new Set(namespaces.networkIds.values()).size).toBe(2);
 });
 
 test("closing an existing namespace reports the namespaces that share its network number", async () => {

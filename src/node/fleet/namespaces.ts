@@ -9,7 +9,6 @@ import {
   type NamespaceEntry,
 } from "../../core/directory/kinds/namespaces.ts";
 import { kinds } from "../../core/directory/kinds/table.ts";
-import { namespaceReuseSince } from "../../model/fleet/protocol.ts";
 import { advise } from "../../model/problems/advice-text.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
@@ -162,10 +161,9 @@ export class Namespaces implements NamespacesApi {
     return this.#derived?.existing ?? [];
   }
 
-  /** True if all nodes understand freed namespaces and skipped network IDs. */
-  get isFleetUpgraded(): boolean {
-    const { discovery, membership } = this.#ports;
-    return membership.isSettled && discovery.behind(namespaceReuseSince).length === 0;
+  /** False while this node searches for its fleet, and so may have only its stored entries. */
+  get isSettled(): boolean {
+    return this.#ports.membership.isSettled;
   }
 
   /**
@@ -181,8 +179,8 @@ export class Namespaces implements NamespacesApi {
     }
     const wallMs = Math.floor(this.#ports.clock.wallMs());
     const wanted = isOpen ? firstEntryOf(namespace) : this.#renewed(known ?? firstEntryOf(namespace), wallMs);
-    const entry = this.isFleetUpgraded ? withFreeId(wanted, this.#known.all) : wanted;
-    const problem = isOpen ? undefined : this.#objectionTo(entry);
+    const entry = withFreeId(wanted, this.#known.all);
+    const problem = isOpen ? undefined : this.#limitProblem(namespace);
     // The entry is sent to the directory nodes before the deployment's record, and is stored on this node's disk.
     if (problem === undefined) this.#changeInBackground(entry);
     return problem;
@@ -272,21 +270,12 @@ export class Namespaces implements NamespacesApi {
     return entry !== undefined && !isFreed(entry);
   }
 
-  #objectionTo(entry: NamespaceEntry): Problem | undefined {
-    const refusal = `the namespace ${entry.name} cannot be created`;
-    if (this.existing.length >= namespacesMax)
-      return {
-        code: "conflict",
-        message: `${refusal}: the fleet has reached its limit of ${namespacesMax} namespaces`,
-        next: "close the namespaces that you no longer use, delete their deployments, stores, documents and quotas, and wait 20 minutes",
-      };
-    const [collision] = namesWithIdOf(entry, this.existing);
-    if (collision === undefined) return undefined;
-    const behind = this.#ports.discovery.behind(namespaceReuseSince).join(", ");
+  #limitProblem(namespace: string): Problem | undefined {
+    if (this.existing.length < namespacesMax) return undefined;
     return {
       code: "conflict",
-      message: `${refusal}: its name hashes to the same network ID as ${collision}, so their traffic could not be isolated (there are 65,535 IDs)`,
-      next: `choose another name for the namespace, or ${behind === "" ? "try again in a few seconds" : `upgrade ${behind}`}`,
+      message: `the namespace ${namespace} cannot be created: the fleet has reached its limit of ${namespacesMax} namespaces`,
+      next: "close the namespaces that you no longer use, delete their deployments, stores, documents and quotas, and wait 20 minutes",
     };
   }
 
@@ -309,16 +298,14 @@ export class Namespaces implements NamespacesApi {
       if (known === undefined ? !addsMissing : known.stage === undefined) continue;
       // A missing entry may exist elsewhere, so its replacement has the lowest counter.
       const entry = known === undefined ? toggled(firstEntryOf(name)) : this.#renewed(known);
-      const keepsId = this.networkIds.has(name) || (known === undefined && !this.isFleetUpgraded);
-      this.#changeInBackground(keepsId ? entry : withFreeId(entry, this.#known.all));
+      this.#changeInBackground(this.networkIds.has(name) ? entry : withFreeId(entry, this.#known.all));
     }
   }
 
   /** Gives another network ID to a namespace that shares one, after a partition or concurrent creations. */
   #resolveCollision(): void {
     const loser = this.#derived?.losers[0];
-    if (loser !== undefined && this.isFleetUpgraded)
-      this.#changeInBackground(withFreeId(loser, this.#known.all));
+    if (loser !== undefined && this.isSettled) this.#changeInBackground(withFreeId(loser, this.#known.all));
   }
 
   async #unknown(namespace: string): Promise<Problem> {
@@ -365,7 +352,7 @@ function derive(entries: readonly NamespaceEntry[]): Derived {
   const existing = withoutFreed(entries);
   const losers = collisionLosers(entries);
   const networkIds = new Map(entries.map((entry) => [entry.name, networkIdOf(entry)]));
-  // Two namespaces in use keep sharing their ID until all nodes are upgraded.
+  // Two namespaces in use keep sharing their ID until `#resolveCollision` gives the loser another.
   for (const { name, stage } of losers) if (stage !== undefined) networkIds.delete(name);
   const open = existing.filter(({ isOpen }) => isOpen).map(({ name }) => name);
   return { existing, open, networkIds, losers: withoutFreed(losers) };

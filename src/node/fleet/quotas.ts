@@ -4,7 +4,6 @@
  */
 import type { QuotaEntry } from "../../core/directory/kinds/quotas.ts";
 import type { StorageQuotaEntry } from "../../core/directory/kinds/storage-quotas.ts";
-import { behindProblem, evictionSince, namespacePatternsSince } from "../../model/fleet/protocol.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import {
@@ -200,23 +199,13 @@ export class Quotas {
 
   /** Checks that a new quota is possible. Registers a namespace as closed if it has no deployment yet. */
   async #admit(name: string): Promise<Problem | undefined> {
-    const { discovery, namespaces } = this.#ports;
-    const problem = (counted: string, next: string): Problem => ({
-      code: "conflict",
-      message: `cannot set the quota: the fleet has reached its limit of ${quotaNamesMax} namespaces that ${counted}`,
-      next,
-    });
-    const { entries } = this.#record;
-    if (
-      entries.length + this.#storage.entries.length >= quotaNamesMax &&
-      this.#current().size >= quotaNamesMax
-    )
-      return problem("have a quota", "remove the quota of a namespace that you no longer use");
-    const behind = discovery.behind(evictionSince);
-    if (behind.length > 0 && entries.length >= quotaNamesMax && this.#record.get(name) === undefined)
-      return problem("have ever had a quota", `upgrade ${behind.join(", ")}, or use one of those namespaces`);
-    if (!isPattern(name)) return namespaces.admit(name);
-    const older = discovery.behind(namespacePatternsSince);
-    return older.length > 0 ? behindProblem(older) : undefined;
+    const entryCount = this.#record.entries.length + this.#storage.entries.length;
+    if (entryCount >= quotaNamesMax && this.#current().size >= quotaNamesMax)
+      return {
+        code: "conflict",
+        message: `cannot set the quota: the fleet has reached its limit of ${quotaNamesMax} namespaces that have a quota`,
+        next: "remove the quota of a namespace that you no longer use",
+      };
+    return isPattern(name) ? undefined : this.#ports.namespaces.admit(name);
   }
 }

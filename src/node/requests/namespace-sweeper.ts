@@ -41,7 +41,7 @@ export interface NamespaceSweeperPorts {
   readonly peers: Pick<Peers, "self">;
   readonly discovery: Discovery;
   readonly directory: Pick<Directory, "get" | "directoryNodesOf">;
-  readonly namespaces: Pick<Namespaces, "existing" | "isFleetUpgraded" | "setStage">;
+  readonly namespaces: Pick<Namespaces, "existing" | "isSettled" | "setStage">;
   readonly quotas: Pick<Quotas, "all">;
 }
 
@@ -75,8 +75,7 @@ export class NamespaceSweeper {
 
   async #sweepIfDue(): Promise<void> {
     const { clock, directory, namespaces, peers, quotas } = this.#ports;
-    if (directory.directoryNodesOf(namespacesRef.key)[0] !== peers.self || !namespaces.isFleetUpgraded)
-      return;
+    if (directory.directoryNodesOf(namespacesRef.key)[0] !== peers.self || !namespaces.isSettled) return;
     const { existing } = namespaces;
     const hasGrown = existing.length >= this.#last.count + sweepLimits.newMax;
     if (!hasGrown && clock.now() < this.#last.at + sweepLimits.intervalMs) return;

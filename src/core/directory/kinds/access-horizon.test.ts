@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
-import { deadChangeLimits, nextHorizon, replacementsFor, withinHorizon } from "./access-horizon.ts";
+import { deadChangeLimits, nextHorizon, withinHorizon } from "./access-horizon.ts";
 import { access, changedAccess, grantOf, withMark, type AccessEntry } from "./access.ts";
 
 const productionLimits = { ...deadChangeLimits };
@@ -51,12 +51,4 @@ test("two horizons merge in either order, and keep only the grants that both hav
 test("an old revocation stays as long as the concurrent grant that it cancels", () => {
   const ann = access.merge(changedAccess(granted("ann", 0), "a", "taken-back"), granted("ann", 9_000, "b"));
   expect(usersIn([horizonFor([ann, ...revocations(10)]), ann])).toEqual([]);
-});
-
-test("a copy that ignores the horizon loses a dropped grant through the replacements", () => {
-  const [ann, bob] = [granted("ann", 0), granted("bob", 0)];
-  const replacements = replacementsFor([ann, bob], [horizonFor([ann, ...revocations(10)])]);
-  expect(replacements.map((entry) => [entry.name, grantOf(access.merge(bob, entry))])).toEqual([
-    ["bob", undefined],
-  ]);
 });

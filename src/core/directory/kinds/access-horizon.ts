@@ -48,21 +48,3 @@ export function withinHorizon(all: readonly AccessEntry[]): readonly AccessEntry
     return changes.length === entry.changes.length ? entry : { ...entry, changes };
   });
 }
-
-/**
- * Returns entries that mark the dropped changes in `received` as replaced. A machine of 0.4.0 ignores the
- * horizon, and would otherwise keep a revoked grant.
- */
-export function replacementsFor(
-  received: readonly AccessEntry[],
-  all: readonly AccessEntry[],
-): readonly AccessEntry[] {
-  const horizon = horizonOf(all);
-  if (horizon === undefined) return [];
-  const isKept = isKeptBy(horizon);
-  return received.flatMap(({ name, changes }) => {
-    const dropped = changes.filter((change) => change.says !== "replaced" && !isKept(name, change));
-    if (dropped.length === 0) return [];
-    return { name, changes: dropped.map((change) => ({ ...change, says: "replaced" as const })) };
-  });
-}

@@ -113,7 +113,7 @@ export type Mark = "expired" | "overdue";
 
 /**
  * Returns the entry with a mark for this token. A mark has the form of a replaced change, so it conflicts with no
- * concurrent change, and 0.4.0 passes it on.
+ * concurrent change.
  */
 export function withMark(known: AccessEntry, mark: Mark, token: KeptToken, above: number): AccessEntry {
   const change: Change = {

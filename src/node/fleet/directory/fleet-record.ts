@@ -51,14 +51,7 @@ export interface FleetRecordOptions<K extends RecordKind> {
   /** A description of the record for log messages. */
   readonly subject: string;
   /** Set for a record whose entries say what to drop. It stays out of the directory, which would drop nothing. */
-  readonly pruning?: {
-    readonly prune: (all: readonly Entries[K][]) => readonly Entries[K][];
-    /** Returns further entries for the response to a node that has sent dropped ones. */
-    readonly corrections: (
-      received: readonly Entries[K][],
-      all: readonly Entries[K][],
-    ) => readonly Entries[K][];
-  };
+  readonly prune?: (all: readonly Entries[K][]) => readonly Entries[K][];
   /**
    * Set for a record that most fleets never write. The record is polled only while this returns true. It also
    * stays out of the directory's own messages, which a node that lacks the kind would reject as a whole.
@@ -127,7 +120,7 @@ export class FleetRecord<K extends RecordKind> {
       this.merge(entries);
       if (entries.length > 0) await this.save();
       if (hash === this.#ownHash()) return {};
-      return { entries: [...(options.pruning?.corrections(entries, this.entries) ?? []), ...this.entries] };
+      return { entries: this.entries };
     });
     ports.discovery.serve(this.#method, ({ entries }) => entries !== undefined);
   }
@@ -202,8 +195,8 @@ export class FleetRecord<K extends RecordKind> {
     if (this.#ports.discovery.isPartial) return this.#query(entries);
     const names = new Set(entries.map(kinds[kind].name));
     const merged = this.entries.filter((entry) => names.has(kinds[kind].name(entry)));
-    const { isUsed, pruning, removal } = this.#options;
-    if (merged.length > 0 && (isUsed ?? pruning ?? removal) === undefined)
+    const { isUsed, prune, removal } = this.#options;
+    if (merged.length > 0 && (isUsed ?? prune ?? removal) === undefined)
       directory.putAll(recordOf<RecordKind>(this.#ref, merged)).catch((error: unknown) => {
         logger.debug("failed to write entries to the directory", { kind, error: String(error) });
       });
@@ -309,7 +302,7 @@ export class FleetRecord<K extends RecordKind> {
   /** Adds entries without a broadcast. */
   merge(found: readonly Entries[K][]): void {
     if (!this.known.mergeAll(found)) return;
-    if (this.#options.pruning) this.known.replace(this.#options.pruning.prune(this.entries));
+    if (this.#options.prune) this.known.replace(this.#options.prune(this.entries));
     this.#entriesChanged();
   }
 

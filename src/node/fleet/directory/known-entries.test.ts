@@ -11,7 +11,7 @@ const live = (atMs: number): QuotaEntry => ({ name: `live-${atMs}`, atMs, quota:
 const tombstones = (count: number): QuotaEntry[] =>
   Array.from({ length: count }, (_none, at) => ({ name: `gone-${at}`, atMs: 100 + at, quota: {} }));
 
-function node({ behind = new Array<string>(), disk = new Map<string, Uint8Array>() } = {}) {
+function node({ disk = new Map<string, Uint8Array>() } = {}) {
   const known = new KnownEntries(quotas, {
     counter: ({ atMs }) => atMs,
     isTombstone: ({ quota }) => quota.replicas === undefined,
@@ -21,7 +21,6 @@ function node({ behind = new Array<string>(), disk = new Map<string, Uint8Array>
     {
       logger,
       clock: { now: () => 0, wallMs: () => 0, at: () => quiet },
-      discovery: { behind: () => behind },
       store: {
         get: async (_table, key) => disk.get(key),
         async commit(writes) {
@@ -67,9 +66,8 @@ test("a node that lost its stored entries ignores its stored horizon", async () 
   expect(restarted.known.get("live-1")).toEqual(live(1));
 });
 
-test("beside an earlier release, tombstones are evicted only from a full record", async () => {
-  const { known, poll } = node({ behind: ["old"] });
+test("a full record evicts tombstones before its horizon rises", () => {
+  const { known } = node();
   known.mergeAll([live(1), ...tombstones(entriesMax)]);
-  await poll(10);
   expect([known.all.length, known.get("live-1")]).toEqual([entriesMax, live(1)]);
 });

@@ -13,11 +13,11 @@ import { methods } from "../../../wire/rpc/methods.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
 import { knownNamespacesSchema, type KnownNamespaces } from "../../../wire/cohort/directory.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { PersistedRecord } from "../../turn/persisted-record.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
 import type { Directory } from "./directory.ts";
 import { namespacesRef } from "./cohort-records.ts";
 import { KnownEntries, type RemovalRules } from "./known-entries.ts";
-import { StoredHorizon, type StoredHorizonPorts } from "./stored-horizon.ts";
+import { StoredHorizon } from "./stored-horizon.ts";
 import type { Membership } from "../membership/membership.ts";
 import { FleetRecord, type Confirmations, type FleetRecordPorts } from "./fleet-record.ts";
 
@@ -28,7 +28,7 @@ const pollIntervalMs = 8_000;
 const initialPollIntervalMs = 500;
 const requestTimeoutMs = 1_000;
 
-export interface NamespaceRecordPorts extends StoredHorizonPorts {
+export interface NamespaceRecordPorts extends PersistedRecordPorts {
   readonly peers: Pick<Peers, "self" | "handle" | "call">;
   readonly directory: Pick<
     Directory,

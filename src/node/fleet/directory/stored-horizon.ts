@@ -1,13 +1,7 @@
 /** Decides when the horizon of a `KnownEntries` may rise, and keeps the horizon across restarts. */
-import { evictionSince } from "../../../model/fleet/protocol.ts";
 import { countSchema } from "../../../wire/schemas/scalars.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
-import type { Discovery } from "../discovery/discovery.ts";
 import type { KnownEntries } from "./known-entries.ts";
-
-export interface StoredHorizonPorts extends PersistedRecordPorts {
-  readonly discovery: Pick<Discovery, "behind">;
-}
 
 /**
  * A new horizon waits for this many polls. A node can receive tombstones before the live entries of the same
@@ -16,14 +10,14 @@ export interface StoredHorizonPorts extends PersistedRecordPorts {
 const pollsToWait = 4;
 
 export class StoredHorizon<Entry> {
-  readonly #ports: StoredHorizonPorts;
+  readonly #ports: PersistedRecordPorts;
   readonly #known: KnownEntries<Entry>;
   readonly #disk: PersistedRecord<number>;
   #next = -1;
   #pollsLeft = 0;
 
   constructor(
-    ports: StoredHorizonPorts,
+    ports: PersistedRecordPorts,
     known: KnownEntries<Entry>,
     { kind, subject }: { readonly kind: string; readonly subject: string },
   ) {
@@ -47,7 +41,6 @@ export class StoredHorizon<Entry> {
     this.#next = this.#known.wantedHorizon;
     this.#pollsLeft = this.#next > this.#known.horizon ? pollsToWait - 1 : 0;
     if (horizon <= this.#known.horizon) return false;
-    if (this.#ports.discovery.behind(evictionSince).length > 0) return false;
     try {
       await saveEntries();
       await this.#disk.save(horizon);

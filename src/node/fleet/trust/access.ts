@@ -13,8 +13,7 @@ import {
   type Given,
   type Mark,
 } from "../../../core/directory/kinds/access.ts";
-import { nextHorizon, replacementsFor, withinHorizon } from "../../../core/directory/kinds/access-horizon.ts";
-import { accessHorizonSince, behindProblem, namespacePatternsSince } from "../../../model/fleet/protocol.ts";
+import { nextHorizon, withinHorizon } from "../../../core/directory/kinds/access-horizon.ts";
 import {
   accessNamesMax,
   accountNameError,
@@ -37,7 +36,7 @@ import { caughtUpWithinMs, FleetRecord, type FleetRecordPorts } from "../directo
 import { Lifetimes } from "./lifetimes.ts";
 import type { WaitingClient } from "../../../api/writes.ts";
 import { checkClient } from "../../peers/deadlines.ts";
-import { anySelects, isPattern, normalizeSelectors } from "../../../model/permissions/namespace-pattern.ts";
+import { anySelects, normalizeSelectors } from "../../../model/permissions/namespace-pattern.ts";
 
 /** Maximum delay before token expiry is rechecked, because the wall clock may be adjusted in the meantime. */
 const expiryRecheckMs = 60_000;
@@ -56,7 +55,7 @@ export class Access implements AccessApi {
     this.#record = new FleetRecord(ports, {
       kind: "access",
       subject: "access grants",
-      pruning: { prune: withinHorizon, corrections: replacementsFor },
+      prune: withinHorizon,
     });
     this.#lifetimes = new Lifetimes(ports, {
       subject: "tokens",
@@ -150,8 +149,6 @@ export class Access implements AccessApi {
     const wanted = { name, ...right };
     const fault = nameProblem(name) ?? permissionProblem(wanted) ?? this.#record.unsettled();
     if (fault !== undefined) return refused(fault);
-    const behind = namespaces?.some(isPattern) ? this.#ports.discovery.behind(namespacePatternsSince) : [];
-    if (behind.length > 0) return refused(behindProblem(behind));
     await this.#record.read();
     await this.#compact();
     await checkClient(options);
@@ -182,7 +179,6 @@ export class Access implements AccessApi {
     });
   }
 
-  /** Revokes a user's access. A revocation is never blocked, even if a machine runs an older release. */
   async remove(name: string, client: WaitingClient = {}): Promise<Outcome<AccessChange, Problem>> {
     const fault = nameProblem(name) ?? this.#record.unsettled();
     if (fault !== undefined) return refused(fault);
@@ -213,8 +209,7 @@ export class Access implements AccessApi {
 
   /** Drops old changes if the record has too many. Only a grant adds a name, so only a grant needs this. */
   async #compact(): Promise<void> {
-    const isDue = nextHorizon(this.#record.entries) !== undefined;
-    if (!isDue || this.#ports.discovery.behind(accessHorizonSince).length > 0) return;
+    if (nextHorizon(this.#record.entries) === undefined) return;
     // The horizon drops each old change that it does not list, so first collect those of all nodes.
     await this.#record.broadcast([]);
     const entry = nextHorizon(this.#record.entries);
@@ -305,7 +300,7 @@ export class Access implements AccessApi {
       return {
         code: "conflict",
         message: `cannot grant access to ${name}: ${accessNamesMax} different names have had access, which is the limit for a fleet`,
-        next: "use the name of an account that had access before, or upgrade all machines, which frees old names",
+        next: "use the name of an account that had access before",
       };
     return undefined;
   }

@@ -1,7 +1,6 @@
 /** Resolves tags and pins to the images that were loaded for the fleet, and fetches those from other nodes. */
 import type { Members } from "../../../core/cohort/messages.ts";
 import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
-import { buildLoadsSince } from "../../../model/fleet/protocol.ts";
 import { isBuild } from "../../../model/images/load-choice.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Image } from "../../../model/images/image.ts";
@@ -87,7 +86,7 @@ export class LoadResolver {
   /** Returns whether a local image has its tag only from a build, which a replica may run only by a pin. */
   needsPin({ image, digest }: Pick<Pin, "image" | "digest">): boolean {
     const loads = this.knownLoadsOf(image).filter((load) => load.digest === digest);
-    return loads.length > 0 && loads.every((load) => this.#needsPin(load));
+    return loads.length > 0 && loads.every(isBuild);
   }
 
   /** Returns the image that this node runs for a load, if the tag was loaded for its architecture. */
@@ -156,12 +155,7 @@ export class LoadResolver {
   }
 
   #unpinned(reference: string): LoadEntry | undefined {
-    return this.knownLoadsOf(reference).find((load) => !isTag(reference) || !this.#needsPin(load));
-  }
-
-  /** In a fleet with a 0.3.0 node, a new config drops a version's pins, and the tag must still find the build. */
-  #needsPin(load: LoadEntry): boolean {
-    return isBuild(load) && this.#ports.discovery.behind(buildLoadsSince).length === 0;
+    return this.knownLoadsOf(reference).find((load) => !isTag(reference) || !isBuild(load));
   }
 
   #liveHolders({ holders }: Pick<LoadEntry, "holders">): readonly NodeId[] {
