@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import type * as v from "valibot";
 import type { Clock } from "../../ports/clock.ts";
 import { TransportError, type Transport, type Duplex } from "../../ports/transport.ts";
-import { decode, encode } from "../../wire/encoding/codec.ts";
+import { encode } from "../../wire/encoding/codec.ts";
 import { timingOf } from "../../wire/rpc/deadlines.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { mayBeApplied } from "./deadlines.ts";
@@ -32,7 +32,6 @@ class Pair {
   readonly fleet = {
     peer: (id: string) => ({ id, addresses: [] }),
     leewayMs: () => 0,
-    hasJustResumed: false,
   };
   readonly sent: { readonly name: string; readonly payload: Uint8Array }[] = [];
   applied = 0;
@@ -195,23 +194,17 @@ test.each([
   },
 );
 
-test("a receiver without clock readings gets each change once, without a deadline", async () => {
+test("a receiver without clock readings gets no change", async () => {
   const pair = new Pair();
   pair.deliver = async () => encode({ wallMs: 0 });
-  expect([await pair.send(), await pair.send()]).toEqual(["applied", "applied"]);
-  expect(pair.sent.slice(1).map(({ payload }) => decode(payload))).toEqual([request, request]);
+  await pair.send();
+  expect(pair.sent.map(({ name }) => name)).toEqual([methods.clock.name]);
 });
 
-test("a change without a deadline is refused directly after a pause, and after long checks", async () => {
+test("a change without a deadline is refused, and its sender is asked to upgrade", async () => {
   const pair = new Pair();
-  const send = () => pair.deliver(method.name, encode(request));
-  await send();
-  pair.fleet.hasJustResumed = true;
-  await expect(send()).rejects.toThrow("dropped");
-  pair.fleet.hasJustResumed = false;
-  pair.beforeAction = () => pair.pass(25_000);
-  await expect(send()).rejects.toThrow("dropped");
-  expect(pair.applied).toBe(1);
+  await expect(pair.deliver(method.name, encode(request))).rejects.toThrow("upgrade it");
+  expect(pair.applied).toBe(0);
 });
 
 test("each method with a clock reading exchanges objects that tolerate the added fields", () => {

@@ -78,17 +78,17 @@ const readingsMax = 1_024;
 /** The last clock reading of each peer. */
 export class PeerClocks {
   readonly #clock: Clock;
-  /** Oldest first. `time` is undefined for a node of 0.4.0. */
+  /** Oldest first. */
   readonly #readings = new Map<
     NodeId,
-    { readonly time: RunTime | undefined; readonly receivedAt: Instant }
+    { readonly time: RunTime; readonly receivedAt: Instant }
   >();
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  record(node: NodeId, time: RunTime | undefined): void {
+  record(node: NodeId, time: RunTime): void {
     this.#readings.delete(node);
     this.#readings.set(node, { time, receivedAt: this.#clock.now() });
     const [oldest] = this.#readings.keys();
@@ -100,10 +100,10 @@ export class PeerClocks {
     return ageMs <= readingAgeMaxMs && ageMs * (1 - slowestRate) <= timeoutMs * driftShareMax;
   }
 
-  /** Returns the least that the node's clock will show in `timeoutMs`. */
-  after(node: NodeId, timeoutMs: number): RunTime | undefined {
+  /** Returns the least that the node's clock will show in `timeoutMs`. Without a reading, that time has passed. */
+  after(node: NodeId, timeoutMs: number): RunTime {
     const reading = this.#readings.get(node);
-    if (reading?.time === undefined) return undefined;
+    if (reading === undefined) return { run: 0, atMs: 0 };
     const elapsedMs = this.#clock.now() - reading.receivedAt + timeoutMs;
     return { run: reading.time.run, atMs: reading.time.atMs + elapsedMs * slowestRate };
   }

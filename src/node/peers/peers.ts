@@ -8,6 +8,7 @@
  */
 import type * as v from "valibot";
 import type { NodeId } from "../../model/ids.ts";
+import { formatOutdated } from "../../model/fleet/protocol.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import { TransportError, type Duplex, type PeerAddress, type Transport } from "../../ports/transport.ts";
 import { checkedAs, decodeAs, encode, decode } from "../../wire/encoding/codec.ts";
@@ -43,7 +44,6 @@ export interface PeersPorts {
      * for the most distant node.
      */
     leewayMs(id?: NodeId): number;
-    readonly hasJustResumed?: boolean;
     readonly rejections?: Pick<Rejections, "note">;
   };
 }
@@ -53,9 +53,6 @@ export interface Waiter extends WaitingClient {
   /** The time until the deadline of a forwarded request. */
   readonly leftMs?: number;
 }
-
-/** The time for a change from 0.4.0, which sends no deadline, and waits 30 s for its slowest checks. */
-const untimedChangeMs = 25_000;
 
 /** Deeply readonly, because sending never modifies a value. */
 export type Frozen<T> = T extends Uint8Array
@@ -122,13 +119,12 @@ export class Peers {
       const timing = timingOf(method.name, request);
       if (timing === "none")
         return encode(fitted(method.response, await handler(from, request, this.#noDeadline)));
-      const sent = checkedAs(timedRequestSchema, fields).deadline;
-      const deadline = timing === "deadline" ? this.#deadlineOf(sent) : this.#noDeadline;
+      const deadline = timing === "deadline" ? this.#deadlineOf(fields) : this.#noDeadline;
       try {
         deadline.check();
         return this.#withClock(fitted(method.response, await handler(from, request, deadline)));
       } catch (error) {
-        if (!(error instanceof DeadlinePassed) || sent === undefined) throw error;
+        if (!(error instanceof DeadlinePassed)) throw error;
         return this.#withClock({ isExpired: true });
       }
     });
@@ -147,10 +143,11 @@ export class Peers {
     }
   }
 
-  #deadlineOf(sent: RunTime | undefined): Deadline {
-    const { clock, fleet } = this.#ports;
-    if (sent !== undefined) return new Deadline(clock, sent.run === this.#run ? sent.atMs : -Infinity);
-    return new Deadline(clock, fleet.hasJustResumed === true ? -Infinity : clock.now() + untimedChangeMs);
+  /** Throws for a request without a deadline. Only an outdated machine outside a partial view gets this far. */
+  #deadlineOf(request: unknown): Deadline {
+    const { deadline } = checkedAs(timedRequestSchema, request);
+    if (deadline === undefined) throw new Error(formatOutdated("the calling machine"));
+    return new Deadline(this.#ports.clock, deadline.run === this.#run ? deadline.atMs : -Infinity);
   }
 
   #withClock(response: unknown): Uint8Array {
@@ -230,7 +227,7 @@ export class Peers {
     const fields = decode(await this.#send(to, name, payload, timeoutMs));
     const { clock, isExpired = false } = checkedAs(timedResponseSchema, fields);
     this.#clocks.record(to, clock);
-    return { fields, isExpired, run: clock?.run };
+    return { fields, isExpired, run: clock.run };
   }
 
   async #sendChange(
@@ -266,7 +263,7 @@ export class Peers {
   async #failAfterDeadline<T>(
     to: NodeId,
     sending: Promise<T>,
-    deadline: RunTime | undefined,
+    deadline: RunTime,
     leftMs: number,
   ): Promise<T> {
     const { clock } = this.#ports;
@@ -275,7 +272,7 @@ export class Peers {
       return await sending;
     } catch (error) {
       const isBroken = error instanceof TransportError && error.info.code === "unreachable";
-      if (deadline === undefined || !isBroken || clock.now() >= endsAt) throw error;
+      if (!isBroken || clock.now() >= endsAt) throw error;
       const hasEnded = await this.#sendTimed(to, methods.clock.name, noFields, endsAt - clock.now()).then(
         ({ run }) => run !== deadline.run,
         (cause: unknown) => isRefusedBy(to, cause),
@@ -349,8 +346,8 @@ export class Peers {
 
   receiveStream(from: NodeId, method: string, header: Uint8Array, stream: Duplex): void {
     const handler = this.#streams.get(method);
-    const sent = timedStreams.has(method) ? decodeAs(timedRequestSchema, header).deadline : undefined;
-    if (handler === undefined || (sent !== undefined && this.#deadlineOf(sent).leftMs <= 0)) stream.abort();
+    const isExpired = timedStreams.has(method) && this.#deadlineOf(decode(header)).leftMs <= 0;
+    if (handler === undefined || isExpired) stream.abort();
     else handler(from, header, stream);
   }
 
@@ -385,6 +382,6 @@ function isRefusedBy(node: NodeId, error: unknown): boolean {
   return error instanceof TransportError && error.info.code === "refused" && error.info.peer === node;
 }
 
-function withDeadline(request: unknown, deadline: RunTime | undefined): unknown {
-  return Object.assign({}, request, deadline && { deadline });
+function withDeadline(request: unknown, deadline: RunTime): unknown {
+  return Object.assign({}, request, { deadline });
 }

@@ -8,12 +8,12 @@ import { attachMethod, copyMethod, execMethod } from "./streams.ts";
 const runTimeSchema = v.object({ run: countSchema, atMs: millisSchema });
 export type RunTime = v.InferOutput<typeof runTimeSchema>;
 
-/** `deadline` is on the receiver's clock. 0.4.0 neither sends nor reads it. */
+/** `deadline` is on the receiver's clock. The receiver refuses a change without one. */
 export const timedRequestSchema = v.object({ deadline: v.exactOptional(runTimeSchema) });
 
 /** With `isExpired`, the receiver has dropped the request, and the response has no other fields. */
 export const timedResponseSchema = v.object({
-  clock: v.exactOptional(runTimeSchema),
+  clock: runTimeSchema,
   isExpired: v.exactOptional(v.literal(true)),
 });
 

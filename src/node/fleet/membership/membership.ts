@@ -91,8 +91,6 @@ export interface MemberOptions {
  * also 400 ms, so a factor of 2 doubles them.
  */
 const leewayPerFactorMs = 400;
-/** About the least time in which other nodes detect a failure and recover a cohort. */
-const longPauseMs = 2_000;
 
 export type MembershipListener = (event: MembershipEvent) => void;
 
@@ -104,7 +102,6 @@ export class Membership {
   readonly own: OwnRecord;
   readonly rejections: Rejections;
   readonly refusal = new Refusal();
-  #resumedAt = -Infinity;
   readonly subscribed: SubscribedIds;
   /** The number of events so far, for callers that cache a result. */
   eventCount = 0;
@@ -398,12 +395,6 @@ export class Membership {
     return this.#machine.leewayMs(id) + (failureTimeoutFactor - 1) * leewayPerFactorMs;
   }
 
-  /** True while requests from a long pause may be in the socket buffers. Only those of 0.4.0 lack a deadline. */
-  get hasJustResumed(): boolean {
-    const now = this.#ports.clock.now();
-    return now < this.#resumedAt + 500 || now > (this.#machine.deadline() ?? now) + longPauseMs;
-  }
-
   /** Returns the shortest round trip to a member so far. */
   minRoundTripMs(id: NodeId): number | undefined {
     return this.#machine.minRoundTripMs(id);
@@ -539,7 +530,6 @@ export class Membership {
   #publish(event: MembershipEvent): void {
     // Other modules know such a member only if it is cached, and then count it as a suspect.
     if (event.kind === "member-already-gone" && !this.#remembered.has(event.id)) return;
-    if (event.kind === "self-paused" && event.lateMs > longPauseMs) this.#resumedAt = this.#ports.clock.now();
     // The search ends if a member was reached by gossip alone and has died, or routes to that member would stay.
     if (event.kind === "member-dead") this.#hasMet = true;
     this.eventCount += 1;
