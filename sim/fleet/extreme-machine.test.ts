@@ -62,7 +62,6 @@ test("machines with an exabyte disk, endless errors and invalid counters run a d
 });
 
 test("a state exchange with 17 addresses is reported once on both sides, and by muster up", async () => {
-  // A machine with 0.4.0 sends all its addresses.
   const addresses = Array.from({ length: 17 }, (_, at) => `172.${17 + at}.0.1:7440`);
   const widened = (payload: Uint8Array): Uint8Array => {
     const state = decodeAs(fullStateSchema, payload);

@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { protocolVersions } from "../../src/model/fleet/protocol.ts";
 import { MemoryNetwork, perfectLink } from "../../src/adapters/transports/memory-network.ts";
 import { MemoryTransport } from "../../src/adapters/transports/memory-transport.ts";
 import { MemoryDisk, MemoryStore } from "../../src/adapters/stores/memory-store.ts";
@@ -29,7 +30,7 @@ async function startNode(network: MemoryNetwork, letter: string): Promise<Member
       id,
       name: letter,
       addresses,
-      meta: { freeCpuMillis: 1, freeMemoryBytes: 1, protocolVersions: [4, 5] },
+      meta: { freeCpuMillis: 1, freeMemoryBytes: 1, protocolVersions },
       seed: 1,
       membership: membershipDefaults,
     },

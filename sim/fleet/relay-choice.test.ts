@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { protocolVersions } from "../../src/model/fleet/protocol.ts";
 import { VirtualClock } from "../world/virtual-clock.ts";
 import type { MemberRecord } from "../../src/model/fleet/member.ts";
 import { ReachableMembers } from "../../src/node/fleet/reachability/reachable-members.ts";
@@ -10,7 +11,7 @@ test("a member with a WireGuard key becomes the first relay, and the replaced co
     meta: {
       freeCpuMillis: 0,
       freeMemoryBytes: 0,
-      protocolVersions: [5, 5],
+      protocolVersions,
       ...(id === "c" && { wireguard: "key" }),
     },
   });

@@ -75,18 +75,6 @@ async function evict(node: SimulatedNode, count = 12): Promise<void> {
   await world.run(70_000);
 }
 
-/** Leaves the running machines without their records, as the timer of 0.4.0 does a day after a deletion. */
-async function expireAsOldRelease(): Promise<void> {
-  await world.run(70_000);
-  const nodes = world.live;
-  for (const node of nodes) {
-    world.killAgent(node);
-    node.disk.records.delete("directory");
-  }
-  for (const node of nodes) await world.startAgent(node);
-  await world.run(15_000);
-}
-
 async function comeBack(node: SimulatedNode): Promise<void> {
   await world.startAgent(node);
   await world.run(50_000);
@@ -106,7 +94,6 @@ function isIndexed({ disk }: SimulatedNode, index: string): boolean | undefined 
 describe.each([
   ["a year", () => skip(year)],
   ["an eviction", evict],
-  ["the expiry of 0.4.0", expireAsOldRelease],
 ])("a name is used again after %s, and a machine returns", (_, forget) => {
   test("with its tombstone: the new deployment keeps its replica", async () => {
     const [first, away] = await boot(3, 10);

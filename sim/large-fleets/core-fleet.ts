@@ -38,7 +38,7 @@ export type LookedUp = Extract<RoutingEffect, { kind: "looked-up" }> & { readonl
 export const usualMeta: MemberMeta = {
   architecture: "amd64",
   labels: {},
-  version: "0.3.0",
+  version: "1.0.0",
   capacityCpuMillis: 16_000,
   capacityMemoryBytes: 2 ** 36,
   freeCpuMillis: 8_000,
@@ -47,7 +47,7 @@ export const usualMeta: MemberMeta = {
   block: 1_000,
   wireguard: "k".repeat(44),
   life: 2 ** 31,
-  protocolVersions: [3, 4],
+  protocolVersions,
 };
 
 export class CoreNode {

@@ -1,5 +1,6 @@
 /** The contract of `Discovery`, which both implementations meet, and the limits of a partial view. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
+import { oldestProtocol } from "../../src/model/fleet/protocol.ts";
 import * as v from "valibot";
 import { defined } from "../../src/model/assert.ts";
 import { byId, idAt, positionOf, wholeRing } from "../../src/model/fleet/ring.ts";
@@ -76,7 +77,7 @@ describe.each([
   test("every node of a new fleet soon has the census and the protocol version", async () => {
     const isCounted = () => world.nodes.every((node) => discovery(node).census().counts.alive === nodes);
     expect(await world.until(isCounted, 5_000, 200)).toBe(true);
-    expect(discovery().behind(4)).toEqual([]);
+    expect(discovery().behind(oldestProtocol)).toEqual([]);
     expect(discovery().behind(99)).not.toEqual([]);
     expect(discovery().isIsolated).toBe(false);
   });

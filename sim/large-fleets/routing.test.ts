@@ -1,5 +1,6 @@
 /** The routing core together with the membership core, under faults. */
 import { describe, expect, test } from "bun:test";
+import { nextVersion, nextVersions } from "../../src/core/cohort/testing/next-version.ts";
 import { shuffled } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
 import { isLong, seeds } from "../../test/rounds.ts";
@@ -163,23 +164,23 @@ test("a node renews its landmarks after most of a large fleet is lost, so later 
 test("a version is in use after two complete censuses, and a restart does not lower it", () => {
   const fleet = new CoreFleet(14, 10);
   const upgrade = (node: CoreNode) =>
-    fleet.feedMembership(node, { kind: "update-meta", meta: { ...usualMeta, protocolVersions: [4, 5] } });
+    fleet.feedMembership(node, { kind: "update-meta", meta: { ...usualMeta, protocolVersions: nextVersions } });
   const { census } = fleet.node(0).routing;
   for (const node of fleet.nodes) fleet.join(node, fleet.node(0));
   for (const node of fleet.nodes.slice(0, -1)) upgrade(node);
-  expect(fleet.until(() => census.behind(5).join() === fleet.node(-1).membership.self.name, 20_000)).toBe(
+  expect(fleet.until(() => census.behind(nextVersion).join() === fleet.node(-1).membership.self.name, 20_000)).toBe(
     true,
   );
   upgrade(fleet.node(-1));
-  const isSeenOnce = () => fleet.nodes.some(({ routing }) => routing.census.last?.versions.oldest === 5);
+  const isSeenOnce = () => fleet.nodes.some(({ routing }) => routing.census.last?.versions.oldest === nextVersion);
   expect(fleet.until(isSeenOnce, 20_000)).toBe(true);
-  expect(fleet.nodes.filter(({ routing }) => routing.census.behind(5).length === 0)).toEqual([]);
-  expect(fleet.until(() => census.behind(5).length === 0, 20_000)).toBe(true);
+  expect(fleet.nodes.filter(({ routing }) => routing.census.behind(nextVersion).length === 0)).toEqual([]);
+  expect(fleet.until(() => census.behind(nextVersion).length === 0, 20_000)).toBe(true);
   const restarted = fleet.restart(fleet.node(0), fleet.node(7)).routing.census;
-  expect([restarted.behind(5), restarted.last]).toEqual([[], undefined]);
+  expect([restarted.behind(nextVersion), restarted.last]).toEqual([[], undefined]);
   expect(fleet.until(() => restarted.last?.counts.alive === 14, 500)).toBe(true);
-  expect(fleet.until(() => restarted.last?.versions.oldest === 4, 60_000)).toBe(true);
-  expect(restarted.behind(5)).toEqual([]);
+  expect(fleet.until(() => restarted.last?.versions.oldest === nextVersion - 1, 60_000)).toBe(true);
+  expect(restarted.behind(nextVersion)).toEqual([]);
 });
 
 test.if(isLong)(

@@ -60,18 +60,6 @@ export const reusedNames: readonly Regression[] = [
     testName: "one-off runs evict only each other",
   },
   {
-    bug: "a node of 0.4.0 brings evicted tombstones back as the newest",
-    patches: [
-      {
-        file: "core/directory/record-store.ts",
-        original: "? undefined : oldestSerial",
-        replacement: "? undefined : undefined",
-      },
-    ],
-    testFile: directory,
-    testName: "is refused after an eviction",
-  },
-  {
     bug: "a fencing token falls after its tombstone is evicted",
     patches: [
       { file: "core/bootstrap/succession.ts", original: "evictedEpoch === 0 ?", replacement: "true ?" },

@@ -3,6 +3,7 @@ import { X509Certificate } from "node:crypto";
 import { chmod, mkdtemp, readdir, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { oldestProtocol } from "../../src/model/fleet/protocol.ts";
 import { defined } from "../../src/model/assert.ts";
 import { MemoryDisk, MemoryStore } from "../../src/adapters/stores/memory-store.ts";
 import { requestJoin, JoinDialError } from "../../src/adapters/transports/tls/tls-join.ts";
@@ -47,7 +48,7 @@ const createIdentity = async (name: string, at = name): Promise<Identity> =>
 /** Invite books by member ID. */
 const tables = new Map<string, InviteStore>();
 
-async function startMember(identity: Identity, refusals: string[] = [], inUse = 5): Promise<TlsTransport> {
+async function startMember(identity: Identity, refusals: string[] = [], inUse = oldestProtocol): Promise<TlsTransport> {
   const inviteStore = new InviteStore(new MemoryStore({ disk: new MemoryDisk() }));
   tables.set(identity.id, inviteStore);
   const service: JoinService = new JoinService(
@@ -129,15 +130,15 @@ test("a joining machine gets the fleet's view size, and another size or an earli
   const start = async (
     name: string,
     more: Partial<Parameters<typeof identityFor>[1]>,
-    dial: JoinDial = dialWith(6),
+    dial: JoinDial = dialWith(oldestProtocol + 1),
   ) =>
     (await identityFor({ dial, logger }, { dataDirectory: join(directory, name), join: [], ...more }))
       .identity;
   const first = await start("first", { viewSize: 10 });
-  const addresses = (await startMember(first, [], 6)).addresses();
+  const addresses = (await startMember(first, [], oldestProtocol + 1)).addresses();
   const { token: invite } = createInvite(first, { ttlMs, addresses, nowMs, isSingle: true });
   expect(await start("late", { invite, viewSize: 12 }).catch(String)).toContain("with the view size 10");
-  expect(await start("late", { invite }, dialWith(5)).catch(String)).toContain("upgrade this machine");
+  expect(await start("late", { invite }, dialWith(oldestProtocol)).catch(String)).toContain("upgrade this machine");
   const webSocket = { isOnly: true, listen: "127.0.0.1:0", url: undefined };
   for (const more of [{ invite }, { viewSize: 10 }])
     expect(await start("late", { ...more, webSocket }).catch(String)).toContain("only the WebSocket");
@@ -167,7 +168,7 @@ test("an outdated machine is asked to upgrade, and the invite stays valid", asyn
   const addresses = (await startMember(first)).addresses();
   const { token } = createInvite(first, { ttlMs, addresses: [], nowMs, isSingle: true });
   const options = { dataDirectory: join(directory, "late"), addresses, token };
-  for (const protocol of [undefined, 3])
+  for (const protocol of [undefined, oldestProtocol - 1])
     await expect(joinFleet({ dial: dialWith(protocol) }, options)).rejects.toThrow(
       "too old for this fleet: upgrade it",
     );

@@ -7,11 +7,8 @@ import type { DirectoryRecord, RecordRef } from "./record.ts";
 /** A record in transit or on disk, with the serial number of each tombstone (evictions.ts). */
 export interface Copy {
   readonly record: DirectoryRecord;
-  /**
-   * Omits new deletions. A node with protocol version 5 sends no `serial`. Such a node drops a tombstone by its age
-   * `forMs`, so later versions send the age 0.
-   */
-  readonly gone: readonly { readonly name: string; readonly forMs: number; readonly serial?: number }[];
+  /** Omits new deletions. `forMs` is always 0, but protocol version 6 requires the field. */
+  readonly gone: readonly { readonly name: string; readonly forMs: number; readonly serial: number }[];
 }
 
 export interface Digest extends RecordRef {

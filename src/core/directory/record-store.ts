@@ -107,7 +107,7 @@ export class RecordStore {
     const text = refText(copy.record);
     const known = this.#held.get(text);
     const before = known?.record;
-    const serials = incomingSerials(copy, before);
+    const serials = new Map(copy.gone.map(({ name, serial }) => [name, serial]));
     const evicted = tombstonesOf(copy.record).filter(({ name, table }) =>
       this.evictions.isEvicted(table, serials.get(name) ?? Infinity),
     );
@@ -209,21 +209,6 @@ export class RecordStore {
     if (hasTombstones(record)) this.#withTombstones.add(held);
     else this.#withTombstones.delete(held);
   }
-}
-
-/**
- * Returns the serial numbers of a copy's tombstones by name. A new deletion has none yet. A node with protocol
- * version 5 sends none either, and its tombstone counts as a new deletion only if it meets a local entry. Otherwise
- * such a node would bring back each evicted tombstone as the newest.
- */
-function incomingSerials(
-  { gone }: Copy,
-  local: DirectoryRecord | undefined,
-): Map<string, number | undefined> {
-  const isLocal = (name: string): boolean => local !== undefined && entryOf(local, name) !== undefined;
-  return new Map(
-    gone.map(({ name, serial }) => [name, serial ?? (isLocal(name) ? undefined : oldestSerial)]),
-  );
 }
 
 export function sizeOf(record: DirectoryRecord): number {

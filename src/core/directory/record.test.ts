@@ -136,7 +136,7 @@ test("putting the initial entry again does not overwrite a later version", () =>
   expect(mergeRecords(indexOf(1), indexOf(0))).toEqual(indexOf(1));
 });
 
-test("a record has the same hash as in release 0.3.0", () => {
+test("a record has the same hash in every release", () => {
   const entry = { id: key, epoch: 1, version: 2, lineage: "0123abcd", isPresent: true };
   const entries = ["a", "b"].map((name) => ({ ...entry, name }));
   expect(recordHash({ kind: "index", key, entries })).toBe("388ebb2a82f61140");

@@ -13,7 +13,7 @@ export interface Row<K extends RecordKind = RecordKind> {
   readonly record: DirectoryRecord<K>;
 }
 
-/** A row's value. A tombstone has its serial number, unless a release before 0.5.0 stored the row. */
+/** A row's value. A tombstone has its serial number, unless the row is older than serial numbers. */
 export type StoredRow = DirectoryRecord & { readonly serial?: number };
 
 export function storedRowsOf({ record, gone }: Copy): ReadonlyMap<string, StoredRow> {

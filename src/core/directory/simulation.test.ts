@@ -554,21 +554,6 @@ describe("tombstones", () => {
     expect(world.anyUp().disk.size).toBeLessThanOrEqual(65);
   });
 
-  test("a tombstone from protocol version 5 is refused after an eviction, unless it deletes a local entry", () => {
-    const world = new World(14, 1, { tombstonesMax: 20 });
-    const [node, live, unknown] = [world.anyUp(), world.hex(), world.hex()];
-    world.put(node, cohortRecord(live, 1));
-    deleteMany(world, 30);
-    const copies = [live, unknown].map((key) => ({
-      record: cohortRecord(key, 2, { deleted: true }),
-      gone: [{ name: "", forMs: 0 }],
-    }));
-    world.feed(node, { kind: "message", from: world.hex(), message: { kind: "store", sequence: 1, copies } });
-    expect([live, unknown].map((key) => node.machine.held({ kind: "charter", key }))).toEqual([
-      copies[0]?.record,
-      undefined,
-    ]);
-  });
 
   test("nodes with different records fall silent after evictions", () => {
     const world = new World(15, 9, { tombstonesMax: 20 });

@@ -1,18 +1,18 @@
 /** The census, and the protocol version that the fleet uses. */
 import { censusNamesMax, censusOf } from "../../model/fleet/census.ts";
 import type { MemberRecord } from "../../model/fleet/member.ts";
+import { oldestProtocol } from "../../model/fleet/protocol.ts";
 import type { FleetCensus, Tally } from "./protocol.ts";
 
 /** The node nearest to this key takes the census. The digits spell "census" in ASCII. */
 export const censusKey = "63656e737573".padEnd(32, "0");
-/** The first protocol version with partial views. Nodes of 0.4.0 adopt the version in use, so only a census raises it. */
-const firstVersion = 4;
 /** The oldest version among no members. */
 const noVersion = 0xffff;
 
 export class CensusState {
   last: FleetCensus | undefined;
-  versionInUse = firstVersion;
+  /** Other nodes adopt this version, and may still work with outdated machines. Only a census raises it. */
+  versionInUse = 0;
 
   /** The interval grows from a second to a minute, so that a new fleet soon has a census. */
   get intervalMs(): number {
@@ -50,7 +50,7 @@ export class CensusState {
   }
 
   behind(version: number): readonly string[] {
-    if (version <= this.versionInUse) return [];
+    if (version <= Math.max(oldestProtocol, this.versionInUse)) return [];
     const names = this.last !== undefined && this.last.versions.oldest < version ? this.last.outdated : [];
     return names.length > 0 ? names : ["a machine that the census has not confirmed yet"];
   }

@@ -45,7 +45,7 @@ const containerLinkPattern =
  * 2. The other addresses of these links. The kernel may select these as a source.
  * 3. Container bridges, by name, because their order changes at each boot.
  *
- * Peers send to the first address. The links therefore keep the kernel's order, as in earlier releases, so that
+ * Peers send to the first address. The links therefore keep the kernel's order, so that
  * an upgrade never moves a fleet from a private network to a public one. Only if the first group has more than
  * `max` addresses, the links with a default route lead it.
  */

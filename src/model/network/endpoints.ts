@@ -62,7 +62,7 @@ export interface DeploymentEndpoints extends Reach {
   readonly portsClaimedMs?: readonly number[];
   /** Startup progress, set only while `replicas` is empty. Absent if no replica has been started. */
   readonly progress?: Progress;
-  /** Version status for deployments that wait for this one. Absent if the leader runs an earlier release. */
+  /** Version status for deployments that wait for this one. */
   readonly version?: ListedVersion;
   /**
    * The spec's `programs` field: the programs, such as the ingress, that receive this deployment's route. The

@@ -65,7 +65,7 @@ export interface Reach {
   readonly aliases?: readonly string[];
   /** The maps in a manifest's `aliases`, sorted by name. */
   readonly aliasMaps?: readonly AliasMap[];
-  /** The maps in a manifest's `allow`, sorted by caller. An earlier release drops them, and so allows less. */
+  /** The maps in a manifest's `allow`, sorted by caller. */
   readonly allowPorts?: readonly AllowedPorts[];
 }
 

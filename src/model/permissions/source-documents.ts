@@ -45,7 +45,7 @@ export function sourceProblem(
   return undefined;
 }
 
-/** Returns undefined for a record of 0.3.0, which has an `object` but lists no sources. */
+/** Returns undefined for an old record, which has an `object` but lists no sources. */
 function sourcesIn(document = "{}"): readonly string[] | undefined {
   try {
     const record: unknown = JSON.parse(document);

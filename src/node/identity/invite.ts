@@ -4,8 +4,7 @@
  * body. A token is a secret, because anyone who has it can join until it expires.
  *
  * A single-use token begins with `muster2.` and names the node that created it. Only that node accepts the
- * token, so no other node needs to know whether it was used. Releases without single-use invites reject the
- * prefix.
+ * token, so no other node needs to know whether it was used.
  */
 import type { KeyObject } from "node:crypto";
 import * as v from "valibot";
@@ -24,7 +23,7 @@ export interface Invite {
   readonly fingerprint: string;
   /** Wall clock, milliseconds since 1970. */
   readonly expiresAtMs: number;
-  /** By the creator's wall clock. Earlier releases omit it. */
+  /** By the creator's wall clock. Old tokens lack it. */
   readonly madeAtMs?: number | undefined;
   readonly id: string;
   /**

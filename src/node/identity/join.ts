@@ -79,10 +79,8 @@ const requestSchema = v.object({
    * for another's key.
    */
   proof: base64url,
-  /** Unused here. Without this field, an outdated member would call the joining machine too old. */
-  knowsKeyChanges: v.exactOptional(v.boolean()),
   isWebSocketOnly: v.exactOptional(v.boolean()),
-  /** The machine's newest protocol version. Releases before 0.3.0 omit this field. */
+  /** The machine's newest protocol version. A machine that omits it is outdated. */
   protocol: v.exactOptional(v.pipe(v.number(), v.safeInteger(), v.minValue(1))),
   viewSize: v.exactOptional(viewSizeSchema),
 });
@@ -142,6 +140,7 @@ export async function joinFleet(ports: { readonly dial: JoinDial }, options: Joi
       token,
       publicKey: Buffer.from(publicKeyOf(keyPem)).toString("base64url"),
       proof: Buffer.from(signText(keyPem, purpose, token)).toString("base64url"),
+      // Without this field, an outdated member would call the joining machine too old.
       knowsKeyChanges: true,
       protocol: protocolVersions[1],
       viewSize: options.viewSize,
@@ -241,7 +240,7 @@ async function rejoin(
 }
 
 async function completeJoin(
-  { dataDirectory, viewSize }: JoinOptions,
+  { dataDirectory }: JoinOptions,
   joined: {
     readonly keyPem: string;
     readonly response: Uint8Array;
@@ -259,9 +258,6 @@ async function completeJoin(
   }
   if (fingerprintOf(response.rootPem) !== joined.fingerprint)
     throw new IdentityError("wrong-fleet", `${joined.address} sent the root certificate of another fleet`);
-  // A member on an earlier release ignores the view size in the request.
-  const conflict = viewSizeConflict(viewSize, response.viewSize);
-  if (conflict !== undefined) throw new IdentityError("refused", conflict);
   const identity =
     joined.known === undefined
       ? saveIdentity(dataDirectory, {

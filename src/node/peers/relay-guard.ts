@@ -35,11 +35,11 @@ export class RelayGuard {
     return requiredKeys === undefined || this.#digests.includes(requiredKeys);
   }
 
-  /** Returns why the receiver refuses a relayed message, if it does. A relay of 0.3.0 names no keys. */
-  refusalOf(message: { readonly from: NodeId; readonly relayKeys?: readonly string[] }): string | undefined {
+  /** Returns why the receiver refuses a relayed message, if it does. */
+  refusalOf(message: { readonly from: NodeId; readonly relayKeys: readonly string[] }): string | undefined {
     if (this.#keyring.isForgotten(message.from)) return "the caller has been removed from the fleet";
     const newest = this.#digests.at(-1);
-    return newest !== undefined && message.relayKeys?.includes(newest) === false
+    return newest !== undefined && !message.relayKeys.includes(newest)
       ? lateRelayMessage
       : undefined;
   }

@@ -35,7 +35,7 @@ const gone = v.array(
   v.object({
     name: v.pipe(v.string(), v.maxLength(63)),
     forMs: v.pipe(v.number(), v.finite()),
-    serial: v.exactOptional(countSchema),
+    serial: countSchema,
   }),
 );
 
@@ -73,7 +73,7 @@ export function forwardMethodsOf<Kind extends string, Record>(
     claim: {
       name: "directory.claim",
       request: record,
-      response: v.object({ record, isCertain: v.boolean(), isPublished: v.exactOptional(v.boolean()) }),
+      response: v.object({ record, isCertain: v.boolean(), isPublished: v.boolean() }),
     },
     isFull: { name: "directory.is-full", request: textSchema, response: v.boolean() },
     witnesses: {

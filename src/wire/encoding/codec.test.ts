@@ -48,7 +48,7 @@ describe("codec", () => {
     }
   });
 
-  test("decodes a stored long string without its first byte order mark, as release 0.2.0 does", () => {
+  test("decodes a stored long string without its first byte order mark", () => {
     const text = "x".repeat(62);
     expect(decode(Buffer.concat([Buffer.of(0xd9, 65), Buffer.from(`\ufeff${text}`)]))).toBe(text);
   });

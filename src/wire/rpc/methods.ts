@@ -482,7 +482,7 @@ export const methods = {
     }),
     response: v.object({ refusal: v.exactOptional(v.string()) }),
   },
-  /** A method of its own, so that an earlier release cannot mistake the call for a removal of the volume itself. */
+  /** Removes a node's old copies of a volume, and never the volume itself. */
   removeOldCopies: {
     name: "node.remove-old-copies",
     request: v.object({ namespace: nameSchema, name: v.exactOptional(nameSchema), volume: v.string() }),

@@ -21,7 +21,7 @@ export const relayedMessageSchema = v.object({
   name: textSchema,
   payload: bytesSchema,
   /** Digests of the relay's last keys. The list is empty before the first key change. */
-  relayKeys: v.exactOptional(v.pipe(v.array(textSchema), v.maxLength(relayKeysMax))),
+  relayKeys: v.pipe(v.array(textSchema), v.maxLength(relayKeysMax)),
 });
 
 /** The result of a relayed call. */
@@ -50,7 +50,7 @@ export const relayMethods = {
     }),
     response: v.object({ outcome: v.picklist([...probeOutcomes, "unknown"]) }),
   },
-  /** Asks a member to connect to the caller. `behind` is always empty, but 0.4.0 requires the field. */
+  /** Asks a member to connect to the caller. `behind` is always empty, but protocol version 6 requires the field. */
   dialBack: {
     name: "relay.dial-back",
     request: addressList,

@@ -27,8 +27,8 @@ export const cohortRecord: Kind<CohortRecord> = {
 };
 
 /**
- * Returns the canonical text, independent of field order. Omits the fields that older Muster releases drop,
- * because a copy on an older node would otherwise never compare equal. Omitting `declaration` hides no
+ * Returns the canonical text, independent of field order. The omitted fields are part of the protocol,
+ * because all nodes must compute the same hash. Omitting `declaration` hides no
  * difference, since the record's `version` determines that field.
  */
 function text({

@@ -1,6 +1,5 @@
 /**
- * The storage limits of namespaces. They are apart from the other quotas, because a node with protocol version 4
- * would drop the field from that record.
+ * The storage limits of namespaces. They have their own record, apart from the other quotas.
  */
 import * as v from "valibot";
 import { countSchema, nameSchema } from "../../../wire/schemas/scalars.ts";

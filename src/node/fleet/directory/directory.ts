@@ -88,7 +88,7 @@ export interface Claimed<Entry> {
   readonly entry: Entry;
   /** True if every directory node confirmed the result. */
   readonly isCertain: boolean;
-  /** False if the entry is only reserved. A node of 0.4.0 does not say, so its response counts as published. */
+  /** False if the entry is only reserved. */
   readonly isPublished: boolean;
 }
 
@@ -211,11 +211,7 @@ export class Directory {
     const route = discovery.isPartial ? await routeTo(this.#ports, ref.key) : undefined;
     const requestedAt = clock.now();
     const claim = recordOf<RecordKind>(ref, [own]);
-    const {
-      record,
-      isCertain,
-      isPublished = true,
-    } = await (route ? forward(this.#ports, route, forwarded.claim, claim) : this.#claimHere(claim));
+    const { record, isCertain, isPublished } = await (route ? forward(this.#ports, route, forwarded.claim, claim) : this.#claimHere(claim));
     const [entry] = entriesIn(ref.kind, record);
     // A claim expires after `claimMs`. If the response is late, the directory nodes may already have granted
     // another claim.

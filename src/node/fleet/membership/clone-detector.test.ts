@@ -54,7 +54,7 @@ test("a request from a machine with a different identity is refused", () => {
   expect(() => cloneDetector.respond("b".repeat(32), new Uint8Array())).toThrow("this node's own identity");
 });
 
-test("the request and the response have the field names of 0.4.0", () => {
+test("the request and the response keep their wire names", () => {
   const { cloneDetector } = machine("a:1", 60_000, () => new Uint8Array());
   expect(cloneDetector.respond(id, encode({ address: "b:1", upForMs: 1 }))).toEqual(encode({ isCopy: true }));
 });

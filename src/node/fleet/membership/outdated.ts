@@ -2,7 +2,7 @@
  * Handling of outdated machines, whose release is too old to share a fleet with this release.
  *
  * The membership protocol keeps probing an outdated machine. All fleet members therefore know its name and
- * notice when it is upgraded. Its gossiped status also agrees with that from nodes on Muster 0.4.0, which may
+ * notice when it is upgraded. Its gossiped status also agrees with that from nodes on the last release, which may
  * still work with it. All layers above membership see the machine as dead and receive none of its messages.
  */
 import type { FullState, Message } from "../../../core/membership/protocol.ts";

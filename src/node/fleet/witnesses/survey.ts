@@ -12,7 +12,7 @@ const reserveTimeoutMs = 1_500;
 export interface SurveyResponse {
   readonly group?: GroupId;
   readonly isNew?: true;
-  /** Missing if the node runs 0.4.0, or has stored no list since its upgrade. */
+  /** Missing if the node has stored no list yet. */
   readonly witnesses?: readonly Witness[];
   readonly reservations?: readonly Reservation[];
 }

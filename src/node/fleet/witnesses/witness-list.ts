@@ -40,7 +40,7 @@ const retryMs = { first: 1_000, last: 600_000 } as const;
 export class WitnessList {
   readonly #ports: WitnessListPorts;
   readonly #record: PersistedRecord<readonly Witness[]>;
-  /** The list on disk. Undefined until the first write, for example after an upgrade from 0.4.0 (E7). */
+  /** The list on disk. Undefined until the first write (E7). */
   #stored: readonly Witness[] | undefined;
   /** The machines that have left since the last write. */
   readonly #left = new Set<NodeId>();

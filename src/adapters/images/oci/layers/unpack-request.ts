@@ -34,11 +34,8 @@ export const unpackRequestSchema = v.object({
   diffId: v.string(),
   bytesMax: v.number(),
   entriesMax: v.number(),
-  /**
-   * Replaces unsafe device nodes with empty files. Optional because an agent of version 0.1.0 omits the
-   * field, and that agent may spawn an executable that has already been upgraded.
-   */
-  emptiesDevices: v.optional(v.boolean()),
+  /** Replaces unsafe device nodes with empty files. */
+  emptiesDevices: v.boolean(),
   /** Directories of the lower layers, lowest first; absent if they are not known yet. */
   lowerLayers: v.optional(v.array(v.string())),
 });

@@ -71,7 +71,7 @@ async function unpackLayer(request: UnpackRequest): Promise<UnpackReport> {
   const root = libc.openAt(-1, "/", openFlags.directoryOnly | openFlags.closeOnExec, 0);
   // Default mode of the root, independent of the agent's umask. The archive may override it.
   libc.changeMode(root, ".", 0o755);
-  const { bytesMax, entriesMax, emptiesDevices = false } = request;
+  const { bytesMax, entriesMax, emptiesDevices } = request;
   const limits = { bytesMax, entriesMax, emptiesDevices };
   const writer = new LayerWriter({ libc, lowerLayers }, root, limits);
   try {
