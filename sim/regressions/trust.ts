@@ -39,18 +39,6 @@ export const trust: readonly Regression[] = [
     testName: "unless it is for a node",
   },
   {
-    bug: "a node keeps a certificate that members with 0.4.0 refuse",
-    patches: [
-      {
-        file: "node/identity/own-identity.ts",
-        original: "await withoutExpiry(own.identity, options.dataDirectory, ports.logger)",
-        replacement: "own.identity",
-      },
-    ],
-    testFile: "./test/contract/transport-keys.test.ts",
-    testName: "replaces the certificates that expire",
-  },
-  {
     bug: "a machine that missed key changes is not told how to return",
     patches: [
       {

@@ -395,7 +395,7 @@ test("a node that gets two key changes at once disconnects a new ID that only th
 
 const yearMs = 365 * 86_400_000;
 
-/** Returns two members of a fleet that 0.4.0 founded when its clock said `atMs`. */
+/** Returns two members of a fleet whose certificates expire, and were issued at `atMs`. */
 async function datedFleet(atMs: number): Promise<readonly [Identity, Identity]> {
   const authority = await createAuthority({ name: "muster" });
   const dates = (years: number) => ({ fromMs: atMs - 86_400_000, toMs: atMs + years * yearMs });
@@ -476,27 +476,6 @@ test("a client with a member's certificate and another key gets no session", asy
   expect(await call(await start("n2", identity), n1)).toBe("hello");
 });
 
-test("a start replaces the certificates that expire, with and without a key change", async () => {
-  const [first, second] = await datedFleet(0);
-  const { chain } = second;
-  const forgotten = { id: "0".repeat(32), name: "gone", atMs: 0 };
-  const change = {
-    ...(await createAuthority({ name: "muster" })),
-    forgotten,
-    members: [first.id, second.id],
-  };
-  await openKeyring(second, join(directory, "n2")).keyring.adopt({ ...chain, changes: [change] });
-  const started: Machine[] = [];
-  for (const name of ["n1", "n2"]) {
-    const dataDirectory = join(directory, name);
-    const { identity } = await identityFor({ dial: requestJoin, logger }, { dataDirectory, join: [] });
-    expect(new X509Certificate(identity.certificatePem).validTo).toContain("9999");
-    expect(await loadIdentity(dataDirectory)).toEqual(identity);
-    started.push(await start(name, identity));
-  }
-  expect(started.map(({ peer }) => peer.id)).toEqual([first.id, second.id]);
-  expect(await call(defined(started[0], "n1"), defined(started[1], "n2"))).toBe("hello");
-});
 
 test("after 100 key changes a connection costs two signatures, and a machine that missed them returns or is told how", async () => {
   const [n1, away, n3] = await fleet();

@@ -7,7 +7,7 @@ import type { NodeId } from "../../model/ids.ts";
 
 /**
  * Certificates never expire (RFC 5280, 4.1.2.5). Dates would protect nothing, because every node can issue
- * certificates. Only earlier releases check them.
+ * certificates. No node checks the dates, so a stored certificate with an expiry stays usable.
  */
 const validity = { notBefore: new Date(0), notAfter: new Date("9999-12-31T23:59:59Z") };
 /**
@@ -43,11 +43,6 @@ function importPublic(raw: Uint8Array): Promise<CryptoKey> {
 
 function serial(): string {
   return `01${Buffer.from(crypto.getRandomValues(new Uint8Array(15))).toString("hex")}`;
-}
-
-/** Returns whether the certificate is invalid at some date, like those of earlier releases. */
-export function isDated(certificatePem: string): boolean {
-  return Date.parse(new X509Certificate(certificatePem).validTo) < validity.notAfter.getTime();
 }
 
 /** Returns a self-signed root certificate named after the fleet, as PEM. */

@@ -182,11 +182,6 @@ export function saveKeyChanges(
   replaceFile(dataDirectory, fileNames.changes, JSON.stringify(changes));
 }
 
-/** Replaces the certificate of a node whose fleet has never changed its keys. */
-export function saveCertificate(dataDirectory: string, certificatePem: string): void {
-  replaceFile(dataDirectory, fileNames.certificate, certificatePem);
-}
-
 function replaceFile(dataDirectory: string, name: string, text: string): void {
   const directory = join(dataDirectory, identityDirectory);
   const staged = join(directory, `${name}.part`);

@@ -16,7 +16,6 @@ import { IdentityError } from "./identity-error.ts";
 import { fingerprintOf, loadIdentity, type Identity } from "./identity.ts";
 import { parseInvite } from "./invite.ts";
 import { joinFleet, type JoinDial } from "./join.ts";
-import { withoutExpiry } from "./own-keyring.ts";
 
 /** A fleet that this node is about to create. `save` writes the identity of its first member. */
 export interface PendingFleet {
@@ -47,15 +46,6 @@ type IdentityOptions = Pick<
  * if not.
  */
 export async function identityFor(
-  ports: OwnIdentityPorts,
-  options: IdentityOptions,
-  fleet?: PendingFleet,
-): Promise<OwnIdentity> {
-  const own = await loadOrObtain(ports, options, fleet);
-  return { ...own, identity: await withoutExpiry(own.identity, options.dataDirectory, ports.logger) };
-}
-
-async function loadOrObtain(
   { dial, logger }: OwnIdentityPorts,
   options: IdentityOptions,
   fleet?: PendingFleet,

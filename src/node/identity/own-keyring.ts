@@ -1,10 +1,9 @@
 /** The production keyring, which generates real keys and stores them with the node's identity. */
 import type { KeyChain } from "../../model/fleet/key-chain.ts";
 import { keyProofOf } from "../../wire/membership/key-chain.ts";
-import type { Logger } from "../../ports/logger.ts";
-import { isDated, issueNodeCertificate } from "./certificates.ts";
+import { issueNodeCertificate } from "./certificates.ts";
 import { createAuthority } from "./bootstrap-fleet.ts";
-import { saveCertificate, saveKeyChanges, type Identity } from "./identity.ts";
+import { saveKeyChanges, type Identity } from "./identity.ts";
 import { Keyring } from "./keyring.ts";
 import { publicKeyOf } from "./keys.ts";
 
@@ -33,32 +32,6 @@ export function openKeyring(identity: Identity, dataDirectory: string): OwnKeyri
     identity.chain,
   );
   return { keyring, keys: () => keys };
-}
-
-/**
- * Replaces the certificates that an earlier release has issued with ones that never expire, so that members
- * with that release accept this node at any date. The key and the issuer stay the same.
- */
-export async function withoutExpiry(
-  identity: Identity,
-  dataDirectory: string,
-  logger: Logger,
-): Promise<Identity> {
-  const { chain, proofPem } = identity;
-  if (!isDated(identity.certificatePem) && (proofPem === undefined || !isDated(proofPem))) return identity;
-  const certificates = {
-    certificatePem: await reissue(identity, chain),
-    ...(proofPem !== undefined && { proofPem: await proofOf(identity, chain) }),
-  };
-  try {
-    if (chain.changes.length === 0) saveCertificate(dataDirectory, certificates.certificatePem);
-    else saveKeyChanges(dataDirectory, { chain, ...certificates });
-  } catch (error) {
-    logger.warn("cannot store this node's new certificate; the next start tries again", {
-      error: String(error),
-    });
-  }
-  return { ...identity, ...certificates };
 }
 
 /**
