@@ -1,4 +1,4 @@
-/** Tests of host fabric repair: migrating links of the first release, and undoing external changes. */
+/** Tests of host fabric repair, which undoes external changes. */
 import { afterEach, beforeEach, describe, expect, spyOn, test } from "bun:test";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -30,51 +30,6 @@ describe.if(canRun("host fabric repair", networkPrograms))("host fabric repair",
     await rig.dispose();
   });
 
-  /** Attaches as the first release did: the veth pair ends in the host's namespace. */
-  const attachAsBefore = async (
-    id: string,
-    last: number,
-    ports: readonly PortSpec[] = [],
-  ): Promise<Endpoint> => {
-    const { key, statePath } = rig.options;
-    const [ipv4, ipv6] = [`10.210.0.${last}`, addressOf(last)];
-    const networkNamespace = join(statePath, "netns", id);
-    for (const name of ["netns", "endpoints"]) mkdirSync(join(statePath, name), { recursive: true });
-    writeFileSync(networkNamespace, "");
-    await run("unshare", `--net=${networkNamespace}`, "true");
-    const record = { id, ipv6, ipv4, networkNamespace, ports, chosenPorts: [], owner: `shop/${id}` };
-    writeFileSync(join(statePath, "endpoints", `${id}.json`), JSON.stringify(record));
-    const link = replicaLink(key, id);
-    await run("ip", "link", "add", link, "type", "veth", "peer", "name", "eth0");
-    // `ip` identifies a namespace only by a PID or by a name under /run, so start a process in it.
-    const anchor = Bun.spawn(["nsenter", `--net=${networkNamespace}`, "sleep", "1000"]);
-    await waitFor("the link is moved", () =>
-      run("ip", "link", "set", "eth0", "netns", String(anchor.pid))
-        .then(() => run("nsenter", `--net=${networkNamespace}`, "ip", "link", "show", "eth0"))
-        .catch(() => undefined),
-    );
-    anchor.kill();
-    for (const line of [
-      `link set ${link} up`,
-      `addr add fe80::1/64 dev ${link} nodad`,
-      `addr add 169.254.1.1/32 dev ${link}`,
-      `route add ${ipv4}/32 dev ${link}`,
-      `route add ${ipv6}/128 dev ${link}`,
-    ])
-      await run("ip", ...line.split(" "));
-    for (const line of [
-      "link set lo up",
-      "link set eth0 up",
-      `addr add ${ipv6}/128 dev eth0 nodad`,
-      `addr add ${ipv4}/32 dev eth0`,
-      "route add default via fe80::1 dev eth0",
-      "route add 169.254.1.1/32 dev eth0",
-      "route add default via 169.254.1.1 dev eth0",
-    ])
-      await run("nsenter", `--net=${networkNamespace}`, "ip", ...line.split(" "));
-    return { id, ipv6, ipv4, networkNamespace, chosenPorts: [] };
-  };
-
   /** Opens a persistent connection. The returned function sends a line and returns the reply. */
   const connect = async (from: string, to: string): Promise<(line: string) => Promise<string>> => {
     const child = parties.start(["nsenter", `--net=${from}`, "busybox", "nc", to, "7"]);
@@ -87,43 +42,6 @@ describe.if(canRun("host fabric repair", networkPrograms))("host fabric repair",
     };
   };
 
-  test("replicas of the first release migrate into the fabric, and their connections survive", async () => {
-    await rig.fabric.close();
-    writeFileSync("/proc/sys/net/ipv4/ip_forward", "1");
-    writeFileSync("/proc/sys/net/ipv6/conf/all/forwarding", "1");
-    const [a, b] = [await attachAsBefore("a", 1, [web]), await attachAsBefore("b", 2)];
-    // A PID namespace ensures that each `cat` exits with the server.
-    const echo = "unshare --pid --kill-child busybox nc -ll -p 7 -e cat".split(" ");
-    parties.start(["nsenter", `--net=${a.networkNamespace}`, ...echo]);
-    const talks = await waitFor("the replica echoes", async () => {
-      const talk = await connect(b.networkNamespace, a.ipv4);
-      // If the server is not listening yet, nc may exit before the line is written.
-      return (await talk("before").catch(() => "")) === "before"
-        ? [talk, await connect(b.networkNamespace, a.ipv6)]
-        : undefined;
-    });
-    for (const talk of talks) expect(await talk("still")).toBe("still");
-    const said: unknown[] = [];
-    const log = { ...quiet, warn: (...line: readonly unknown[]) => void said.push(line) };
-    const next = new HostFabric({ clock: shortTimerClock(100), log }, rig.options);
-    expect(await next.list()).toEqual([a, b]);
-    await waitFor("the links have moved", async () =>
-      (await run("ip", "-br", "link")).includes(replicaLink(rig.options.key, "a")) ||
-      (await run("ip", "-br", "link")).includes(replicaLink(rig.options.key, "b"))
-        ? undefined
-        : true,
-    );
-    for (const talk of talks) expect(await talk("after")).toBe("after");
-    await parties.serve(a.networkNamespace, 80, "a");
-    expect(await parties.request(undefined, "tcp", "127.0.0.1", 18080)).toBe("a 169.254.1.1");
-    expect(await parties.request(b.networkNamespace, "udp", a.ipv6, 80)).toBe(`a ${b.ipv6}`);
-    const c = await next.attach({ id: "c", owner: "shop/c", ipv6: addressOf(3), ports: [] });
-    expect(await parties.request(c.networkNamespace, "tcp", a.ipv4, 80)).toBe(`a ${c.ipv4}`);
-    for (const id of ["a", "b", "c"]) await next.detach(id);
-    await next.close();
-    expect(said).toEqual([]);
-    expect(await run("ip", "-br", "link")).not.toContain("mstr-");
-  });
 
   test("a host firewall that drops everything does not block traffic between a node's replicas", async () => {
     const [a, b] = [await attach("a", 1), await attach("b", 2)];

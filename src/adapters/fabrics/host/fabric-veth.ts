@@ -46,11 +46,7 @@ const loopbackIndex = 1;
 
 /** A high route metric, so that the kernel's own route to ::1 (metric 0) takes precedence. */
 const metricLast = 4_096;
-/**
- * Metric of the host's routes into the fabric. Muster's first release routes directly to replicas, with a
- * lower metric. After a downgrade, that release's routes therefore take precedence over any leftover routes
- * into the fabric.
- */
+/** Metric of the host's routes into the fabric. */
 const fabricMetric = 2_048;
 const createOrAppend = netlinkFlag.create | netlinkFlag.append;
 const machineTable = 100;

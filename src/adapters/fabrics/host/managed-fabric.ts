@@ -2,8 +2,7 @@
  * Lifecycle of the fabric namespace. The fabric exists while the node has a replica or is part of the
  * overlay. Otherwise the agent leaves the machine's network unchanged.
  *
- * Every few seconds, the kernel's state is reconciled with the desired state. Reconciliation also migrates
- * replicas that Muster's first release started, whose veth pairs end in the host namespace, into the fabric.
+ * Every few seconds, the kernel's state is reconciled with the desired state.
  */
 import { errorMessage } from "../../../model/error-message.ts";
 import type { Clock } from "../../../ports/clock.ts";

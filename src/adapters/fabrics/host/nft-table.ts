@@ -9,10 +9,7 @@ import { addressHex, ipv4Bytes, ipv6Bytes } from "../../../linux/network/address
 
 export interface NftTableOptions {
   readonly table: string;
-  /**
-   * Interface group of this agent's links in the host namespace: the link to the fabric, and any links to
-   * replicas that Muster's first release created.
-   */
+  /** Interface group of the link from the host namespace to the fabric. */
   readonly interfaceGroup: number;
   /** Host ports that replicas must not reach on any address. */
   readonly closedPorts: readonly number[];

@@ -21,8 +21,8 @@ const firstSmallBlock = 2 ** 32 / blockSize;
 export const defaultRange: Ipv4Range = { base: 10 * 2 ** 24 + 208 * 2 ** 16, size: usualBlocks * blockSize };
 
 /**
- * Ranges that blocks must avoid. 10.210.0.0/16 is reserved for the node-local replica addresses that Muster's
- * first release assigned. 10.223.0.0/16 holds each node's service addresses.
+ * Ranges that blocks must avoid. 10.210.0.0/16 is reserved for node-local replica addresses.
+ * 10.223.0.0/16 holds each node's service addresses.
  */
 export const reservedRanges = [210, 223].map((second): Ipv4Range => ({
   base: 10 * 2 ** 24 + second * 2 ** 16,

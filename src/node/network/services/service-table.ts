@@ -250,8 +250,8 @@ export class ServiceTable {
 }
 
 /**
- * Returns whether the replicas' addresses have not been reported yet. Cohort state stored by Muster's first
- * release lacks the addresses until the nodes report their replicas again. No service is set up during that
+ * Returns whether the replicas' addresses have not been reported yet. Old stored cohort state
+ * lacks the addresses until the nodes report their replicas again. No service is set up during that
  * time, so a published port still goes to each node's local replica.
  */
 function lacksAddresses(endpoints: DeploymentEndpoints | undefined, { replicas }: OverlayService): boolean {

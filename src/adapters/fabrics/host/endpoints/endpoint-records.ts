@@ -23,7 +23,7 @@ export interface EndpointRecord extends Omit<Endpoint, "network" | "hasHold"> {
    * replica was already running when the node got the block. Such a replica has both addresses.
    */
   readonly fleetIpv4?: string;
-  /** Set if the endpoint has a hold. Releases without holds ignore this field. */
+  /** Set if the endpoint has a hold. */
   readonly hold?: Omit<HoldSpec, "id">;
 }
 

@@ -26,7 +26,7 @@ export async function removeEndpoint(
   kernel: KernelHandles,
   clock: Clock,
 ): Promise<void> {
-  const { machine, namespaces, space, table, wiring } = kernel;
+  const { namespaces, space, table, wiring } = kernel;
   try {
     await table.withdraw(record);
   } finally {
@@ -38,8 +38,7 @@ export async function removeEndpoint(
   for (let pauseMs = pollMinMs; wiring.hasLink(record.id); pauseMs *= 2) {
     if (clock.now() >= deadline) {
       const link = wiring.linkName(record.id);
-      const remove = (): Promise<void> => deleteLink(link, () => !wiring.hasLink(record.id));
-      return machine.link(link) === undefined ? space.within(remove) : remove();
+      return space.within(() => deleteLink(link, () => !wiring.hasLink(record.id)));
     }
     await pause(clock, Math.min(pauseMs, pollMaxMs));
   }

@@ -11,7 +11,7 @@ import type { FabricNamespace } from "../fabric-namespace.ts";
 import type { FabricVeth } from "../fabric-veth.ts";
 import { addressHex } from "../../../../linux/network/addresses.ts";
 import { addVethPair } from "../kernel/veth-pair.ts";
-import { moveLink, setUp } from "../kernel/links.ts";
+import { setUp } from "../kernel/links.ts";
 import { readSysctl, writeSysctl } from "../kernel/sysctls.ts";
 import type { NetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 import { NetlinkSocket } from "../../../../linux/network/netlink.ts";
@@ -74,15 +74,9 @@ export class EndpointWiring {
     return replicaLink(this.#key, endpoint);
   }
 
-  /**
-   * Returns true if the node's end of the endpoint's veth pair exists. Also checks the host namespace, where
-   * Muster's first release created that end.
-   */
+  /** Returns true if the node's end of the endpoint's veth pair exists. */
   hasLink(endpoint: string): boolean {
-    const name = this.linkName(endpoint);
-    return (
-      this.#ports.space.routing?.link(name) !== undefined || this.#ports.machine.link(name) !== undefined
-    );
+    return this.#ports.space.routing?.link(this.linkName(endpoint)) !== undefined;
   }
 
   /**
@@ -168,26 +162,16 @@ export class EndpointWiring {
 
   /** Repairs the endpoint's link and routes in the fabric. Returns the name of the missing part, if any. */
   #repairLink(record: EndpointRecord, mtuBytes: number, routes: ReadonlySet<string>): string | undefined {
-    const { veth, libc, machine, namespaces, space } = this.#ports;
-    const name = this.linkName(record.id);
-    const found = this.#fabric.link(name);
+    const { libc, namespaces } = this.#ports;
+    const found = this.#fabric.link(this.linkName(record.id));
     if (found !== undefined) {
       if (routesOf(record, found.index).every((route) => routes.has(routeKey(route)))) return undefined;
       this.#wireNode(record);
       return "a route";
     }
-    const old = machine.link(name);
-    if (old === undefined) {
-      const replica = namespaces.within(record.networkNamespace, () => new NetlinkSocket(libc));
-      this.#connect(record, replica, mtuBytes);
-      return "the link";
-    }
-    // Muster's first release put this link in the host namespace. Moving the link into the fabric deletes the
-    // host's routes over it, but keeps the veth peer and all connections.
-    moveLink(machine, old.index, space.path);
-    this.#wireNode(record);
-    for (const route of veth.routesTo(record)) addIfMissing(() => addRoute(machine, route));
-    return undefined;
+    const replica = namespaces.within(record.networkNamespace, () => new NetlinkSocket(libc));
+    this.#connect(record, replica, mtuBytes);
+    return "the link";
   }
 
   /** Reconciles the host's routes into the fabric: adds the missing ones and deletes all others. */

@@ -43,13 +43,7 @@ const routes: readonly Route[] = [
   { to: "::/0", link: 0, type: "blackhole", table: closedTable },
 ];
 
-/**
- * The gate's routing rules, in the order in which they are added: the rule that blocks traffic comes last.
- *
- * To allow a downgrade, the blocking rule points to a table of blackhole routes instead of dropping packets
- * itself. A 0.1.0 agent does not maintain the gate's nftables table, so the gate would stay closed. But that
- * agent deletes unknown rules that point to a routing table, and so removes the gate.
- */
+/** The gate's routing rules, in the order in which they are added: the rule that blocks traffic comes last. */
 const rules = ([4, 6] as const).flatMap((version): readonly RoutingRule[] => [
   { version, preference: preferences.passed },
   { version, preference: preferences.marked, mark: passMark, goto: preferences.passed },
