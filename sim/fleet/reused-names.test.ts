@@ -75,6 +75,18 @@ async function evict(node: SimulatedNode, count = 12): Promise<void> {
   await world.run(70_000);
 }
 
+/** Leaves the running machines without their records, like old disks whose tombstones have expired. */
+async function loseRecords(): Promise<void> {
+  await world.run(70_000);
+  const nodes = world.live;
+  for (const node of nodes) {
+    world.killAgent(node);
+    node.disk.records.delete("directory");
+  }
+  for (const node of nodes) await world.startAgent(node);
+  await world.run(15_000);
+}
+
 async function comeBack(node: SimulatedNode): Promise<void> {
   await world.startAgent(node);
   await world.run(50_000);
@@ -94,6 +106,7 @@ function isIndexed({ disk }: SimulatedNode, index: string): boolean | undefined 
 describe.each([
   ["a year", () => skip(year)],
   ["an eviction", evict],
+  ["the loss of its records", loseRecords],
 ])("a name is used again after %s, and a machine returns", (_, forget) => {
   test("with its tombstone: the new deployment keeps its replica", async () => {
     const [first, away] = await boot(3, 10);
@@ -395,7 +408,7 @@ test("a cohort without a leader keeps its data when the tombstone of an earlier 
   await put(first, "old");
   await deleteStore(first);
   world.powerOff(away);
-  await expireAsOldRelease();
+  await loseRecords();
   await put(first, "new");
   await world.run(2_000);
   const voters = world.live.filter((node) => agentOf(node).cohorts().length > 0);
@@ -419,7 +432,7 @@ test("a deployment is listed again after an old index tombstone alone has hidden
   world.powerOff(away);
   const rows = defined(away.disk.records.get("directory"), "the directory");
   for (const row of rows.keys()) if (row.startsWith("charter:")) rows.delete(row);
-  await expireAsOldRelease();
+  await loseRecords();
   await fleet.apply(web(2));
   await comeBack(away);
   expect(isIndexed(away, key.namespace)).toBe(true);
@@ -448,7 +461,7 @@ test("a restored store issues higher versions than those of the epochs since its
   await put(node, "a");
   const { version } = await put(node, "b");
   await deleteStore(node);
-  await expireAsOldRelease();
+  await loseRecords();
   await must(agentOf(node).stores.restore(store));
   expect((await put(node, "c")).version).toBeGreaterThan(version);
 });

@@ -21,6 +21,7 @@ import type {
   Search,
 } from "../../src/core/routing/protocol.ts";
 import { emptyResult } from "../../src/core/routing/results.ts";
+import { protocolVersions } from "../../src/model/fleet/protocol.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { MemberMeta, MemberRecord } from "../../src/model/fleet/member.ts";
 import { byId, wholeRing } from "../../src/model/fleet/ring.ts";

@@ -164,15 +164,19 @@ test("a node renews its landmarks after most of a large fleet is lost, so later 
 test("a version is in use after two complete censuses, and a restart does not lower it", () => {
   const fleet = new CoreFleet(14, 10);
   const upgrade = (node: CoreNode) =>
-    fleet.feedMembership(node, { kind: "update-meta", meta: { ...usualMeta, protocolVersions: nextVersions } });
+    fleet.feedMembership(node, {
+      kind: "update-meta",
+      meta: { ...usualMeta, protocolVersions: nextVersions },
+    });
   const { census } = fleet.node(0).routing;
   for (const node of fleet.nodes) fleet.join(node, fleet.node(0));
   for (const node of fleet.nodes.slice(0, -1)) upgrade(node);
-  expect(fleet.until(() => census.behind(nextVersion).join() === fleet.node(-1).membership.self.name, 20_000)).toBe(
-    true,
-  );
+  expect(
+    fleet.until(() => census.behind(nextVersion).join() === fleet.node(-1).membership.self.name, 20_000),
+  ).toBe(true);
   upgrade(fleet.node(-1));
-  const isSeenOnce = () => fleet.nodes.some(({ routing }) => routing.census.last?.versions.oldest === nextVersion);
+  const isSeenOnce = () =>
+    fleet.nodes.some(({ routing }) => routing.census.last?.versions.oldest === nextVersion);
   expect(fleet.until(isSeenOnce, 20_000)).toBe(true);
   expect(fleet.nodes.filter(({ routing }) => routing.census.behind(nextVersion).length === 0)).toEqual([]);
   expect(fleet.until(() => census.behind(nextVersion).length === 0, 20_000)).toBe(true);

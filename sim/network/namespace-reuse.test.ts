@@ -24,11 +24,6 @@ function lowerTombstoneLimits(): void {
 /** Long enough for two steps of a horizon. */
 const horizonMs = 80_000;
 
-async function restart({ world }: Previews, nodes: readonly SimulatedNode[]): Promise<void> {
-  for (const node of nodes) world.killAgent(node);
-  for (const node of nodes) await world.startAgent(node);
-}
-
 test.each([
   ["full", undefined],
   ["partial", 4],

@@ -7,7 +7,7 @@ export const merges: readonly Regression[] = [
     patches: [
       {
         file: "node/peers/peers.ts",
-        original: "sent.run === this.#run ? sent.atMs : -Infinity",
+        original: "deadline.run === this.#run ? deadline.atMs : -Infinity",
         replacement: "Infinity",
       },
     ],

@@ -48,7 +48,11 @@ const createIdentity = async (name: string, at = name): Promise<Identity> =>
 /** Invite books by member ID. */
 const tables = new Map<string, InviteStore>();
 
-async function startMember(identity: Identity, refusals: string[] = [], inUse = oldestProtocol): Promise<TlsTransport> {
+async function startMember(
+  identity: Identity,
+  refusals: string[] = [],
+  inUse = oldestProtocol,
+): Promise<TlsTransport> {
   const inviteStore = new InviteStore(new MemoryStore({ disk: new MemoryDisk() }));
   tables.set(identity.id, inviteStore);
   const service: JoinService = new JoinService(
@@ -138,7 +142,9 @@ test("a joining machine gets the fleet's view size, and another size or an earli
   const addresses = (await startMember(first, [], oldestProtocol + 1)).addresses();
   const { token: invite } = createInvite(first, { ttlMs, addresses, nowMs, isSingle: true });
   expect(await start("late", { invite, viewSize: 12 }).catch(String)).toContain("with the view size 10");
-  expect(await start("late", { invite }, dialWith(oldestProtocol)).catch(String)).toContain("upgrade this machine");
+  expect(await start("late", { invite }, dialWith(oldestProtocol)).catch(String)).toContain(
+    "upgrade this machine",
+  );
   const webSocket = { isOnly: true, listen: "127.0.0.1:0", url: undefined };
   for (const more of [{ invite }, { viewSize: 10 }])
     expect(await start("late", { ...more, webSocket }).catch(String)).toContain("only the WebSocket");

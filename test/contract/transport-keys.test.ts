@@ -476,7 +476,6 @@ test("a client with a member's certificate and another key gets no session", asy
   expect(await call(await start("n2", identity), n1)).toBe("hello");
 });
 
-
 test("after 100 key changes a connection costs two signatures, and a machine that missed them returns or is told how", async () => {
   const [n1, away, n3] = await fleet();
   const first = await without(n1, n3, [n1, away]);

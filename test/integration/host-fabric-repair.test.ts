@@ -1,13 +1,12 @@
 /** Tests of host fabric repair, which undoes external changes. */
 import { afterEach, beforeEach, describe, expect, spyOn, test } from "bun:test";
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { HostFabric } from "../../src/adapters/fabrics/host/host-fabric.ts";
 import { machineLink, replicaLink } from "../../src/adapters/fabrics/host/kernel-names.ts";
 import type { PortSpec } from "../../src/model/deployment/spec.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
 import { notYet, waitFor } from "../wait-for.ts";
-import { makeFabricRig, quiet, run, type FabricRig } from "./fabric-rig.ts";
+import { makeFabricRig, run, type FabricRig } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { NetworkParties } from "./network-parties.ts";
 import { shortTimerClock } from "./short-timer-clock.ts";
@@ -29,19 +28,6 @@ describe.if(canRun("host fabric repair", networkPrograms))("host fabric repair",
     await parties.dispose();
     await rig.dispose();
   });
-
-  /** Opens a persistent connection. The returned function sends a line and returns the reply. */
-  const connect = async (from: string, to: string): Promise<(line: string) => Promise<string>> => {
-    const child = parties.start(["nsenter", `--net=${from}`, "busybox", "nc", to, "7"]);
-    const reader = child.stdout.getReader();
-    return async (line) => {
-      child.stdin.write(`${line}\n`);
-      await child.stdin.flush();
-      const { value } = await reader.read();
-      return new TextDecoder().decode(value).trim();
-    };
-  };
-
 
   test("a host firewall that drops everything does not block traffic between a node's replicas", async () => {
     const [a, b] = [await attach("a", 1), await attach("b", 2)];

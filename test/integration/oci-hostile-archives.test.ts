@@ -50,6 +50,7 @@ describe.skipIf(isSkipped)("hostile archives", () => {
       diffId: `sha256:${Bun.CryptoHasher.hash("sha256", bytes, "hex")}`,
       bytesMax: 1_000_000,
       entriesMax: 1000,
+      emptiesDevices: false,
       lowerLayers: [],
       ...limits,
     };

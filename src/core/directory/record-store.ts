@@ -4,7 +4,6 @@ import { Evictions, oldestSerial, oneOffTable, type EvictionState } from "./evic
 import type { Copy } from "./protocol.ts";
 import {
   difference,
-  entryOf,
   equalEntryIn,
   hasTombstones,
   entriesMax,

@@ -554,7 +554,6 @@ describe("tombstones", () => {
     expect(world.anyUp().disk.size).toBeLessThanOrEqual(65);
   });
 
-
   test("nodes with different records fall silent after evictions", () => {
     const world = new World(15, 9, { tombstonesMax: 20 });
     world.run(10);

@@ -49,6 +49,7 @@ function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())
         : recordOf(namespacesRef, known()),
     );
   const listeners: (() => void)[] = [];
+  const membership = { isSettled: true };
   const namespaces = new Namespaces({
     ...{ clock, store, logger },
     peers: {
@@ -57,7 +58,7 @@ function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())
       call: async (_to, { response }) =>
         v.parse(response, { versions: defined(state.index && known(), "a response") }),
     },
-    membership: { isSettled: true },
+    membership,
     cohortMembers: {
       all: () => state.cohorts.map((record) => ({ record })),
       allCreated: async () => state.cohorts.map((record) => ({ record })),
@@ -83,7 +84,7 @@ function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())
     state.index?.set(name, version);
     for (const listener of listeners) listener();
   };
-  return { namespaces, state, store, hears };
+  return { namespaces, state, store, hears, membership };
 }
 
 test("a new namespace is registered as closed, and an existing one is unchanged", async () => {
@@ -104,7 +105,9 @@ test("a namespace whose network number collides with another's gets the next one
 });
 
 test("closing an existing namespace reports the namespaces that share its network number", async () => {
-  const { namespaces } = fleet(new Map(["shop", "team-8134", "blog"].map((name) => [name, 0])));
+  const { namespaces, membership } = fleet(new Map(["shop", "team-8134", "blog"].map((name) => [name, 0])));
+  // A settled node would resolve the collisions at once.
+  membership.isSettled = false;
   expect(await namespaces.set("blog", false)).toEqual({
     ok: true,
     value: { name: "blog", isOpen: false, changed: true, withinMs: propagationMs },
@@ -219,7 +222,11 @@ test("a new network ID does not undo a concurrent closing", () => {
 });
 
 test("a namespace beyond the limit is refused", async () => {
-  const { namespaces } = fleet(new Map(Array.from({ length: namespacesMax }, (_none, at) => [`a${at}`, 1])));
+  const { namespaces, membership } = fleet(
+    new Map(Array.from({ length: namespacesMax }, (_none, at) => [`a${at}`, 1])),
+  );
+  // A settled node would resolve the collisions at once.
+  membership.isSettled = false;
   expect((await namespaces.admit("shop"))?.message).toContain("limit of 9000 namespaces");
   expect(await namespaces.admit("a1")).toBeUndefined();
 });

@@ -2,7 +2,6 @@
  * X.509 certificate generation. Generation uses a library, because a mistake here would be a security hole.
  * Parsing and verification use the JavaScript runtime's built-in API.
  */
-import { X509Certificate } from "node:crypto";
 import type { NodeId } from "../../model/ids.ts";
 
 /**

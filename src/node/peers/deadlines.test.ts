@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import type * as v from "valibot";
 import type { Clock } from "../../ports/clock.ts";
 import { TransportError, type Transport, type Duplex } from "../../ports/transport.ts";
-import { encode } from "../../wire/encoding/codec.ts";
+import { decode, encode } from "../../wire/encoding/codec.ts";
 import { timingOf } from "../../wire/rpc/deadlines.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { mayBeApplied } from "./deadlines.ts";

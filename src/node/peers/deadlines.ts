@@ -79,10 +79,7 @@ const readingsMax = 1_024;
 export class PeerClocks {
   readonly #clock: Clock;
   /** Oldest first. */
-  readonly #readings = new Map<
-    NodeId,
-    { readonly time: RunTime; readonly receivedAt: Instant }
-  >();
+  readonly #readings = new Map<NodeId, { readonly time: RunTime; readonly receivedAt: Instant }>();
 
   constructor(clock: Clock) {
     this.#clock = clock;

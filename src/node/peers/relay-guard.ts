@@ -39,9 +39,7 @@ export class RelayGuard {
   refusalOf(message: { readonly from: NodeId; readonly relayKeys: readonly string[] }): string | undefined {
     if (this.#keyring.isForgotten(message.from)) return "the caller has been removed from the fleet";
     const newest = this.#digests.at(-1);
-    return newest !== undefined && !message.relayKeys.includes(newest)
-      ? lateRelayMessage
-      : undefined;
+    return newest !== undefined && !message.relayKeys.includes(newest) ? lateRelayMessage : undefined;
   }
 
   /** Returns a relayed stream that breaks after a key change if a direct connection to `peer` would. */

@@ -211,7 +211,9 @@ export class Directory {
     const route = discovery.isPartial ? await routeTo(this.#ports, ref.key) : undefined;
     const requestedAt = clock.now();
     const claim = recordOf<RecordKind>(ref, [own]);
-    const { record, isCertain, isPublished } = await (route ? forward(this.#ports, route, forwarded.claim, claim) : this.#claimHere(claim));
+    const { record, isCertain, isPublished } = await (route
+      ? forward(this.#ports, route, forwarded.claim, claim)
+      : this.#claimHere(claim));
     const [entry] = entriesIn(ref.kind, record);
     // A claim expires after `claimMs`. If the response is late, the directory nodes may already have granted
     // another claim.
