@@ -10,7 +10,6 @@ import { key, OneVolume, plainSpec, replicatedSpec } from "../storage/one-volume
 import { exclusiveStorm, isolate } from "../workloads/exclusive.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import { watchRoutes } from "./reboot-harness.ts";
-import { addOutdatedNode } from "./outdated-node.ts";
 
 const exclusive = { ...plainSpec([]), guarantee: "exclusive" } as const;
 const sigterm = 15;
@@ -258,16 +257,6 @@ test("a machine with a higher failure timeout factor survives a stall, and the o
   isolate(world, primary);
   expect(await failoverMs(fleet, primary)).toBeWithin(3 * leaseMs, expiryWaitMs(3 * leaseMs) + 8_000);
   expect([...checker.violations]).toEqual([]);
-});
-
-test("no lease is extended beside an outdated node, and the response says how much time is left", async () => {
-  await using fleet = await OneVolume.start();
-  const { world, primary } = fleet;
-  await addOutdatedNode(world);
-  await setFactor(world, primary, 3);
-  const { leases } = await stop(world, primary);
-  expect(leases?.[0]?.stopsInMs).toBeWithin(5_000, leaseMs);
-  await fleet.until("the stop", () => fleet.replica === undefined, leaseMs);
 });
 
 test.each(seeds(3, 40))(

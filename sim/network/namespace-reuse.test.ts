@@ -8,7 +8,6 @@ import { propagationMs } from "../../src/node/fleet/directory/namespace-record.t
 import { sweepLimits } from "../../src/node/requests/namespace-sweeper.ts";
 import { namespaceNumberOf } from "../../src/wire/encoding/digest.ts";
 import { isLong } from "../../test/rounds.ts";
-import type { SimulatedNode } from "../world/world.ts";
 import { agentOf, Previews } from "./previews.ts";
 
 const yearMs = 365 * 86_400_000;
