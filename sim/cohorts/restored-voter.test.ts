@@ -7,9 +7,6 @@ import type { CohortState } from "../../src/core/cohort/state.ts";
 import { defined } from "../../src/model/assert.ts";
 import { fencingToken } from "../../src/model/cohort/lease.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
-import { commandOf } from "../../src/node/cohorts/raft/log-encoding.ts";
-import { entrySchema } from "../../src/wire/cohort/consensus.ts";
-import { decodeAs, encode } from "../../src/wire/encoding/codec.ts";
 import { seeds } from "../../test/rounds.ts";
 import { WatchClient } from "../checkers/watch.ts";
 import { Jobs } from "../deployments/jobs-fleet.ts";
@@ -372,35 +369,6 @@ test.each(["boots", "was cut off"])(
     expect(after.map((number, at) => number > (before[at] ?? Infinity))).toEqual([true, true, true]);
   },
 );
-
-test("versions and fences stay after a downgrade that drops the new fields of the stored entries", async () => {
-  await using fleet = await started(2);
-  const { world } = fleet;
-  await put(world, world.node(1), "first");
-  const [voter, learner] = leaderFirst(world);
-  const downgrade = async (): Promise<void> => {
-    const { store, locks } = await agreed(fleet);
-    world.killAgent(learner);
-    for (const log of learner.disk.logs.values())
-      for (const [index, bytes] of log) {
-        const entry = decodeAs(entrySchema, bytes);
-        const fields = Object.entries(commandOf(entry) ?? {});
-        const known = fields.filter(([name]) => name !== "gap" && name !== "fencesByEpoch");
-        if (known.length > 0) log.set(index, encode({ ...entry, data: encode(Object.fromEntries(known)) }));
-      }
-    await world.startAgent(learner);
-    await world.run(3_000);
-    expect(learner.agent?.cohorts()[0]?.state).toMatchObject({ store, locks });
-  };
-  await nextFence(world, voter);
-  await downgrade();
-  for (const node of [learner, voter]) world.powerOff(node);
-  await world.startAgent(voter);
-  await put(world, voter, "later");
-  await world.startAgent(learner);
-  await world.run(3_000);
-  await downgrade();
-});
 
 test("a store is not recovered from a lagging learner while its sole voter is quarantined", async () => {
   await using fleet = await started(2);

@@ -120,12 +120,8 @@ test("a finished job expires after three days with daily restarts and wrong cloc
   expect(await fleet.exists()).toBe(false);
 });
 
-test.each([
-  ["all machines are upgraded", 6, [true, false]],
-  ["a machine runs the last release", 5, [false, false]],
-] as const)("a run dated a year ahead takes no later run with it when %s", async (_, version, expired) => {
+test("a run dated a year ahead takes no later run with it", async () => {
   await using fleet = new Fleet(1, 2);
-  fleet.world.node(2).protocolVersions = [5, version];
   fleet.setClocks(yearMs);
   await fleet.world.boot();
   await fleet.declare("job", { schedule: "@yearly", expireAfterMs: minuteMs }, succeeds);
@@ -143,7 +139,7 @@ test.each([
   await begin("first");
   fleet.setClocks(0);
   await begin("second");
-  expect(isExpired()).toEqual([...expired]);
+  expect(isExpired()).toEqual([true, false]);
   await fleet.world.run(35_000);
   expect(isExpired()).toEqual([true, true]);
 });

@@ -28,7 +28,6 @@ export interface Setup {
   readonly layout: Layout;
   readonly guarantee?: "exclusive" | undefined;
   readonly seed?: number;
-  readonly hasOutdatedNode?: boolean;
 }
 
 export class JobFleet {
@@ -64,8 +63,6 @@ export class JobFleet {
     });
     rig.fleet = fleet;
     const { world } = fleet;
-    if (setup.hasOutdatedNode === true)
-      await world.startAgent(Object.assign(world.addNode(), { protocolVersions: [4, 5] }));
     // The first node receives all requests, and so leads all deployments.
     await fleet.request((agent) => agent.fleet.availabilities.set("n1", "cordoned"));
     await world.run(1_000);

@@ -1,12 +1,12 @@
 /** A job with `tries: 1` runs exactly once, although a planned operation meets the start of its try. */
-import { describe, expect, test } from "bun:test";
+import { expect, test } from "bun:test";
 import { jobDefaults } from "../../src/model/jobs/job.ts";
 import { isOver } from "../../src/model/storage/volume-move.ts";
 import { isLong, seeds } from "../../test/rounds.ts";
 import { timeShutdown } from "../fleet/reboot-harness.ts";
 import { ask } from "../storage/copy-commands.ts";
-import { data, key, replicatedSpec } from "../storage/one-volume.ts";
-import { JobFleet, jobKey, type Layout, type Setup, type Step } from "./planned-work-fleet.ts";
+import { data, key } from "../storage/one-volume.ts";
+import { JobFleet, jobKey, type Layout, type Step } from "./planned-work-fleet.ts";
 
 /** Begins an operation. If it takes the node away, returns a function that ends the absence. */
 type Operation = (rig: JobFleet) => Promise<(() => Promise<void>) | void>;
@@ -211,50 +211,4 @@ test("an exclusive try that is refused survives a change of the leader", async (
   await world.startAgent(world.node(1));
   resume();
   expect(await rig.faults()).toEqual([]);
-});
-
-describe("beside a node of 0.4.0", () => {
-  const setup = { hasOutdatedNode: true } satisfies Partial<Setup>;
-
-  test("a try that has not started survives a reboot", async () => {
-    await using rig = await JobFleet.start({ ...setup, layout: "plain" });
-    const resume = await rig.beginRunUntil("create");
-    const finish = await operations.reboot(rig);
-    await rig.fleet.world.run(8_000);
-    resume();
-    await finish?.();
-    expect(await rig.faults()).toEqual([]);
-  });
-
-  test("a job with tries left does not wait for a node that stays off", async () => {
-    await using rig = await JobFleet.start({ ...setup, layout: "no volume" });
-    await rig.fleet.declare({ ...rig.job, job: { ...jobDefaults, schedule: "@yearly" } });
-    const resume = await rig.beginRunUntil("create");
-    await operations.reboot(rig);
-    await rig.fleet.world.run(8_000);
-    resume();
-    await rig.fleet.until("a start on another node", () => rig.starts === 1);
-  });
-
-  test("a guest's try survives an update of its database", async () => {
-    await using rig = await JobFleet.start({ ...setup, layout: "guest" });
-    const resume = await rig.beginRunUntil("create");
-    const spec = replicatedSpec();
-    await rig.fleet.declare({ ...spec, template: { ...spec.template, stopTimeoutMs: 1_234 } });
-    await rig.fleet.world.run(8_000);
-    resume();
-    expect(await rig.faults()).toEqual([]);
-  });
-
-  test.each(["plain", "shared replicated"] as const)("the log has no new field: %s", async (layout) => {
-    await using rig = await JobFleet.start({ ...setup, layout });
-    const resume = await rig.beginRunUntil("award");
-    await operations.move(rig);
-    await rig.fleet.world.run(8_000);
-    resume();
-    // 0.4.0 counts this try, so all voters must.
-    expect(await rig.faults()).toEqual([
-      expect.stringContaining("no container started, and the run is lost"),
-    ]);
-  });
 });

@@ -95,7 +95,7 @@ test("a recovery from the cohort record starts a new chain", async () => {
 test("the leader starts a chain for a history that was stored without hashes", async () => {
   await bootWorld({ seed: 6, nodes: 1 });
   await deploy("web", 1);
-  // The node drops the renamed fields, which leaves the state that 0.2.0 stored.
+  // The node drops the renamed fields, which leaves a stored state without hashes.
   await restartWith(world.node(1), { hash: "none", chain: "other" });
   expect(await verify()).toMatchObject({ verdict: "intact", findings: [] });
 });

@@ -129,25 +129,6 @@ describe("an overloaded node", () => {
     await world.run(200_000);
     expect([world.running().length, warningsOf(node)]).toEqual([1, "space,cpu; "]);
   });
-
-  test("publishes no warning until an outdated node is upgraded", async () => {
-    await bootWorld({ seed: 5, nodes: 3 });
-    const node = await overload();
-    const old = defined(
-      world.nodes.findLast((one) => one !== node),
-      "another node",
-    );
-    for (const [version, expected] of [
-      [4, "; "],
-      [5, all],
-    ] as const) {
-      world.killAgent(old);
-      old.protocolVersions = [4, version];
-      void world.startAgent(old);
-      await world.run(200_000);
-      expect(warningsOf(node)).toBe(expected);
-    }
-  });
 });
 
 /** Fills every mounted volume, but no node's disk. Returns the replicas' warnings. */

@@ -98,13 +98,6 @@ export const restoredVoters: readonly Regression[] = [
     "false",
   ),
   row(
-    "versions and fences go back after a downgrade",
-    "after a downgrade",
-    "node/cohorts/cohort-member.ts",
-    "needsSnapshot(command)",
-    "false",
-  ),
-  row(
     "a store loses the writes that only its quarantined voter has",
     "is quarantined",
     "core/bootstrap/recovery/quorum-recovery.ts",

@@ -185,18 +185,6 @@ export const wallClocks: readonly Regression[] = [
     testName: "takes no later run with it",
   },
   {
-    bug: "beside the last release, a run dated a year ahead takes later runs with it",
-    patches: [
-      {
-        file: "core/cohort/jobs/job-controller.ts",
-        original: "timeouts.some((one) => timeOf(one) < nowMs)",
-        replacement: "false",
-      },
-    ],
-    testFile: "./sim/deployments/job-clocks.test.ts",
-    testName: "takes no later run with it",
-  },
-  {
     bug: "a schedule is silent for a day after a clock was a day ahead",
     patches: [
       {

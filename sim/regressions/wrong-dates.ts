@@ -301,8 +301,8 @@ export const wrongDates: readonly Regression[] = [
     patches: [
       {
         file: "core/cohort/log/entry-flags.ts",
-        original: "return isFlagged ?",
-        replacement: "return false ?",
+        original: "return locks?.epoch === epoch ?",
+        replacement: "return true ?",
       },
     ],
     testFile: "./sim/storage/locks.test.ts",

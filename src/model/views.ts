@@ -412,7 +412,7 @@ export interface VolumeView {
   readonly isNeverUsed?: true;
   /** Set for a replicated volume, which has no `bytes`. */
   readonly copy?: VolumeCopyView;
-  /** Absent for a cache, a copy that is not mounted, and on a machine of 0.4.0. */
+  /** Absent for a cache, and for a copy that is not mounted. */
   readonly identity?: DataIdentity;
   /** The node's recorded data is not on its disk. With `replaced`, the volume has other data. */
   readonly missing?: OpenEnum<"absent" | "replaced">;

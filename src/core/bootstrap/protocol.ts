@@ -29,7 +29,7 @@ export interface Declared {
   readonly documentName?: string;
   /** Set when the deployment is recovered after quorum loss. */
   readonly ancestry?: Ancestry;
-  /** The spec to store in the cohort record, if all directory nodes support that. */
+  /** The spec to store in the cohort record. */
   readonly declaration?: RecordDeclaration;
   /** True if the deployment has the `exclusive` guarantee, and so needs witnesses (F10). */
   readonly isExclusive: boolean;

@@ -55,14 +55,14 @@ export interface BootstrapParams {
   readonly lastRun?: Run;
   /** A store's contents, when restoring from a backup. */
   readonly store?: StoreState;
-  /** Versions of the dependencies that the deployment waits for. Set only if all nodes support this field. */
+  /** Versions of the dependencies that the deployment waits for. */
   readonly afterVersions?: AwaitedVersions;
   /**
    * ID of the create request. The state stores the response under this ID, so that a retry gets the same
    * response.
    */
   readonly requestId: string;
-  /** The caller's name, for the history. Set only if all nodes support this field. */
+  /** The caller's name, for the history. */
   readonly by?: string;
   /** Wall clock, milliseconds since 1970. */
   readonly atMs: number;

@@ -53,9 +53,8 @@ export function declarationFromState(state: CohortState): RecordDeclaration | un
 /**
  * Returns the version to roll back to if the update in progress fails.
  *
- * The fallback is part of the cohort record, which all voters must compute identically, so every voter
- * must support fallbacks. Pins and fallbacks came with the same protocol version, so pins in the state prove
- * that support. Without pins, the fallback is omitted.
+ * The fallback is omitted without pins. Every release must keep that rule, because the fallback is part of the
+ * cohort record, which all voters must compute identically.
  */
 export function fallbackOf({
   rollout,

@@ -286,7 +286,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       });
     this.#waiting.add(requestId);
     const command = {
-      ...asLogged(change, this.#state, this.#fleet),
+      ...asLogged(change, this.#state),
       requestId,
       ...byField(by),
       keepsAdvice: true,

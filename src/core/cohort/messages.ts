@@ -333,8 +333,6 @@ export type CohortEffect =
       readonly storage?: StorageNeed;
       /** Set for the secondary of a shared replicated volume. */
       readonly userNeeds?: UserNeeds;
-      /** For 0.4.0: the node is the secondary of a volume that the template mounts, and only keeps the images. */
-      readonly isStandby?: true;
     }
   /** Asks a node for a standby copy. `request` is not sent; the driver returns it with the response. */
   | ({ readonly kind: "keep-images"; readonly to: NodeId; readonly request: number } & StandbyRequest)

@@ -29,7 +29,7 @@ export type ConsensusInput =
    */
   | { readonly kind: "leader-suspected" }
   /**
-   * The group members that support quiescence and whose nodes the driver currently sees as healthy. A
+   * The group members whose nodes the driver currently sees as healthy. A
    * quiesced group sends no heartbeats and relies on this set instead. The driver sends a new set as soon as
    * one of the nodes is suspect, restarts or stops responding. The driver detects such a failure in less than
    * an election timeout. `dead` lists the other nodes that are dead or have left. A group quiesces without them.

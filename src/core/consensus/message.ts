@@ -61,7 +61,6 @@ export interface Heartbeat extends Envelope {
   readonly readSequence: number;
   /**
    * Set if the group is idle. A follower that has the whole log may then quiesce, that is, stop its timers.
-   * Sent only to members that support quiescence.
    */
   readonly rests?: true;
 }

@@ -81,7 +81,7 @@ export interface LiveNode {
 }
 
 export type EndpointsInput =
-  /** All alive or suspect nodes that support this protocol, including this node. */
+  /** All alive or suspect nodes, including this node. */
   | { readonly kind: "members"; readonly nodes: readonly LiveNode[] }
   | { readonly kind: "message"; readonly from: NodeId; readonly message: EndpointsMessage }
   /**

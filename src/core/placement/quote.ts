@@ -199,7 +199,7 @@ function refusalOf(table: PromiseTableSummary, free: Resources, need: Need): Ref
   const objection =
     table.policy && policyRefusal(table.policy, { ...need, namespace }, table.attributes.runtimes);
   if (objection !== undefined) return { node, reason: "policy", detail: objection };
-  // The reason is `policy` because a refused award enters the Raft log, where 0.4.0 cannot read a new reason.
+  // A refused award enters the Raft log, so a reason of its own would need a new protocol version.
   if (need.runtime !== undefined && lacksRuntime(table.attributes, need.runtime))
     return { node, reason: "policy", detail: formatMissingRuntime(need.runtime) };
   const unfit = placeRefusal(table, need);

@@ -137,8 +137,6 @@ export type SupervisorInput =
       readonly terms: readonly PromiseTerms[];
       readonly cohort: CohortRef;
       readonly wallMs: number;
-      /** Whether a job's try gets `isUnstarted`. While a node runs 0.4.0, a returned try would count as lost. */
-      readonly marksTries?: boolean;
     }
   /**
    * Release the listed promises. If a listed promise is not in the promise table, any later award of that

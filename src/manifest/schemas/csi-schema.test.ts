@@ -14,7 +14,7 @@ const mounting = (csi: object = {}, more: object = {}) => ({
 });
 const driver = { csi: { name: "disks", fences: "true" }, privileged: "true", place: { everywhere: "true" } };
 
-test("the csi fields survive the API and a written manifest, and need protocol version 4", () => {
+test("the csi fields survive the API and a written manifest", () => {
   for (const fields of [
     driver,
     mounting({ size: "1Gi", parameters: { size: "1", "a.io/b": "true" } }),

@@ -37,7 +37,7 @@ export function truncateCause(cause: Cause, lengthMax: number): Cause {
 
 /**
  * Accepts a text that the table did not write here: one from a peer or from disk, or an error message that
- * 0.3.0 stores without a prefix. `test/message-rules.test.ts` lists the callers.
+ * is stored without a prefix. `test/message-rules.test.ts` lists the callers.
  */
 export function asCause(text: string): Cause {
   return text as Cause;

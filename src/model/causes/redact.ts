@@ -14,7 +14,7 @@ export interface CauseReader {
 
 export const privateKinds: readonly string[] = ["output", "privateError"];
 
-/** The patterns of 0.3.0. They also cover text without a row, such as a bare error as the result of a probe. */
+/** Patterns that do not come from the table. They cover text without a row, such as a bare error as the result of a probe. */
 const fixedOutputPatterns = [
   /(?:probe|probe failed): (?:exited with \d+: |(?!exited with \d|HTTP \d|no answer in \d))/,
   /cannot (?:create|start) the container: |cannot run the hook before the stop: |exec: /,

@@ -79,7 +79,7 @@ test("findCause finds a quoted cause, but not one that a program has printed", (
   ).toBeUndefined();
 });
 
-/** The redaction of 0.3.0, for a viewer of the namespace `shop`. */
+/** A redaction by fixed patterns, for a viewer of the namespace `shop`. */
 function redactedByRelease(text: string): string {
   const hide = (name: string, namespace: string): string => (namespace === "shop" ? name : otherDeployment);
   return text
@@ -134,7 +134,7 @@ test("a program's output stays hidden and keeps the reason, whatever it imitates
   );
 });
 
-test("a viewer sees nothing that 0.3.0 hides, whatever text the fields have", async () => {
+test("a viewer sees nothing that the fixed patterns hide, whatever text the fields have", async () => {
   await fc.assert(
     fc.property(fc.constantFrom(...causeCodes), imitation, fc.nat(600), (code, text, length) => {
       let count = 0;

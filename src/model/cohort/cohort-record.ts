@@ -41,12 +41,12 @@ export interface CohortRecord {
   readonly deleted: boolean;
   /** In a tombstone: the longest lease under which a replica may still run, if that is longer than `leaseMs`. */
   readonly longestLeaseMs?: number;
-  /** In a tombstone: the IDs of the newest applied requests. 0.4.0 drops the field. */
+  /** In a tombstone: the IDs of the newest applied requests. */
   readonly requests?: readonly string[];
   /**
    * The deployments of this name that were each created on the tombstone of the one before, by their first groups:
-   * the one that began the series, and then this deployment's latest predecessors. Absent in epoch 1, and in the
-   * records of 0.4.0.
+   * the one that began the series, and then this deployment's latest predecessors. Absent in epoch 1, and in old
+   * stored records.
    */
   readonly series?: readonly GroupId[];
   /**
@@ -81,9 +81,9 @@ export interface Ancestor {
   readonly group: GroupId;
   /** The newest spec version of this ancestor that the next lineage knows. */
   readonly specVersion: number;
-  /** For a store: the version of the last write that the next lineage knows. Absent in the records of 0.4.0. */
+  /** For a store: the version of the last write that the next lineage knows. Absent in old stored records. */
   readonly storeVersion?: number;
-  /** The voters at the time of the recovery. Absent in the records of 0.4.0. */
+  /** The voters at the time of the recovery. Absent in old stored records. */
   readonly voters?: readonly NodeId[];
   /**
    * Set if the recovering node saw the voters fail, and found no uncommitted declaration. A later spec version of
@@ -126,7 +126,7 @@ export interface Rank {
   readonly group: GroupId;
   readonly epoch: number;
   /**
-   * The node that created the Raft group. Undefined in a promise stored by 0.1.0, in which case `first` is
+   * The node that created the Raft group. Undefined in an old stored promise, in which case `first` is
    * unknown too.
    */
   readonly founder?: NodeId;

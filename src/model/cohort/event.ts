@@ -58,8 +58,7 @@ export interface HistoryEvent {
   /** The originator: a node, or "user". */
   readonly actor: NodeId | "user";
   /**
-   * The name of the user, if `actor` is "user". Absent for root, and for events written while a node ran
-   * version 0.1.0.
+   * The name of the user, if `actor` is "user". Absent for root, and in old stored events.
    */
   readonly by?: string;
   readonly node?: NodeId;
@@ -77,8 +76,7 @@ export interface HistoryEvent {
    */
   readonly heardMs?: number;
   /**
-   * The commands that `cause` suggests, in structured form. Absent for events written while a node ran
-   * version 0.1.0.
+   * The commands that `cause` suggests, in structured form. Absent in old stored events.
    */
   readonly helps?: readonly Advice[];
   /** The position in the history, from 1. Like both hashes, absent until the hash chain has started. */

@@ -109,10 +109,7 @@ export interface ContainerReport extends VmStart {
   readonly exitCode?: number;
   /** Whether the last exit was an OOM kill. */
   readonly oomKilled?: boolean;
-  /**
-   * The resource limits that the container has hit since it last started. Written to the Raft log only if
-   * every node supports the field.
-   */
+  /** The resource limits that the container has hit since it last started. */
   readonly limitHits?: LimitHits;
   /** The human-readable reason for the last exit. The field is kept after a restart. */
   readonly lastEnd?: Cause;
@@ -127,10 +124,7 @@ export interface ContainerReport extends VmStart {
   readonly needsChange?: true;
   /** Digest of the image that runs. */
   readonly imageDigest?: string;
-  /**
-   * The digest that the container's tag resolved to. Written to the Raft log only if every node supports the
-   * field.
-   */
+  /** The digest that the container's tag resolved to. */
   readonly pin?: Pin;
 }
 
@@ -181,7 +175,7 @@ export interface InstanceReport {
   readonly sealedOutput?: string;
   /** Set in the last report of a job's try that never started a container, so that the try is not counted. */
   readonly isUnstarted?: true;
-  /** The replica's network details. Reported only if every node supports the field. */
+  /** The replica's network details. */
   readonly network?: ReplicaNetwork;
   /** The problems that the replica reports through the API. Absent if there are none. */
   readonly problems?: readonly ReportedProblem[];

@@ -22,10 +22,10 @@ export interface LogOwner {
   /** The container's name in the template. */
   readonly container: string;
   readonly promise: PromiseId;
-  /** True for the template's first container, and for every container that release 0.3.0 created. */
+  /** True for the template's first container, and for every container without the labels of `logLabels`. */
   readonly isMain: boolean;
   readonly isOneOff: boolean;
-  /** This field and the following ones are undefined for a container that release 0.3.0 created. */
+  /** This field and the following ones are undefined for a container without the labels of `logLabels`. */
   readonly templateHash: string | undefined;
   readonly epoch: number | undefined;
   /** For jobs: the run's number. */

@@ -39,7 +39,7 @@ export interface Release {
 
 export interface ReleaseChange {
   readonly name: string;
-  /** Muster 0.4.0 records a creation as `change`. */
+  /** An old stored release records a creation as `change`. */
   readonly action: "create" | "change" | "delete";
   /** The paths that `plan` prints, without values. Empty if none are recorded, and for a viewer of an object. */
   readonly fields: readonly string[];

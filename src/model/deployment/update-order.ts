@@ -23,9 +23,7 @@ export type AwaitedVersions = Readonly<Record<DeploymentName, AwaitedVersion>>;
 
 export const undeclaredVersion: AwaitedVersion = { templateHash: "", epoch: 0, index: 0 };
 
-/**
- * Ordering options that accompany a declaration. Written to the Raft log only if every node supports them.
- */
+/** Ordering options that accompany a declaration. */
 export interface DeclaredOrder {
   /**
    * Versions of the deployments in `after`. The new version starts only once all of the listed versions have
@@ -87,7 +85,6 @@ export interface ListedVersion {
 export interface ReportedVersion {
   readonly epoch: number;
   readonly index: number;
-  /** Undefined if the leader runs an earlier release. */
   readonly version?: ListedVersion;
 }
 
@@ -114,9 +111,7 @@ export function verdictOn(
   reported: ReportedVersion | "missing" | undefined,
 ): Verdict {
   if (reported === "missing" || awaited.templateHash === "") return { kind: "missing" };
-  if (reported === undefined || !isNoOlder(reported, awaited)) return { kind: "waiting" };
-  if (reported.version === undefined)
-    return { kind: "waiting", blockedReason: causeText("has-older-leader") };
+  if (reported?.version === undefined || !isNoOlder(reported, awaited)) return { kind: "waiting" };
   const { templateHash, standing, heldHash, failure } = reported.version;
   if (heldHash === awaited.templateHash) return { kind: "waiting" };
   const isWanted = templateHash === awaited.templateHash;

@@ -37,7 +37,7 @@ export const usualBlocks = 2_048;
 export const gossipedNetworksMax = 8;
 /** Maximum number of subscribers to which a node with a partial view pushes its record. Others poll. */
 export const subscribersMax = 4_096;
-/** The most addresses in a member record or an invite. Earlier releases reject more. */
+/** The most addresses in a member record or an invite. Peers reject more. */
 export const addressesMax = 16;
 
 /**
@@ -51,9 +51,9 @@ export interface MemberMeta extends Maintenance {
   /** `labels` is gossiped even if empty. `taints` is omitted if empty. */
   readonly labels?: LabelsAndTaints["labels"];
   readonly taints?: LabelsAndTaints["taints"];
-  /** The node's runtimes (runtimes/advertised.ts). Gossiped only while every node supports the field. */
+  /** The node's runtimes (runtimes/advertised.ts). */
   readonly runtimeBits?: number;
-  /** The node has a record of loaded images. Gossiped only while every node supports the field. */
+  /** The node has a record of loaded images. */
   readonly hasLoadedImages?: true;
   /** The agent's version, for display. */
   readonly version?: string;
@@ -61,7 +61,7 @@ export interface MemberMeta extends Maintenance {
   readonly capacityMemoryBytes?: number;
   readonly freeCpuMillis: number;
   readonly freeMemoryBytes: number;
-  /** Disk space for reservations. Like `outages`, gossiped only while every node supports the field. */
+  /** Disk space for reservations. */
   readonly disk?: readonly [freeBytes: number, capacityBytes: number];
   readonly outages?: Outages;
   /** The number of replicas that the node has promised. */
@@ -74,31 +74,19 @@ export interface MemberMeta extends Maintenance {
    * (`node/network/blocks/address-blocks.ts`).
    */
   readonly block?: number;
-  /**
-   * Replaces `block` for a block outside the default range. Gossiped only while every node supports the
-   * field.
-   */
+  /** Replaces `block` for a block outside the default range. */
   readonly farBlock?: number;
-  /**
-   * The host's IPv4 networks, such as `10.212.0.0/16`, which blocks must not overlap. Gossiped only while
-   * every node supports the field.
-   */
+  /** The host's IPv4 networks, such as `10.212.0.0/16`, which blocks must not overlap. */
   readonly networks?: readonly string[];
   /**
    * The WireGuard key with which peers encrypt traffic to this node's replicas. Gossiped with the block.
    * Absent if the node cannot encrypt.
    */
   readonly wireguard?: string;
-  /**
-   * A host firewall drops traffic that is forwarded for replicas. Gossiped only while every node supports the
-   * field.
-   */
+  /** A host firewall drops traffic that is forwarded for replicas. */
   readonly hasFirewall?: true;
-  /** Gossiped only while every node supports the field. */
   readonly warnings?: readonly ResourceWarning[];
-  /**
-   * The `host:port` to which the metrics server is bound. Gossiped only while every node supports the field.
-   */
+  /** The `host:port` to which the metrics server is bound. */
   readonly metricsListen?: string;
   /**
    * The IDs of the members that relay traffic to this node, the preferred one first. Present only on an

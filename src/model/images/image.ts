@@ -58,7 +58,7 @@ export interface ImageLayer {
 
 /** The full metadata of an image. */
 export interface ImageDetails extends StoredImage {
-  /** The digest of the image's configuration, which Docker calls the image ID. A node of 0.4.0 omits it. */
+  /** The digest of the image's configuration, which Docker calls the image ID. */
   readonly id?: string;
   /** Such as `linux/amd64`. */
   readonly platform: string;

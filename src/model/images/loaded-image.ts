@@ -17,8 +17,8 @@ export interface TagLoad {
 export interface LoadedImage extends Pick<Image, "reference" | "digest" | "sizeBytes"> {
   readonly architecture: string;
   /**
-   * The digest of the tag's last load on any architecture. The CLI of 0.3.0 pins it at each restart, so it is
-   * absent after a build. Also absent on a node that has since loaded the tag for itself alone.
+   * The digest of the tag's last load on any architecture. Absent after a build, and on a node that has since
+   * loaded the tag for itself alone.
    */
   readonly pinDigest?: string;
   /** The tag's loads on all architectures, newest first. */

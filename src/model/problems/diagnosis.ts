@@ -214,7 +214,6 @@ function missingProblems({ outline: { missing }, job, desired }: Diagnosed): rea
   return [problem({ kind: "missing", missing, isStopped }, "attention", { kind: "apply-missing" })];
 }
 
-/** The kind `reported` lets clients of earlier releases show the problem. */
 function closedHostProblems(view: Diagnosed, nowMs: number): readonly DeploymentProblem[] {
   const found = unverifiedProblemOf(view);
   if (found === undefined) return [];

@@ -53,7 +53,7 @@ export interface PlacementRequest extends PortNeeds {
   readonly access?: readonly string[];
   /** Undefined for the node's default runtime. */
   readonly runtime?: RuntimeKind;
-  /** The deployment's name. Undefined in a request from an earlier release. */
+  /** The deployment's name. */
   readonly name?: DeploymentName;
   readonly place?: Place;
   /** Set for a replica with replicated volumes. */

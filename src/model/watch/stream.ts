@@ -73,7 +73,7 @@ export interface WatchedDeployment extends Omit<DeploymentView, "spec" | "epoch"
   /** The spec's fields of the same names. */
   readonly application?: string;
   readonly after?: Dependencies;
-  /** An opaque text that changes with every change of the spec. Absent if the leader runs an older release. */
+  /** An opaque text that changes with every change of the spec. */
   readonly specTag?: string;
 }
 

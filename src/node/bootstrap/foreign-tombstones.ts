@@ -1,7 +1,7 @@
 /**
  * Repairs the directory after a tombstone has outranked the entry of another object with the same name (rule R5 in
- * docs/internals/protocols/bootstrap.md). Such a tombstone comes from the other side of a partition, or from a machine
- * of 0.4.0 that was away. The entry may also be stale, so only the object's own nodes can bring it back.
+ * docs/internals/protocols/bootstrap.md). Such a tombstone comes from the other side of a partition.
+ * The entry may also be stale, so only the object's own nodes can bring it back.
  */
 import type { IndexEntry } from "../../core/directory/kinds/deployment-index.ts";
 import { entriesIn, type DirectoryRecord } from "../../core/directory/record.ts";

@@ -45,10 +45,10 @@ export interface InitialSpec {
   readonly deployment: DeploymentId;
   readonly spec: DeploymentSpec;
   readonly templateHash: string;
-  /** The digests to which the image tags resolve. Set only if all nodes support pins. */
+  /** The digests to which the image tags resolve. */
   readonly pins?: readonly Pin[];
   readonly requestId: string;
-  /** The name of the API caller who made the request. Set only if all nodes support this field. */
+  /** The name of the API caller who made the request. */
   readonly by?: string;
   /** Create the deployment even if no node has capacity for any replica yet. */
   readonly mayWait?: true;
@@ -58,9 +58,7 @@ export interface InitialSpec {
   readonly lastRun?: Run;
   /** The contents of a store that is restored from a backup. */
   readonly store?: StoreState;
-  /**
-   * The versions of its dependencies that the deployment waits for. Set only if all nodes support this field.
-   */
+  /** The versions of its dependencies that the deployment waits for. */
   readonly afterVersions?: AwaitedVersions;
   /** In a recovery, the surviving state of the previous cohort and the reason for the recovery. */
   readonly left?: {

@@ -158,8 +158,6 @@ function withEpoch(state: CohortState, { hold }: SurvivingState): CohortState {
 function withDeclared(state: CohortState, record: CohortRecord, node: NodeId): CohortState {
   if (!lacksDeclared(state, record)) return state;
   const stamp = stampOf(state, "declared", node);
-  // Only this node applies the command, so `comparesSettings` can be set even if other nodes run a release
-  // without that field.
   const restoreCommand = { ...restoreChangeOf(record, node), ...stamp, comparesSettings: true } as const;
   return applyCommand(state, restoreCommand, state.index + 1, sha256Hex).state;
 }

@@ -62,7 +62,7 @@ function isOwnPauseOrResume({ kind, index }: CohortState["history"][number]): bo
   return (kind === "paused" || kind === "resumed") && index > bootstrapIndex;
 }
 
-/** Compares the lineages by the store's version instead of the spec's. 0.4.0 does not record that version. */
+/** Compares the lineages by the store's version instead of the spec's. Old stored records lack that version. */
 function hasUnsharedWrites({ group, store, relations }: CohortState, winner: CohortRecord): boolean {
   if (store === undefined) return false;
   const byStore = (line: readonly Ancestor[] = []): readonly Ancestor[] =>

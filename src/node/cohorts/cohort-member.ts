@@ -12,7 +12,6 @@ import { LockClaims } from "./leader/lock-claims.ts";
 import { CohortMachine, type LeaderFacts } from "../../core/cohort/machine.ts";
 import { changesIn, lacksAny } from "../../core/cohort/lineages/discarded-changes.ts";
 import type { UserChange } from "../../core/cohort/log/commands.ts";
-import { needsSnapshot } from "../../core/cohort/log/entry-flags.ts";
 import type { CohortEffect, CohortInput, Members } from "../../core/cohort/messages.ts";
 import { defaultCohortOptions } from "../../core/cohort/options.ts";
 import type { PlacementPolicy } from "../../core/cohort/scheduling/placement-policy.ts";
@@ -541,7 +540,6 @@ export class CohortMember {
     if (command === undefined) return;
     this.feed({ kind: "committed", index: entry.index, term: entry.term, command });
     if (command.actor === "user") this.#consensusLane.feed({ kind: "save-commit" });
-    if (needsSnapshot(command)) this.#snapshots.makeDue();
   }
 
   #configChanged(conf: ConfState): void {

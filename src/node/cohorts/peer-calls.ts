@@ -77,8 +77,7 @@ async function execute(
     case "prepare": {
       const { kind: _kind, to: _to, templateHash, ...request } = pendingCall;
       const response = await peers.call(node, methods.prepare, request, callTimeoutMs);
-      if (request.isStandby !== true)
-        member.feed({ kind: "prepare-answer", node, replaces: pendingCall.replaces, templateHash, response });
+      member.feed({ kind: "prepare-answer", node, replaces: pendingCall.replaces, templateHash, response });
       return;
     }
     case "keep-images": {

@@ -98,8 +98,7 @@ export class RegisteredVolumes implements VolumeStore {
 
   /**
    * Registers all local volumes, immediately and then periodically. The repetition restores index entries
-   * whose directory nodes all failed together. It also adds volumes that older releases created without
-   * registering them.
+   * whose directory nodes all failed together. It also adds stored volumes that were never registered.
    */
   start(): void {
     this.#registerAll()

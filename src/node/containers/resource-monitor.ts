@@ -5,7 +5,6 @@
 import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { allVolumeMountsOf, isLocalVolume, needsMounter } from "../../model/deployment/template.ts";
-import { resourceWarningsSince } from "../../model/fleet/protocol.ts";
 import type { CgroupFeature } from "../../model/usage/cgroup-features.ts";
 import {
   levels,
@@ -43,7 +42,7 @@ export interface ResourceReaders {
 }
 
 export interface ResourceMonitorPorts extends PersistedRecordPorts, ResourceReaders, ClockMonitorPorts {
-  readonly discovery: Pick<Discovery, "behind" | "sample">;
+  readonly discovery: Pick<Discovery, "sample">;
   readonly promiseTable: Pick<PromiseTableDriver, "entries" | "mounts" | "setWarnings">;
   readonly membership: Pick<Membership, "packetLoss" | "record">;
   readonly metaGossip: Pick<MetaGossip, "setWarnings">;
@@ -94,10 +93,9 @@ export class ResourceMonitor {
 
   /** The membership protocol measures packet loss, so these warnings wait for no sample and are not stored. */
   #packetLossWarnings(): readonly ResourceWarning[] {
-    const { membership, discovery } = this.#ports;
+    const { membership } = this.#ports;
     const { isOwn, links } = membership.packetLoss.verdict;
     const about = isOwn ? [{}] : links.map((id) => ({ subject: membership.record(id)?.name ?? id }));
-    if (about.length === 0 || discovery.behind(resourceWarningsSince).length > 0) return [];
     return about.map((one) => ({ kind: "packet-loss", ...one }));
   }
 
@@ -117,13 +115,9 @@ export class ResourceMonitor {
 
   /** `reading` is undefined if the containers' usage could not be read. */
   sample(reading: Reading | undefined): void {
-    const { discovery, promiseTable, machineLoad } = this.#ports;
-    // Beside an earlier release, no warning begins, and the existing ones expire.
-    const isBehind = discovery.behind(resourceWarningsSince).length > 0;
-    const next = (state: WarningState, all: readonly Measurement[]): WarningState =>
-      nextWarnings(state, isBehind ? [] : all);
+    const { promiseTable, machineLoad } = this.#ports;
     this.#setMachine(
-      next(this.#machine, [
+      nextWarnings(this.#machine, [
         ...this.#measureDisks(),
         ...measureMachine(machineLoad()),
         ...this.#measureClock(),
@@ -137,10 +131,10 @@ export class ResourceMonitor {
     for (const entry of promiseTable.entries()) {
       const { terms, report, desired } = entry;
       if (desired !== "running" || report.phase === "completed") continue;
-      const state = next({ active: report.warnings ?? [], counts: counts.get(terms.id) ?? new Map() }, [
-        ...this.#measureVolumes(terms),
-        ...this.#measureContainers(entry, reading),
-      ]);
+      const state = nextWarnings(
+        { active: report.warnings ?? [], counts: counts.get(terms.id) ?? new Map() },
+        [...this.#measureVolumes(terms), ...this.#measureContainers(entry, reading)],
+      );
       this.#countsByPromise.set(terms.id, state.counts);
       if (!areSameWarnings(state.active, report.warnings)) promiseTable.setWarnings(terms.id, state.active);
     }

@@ -491,11 +491,7 @@ export class PromiseTableDriver {
   #handleEvent(event: SupervisorEvent): void {
     const { clock, logger } = this.#ports;
     if (event.name === "admitted" || event.name === "adopted") this.#limits.wake();
-    if (event.name === "adopted") {
-      this.problems.adopt(event.promise);
-      const view = this.get(event.promise);
-      if (view !== undefined) this.#guardedStops.adopt(view);
-    }
+    if (event.name === "adopted") this.problems.adopt(event.promise);
     if (event.name === "gave-up")
       this.failed.add({ ...event, isJob: this.get(event.promise)?.terms.run !== undefined }, clock.now());
     if (event.name === "forgotten") {

@@ -83,8 +83,7 @@ export class WatchQueries {
     const mayBePartitioned =
       isAnyDown || witnessesOf(discovery, id, read).some((one) => !read.respondents.includes(one.id));
     const origin = record && { ...originOf(record, record.ancestry?.first), isDeleted: record.deleted };
-    // A leader of 0.4.0 responds without a quorum, and may be the deposed one beyond a partition.
-    const confirmed = isMajority && leader !== undefined ? await this.#confirm(leader) : undefined;
+    const confirmed = leader && (await this.#confirm(leader));
     return { record: origin, isMajority, mayBePartitioned, voters: record?.voters, confirmed };
   }
 

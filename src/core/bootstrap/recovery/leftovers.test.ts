@@ -111,7 +111,7 @@ test("L2: a recovered cohort's promise is released if its original lineage lost,
   const cohortRef = { ...recovered, founder: c, first: record };
   expect(twice({ cohortRef, living: rival })).toEqual([{ living: rival, isDeposed: true }]);
   expect(twice({ cohortRef, living: record })).toEqual([]);
-  // A leader that runs an older release does not report the cohort's ancestry.
+  // An old stored promise lacks the cohort's ancestry.
   expect(twice({ cohortRef: recovered, living: rival })).toEqual([]);
   expect(twice({ cohortRef: recovered, living: rival, isForgotten: true })).toEqual([
     { living: rival, isDeposed: false },

@@ -1,7 +1,4 @@
-/**
- * The log entries of a job. They are logged only if the spec has a job, and a Raft member that supports jobs
- * also supports these entries.
- */
+/** The log entries of a job. They are logged only if the spec has a job. */
 
 export type DueChange =
   /**

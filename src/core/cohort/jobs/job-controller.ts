@@ -3,13 +3,12 @@
  * ("try") of the active run.
  */
 import { causeText } from "../../../model/causes/cause.ts";
-import { exactTimeoutsSince } from "../../../model/fleet/protocol.ts";
 import { pausesRun, type Calendar, type JobSpec } from "../../../model/jobs/job.ts";
 import { activeRuns, type JobState } from "../../../model/jobs/job-state.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { desiredReplicas } from "../../../model/deployment/replica-count.ts";
 import type { Instant } from "../../machine.ts";
-import { lossOf, outdatedNodeNames } from "../fleet.ts";
+import { lossOf } from "../fleet.ts";
 import type { Leases } from "../leader/leases.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
 import { isOccupying } from "../state.ts";
@@ -91,7 +90,7 @@ export class JobController {
     if ((["due", "too-late", "job-timeout"] as const).some(step.isInFlight)) return this.clock.cancel();
     const all = timeoutsOf(state);
     const isOver = (one: Timeout): boolean => this.#timers.dueAt(one) <= now;
-    const certain = timeoutEntry(step, all, isOver);
+    const certain = timeoutEntry(all, isOver);
     if (certain !== undefined) return step.propose(certain);
     for (const one of all)
       for (const at of [this.#timers.mayBeDueAt(one), this.#timers.dueAt(one)])
@@ -101,8 +100,7 @@ export class JobController {
     const nextCheckAt = (): Instant => {
       const { reading } = this.clock;
       if (reading === undefined || (settings && (job.plan === undefined || isInDoubt(job)))) return now;
-      // A timeout that had passed at the last reading is waiting for an earlier one.
-      const times = doubtful.map(timeOf).filter((atMs) => atMs > reading.at + reading.offsetMs);
+      const times = doubtful.map(timeOf);
       if (settings)
         times.push(job.plan?.nextMs ?? Infinity, ...startDeadlines(job, settings).map(({ atMs }) => atMs));
       return Math.min(reading.at + clockPollMs, Math.min(...times) - reading.offsetMs);
@@ -111,7 +109,7 @@ export class JobController {
       const nowMs = this.clock.read(step, (job.lastDueMs ?? -Infinity) - correctionMs);
       if (nowMs === undefined) return;
       const change =
-        timeoutEntry(step, all, (one) => isOver(one) || (doubtful.includes(one) && timeOf(one) <= nowMs)) ??
+        timeoutEntry(all, (one) => isOver(one) || (doubtful.includes(one) && timeOf(one) <= nowMs)) ??
         (settings && this.#due(job, settings, nowMs));
       if (change !== undefined) return step.propose(change);
     }
@@ -145,16 +143,11 @@ export class JobController {
 
 /** Returns the entry for a timeout that has passed, if there is one. */
 function timeoutEntry(
-  { fleet }: LeaderStep,
   timeouts: readonly Timeout[],
   hasPassed: (one: Timeout) => boolean,
 ): JobTimeout | undefined {
   const nowMs = Math.min(...timeouts.filter(hasPassed).map(timeOf));
-  if (nowMs === Infinity) return undefined;
-  if (outdatedNodeNames(fleet, exactTimeoutsSince).length === 0)
-    return { kind: "job-timeout", nowMs, isExact: true };
-  // An earlier release also applies all timeouts with earlier timestamps, so they must have passed too.
-  return timeouts.some((one) => timeOf(one) < nowMs) ? undefined : { kind: "job-timeout", nowMs };
+  return nowMs === Infinity ? undefined : { kind: "job-timeout", nowMs, isExact: true };
 }
 
 /**

@@ -1,5 +1,5 @@
 /**
- * Starts the hash chain of a history that a release before 0.3.0 stored without hashes. The leader repeats its
+ * Starts the hash chain of a history that was stored without hashes. The leader repeats its
  * `steward` entry with the field `chain`.
  */
 import type { NodeId } from "../../../model/ids.ts";

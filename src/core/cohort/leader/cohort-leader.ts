@@ -400,7 +400,7 @@ export class CohortLeader {
 
   #proposeLocks(step: LeaderStep): void {
     const change = this.#locks.advance(step, step.isInFlight("locks"));
-    if (change !== undefined) step.propose(withLockFlags(change, step.state, step.fleet));
+    if (change !== undefined) step.propose(withLockFlags(change, step.state));
   }
 
   #sendCalls(step: LeaderStep): void {

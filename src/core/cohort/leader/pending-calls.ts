@@ -301,7 +301,7 @@ export function nodesToReload(
 
 /**
  * Returns whether the logged status of a replica on `node` lacks the replica's network addresses. The
- * addresses are missing if Muster 0.1.0 wrote the node's data directory.
+ * addresses are missing in old stored reports.
  */
 function lacksNetworks({ state }: LeaderStep, node: NodeId): boolean {
   return [...state.promises.values()].some(

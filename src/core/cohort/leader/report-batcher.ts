@@ -10,8 +10,6 @@ import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { areSameCounts } from "../../../model/problems/limit-hits.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import { areSameProblems } from "../../../model/problems/reported-problems.ts";
-import { unstartedTriesSince } from "../../../model/fleet/protocol.ts";
-import { outdatedNodeNames } from "../fleet.ts";
 import { isSpent } from "../run-once.ts";
 import type { CohortState, PromiseRecord } from "../state.ts";
 import type { LeaderStep } from "./leader-step.ts";
@@ -94,7 +92,7 @@ export class ReportBatcher {
     const batches = [...this.#waiting]
       .map(([node, reports]) => ({
         node,
-        reports: [...reports.values()].filter(isNew).map((report) => forAllVoters(step, report)),
+        reports: [...reports.values()].filter(isNew),
       }))
       .filter(({ reports }) => reports.length > 0);
     this.#waiting.clear();
@@ -163,12 +161,6 @@ function isStopOfRunOnce(
 /** Returns whether a node gives a run-once replica back, because its shared replicated volume has left. */
 function hasLostVolume({ state }: LeaderStep, promise: PromiseRecord, { message }: InstanceReport): boolean {
   return isCause(message, "volume-left") && isSpent(state, promise);
-}
-
-/** Returns the report without `isUnstarted` if a node would ignore that field, and compute another state. */
-function forAllVoters({ fleet }: LeaderStep, report: InstanceReport): InstanceReport {
-  const { isUnstarted, ...rest } = report;
-  return isUnstarted && outdatedNodeNames(fleet, unstartedTriesSince).length > 0 ? rest : report;
 }
 
 function ownOf(state: CohortState, node: NodeId, id: PromiseId): PromiseRecord | undefined {

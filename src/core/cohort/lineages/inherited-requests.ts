@@ -1,7 +1,7 @@
 /**
  * The request IDs that outlive a cohort. The tombstone has the newest ones, and the next cohort of the same name
  * begins with a refusal for each. A repeated write therefore changes no new object of that name, and recreates no
- * store or document. A repeated declaration does recreate a deployment, as the API has promised since 0.4.0.
+ * store or document. A repeated declaration does recreate a deployment, as the API promises.
  */
 import { tombstoneRequestsMax, type CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { refused, type Outcome } from "../../../model/outcome.ts";

@@ -17,11 +17,9 @@ import { defined } from "../../../model/assert.ts";
 import { lateDeletionOf } from "./declared-state.ts";
 import { recoveredState } from "./recovered-state.ts";
 import { mayFail } from "../versions/versions.ts";
-import { fleetOf } from "../fleet.ts";
 import { sleepDefaults } from "../../../model/deployment/sleep.ts";
 
 const deployment = "d".repeat(32);
-const upgraded = fleetOf({ alive: [], suspect: [], dead: [] });
 
 function state(): CohortState {
   return initialCohortState({
@@ -76,7 +74,7 @@ function met(
       report: { promise: id, seq: 7, phase: "running", ready: true, restarts: 0, sinceMs: 1, containers },
     })),
   };
-  return after(holding, hasFlags ? asLogged(change, holding, upgraded) : change);
+  return after(holding, hasFlags ? asLogged(change, holding) : change);
 }
 
 const conflicts = ({ history }: CohortState): readonly string[] =>
@@ -128,10 +126,6 @@ test("a lagging member's change does not replace a later uncommitted change", ()
   const lagging = scaled(state(), 4);
   const handovers = [handoverOf(scaled(lagging, 2), 1), handoverOf(lagging, 1)];
   expect(handovers.reduce(after, recovered(state())).spec.replicas).toBe(2);
-});
-
-test("a leader that does not know the other nodes' releases logs no digest", () => {
-  expect(asLogged(handoverOf(state(), 1), recovered(state()))).not.toHaveProperty("handover");
 });
 
 test("a change made on only one side is adopted exactly once", () => {

@@ -7,7 +7,7 @@ const [todayMs, in2090Ms] = [Date.UTC(2027, 0), Date.UTC(2090, 0)];
 const firstFence = (epoch: number, atMs: number): number =>
   applyLocks(undefined, { ...change, fencesByEpoch: true }, { epoch, atMs }).fence;
 
-test("an entry of 0.4.0 takes its fence from the clock, and a flagged entry exceeds that fence in 1970", () => {
+test("an entry without `fencesByEpoch` takes its fence from the clock, and a flagged entry exceeds that fence in 1970", () => {
   const { fence } = applyLocks(undefined, change, { epoch: 1, atMs: in2090Ms });
   expect(fence).toBe(in2090Ms * 1_000 + 1);
   expect(firstFence(2, 0)).toBeGreaterThan(fence);

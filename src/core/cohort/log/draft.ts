@@ -222,7 +222,7 @@ export function slotsWithout(draft: Draft, counts: (promise: PromiseRecord) => b
 
 /**
  * Variant of `isAvailable` for applying an entry. An entry without `checksEnds` treats an unknown exit code
- * as 0, as release 0.2.0 does.
+ * as 0.
  */
 export function isAvailableIn({ checksEnds }: Draft, promise: PromiseRecord): boolean {
   return isAvailable(promise) || (!checksEnds && promise.stage === "promised" && hasUnknownEnd(promise));

@@ -1,22 +1,37 @@
 /**
- * The flags that the leader adds to a user's change before the change enters the log. Each flag opts into
- * newer behavior. Entries from older releases lack the flags, so replaying those entries gives the same state
- * as before.
+ * The flags of log entries. A log is replayed at every start, and all voters must compute the same state from it,
+ * so a change in how an entry applies needs a flag. Stored logs have entries without these flags, and every release
+ * applies such an entry in the old way. Therefore neither a flag nor the code for its absence may be removed.
+ *
+ * | flag               | entries            | an entry without the flag                                               |
+ * |--------------------|--------------------|-------------------------------------------------------------------------|
+ * | `keepsAdvice`      | all requests       | drops the suggested commands from the response and the history          |
+ * | `checksEnds`       | all requests       | counts an unknown exit code as 0                                        |
+ * | `skipsUsedNumbers` | all requests       | may compute a template hash that another lineage has already used       |
+ * | `keepsRunning`     | `scale`, `declare` | removes the highest slots, even if only their replicas run              |
+ * | `keepsVersion`     | `declare`          | starts no version history                                               |
+ * | `endsFailure`      | `declare`          | leaves the last automatic rollback reported                             |
+ * | `keepsCopies`      | `undo`             | also restores the former contents of configs and secrets                |
+ * | `resetsOrder`      | `undo`, `failed`   | keeps `start-first`, although the restored template writes a new volume |
+ * | `keepsLoaded`      | `configs`          | gives the new version no pins of loaded images                          |
+ * | `comparesSettings` | `met`              | ignores differences in `update`, `job`, `application` and `guarantee`   |
+ * | `keepsOutcomes`    | `met`              | records a conflicting version as `replaced`, even if that version ran   |
+ * | `addsSlots`        | `met`              | adds no slots for the replicas of an `everywhere` deployment            |
+ * | `keepsRuns`        | `met`              | keeps fewer runs of the other lineages                                  |
+ * | `keepsRuns`        | `move`             | releases a replica that runs once                                       |
+ * | `fencesByEpoch`    | `locks`            | takes the first fence of an epoch from the wall clock                   |
+ * | `isExact`          | `job-timeout`      | also applies all timeouts with earlier timestamps                       |
+ * | `isUnstarted`      | `report`           | counts a returned try as broken instead of refused                      |
+ * | `keepsCurrent`     | `storage`          | makes the other copy outdated at a `begin`                              |
+ * | `staysCurrent`     | `storage`          | makes the `unusable` copy outdated                                      |
+ *
+ * The machine adds `keepsAdvice`, the job controller adds `isExact`, and a replica's node adds the last three. The
+ * functions below add the others. Each flag has a replay test in `entry-flags.test.ts`, or is named in its header.
+ * A new flag may be logged only once `outdatedNodeNames` is empty for its protocol version.
  */
 import { numberInHash } from "../../../model/deployment/spec-version.ts";
-import {
-  buildLoadsSince,
-  discardedChangesSince,
-  epochFencesSince,
-  handoverSince,
-  keptOutcomesSince,
-  keptRunsSince,
-  orderResetsSince,
-} from "../../../model/fleet/protocol.ts";
-import { outdatedNodeNames, type KnownFleet } from "../fleet.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
-import { omitUndefined } from "../../../model/omit-undefined.ts";
-import type { CohortCommand, RequestStamp, UserChange } from "./commands.ts";
+import type { RequestStamp, UserChange } from "./commands.ts";
 import type { LocksChange } from "../locks/apply-locks.ts";
 import { withoutRotation } from "../lineages/rotated-configs.ts";
 import { hasUnknownEnd, type CohortState } from "../state.ts";
@@ -29,7 +44,6 @@ const hashingKinds: ReadonlySet<UserChange["kind"]> = new Set(["configs", "decla
 export function asLogged(
   change: UserChange,
   state: CohortState | undefined,
-  fleet?: KnownFleet,
 ): UserChange & Pick<RequestStamp, "checksEnds" | "skipsUsedNumbers"> {
   const hasUnknownEnds = state?.promises.values().some(hasUnknownEnd) === true;
   const mayReuseNumber =
@@ -40,25 +54,15 @@ export function asLogged(
     ...(hasUnknownEnds ? ({ checksEnds: true } as const) : {}),
     ...(mayReuseNumber ? ({ skipsUsedNumbers: true } as const) : {}),
   };
-  const allSupport = (version: number): boolean =>
-    fleet !== undefined && outdatedNodeNames(fleet, version).length === 0;
   if (change.kind === "met" && state !== undefined) {
     const slots = isEverywhere(state.spec.place) ? ({ addsSlots: true } as const) : {};
-    const { handover, ...merge } = withoutRotation(change, state);
-    const identified = allSupport(handoverSince) ? omitUndefined({ handover }) : {};
-    const runs = state.job && allSupport(keptRunsSince) ? ({ keepsRuns: true } as const) : {};
-    const met = { ...merge, ...flags, ...slots, ...identified, ...runs };
-    if (met.declared === undefined) return met;
-    return { ...met, comparesSettings: true, ...(allSupport(keptOutcomesSince) && { keepsOutcomes: true }) };
+    const runs = state.job && ({ keepsRuns: true } as const);
+    const met = { ...withoutRotation(change, state), ...flags, ...slots, ...runs };
+    return met.declared === undefined ? met : { ...met, comparesSettings: true, keepsOutcomes: true };
   }
-  if (change.kind === "hold" && !allSupport(discardedChangesSince))
-    return { kind: "hold", epoch: change.epoch, ...flags };
-  if (change.kind === "configs" && allSupport(buildLoadsSince))
-    return { ...change, ...flags, keepsLoaded: true };
-  if (change.kind === "move" && change.stage === "moved" && allSupport(keptRunsSince))
-    return { ...change, ...flags, keepsRuns: true };
-  if (change.kind === "undo")
-    return { ...change, ...flags, keepsCopies: true, ...rollbackFlags(state, fleet) };
+  if (change.kind === "configs") return { ...change, ...flags, keepsLoaded: true };
+  if (change.kind === "move" && change.stage === "moved") return { ...change, ...flags, keepsRuns: true };
+  if (change.kind === "undo") return { ...change, ...flags, keepsCopies: true, ...rollbackFlags(state) };
   if (change.kind !== "scale" && change.kind !== "declare") return { ...change, ...flags };
   const replicas = change.kind === "scale" ? change.replicas : change.spec.replicas;
   const smaller = replicas < (state?.spec.replicas ?? 0) ? ({ keepsRunning: true } as const) : {};
@@ -74,32 +78,11 @@ export function asLogged(
 }
 
 /** Returns the flag of a rollback that must check whether `start-first` suits the restored template. */
-export function rollbackFlags(
-  state: CohortState | undefined,
-  fleet: KnownFleet | undefined,
-): { readonly resetsOrder?: true } {
-  if (state?.spec.update?.order !== "start-first" || fleet === undefined) return {};
-  return outdatedNodeNames(fleet, orderResetsSince).length === 0 ? { resetsOrder: true } : {};
+export function rollbackFlags(state: CohortState | undefined): { readonly resetsOrder?: true } {
+  return state?.spec.update?.order === "start-first" ? { resetsOrder: true } : {};
 }
 
 /** Returns the change of locks with its flag, which only the first such entry of an epoch needs. */
-export function withLockFlags(
-  change: LocksChange,
-  { locks, epoch }: CohortState,
-  fleet: KnownFleet,
-): LocksChange {
-  const isFlagged = locks?.epoch !== epoch && outdatedNodeNames(fleet, epochFencesSince).length === 0;
-  return isFlagged ? { ...change, fencesByEpoch: true } : change;
-}
-
-/** Returns true if 0.4.0, which drops a field of the entry, would compute another state from it after a downgrade. */
-export function needsSnapshot(command: CohortCommand): boolean {
-  if (command.kind === "steward") return command.gap !== undefined;
-  if (command.kind === "undo" || command.kind === "failed") return command.resetsOrder === true;
-  if (command.kind === "locks") return command.fencesByEpoch === true;
-  if (command.kind === "move") return command.keepsRuns === true;
-  if (command.kind === "met") return command.keepsRuns === true || command.keepsOutcomes === true;
-  if (command.kind === "report")
-    return command.batches.some(({ reports }) => reports.some(({ isUnstarted }) => isUnstarted));
-  return command.kind === "hold" && command.discarded !== undefined;
+export function withLockFlags(change: LocksChange, { locks, epoch }: CohortState): LocksChange {
+  return locks?.epoch === epoch ? change : { ...change, fencesByEpoch: true };
 }

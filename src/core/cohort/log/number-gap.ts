@@ -3,10 +3,9 @@
  * a lagging voter can elect a leader that lacks entries, and that leader must not issue their numbers again (rule C12
  * in docs/internals/protocols/consensus.md).
  */
-import { numberGapsSince } from "../../../model/fleet/protocol.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { isStore } from "../../../model/storage/store.ts";
-import { outdatedNodeNames, type KnownFleet } from "../fleet.ts";
+import type { KnownFleet } from "../fleet.ts";
 import { fenceOfEpoch } from "../locks/apply-locks.ts";
 import type { NumberGap } from "./commands.ts";
 import type { Draft } from "./draft.ts";
@@ -23,7 +22,7 @@ export function gapField(
   fleet: KnownFleet,
   learners: readonly NodeId[] = [],
 ): { readonly gap?: NumberGap } {
-  if (state.spec.guarantee === undefined || outdatedNodeNames(fleet, numberGapsSince).length > 0) return {};
+  if (state.spec.guarantee === undefined) return {};
   if (![...state.voters, ...learners].every((node) => fleet.alive.has(node))) return { gap: "all" };
   return isStore(state.spec) ? { gap: "fences" } : {};
 }

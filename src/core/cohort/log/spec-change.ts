@@ -26,9 +26,7 @@ const steadyMs = 5 * 60_000;
 /** Options for a spec change. */
 export interface SpecChange {
   readonly keepsRunning?: boolean;
-  /**
-   * Keep the current version in the version history. Set only if all Raft members support a version history.
-   */
+  /** Keep the current version in the version history. */
   readonly keepsVersion?: boolean;
   /** Resume a paused update. */
   readonly resumes?: boolean;

@@ -5,15 +5,12 @@
 import { backoffMs } from "../../../model/backoff.ts";
 import { callNeedsOf, imagesOf } from "../../../model/deployment/template.ts";
 import { withoutDocument } from "../../../model/deployment/template-document.ts";
-import { standbyImagesSince } from "../../../model/fleet/protocol.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { standbyKeptMs, type ImageCopies, type StandbyResponse } from "../../../model/images/image-copies.ts";
 import { referenceWith } from "../../../model/images/pin.ts";
 import type { Instant } from "../../machine.ts";
-import { supportsProtocol } from "../fleet.ts";
 import { earlier, type Controller, type LeaderStep } from "../leader/leader-step.ts";
 import type { Candidate, CohortInput } from "../messages.ts";
-import { prepareEffect } from "../scheduling/preparation.ts";
 import { standbyCandidates, standbyNeedOf, type StandbyNeed } from "./standby-nodes.ts";
 
 /** The latest request to one node. */
@@ -88,9 +85,6 @@ export class StandbyController implements Controller {
       node,
       ...this.#responseOf(need, node),
     }));
-    // A secondary that runs 0.4.0 keeps the images, but reports nothing.
-    if (need.followsVolume && candidates.some(({ node }) => !supportsProtocol(node, standbyImagesSince)))
-      return undefined;
     const nodes = candidates.flatMap(({ node, kind }) => (kind === "ready" ? node.name : [])).toSorted();
     const hasSpares = candidates.length === 0 && new Set(need.replicas.map(({ node }) => node)).size > 1;
     if (nodes.length >= need.count || hasSpares) return { nodes, state: "ready" };
@@ -131,7 +125,6 @@ export class StandbyController implements Controller {
     // A copy in progress has no value yet, but a ready one protects the deployment until the new one is ready.
     const bridging = chosen.every(isReady) ? [] : [...fleet.alive.values()].filter(isReady);
     this.#releaseExcept(step, [...chosen, ...bridging]);
-    if (need.followsVolume) this.#prepareOlderSecondary(step, need);
   }
 
   #choose(step: LeaderStep, need: StandbyNeed): readonly Candidate[] {
@@ -142,8 +135,6 @@ export class StandbyController implements Controller {
 
   /** Returns the node's latest response about the present images. A node that has given none counts as `copying`. */
   #responseOf(need: StandbyNeed, node: Candidate): StandbyResponse {
-    if (!supportsProtocol(node, standbyImagesSince))
-      return { kind: "refusal", detail: "runs an earlier release" };
     const copy = this.#copies.get(node.id);
     return copy?.key === keyOf(need, node) ? copy.response : { kind: "copying" };
   }
@@ -182,14 +173,6 @@ export class StandbyController implements Controller {
       this.#copies.delete(to);
       if (!isRefusal(response)) step.emit({ kind: "release-images", to, deployment: step.state.deployment });
     }
-  }
-
-  /** A secondary that runs 0.4.0 needs a repeated `prepare`, and reports nothing. */
-  #prepareOlderSecondary(step: LeaderStep, need: StandbyNeed): void {
-    const [[node], [replica]] = [standbyCandidates(step, need), need.replicas];
-    if (node === undefined || replica === undefined || supportsProtocol(node, standbyImagesSince)) return;
-    step.emit({ ...prepareEffect(need.version, node.id, replica), isStandby: true });
-    this.#dueAt = earlier(this.#dueAt, step.now + step.options.secondaryCheckMs);
   }
 }
 

@@ -38,7 +38,7 @@ export function watchVersion(step: LeaderStep, observations: Observations): Inst
         kind: "failed",
         templateHash,
         cause: failure.cause,
-        ...rollbackFlags(state, step.fleet),
+        ...rollbackFlags(state),
       });
     return undefined;
   }

@@ -27,8 +27,8 @@ export interface MountPass {
 /** Decides whether the volumes must be unmounted. Runs before the containers' next steps are chosen. */
 export function settleMounts(instance: Instance, mounts: Mounts, pass: MountPass): void {
   const { parts, entry } = instance;
-  // A promise behind a live one has never mounted. Behind a released one it may have, because 0.3.0 makes a
-  // stopped promise `stopping` again if it finds a leftover of that promise.
+  // A promise behind a live one has never mounted. Behind a released one it may have, because an old promise
+  // table can list a stopped promise as `stopping` again.
   if (pass.blocker?.entry.desired === "running" && mounts.inFlight === undefined && !parts.some(usesMounts))
     mounts.state = "none";
   if (mounts.state === "none") return;

@@ -146,7 +146,7 @@ export class PromiseTable {
         ready: false,
         seq: 1,
         sinceMs: this.wallMs(now),
-        ...(terms.run !== undefined && input.marksTries === true && { isUnstarted: true }),
+        ...(terms.run !== undefined && { isUnstarted: true }),
       });
       for (const part of instance.parts) part.isAttemptFresh = true;
       noteReported(instance);

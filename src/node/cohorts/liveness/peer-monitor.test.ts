@@ -122,7 +122,7 @@ test("a peer that is suspect, stalled or restarted is unhealthy at the next chec
   watch.check();
   expect(told.at(-1)).toEqual([a, b]);
 
-  // The peer runs an earlier release, or does not know yet whether all nodes support quiescence.
+  // The peer's record has no boot ID.
   is(b, {}, "unknown");
   watch.check();
   watch.check();

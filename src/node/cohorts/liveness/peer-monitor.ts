@@ -142,8 +142,7 @@ export class PeerMonitor {
     const life = record?.meta.life;
     const isSameLife = this.#bootIds.get(id) === life;
     this.#bootIds.set(id, life);
-    // A peer gossips no boot ID (`life`) if it does not support quiescence, or if the fleet has not enabled
-    // quiescence yet.
+    // Without a boot ID (`life`), a restart of the peer would go unnoticed.
     if (life === undefined || record?.status !== "alive") return false;
     this.#sendKeepaliveIfNeeded(id);
     return isSameLife && clock.now() - this.#lastContactAt(id) < healthTimeoutMs;

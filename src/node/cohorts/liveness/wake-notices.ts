@@ -5,7 +5,6 @@
  */
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { pause, type Clock } from "../../../ports/clock.ts";
-import { TransportError } from "../../../ports/transport.ts";
 import { methods, wakeGroupsMax } from "../../../wire/rpc/methods.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
 import type { Peers } from "../../peers/peers.ts";
@@ -62,12 +61,12 @@ export class WakeNotices {
     this.#pending.delete(node);
   }
 
-  /** Returns true if the node has responded. 0.4.0 responds with an error. */
+  /** Returns true if the node has responded. */
   async #call(node: NodeId, groups: GroupId[]): Promise<boolean> {
     const request = groups.length > wakeGroupsMax ? {} : { groups };
     return this.#ports.peers.call(node, methods.wake, request, timeoutMs).then(
       () => true,
-      (error: unknown) => error instanceof TransportError && error.info.code === "remote",
+      () => false,
     );
   }
 }

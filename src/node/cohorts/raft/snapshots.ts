@@ -47,11 +47,6 @@ export class Snapshots {
     } else if (this.#appliedSinceLast >= this.#entriesPerSnapshot) this.take();
   }
 
-  /** Makes the next call of `applied` take a snapshot. */
-  makeDue(): void {
-    this.#appliedSinceLast = this.#entriesPerSnapshot;
-  }
-
   restored({ index }: Snapshot): void {
     this.#appliedIndex = index;
   }

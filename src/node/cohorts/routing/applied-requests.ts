@@ -3,7 +3,6 @@ import type { WriteReceipt } from "../../../core/cohort/state.ts";
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
-import { TransportError } from "../../../ports/transport.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { CohortMembers } from "../cohort-members.ts";
@@ -42,10 +41,7 @@ export function serveAppliedRequests({
   });
 }
 
-/**
- * Returns the applied requests whose IDs start with `prefix`, including all that were acknowledged before the call.
- * A node of 0.4.0 rejects the RPC, and the result is then that of `appliedOnMembers`.
- */
+/** Returns the applied requests whose IDs start with `prefix`, including all that were acknowledged before the call. */
 export async function appliedOnLeader(
   ports: AppliedRequestsPorts,
   record: CohortRecord,
@@ -60,9 +56,7 @@ export async function appliedOnLeader(
       const response = await ports.peers.call(node, methods.appliedRequests, request, timeoutMs);
       return response.kind === "applied" ? { kind: "done", value: response.requests } : response;
     } catch (error) {
-      return error instanceof TransportError && error.info.code === "remote"
-        ? { kind: "done", value: await appliedOnMembers(ports, record, prefix) }
-        : { kind: "failed", reason: String(error) };
+      return { kind: "failed", reason: String(error) };
     }
   };
   return callLeaderForUser(ports, record, send);

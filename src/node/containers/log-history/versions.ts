@@ -24,11 +24,7 @@ export function hashOf(
 ): Outcome<string | undefined, Problem> {
   const found = versionsOf(view).find((one) => one.version === version);
   if (version === undefined) return ok(undefined);
-  // A node of 0.4.0 compares whole hashes, and a former version most likely ran before its conversion.
-  if (found !== undefined)
-    return ok(
-      found.templateHash === view.templateHash ? found.templateHash : unconvertedHash(found.templateHash),
-    );
+  if (found !== undefined) return ok(found.templateHash);
   const name = deploymentName(view);
   const advised = advise`${briefly({ kind: "list-versions", deployment: name })} ${name} lists the retained versions`;
   return refused({ code: "not-found", message: `${name} has no version ${version}`, ...advised });

@@ -9,7 +9,6 @@ import type { DeploymentId, NodeId, PromiseId } from "../../../model/ids.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
 import { runsOnce, type CohortRef, type PromiseTerms } from "../../../model/cohort/promise.ts";
 import { portNeedsOf, sharedVolumesOf } from "../../../model/deployment/template.ts";
-import { unstartedTriesSince } from "../../../model/fleet/protocol.ts";
 import { admissible } from "./admission.ts";
 import type { Reservations } from "./reservations.ts";
 import { takenPorts } from "./offers.ts";
@@ -98,9 +97,7 @@ export class Awards {
           ...admissible(others, cohort, { summary, reservations, refusals, makesRoom }),
         ];
         this.#waiting.push(resolve);
-        const { clock, discovery } = this.#ports;
-        const marksTries = terms.some(({ run }) => run) && discovery.behind(unstartedTriesSince).length === 0;
-        return { kind: "admit", terms, cohort, wallMs: clock.wallMs(), marksTries };
+        return { kind: "admit", terms, cohort, wallMs: this.#ports.clock.wallMs() };
       });
     });
     return promises.map(({ id }): Admission => {

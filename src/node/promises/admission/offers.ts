@@ -150,7 +150,6 @@ export class Offers {
     storage,
     place,
     userNeeds,
-    isStandby,
   }: {
     readonly replaces: PromiseId;
     readonly deployment: DeploymentId;
@@ -161,7 +160,6 @@ export class Offers {
     readonly place?: Place;
     readonly storage?: StorageNeed;
     readonly userNeeds?: UserNeeds;
-    readonly isStandby?: true;
   }): Promise<PreparationResponse> {
     const held = guestVolumesOf(name?.split("/")[0] ?? "", allVolumeMountsOf(template).filter(isHeld));
     const needs = { ...needsOf(template), ...userNeeds };
@@ -170,7 +168,7 @@ export class Offers {
       this.#missingDevice(needs) ??
       (await this.#missingMount({ deployment, volumes, paths: userNeeds?.paths ?? boundPathsOf(template) }));
     if (unfit !== undefined && !awaitsExport(unfit)) return { kind: "refusal", refusal: unfit };
-    if ((storage ?? isStandby) !== undefined) this.#ports.nodeImages.standby.keep(deployment, template, pins);
+    if (storage !== undefined) this.#ports.nodeImages.standby.keep(deployment, template, pins);
     // Do not count the old replica's sockets as port conflicts. On the host network, the old replica may
     // already listen on a port that only the new template declares.
     const old = this.#ports.promiseTable.get(replaces)?.terms;

@@ -1,10 +1,5 @@
 /** Lets the guard stop an exclusive replica gracefully if its lease runs out while the agent is stopped or hangs. */
-import type {
-  ContainerRun,
-  ObservedContainer,
-  PromiseEntryView,
-  StepEffect,
-} from "../../../core/supervisor/protocol.ts";
+import type { ContainerRun, ObservedContainer, StepEffect } from "../../../core/supervisor/protocol.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { runtimeOf, runtimes } from "../../../model/runtimes/runtime-table.ts";
@@ -21,15 +16,6 @@ export class GuardedStops {
   constructor(guard: Guard, stopSignalOf: StopSignalOf) {
     this.#guard = guard;
     this.#stopSignalOf = stopSignalOf;
-  }
-
-  /** Release 0.3.0 has set no signals for the containers that it started. */
-  adopt({ terms, containers }: PromiseEntryView): void {
-    const templates = [...terms.template.initContainers, ...terms.template.containers];
-    for (const container of containers) {
-      const template = templates.find(({ name }) => name === container.name);
-      if (template !== undefined) this.#set(terms, { ...container, template });
-    }
   }
 
   beforeStep({ step, terms, container }: StepEffect): void {

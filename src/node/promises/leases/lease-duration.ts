@@ -1,12 +1,11 @@
 /** Chooses the duration of this node's leases. */
 import { leaseMs, restartLeaseMs } from "../../../model/cohort/lease.ts";
 import { isAwayForRestart } from "../../../model/fleet/member.ts";
-import { longLeasesSince } from "../../../model/fleet/protocol.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 
 export function wantedLeaseMs(
-  discovery: Pick<Discovery, "known" | "behind">,
+  discovery: Pick<Discovery, "known">,
   {
     id,
     failureTimeoutFactor = 1,
@@ -16,8 +15,7 @@ export function wantedLeaseMs(
   const cannotRenew =
     isAway(discovery, id) ||
     voters.some((voter) => isAway(discovery, voter) && !hasQuorumWithout(discovery, voters, voter));
-  const wantedMs = Math.max(leaseMs * failureTimeoutFactor, cannotRenew ? restartLeaseMs : 0);
-  return wantedMs > leaseMs && discovery.behind(longLeasesSince).length > 0 ? leaseMs : wantedMs;
+  return Math.max(leaseMs * failureTimeoutFactor, cannotRenew ? restartLeaseMs : 0);
 }
 
 /** Returns whether the other voters that stay up are a quorum. A fleet of two has only one voter. */

@@ -9,7 +9,6 @@ import { leaseMs, stopMarginMs } from "../../../model/cohort/lease.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { isAwayForRestart, isUp, plannedRestartMs } from "../../../model/fleet/member.ts";
-import { longLeasesSince } from "../../../model/fleet/protocol.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { ExpiringLease } from "../../../model/views.ts";
 import { pause, type Clock } from "../../../ports/clock.ts";
@@ -43,18 +42,16 @@ export async function prepareRestart(ports: RestartPorts, self: NodeId): Promise
   const all = (): readonly ExpiringLease[] => [...heldLeases(ports), ...grantedLeases(ports, self)];
   const short = (): readonly ExpiringLease[] =>
     all().filter(({ stopsInMs }) => clock.now() + stopsInMs < startedAt + plannedRestartMs - leaseRenewMs);
-  if (discovery.behind(longLeasesSince).length === 0) {
-    const deadline = startedAt + timeoutMs;
-    ports.metaGossip.announceRestart();
-    await pause(clock, pollIntervalMs);
-    for (const { terms } of promiseTable.entries()) promiseTable.leases.renewNow(terms.id);
-    // Other nodes get time for a renewal. A log may still have the duration of an earlier restart, and a relay may
-    // have no log.
-    if (isLastRelay(ports, self) || grantedLeases(ports, self).length > 0)
-      await pause(clock, leaseRenewMs + leaseRetryMs);
-    while (short().length > 0 && clock.now() < deadline) await pause(clock, pollIntervalMs);
-    if (discovery.sample().some((member) => member.id !== self && isUp(member))) await pause(clock, spreadMs);
-  }
+  const deadline = startedAt + timeoutMs;
+  ports.metaGossip.announceRestart();
+  await pause(clock, pollIntervalMs);
+  for (const { terms } of promiseTable.entries()) promiseTable.leases.renewNow(terms.id);
+  // Other nodes get time for a renewal. A log may still have the duration of an earlier restart, and a relay may
+  // have no log.
+  if (isLastRelay(ports, self) || grantedLeases(ports, self).length > 0)
+    await pause(clock, leaseRenewMs + leaseRetryMs);
+  while (short().length > 0 && clock.now() < deadline) await pause(clock, pollIntervalMs);
+  if (discovery.sample().some((member) => member.id !== self && isUp(member))) await pause(clock, spreadMs);
   for (const { deployment, stopsInMs } of short())
     ports.logger.warn("could not extend a lease; the replica stops unless an agent returns in time", {
       deployment,
