@@ -326,3 +326,17 @@ describe("an early break", () => {
     expect(cohort.members({ dead: ["b"] }).state.promises.get("g/1")?.stage).toBe("promised");
   });
 });
+
+describe("a stored request", () => {
+  test("`begin` without `keepsCurrent` makes the other copy outdated", () => {
+    const begin = { kind: "begin", basis, stored: basis } as const;
+    const requests = [begin, { ...begin, keepsCurrent: true } as const];
+    expect(requests.map((one) => new Cohort().send(one).record?.current)).toEqual([["b"], ["b", "c"]]);
+  });
+
+  test("`unusable` without `staysCurrent` makes the primary's copy outdated", () => {
+    const unusable = { kind: "unusable", basis, cause: "hung" } as const;
+    const requests = [unusable, { ...unusable, staysCurrent: true } as const];
+    expect(requests.map((one) => new Cohort().send(one).record?.current)).toEqual([["c"], ["b", "c"]]);
+  });
+});
