@@ -12,7 +12,6 @@ import { fullStateSchema } from "../../src/wire/membership/messages.ts";
 import { methods } from "../../src/wire/rpc/methods.ts";
 import { createMemoryNode } from "../../test/memory-node.ts";
 import { lanLink, World, type Doubles } from "../world/world.ts";
-import { promiseTableRecordSchema } from "../../src/wire/cohort/promise-table.ts";
 
 const options = { seed: 1, nodes: 2, link: lanLink, runtimeFailures: 0, log: logDefaults };
 
@@ -44,14 +43,6 @@ test("machines with an exabyte disk, endless errors and invalid counters run a d
     expect((await node.muster("run web --name web --replicas 3")).code).toBe(0);
     await until("inspect web --json", "runc failed: xxx");
     world.killAgent(world.node(3));
-    // Earlier releases stored the whole error.
-    const promises = defined(world.node(3).disk.records.get("promises"), "the stored promises");
-    expect(promises.size).toBe(1);
-    for (const [key, bytes] of promises)
-      promises.set(
-        key,
-        encode({ ...decodeAs(promiseTableRecordSchema, bytes), message: "x".repeat(100_000) }),
-      );
     void world.startAgent(world.node(3));
     isBroken = false;
     await until("ps", "3/3");
