@@ -16,7 +16,7 @@ import type { Update } from "./protocol.ts";
  */
 const QUEUE_MAX = 1024;
 /**
- * With many labels, and the relays or placement hints of protocol 4, a record can outgrow a datagram. Such a record
+ * With many labels, relays or placement hints, a record can outgrow a datagram. Such a record
  * counts as this size, so that it is still gossiped. The driver sends an oversized message over TCP.
  */
 const LARGE_RECORD_BYTES_MAX = 800;

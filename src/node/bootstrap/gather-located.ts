@@ -33,7 +33,7 @@ export async function gatherLocated(
       .catch(() => {});
     if (response === undefined) return void silent.push(node);
     const { newest, ...rest } = response;
-    remains.push({ node, log: newest && { decided: 0, ...newest }, ...rest });
+    remains.push({ node, log: newest, ...rest });
     const state = newest && stateIn(newest.state);
     if (state !== undefined) await Promise.all([...state.voters, ...nodesOf(state)].map(query));
   };

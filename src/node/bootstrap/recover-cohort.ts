@@ -55,7 +55,7 @@ export async function gatherSurvivingState(
   const responses = queried.map(async ({ id: node, name }, at) => {
     try {
       const { newest, ...rest } = await defined(calls[at], "a call for each machine");
-      remains.push({ node, log: newest === undefined ? undefined : { decided: 0, ...newest }, ...rest });
+      remains.push({ node, log: newest, ...rest });
     } catch (error) {
       logger.info(
         "a machine did not report its state of a deployment; recovery after quorum loss waits for it",

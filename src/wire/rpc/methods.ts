@@ -247,8 +247,8 @@ const remainsResponseSchema = v.object({
       group: groupIdSchema,
       term: countSchema,
       index: countSchema,
-      /** The commit index. Earlier releases omit it. */
-      decided: v.exactOptional(countSchema),
+      /** The commit index. */
+      decided: countSchema,
       /** The last committed spec version, if the other voters may replace the later versions in `state`. */
       committedVersion: v.exactOptional(countSchema),
       /** Set if the node's Raft configuration has one voter. */

@@ -14,9 +14,9 @@ export const frameTypes = {
   ping: 4,
   pong: 5,
   more: 6,
-  /** Swaps the roles of the two ends. Since protocol 4. */
+  /** Swaps the roles of the two ends. */
   reverse: 7,
-  /** An encrypted datagram, where UDP is not available. Since protocol 4. */
+  /** An encrypted datagram, where UDP is not available. */
   datagram: 8,
   post: 10,
   call: 11,
