@@ -1,9 +1,14 @@
-/** A repository and volumes that the base release wrote, through an upgrade and a downgrade. The tests build on each other. */
+/**
+ * A repository and volumes without identities, through an upgrade and a downgrade to the base release. The tests
+ * build on each other.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import { readBackupStatus } from "../../src/client/queries/backup-status.ts";
+import { defined } from "../../src/model/assert.ts";
 import { formatData, type DataRef } from "../../src/model/storage/snapshot.ts";
 import { canRun } from "../integration/machine-needs.ts";
+import { releases } from "../releases/releases.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, mustRun } from "./binary.ts";
 import { pushExampleImages } from "./example-images.ts";
@@ -12,18 +17,22 @@ import { buildRelease, missingRelease } from "./release-programs.ts";
 import { labOf } from "./replicated-lab.ts";
 import { resticImage, s3Programs, S3Server } from "./s3-server.ts";
 
-const subject = "backups that the base release wrote";
+/** The last release whose volumes and backups have no identities. */
+const writer = defined(
+  releases.find(({ version }) => version === "0.4.0"),
+  "the release 0.4.0",
+);
+const subject = `backups that ${writer.version} wrote`;
 const image = `${registryHost}/restic/restic:test`;
 const mounts = { db: { volume: "data" }, web: { volume: "uploads", shared: true }, lost: { volume: "data" } };
 const names = Object.keys(mounts);
 const isSkipped =
   missingTools().length > 0 ||
   !canRun(subject, s3Programs) ||
-  ((await missingRelease()) !== undefined && process.env["CI"] !== "true");
+  ((await missingRelease(writer)) !== undefined && process.env["CI"] !== "true");
 
 let fleet: Fleet;
 let s3: S3Server;
-let release: string;
 let program: string;
 
 const muster = (words: string, ...more: readonly string[]) =>
@@ -55,8 +64,8 @@ describe.skipIf(isSkipped)(subject, () => {
   let old: Awaited<ReturnType<typeof listed>>;
 
   beforeAll(async () => {
-    program = release = await buildRelease();
-    fleet = await Fleet.up("bold", 1, { programs: { n1: release } });
+    program = await buildRelease(writer);
+    fleet = await Fleet.up("bold", 1, { programs: { n1: program } });
     s3 = await S3Server.start(fleet);
     await pushExampleImages(fleet, { "restic/restic:test": resticImage });
     const file = join(fleet.directory, "shop.yaml");
@@ -114,7 +123,7 @@ describe.skipIf(isSkipped)(subject, () => {
   });
 
   test("a new backup restores after a downgrade, and that data starts after the next upgrade", async () => {
-    await install(release);
+    await install(await buildRelease());
     await inside("db", "echo fourth > /data/file");
     await muster("volume restore db --backup latest");
     await install(binaryPath);
