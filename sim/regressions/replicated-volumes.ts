@@ -42,7 +42,6 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["repairs no damaged copy", `${node}/promotion.ts`, "this.#silent = report.node", "void 0"],
     ["starts on the equal copy", `${node}/handover.ts`, "? twin :", "? undefined :"],
     ["needed a repair", `${node}/link.ts`, "isInDoubt(metadata)", "false"],
-    ["secondary of 0.3.0", `${node}/link.ts`, "&& this.#hasCopyOfOldRelease", "&& false"],
     ["resync dies", `${node}/promotion.ts`, "await disks.undoResync(this.#id)", "void 0"],
     ["resync dies", "node/cohorts/copy-survey.ts", "(beforeResync ?? metadata)", "metadata"],
     ["resync is truncated", `${node}/link.ts`, "await this.#nextRevision({ ...trusted, ancestry })", "{}"],
@@ -106,7 +105,6 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["dies during a clean start", `${node}/promotion.ts`, "keeps || undefined", "undefined"],
     ["new agent: false", machine, "if (this.#kept !== undefined) {", "if (false) {"],
     ["new agent: true", `${node}/replication.ts`, "mount?.isUnused === true", "false"],
-    ["an outdated node", `${node}/replication-ports.ts`, ".length > 0", ".length < 0"],
   ],
   "./sim/storage/periodic-sync.test.ts": [
     ["never synced", `${node}/periodic-sync.ts`, "await disks.syncFileSystem(this.#id);", ""],

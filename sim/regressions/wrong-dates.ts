@@ -66,9 +66,7 @@ export const wrongDates: readonly Regression[] = [
   },
   {
     bug: "the backup add-on forgets an abandonment with an earlier date",
-    patches: [
-      { file: "addons/backup/continuity.ts", original: ", ...(await read(listKey))", replacement: "" },
-    ],
+    patches: [{ file: "addons/backup/continuity.ts", original: ", ...(await read(key))", replacement: "" }],
     testFile: "./src/addons/backup/backup.test.ts",
     testName: "remembers abandoned data",
   },

@@ -3,7 +3,6 @@ import { expect, test } from "bun:test";
 import type { SimulatedNode } from "../world/world.ts";
 import { copyKindsOn, copyOn, rolesOf, settlesOn, startWithGate, whileStopped } from "./copy-commands.ts";
 import { key, OneVolume } from "./one-volume.ts";
-import { addOutdatedNode } from "../fleet/outdated-node.ts";
 
 function drain(fleet: OneVolume, { name }: SimulatedNode): Promise<void> {
   return fleet.request((agent) => agent.fleet.availabilities.set(name, "draining"));
@@ -96,19 +95,3 @@ test.each([false, true])(
     ]);
   },
 );
-
-test("a fleet with an outdated node restarts and moves copies without the additions of version 5", async () => {
-  await using fleet = await startWithGate("resync");
-  const [primary, secondary, third] = rolesOf(fleet);
-  await addOutdatedNode(fleet.world);
-  const restart = (): Promise<void> =>
-    fleet.request((agent, options) => agent.deployments.restart(key, options));
-  for (const act of [restart, () => drain(fleet, secondary)]) {
-    await fleet.hold(act);
-    await fleet.hasCurrent(1, 0);
-    fleet.release();
-    await fleet.hasCurrent(2);
-  }
-  await settlesOn(fleet, [primary, third]);
-  expect(await fleet.failOver()).toEqual(["first"]);
-});

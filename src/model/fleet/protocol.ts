@@ -50,9 +50,6 @@ export const additions: Addition[] = [];
 /** The protocol version that added `isExact` in a `job-timeout` entry. */
 export const exactTimeoutsSince = 6;
 
-/** The protocol version that added the verification of copies, their warnings, and `keepsCurrent` and `staysCurrent`. */
-export const copyChecksSince = 5;
-
 /** The protocol version that added `fencesByEpoch` in a `locks` entry. */
 export const epochFencesSince = 6;
 
@@ -70,9 +67,6 @@ export const handoverSince = 5;
 
 /** The protocol version that added lease durations. */
 export const longLeasesSince = 5;
-
-/** The protocol version that added the log entry `restore-data`. */
-export const snapshotsSince = 5;
 
 /** The protocol version that added resource warnings to gossip and to status reports. */
 export const resourceWarningsSince = 5;
