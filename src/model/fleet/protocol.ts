@@ -71,9 +71,6 @@ export const longLeasesSince = 5;
 /** The protocol version that added resource warnings to gossip and to status reports. */
 export const resourceWarningsSince = 5;
 
-/** The protocol version that added ordered replicas, disruption budgets, sidecars and related fields. */
-export const podLifecycleSince = 5;
-
 /** The protocol version that added standby copies of images. */
 export const standbyImagesSince = 6;
 
