@@ -15,7 +15,7 @@ import { orderHeader, orderIn } from "../requests/order-header.ts";
 import { templateDocumentBytesMax } from "../../model/deployment/template-document.ts";
 import { ownConfigsBytesMax } from "../../model/storage/own-config.ts";
 import { checkpointOf } from "../../model/history/chain.ts";
-import { protocolHeader, refuseOlderWorkload } from "../requests/older-clients.ts";
+import { protocolHeader } from "../requests/protocol-header.ts";
 import { verifyQuery } from "../requests/verify-query.ts";
 import { specSchema } from "../requests/spec-body.ts";
 import {
@@ -98,7 +98,6 @@ export const deploymentEndpoints = [
         ...orderIn(headers, spec),
         ...(await basisOf(api, key, headers)),
       };
-      await refuseOlderWorkload(api, headers, spec);
       return valueOf(await api.deployments.declare(spec, options));
     },
   }),
@@ -111,10 +110,9 @@ export const deploymentEndpoints = [
     takes: specBody,
     headers: [protocolHeader],
     response: json("spec"),
-    async handle({ api, key, given: spec, headers }) {
+    async handle({ api, key, given: spec }) {
       assertSameDeployment(spec, key);
       assertNotRedacted(spec);
-      await refuseOlderWorkload(api, headers, spec);
       return valueOf(await api.deployments.sealed(spec));
     },
   }),

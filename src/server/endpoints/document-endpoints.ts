@@ -15,7 +15,7 @@ import {
 import { endpoint, json, noInput, query, type HeaderDoc, type RequestInput } from "../http/endpoint.ts";
 import { bytesOfBody, queryOf } from "../http/requests.ts";
 import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
-import { protocolHeader, refuseOlderClaim } from "../requests/older-clients.ts";
+import { protocolHeader } from "../requests/protocol-header.ts";
 import { checked, nameSchema, queryFlag } from "../requests/request-schemas.ts";
 
 const documentName = v.pipe(v.string(), v.regex(documentNamePattern, expected(documentNameRule)));
@@ -109,7 +109,6 @@ export const documentEndpoints = [
         ...(secret === true ? { secret } : {}),
         ...(byEditor === true ? { byEditor } : {}),
       };
-      await refuseOlderClaim(call.api, call.headers, spec);
       return valueOf(
         await call.api.documents.put(spec, { ...writeOptions(call), ...conditionsOf(call.headers) }),
       );
